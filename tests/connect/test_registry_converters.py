@@ -111,6 +111,35 @@ def test_message_comes_back_with_the_types_that_protobuf_has(registry: ScriptedR
     assert (schema.name, schema.by_name["moment"].name, schema.by_name["name"].is_optional) == ("shop.Order", logical.TIMESTAMP_NAME, True)
 
 
+def test_protobuf_keeps_logical_types(registry):
+    price = logical.decimal_schema(2, precision=40)
+    schema = struct_of(
+        {"price": price, "prices": array_of(price), "day": logical.DATE, "at": logical.TIME, "seen": map_of(STRING, logical.TIMESTAMP)}
+    )
+    value = {
+        "price": Decimal("-12345678901234567890123456789012.34"), "prices": [Decimal("0.00")], "day": date(1, 1, 1), "at": time(),
+        "seen": {"a": VALUE["moment"]},
+    }  # fmt: skip
+    found, found_schema = gone_through(converter(PROTOBUF, registry), value, schema)
+    assert found == value
+    assert found_schema.by_name == {name: one if one.items else one.as_optional() for name, one in schema.by_name.items()}
+
+
+@pytest.mark.parametrize(("settings", "state"), [({}, "new"), ({"ignore_default_for_nullables": "true"}, None)])
+def test_json_schema_keeps_null_on_request(registry, settings, state):
+    schema = struct_of({"state": replace_schema(STRING, default="new", is_optional=True)})
+    assert gone_through(converter(JSON_SCHEMA, registry, **settings), {"state": None}, schema)[0] == {"state": state}
+
+
+def test_avro_local_timestamps_and_uuids_fit_their_schemas(registry):
+    uuids = {"type": "array", "items": ["null", {"type": "string", "logicalType": "uuid"}]}
+    fields = [{"name": "at", "type": {"type": "long", "logicalType": "local-timestamp-millis"}}, {"name": "ids", "type": uuids}]
+    value = {"at": datetime(2024, 2, 29, 12), "ids": [None, "3f2504e0-4f89-41d3-9a0c-0305e82c3301"]}
+    data = AvroSerde(registry.url, {"type": "record", "name": "R", "fields": fields}).serialize("t", value)
+    found, schema = converter(AVRO, registry).read("t", data, ())
+    assert (found, schema.by_name["at"]) == (value, logical.TIMESTAMP)
+
+
 @pytest.mark.parametrize("name", [AVRO, PROTOBUF, JSON_SCHEMA])
 def test_plain_value_gets_a_schema_that_fits(name: str, registry: ScriptedRegistry) -> None:
     value = {"a": 1, "b": [{"c": "x"}], "d": None}

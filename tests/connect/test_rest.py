@@ -186,6 +186,16 @@ def test_offsets_of_a_sink_are_read_changed_and_reset(worker: WorkerServer, brok
     worker("DELETE /connectors/o")
 
 
+def test_offsets_are_those_of_the_overridden_group(worker, broker, config):
+    broker.topic("group-words").send(b"1")
+    worker("PUT /connectors/g/config", {**config, "topics": "group-words", "tasks.max": "1", "consumer.override.group.id": "mine"})
+    until(lambda: worker("GET /connectors/g/offsets")[1].get("offsets"))
+    worker("PUT /connectors/g/stop")
+    until(lambda: worker("DELETE /connectors/g/offsets")[0] == 200)
+    assert worker("GET /connectors/g/offsets") == (200, {"offsets": []})
+    worker("DELETE /connectors/g")
+
+
 def test_levels_of_loggers_are_read_and_set(worker: WorkerServer) -> None:
     assert worker("PUT /admin/loggers/odradek.connect.example", {"level": "DEBUG"}) == (200, ["odradek.connect.example"])
     assert worker("GET /admin/loggers/odradek.connect.example")[1]["level"] == "DEBUG"

@@ -313,3 +313,34 @@ def test_tables_come_into_one_topic_and_their_keys_stay_apart() -> None:
     found = changed(change("c", None, {}), "ByLogicalTableRouter", topic_regex=r"(.*)\..*", topic_replacement="$1.all")
     assert found is not None
     assert (found.topic, found.key) == ("shop.all", {"id": 1, "__dbz__physicalTableIdentifier": "shop.orders"})
+
+
+@pytest.mark.parametrize(("replaces", "expected"), [("true", 7), ("false", None)])
+@pytest.mark.parametrize(
+    ("kind", "settings", "read"),
+    [
+        ("Cast$Value", {"spec": "n:int32"}, lambda one: one.value["n"]),
+        ("ExtractField$Value", {"field": "n"}, lambda one: one.value),
+        ("HeaderFrom$Value", {"fields": "n", "headers": "h", "operation": "copy"}, lambda one: one.headers[0].value),
+        ("InsertField$Value", {"topic_field": "topic"}, lambda one: one.value["n"]),
+        ("MaskField$Value", {"fields": "id"}, lambda one: one.value["n"]),
+        ("ReplaceField$Key", {"renames": "n:m"}, lambda one: one.key["m"]),
+        ("SetSchemaMetadata$Value", {"schema_name": "x"}, lambda one: one.value["n"]),
+        ("TimestampConverter$Value", {"field": "n", "target_type": "unix"}, lambda one: one.value["n"]),
+        ("ValueToKey", {"fields": "n"}, lambda one: one.key["n"]),
+    ],
+)
+def test_null_is_replaced_with_the_default_as_configured(kind, settings, read, replaces, expected):
+    schema, value = struct_of({"id": INT32, "n": replace_schema(INT64, is_optional=True, default=7)}), {"id": 1, "n": None}
+    record = ConnectRecord("t", value, value, key_schema=schema, value_schema=schema)
+    assert read(changed(record, kind, replace_null_with_default=replaces, **settings)) == expected
+
+
+def test_one_field_can_become_two_headers():
+    found = changed(ConnectRecord("t", {"n": 1}), "HeaderFrom$Value", fields="n,n", headers="a,b", operation="move")
+    assert [(one.key, one.value) for one in found.headers] == [("a", 1), ("b", 1)]
+
+
+def test_timestamp_converter_passes_structs_without_the_field():
+    found = changed(ConnectRecord("t", ROW, value_schema=ORDER), "TimestampConverter$Value", field="at", target_type="unix")
+    assert (found.value, found.value_schema) == (ROW, ORDER)

@@ -67,6 +67,18 @@ def lines(command: str) -> list[object]:
     return [json.loads(line) for line in ran.out.splitlines()]
 
 
+@pytest.mark.parametrize("form", ["lines", "json"])
+def test_long_decimals_keep_their_digits(form, registry, tmp_path):
+    amount = {"type": "bytes", "logicalType": "decimal", "precision": 30, "scale": 2}
+    fields = [{"name": "id", "type": "long"}, {"name": "amount", "type": amount}, {"name": "ratio", "type": "double"}]
+    (tmp_path / "long.avsc").write_text(json.dumps({"type": "record", "name": "Long", "fields": fields}))
+    given = b'{"id": 1, "amount": 12345678901234567890.12, "ratio": 0.10000000000000001}\n'
+    for schema in ("long.avsc", "order.json"):
+        assert run_line(f"odradek produce {form}-{schema} --schema {schema} --format {form}", given).code == 0
+    assert "12345678901234567890.12" in run_line(f"odradek consume {form}-long.avsc --from start -n 1").out
+    assert "12345678901234567890.12" in run_line(f"odradek consume {form}-order.json --from start -n 1").out
+
+
 @pytest.mark.parametrize("place", ["", " --schema-in-header"])
 def test_avro_is_written_from_json_and_shown_as_json(place: str, registry: str, node: NodeInProcess) -> None:
     topic = f"avro{len(place)}"

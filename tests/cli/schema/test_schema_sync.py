@@ -61,6 +61,9 @@ def test_registry_follows_a_folder_and_a_new_folder_says_the_same(
     assert results(capsys) == dict.fromkeys(subjects, ("as it was", None))
 
     exported = tmp_path / "exported"
+    assert registry("sync", str(exported), "--export", "--dry-run", "-o", "json") == ExitCode.DONE
+    assert results(capsys) == dict.fromkeys(subjects, ("would be written", 1))
+    assert not exported.exists()
     assert registry("sync", str(exported), "--export", "-o", "json") == ExitCode.DONE
     assert results(capsys) == dict.fromkeys(subjects, ("written", 1))
     assert {path.name for path in exported.iterdir()} == {path.name for path in folder.iterdir()} - {"README.md", ".hidden.json"}

@@ -14,12 +14,15 @@ import pytest
 import sqlalchemy
 
 from odradek.base.errors import OdradekError, SettingError
+from odradek.connect.connectors import debezium_types as debezium
 from odradek.connect.connectors.jdbc.column_schemas import schema_of_column, struct_value
 from odradek.connect.connectors.jdbc.database import Database
+from odradek.connect.connectors.jdbc.debezium_sink import DebeziumJdbcSink
 from odradek.connect.connectors.jdbc.settings import JdbcSinkSettings, JdbcSourceSettings
 from odradek.connect.connectors.jdbc.sink import JdbcSink
 from odradek.connect.connectors.jdbc.source import JdbcSource
 from odradek.connect.connectors.jdbc.values import ColumnValues
+from odradek.connect.converters.json_converter import LenientValues
 from odradek.connect.data import logical_types as logical
 from odradek.connect.data.record import ConnectRecord
 from odradek.connect.data.schema import BOOLEAN, BYTES, FLOAT64, INT32, INT64, STRING, Schema, array_of, struct_of
@@ -161,6 +164,88 @@ def test_rows_at_fault_are_reported_and_the_others_written(url: str) -> None:
     found = try_sink(JdbcSink, {"connection.url": url}, [record("strict_ones", value, offset=n) for n, value in enumerate(values)])
     assert sorted(one.offset or 0 for one, _ in found.reported) == [1, 2, 4]
     assert run(url, "SELECT id, name FROM strict_ones ORDER BY id") == [(1, "a"), (3, "c")]
+
+
+def test_rejected_row_does_not_take_later_rows_with_it_when_its_ddl_is_rolled_back(url):
+    created = [record("rolled_back", {"id": one}, offset=n, value_schema=struct_of({"id": INT32})) for n, one in enumerate((None, 1, 2))]
+    found = try_sink(JdbcSink, {"connection.url": url, "auto.create": "true"}, created)
+    assert [one.offset for one, _ in found.reported] == [0]
+    assert run(url, "SELECT id FROM rolled_back ORDER BY id") == [(1,), (2,)]
+
+
+def test_rejected_connection_fails_the_task_and_reports_no_record(url):
+    wrong = url.replace("/test.db", "/absent/test.db").replace("/postgres?", "/absent?").replace("/test?", "/absent?")
+    with pytest.raises(ConnectError, match="cannot connect"):
+        try_sink(JdbcSink, {"connection.url": wrong, "auto.create": "true"}, [record("any", {"n": 1})])
+
+
+def test_rows_are_retried_while_the_database_is_read_only(url):
+    if "postgresql" not in url:
+        pytest.skip("the session option is PostgreSQL's")
+    run(url, "CREATE TABLE standby (n INT)")
+    settings = {"connection.url": f"{url}&options=-c%20default_transaction_read_only%3Don", "max.retries": "0"}
+    with pytest.raises(ConnectError, match=r"read-only.*tried 1 times"):
+        try_sink(JdbcSink, settings, [record("standby", {"n": 1})])
+
+
+def test_fraction_is_not_rounded_into_an_integer_column(url):
+    records = [record("whole", {"n": one}, offset=n) for n, one in enumerate((1, 1.5))]
+    found = try_sink(JdbcSink, {"connection.url": url, "auto.create": "true"}, records)
+    expected = ([], [(1,), (1.5,)]) if "sqlite" in url else ([1], [(1,)])
+    assert ([one.offset for one, _ in found.reported], run(url, "SELECT n FROM whole ORDER BY n")) == expected
+
+
+def test_default_converter_carries_a_long_decimal_to_its_column(url):
+    if "sqlite" in url:
+        pytest.skip("SQLite stores decimals as floats")
+    run(url, "CREATE TABLE amounts (amount NUMERIC(30, 2))")
+    amount, converter = Decimal("12345678901234567890.12"), LenientValues()
+    value, _ = converter.read("amounts", converter.write("amounts", {"amount": amount}, None, []), ())
+    assert try_sink(JdbcSink, {"connection.url": url}, [record("amounts", value)]).reported == []
+    assert run(url, "SELECT amount FROM amounts") == [(amount,)]
+
+
+def test_string_key_may_be_a_guid_or_an_envelope(url):
+    envelope = '{"schema":{"type":"struct","fields":[{"field":"id","type":"string"}]},"payload":{"id":"b"}}'
+    records = [record("braces", {"n": 1}, "{3F2504E0-4F89}"), record("braces", {"n": 2}, envelope, 1)]
+    assert try_sink(JdbcSink, {"connection.url": url, **KEYED}, records).reported == []
+    assert run(url, "SELECT id, n FROM braces ORDER BY n") == [("{3F2504E0-4F89}", 1), ("b", 2)]
+
+
+def test_last_record_wins_when_the_collation_makes_keys_equal(url):
+    records = [record("folded", {"n": n}, key, n) for n, key in enumerate("aAa")]
+    assert try_sink(JdbcSink, {"connection.url": url, **KEYED}, records).reported == []
+    assert run(url, "SELECT n FROM folded WHERE id = 'a'") == [(2,)]
+
+
+def test_debezium_sink_creates_temporal_columns(url):
+    schema = struct_of({"day": debezium.DATE, "at": debezium.MICRO_TIMESTAMP, "zoned": debezium.ZONED_TIMESTAMP, "doc": debezium.JSON})
+    value = {"day": 19_782, "at": 1_709_208_000_000_001, "zoned": "2024-02-29T13:00:00+01:00", "doc": '{"a": 1}'}
+    settings = {"connection.url": url, "schema.evolution": "basic"}
+    assert try_sink(DebeziumJdbcSink, settings, [record("evolved", value, value_schema=schema)]).reported == []
+    (found,) = try_source(JdbcSource, {"connection.url": url, "table.whitelist": "evolved", "mode": "bulk"}, count=1).records
+    noon = datetime(2024, 2, 29, 12, tzinfo=UTC)
+    assert found.value == {"day": noon.date(), "at": noon.replace(microsecond=1), "zoned": noon, "doc": '{"a": 1}'}
+
+
+@pytest.mark.parametrize("mode", ["incrementing", "timestamp+incrementing"])
+def test_rows_that_share_a_number_are_all_read(url, mode):
+    """A join repeats the incrementing column, and a batch may end between such rows. A row without a number is not read."""
+    table = f"joined_{len(mode)}"
+    rows = ", ".join(f"({number}, {line}, '2024-01-01 00:00:00')" for line, number in enumerate((1, 2, 2, 3, 3, 3, 4, "NULL")))
+    run(url, f"CREATE TABLE {table} (id INT, line INT, at TIMESTAMP NULL)", f"INSERT INTO {table} VALUES {rows}")
+    settings = {
+        "connection.url": url, "table.whitelist": table, "mode": mode, "incrementing.column.name": "id", "timestamp.column.name": "at",
+        "batch.max.rows": "2",
+    }  # fmt: skip
+    found = try_source(JdbcSource, settings, count=7).records
+    assert sorted(one.value["line"] for one in found) == list(range(7))
+    assert [one.source_offset["incrementing"] for one in found] == [1, 1, 2, 2, 2, 3, 4]
+
+
+def test_tinyint_is_not_flattened_to_true():
+    with pytest.raises(ValueError, match="neither 0 nor 1"):
+        struct_value(5, BOOLEAN, ColumnValues(UTC))
 
 
 def test_rows_are_changed_and_keyed_as_the_settings_say(url: str) -> None:

@@ -31,7 +31,7 @@ pytestmark = [pytest.mark.processes, pytest.mark.timeout(240)]
 ROWS = 14
 # What each format cannot carry. Connect's own Date and Timestamp have infinity only in the JSON formats.
 LACKS = {"Json": "", "JsonSchema": "nan", "Avro": "", "Protobuf": "logical nulls"}
-JDBC_LACKS = {"Json": "cdc", "JsonSchema": "cdc", "Avro": "cdc infinity", "Protobuf": "cdc infinity"}
+JDBC_LACKS = {"Json": "cdc", "JsonSchema": "cdc nan", "Avro": "cdc infinity", "Protobuf": "cdc infinity nulls"}
 table_numbers = count()
 
 
@@ -136,7 +136,7 @@ def write_with_replay(records, config, rng):
 @pytest.mark.parametrize("kind", ["postgresql", "mariadb", "sqlite"])
 def test_jdbc_source_and_sink_copy_a_table_exactly(databases, kind, converter, rng):
     url, database, _ = databases(kind)
-    tables = Tables(database, samples_for(getattr(column_samples, kind.upper()), f"{LACKS[converter]} {JDBC_LACKS[converter]}"), rng)
+    tables = Tables(database, samples_for(getattr(column_samples, kind.upper()), JDBC_LACKS[converter]), rng)
     tables.insert(1)
     config = {"connection.url": url, "topic.prefix": "t", "mode": "incrementing", "batch.max.rows": "4", "poll.interval.ms": "0"}
     # The types of a query's columns are only known in PostgreSQL.

@@ -15,6 +15,8 @@ from odradek.cli.problems import CommandFailed
 COLUMNS = ("partition", "offset")
 STOP_S: Final = 60.0
 _PAUSE_S: Final = 0.2
+# Parts of the errors that a worker returns while the tasks are stopping or the workers are rebalancing.
+_TRANSIENT: Final = ("must be in the STOPPED state", "haven't stopped completely", "[HTTP 409]")
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -41,17 +43,20 @@ def run(options: argparse.Namespace) -> int:
 def _reset(client: ConnectClient, name: str) -> str:
     state = client.ask("GET", "connectors", name, "status")["connector"]["state"]
     client.ask("PUT", "connectors", name, "stop")
+    try:
+        message = _delete_offsets(client, name)
+    finally:
+        if state != "STOPPED":
+            client.ask("PUT", "connectors", name, "pause" if state == "PAUSED" else "resume")
+    return f"{message}; it is stopped" if state == "STOPPED" else message
+
+
+def _delete_offsets(client: ConnectClient, name: str) -> str:
     end_s = time.monotonic() + STOP_S
     while True:
         try:
-            message = client.ask("DELETE", "connectors", name, "offsets")["message"]
-            break
-        except CommandFailed:
-            # The connector's tasks are still leaving the group.
-            if time.monotonic() > end_s:
+            return str(client.ask("DELETE", "connectors", name, "offsets")["message"])
+        except CommandFailed as error:
+            if time.monotonic() > end_s or not any(part in error.what for part in _TRANSIENT):
                 raise
             time.sleep(_PAUSE_S)
-    if state == "STOPPED":
-        return f"{message}; it is stopped"
-    client.ask("PUT", "connectors", name, "pause" if state == "PAUSED" else "resume")
-    return str(message)

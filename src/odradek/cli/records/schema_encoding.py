@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-import json
 from collections.abc import Callable
+from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final, final
 
+from odradek.base import long_numbers
 from odradek.base.install_hint import install_command
 from odradek.cli.common.chosen_registry import with_versions
 from odradek.cli.problems import CommandFailed, ExitCode
@@ -83,11 +84,13 @@ class SchemaEncoder:
         return self._write(self._data(record), headers)
 
     def _data(self, record: InputRecord) -> Any:
+        if record.is_row:
+            return self._of_row(record.fields)
         if record.fields is not None:
-            return self._of_row(record.fields) if record.is_row else record.fields
+            return _with_all_digits(record)
         text = (record.value or b"").decode("utf-8", "surrogateescape")
         try:
-            return text if self._is_string else json.loads(text)
+            return text if self._is_string else long_numbers.loads(text)
         except ValueError:
             return text
 
@@ -122,7 +125,7 @@ class SchemaEncoder:
             case SchemaType.JSON:
                 from odradek.serde.json_schema_serde import JsonSchemaSerde
 
-                serde = JsonSchemaSerde(self._registry, settings=self._settings)
+                serde = JsonSchemaSerde(self._registry, settings=self._settings, encode=long_numbers.dumps)
                 return lambda data, headers: serde.serialize(self._topic, data, headers=headers)
             case _:
                 return self._protobuf_writer(registered)
@@ -147,6 +150,15 @@ class SchemaEncoder:
         file = FileOfMessages(registered.schema, self._registry.referenced(registered.schema))
         kind, serde = file.class_of(self._message), ProtobufSerde(self._registry, settings=self._settings)
         return lambda data, headers: serde.serialize(self._topic, message_of(kind, data), headers=headers)
+
+
+def _with_all_digits(record: InputRecord) -> Any:
+    """The fields of a record, parsed again if floats may have rounded their numbers."""
+    if record.value is not None and long_numbers.may_have_long_numbers(record.value):
+        with suppress(ValueError):
+            if (exact := long_numbers.loads(record.value)) == record.fields:
+                return exact
+    return record.fields
 
 
 def _missing_library(error: ImportError) -> CommandFailed:

@@ -115,6 +115,7 @@ def _exported(registry: RegistryClient, options: argparse.Namespace) -> Report:
         raise CommandFailed(f"the subjects cannot be read: {subjects}")
     folder: Path = options.folder
     there = {path.name for path in schema_files(folder)} if folder.is_dir() else set()
+    result = "would be written" if options.dry_run else "written"
     rows: list[dict[str, object]] = []
     for subject in sorted(subjects):
         version = versions_of(registry, subject)[-1]
@@ -124,7 +125,7 @@ def _exported(registry: RegistryClient, options: argparse.Namespace) -> Report:
         if not options.dry_run and not is_same:
             write_files(folder, texts)
         there.discard(name)
-        rows.append({"subject": subject, "file": name, "result": "as it was" if is_same else "written", "version": version})
+        rows.append({"subject": subject, "file": name, "result": "as it was" if is_same else result, "version": version})
     report = listing(options.output, _COLUMNS, rows, none="the registry has no subject")
     if there:
         report.notes.append(f"{', '.join(sorted(there))}: not in the registry, left unchanged")

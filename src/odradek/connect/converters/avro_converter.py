@@ -43,6 +43,6 @@ def _without_uuids(value: Any) -> Any:
         return str(value)
     if isinstance(value, dict) and any(isinstance(one, UUID | dict | list) for one in value.values()):
         return {name: _without_uuids(one) for name, one in value.items()}
-    if isinstance(value, list) and value and isinstance(value[0], UUID | dict):
+    if isinstance(value, list) and any(isinstance(one, UUID | dict | list) for one in value):
         return [_without_uuids(one) for one in value]
     return value

@@ -42,6 +42,8 @@ _LOGICAL_NAMES: Final = {
     "time-micros": (TIME_NAME, "int32"),
     "timestamp-millis": (TIMESTAMP_NAME, "int64"),
     "timestamp-micros": (TIMESTAMP_NAME, "int64"),
+    "local-timestamp-millis": (TIMESTAMP_NAME, "int64"),
+    "local-timestamp-micros": (TIMESTAMP_NAME, "int64"),
 }
 _TYPES: Final = frozenset(get_args(TypeName))
 

@@ -178,7 +178,7 @@ class LenientValues:
             return None, None
         if _PAYLOAD in data and (found := self._envelopes.read_by_beginning(data)) is not None:
             return found
-        content = parsed_json(data)
+        content = parsed_json(data, keeps_digits=True)
         if type(content) is dict and content.keys() == _PARTS and _is_schema(content["schema"]):
             return self._envelopes.read(data, content)
         return content, None

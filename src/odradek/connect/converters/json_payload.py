@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from decimal import Decimal
 from typing import Any, Final, NamedTuple, NoReturn
 
+from odradek.base.long_numbers import LongNumber
 from odradek.connect.converters.json_text import number_of, with_quoted_floats
 from odradek.connect.data.errors import DataError
 from odradek.connect.data.logical_types import DECIMAL_NAME, LOGICAL_NAMES, as_base, as_logical
@@ -132,7 +133,7 @@ def _bytes_in(value: Any) -> bytes:
 
 
 def _float_in(value: Any) -> float:
-    is_number = type(value) in (float, int, Decimal) or value in ("NaN", "Infinity", "-Infinity")
+    is_number = type(value) in (float, int, Decimal, LongNumber) or value in ("NaN", "Infinity", "-Infinity")
     return float(value) if is_number else _refuse(value, "a number")
 
 

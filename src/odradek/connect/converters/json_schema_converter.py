@@ -8,16 +8,19 @@ from __future__ import annotations
 
 import json
 from collections.abc import Mapping
-from typing import Any, Final, cast, final, get_args
+from dataclasses import dataclass
+from typing import Any, ClassVar, Final, Self, cast, final, get_args
 
 from odradek.connect.converters.json_payload import PayloadRules, reader_of, writer_of
 from odradek.connect.converters.registry_converter import Change, ReadSchema, RegistryConverter, Serde
 from odradek.connect.data.logical_types import LOGICAL_NAMES
 from odradek.connect.data.schema import Field, Schema, TypeName, replace_schema
+from odradek.connect.plugin.settings import setting, settings_from
 from odradek.serde import registered_schema
 from odradek.serde.json_schema_serde import JsonSchemaSerde
 
 _RULES: Final = PayloadRules()
+_KEEP_NULLS: Final = "ignore.default.for.nullables"
 _TO_JSON: Final[Mapping[str, str]] = {
     "boolean": "boolean", "int8": "integer", "int16": "integer", "int32": "integer", "int64": "integer", "float32": "number",
     "float64": "number", "string": "string", "bytes": "string", "array": "array", "map": "object", "struct": "object",
@@ -26,6 +29,11 @@ _FROM_JSON: Final[Mapping[str, TypeName]] = {"boolean": "boolean", "integer": "i
 # Types that the JSON Schema type alone does not identify.
 _SPELT_OUT: Final = frozenset({"int8", "int16", "int32", "int64", "float32", "float64", "bytes", "map"})
 _TYPES: Final = frozenset(get_args(TypeName))
+
+
+@dataclass(frozen=True, kw_only=True)
+class _NullSettings:
+    ignore_default_for_nullables: bool = setting("Keep null in an optional field that has a default value.", default=False)
 
 
 def json_schema_of(schema: Schema, index: int | None = None) -> dict[str, Any]:
@@ -119,12 +127,22 @@ def _container(content: dict[str, Any], kind: str, own: object) -> Schema | None
 class JsonSchemaConverter(RegistryConverter):
     """Values are schemaless if Connect cannot express their schema."""
 
+    ignored_settings: ClassVar = {name: why for name, why in RegistryConverter.ignored_settings.items() if name != _KEEP_NULLS}
+    _rules = _RULES
+
+    @classmethod
+    def from_config(cls, config: Mapping[str, str], *, is_key: bool) -> Self:
+        """Raises SettingError."""
+        converter = super().from_config({name: text for name, text in config.items() if name != _KEEP_NULLS}, is_key=is_key)
+        converter._rules = PayloadRules(not settings_from(_NullSettings, config).ignore_default_for_nullables)
+        return converter
+
     def _serde(self, schema: Schema | None) -> Serde:
         return JsonSchemaSerde(self._registry, None if schema is None else json_schema_of(schema), self._settings)
 
     def _read_schema(self, registered: registered_schema.Schema) -> ReadSchema:
         schema = schema_of_json(json.loads(registered.text))
-        return ReadSchema(schema, (lambda value: value) if schema is None else reader_of(schema, _RULES))
+        return ReadSchema(schema, (lambda value: value) if schema is None else reader_of(schema, self._rules))
 
     def _change_for_writing(self, schema: Schema) -> Change:
-        return writer_of(schema, _RULES) or (lambda value: value)
+        return writer_of(schema, self._rules) or (lambda value: value)

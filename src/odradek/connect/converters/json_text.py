@@ -16,6 +16,7 @@ from decimal import Decimal
 from typing import Any, Final
 from uuid import UUID, uuid4
 
+from odradek.base import long_numbers
 from odradek.connect.data.errors import DataError
 
 try:
@@ -60,6 +61,8 @@ def _foreign(value: Any) -> object:
             return value.isoformat()
         case Decimal():
             return number_of(value)
+        case long_numbers.LongNumber():
+            return float(value)  # orjson rejects subclasses
         case UUID():
             return str(value)
         case set() | frozenset():
@@ -111,13 +114,15 @@ def document_bytes(value: object) -> bytes:
     return json_bytes(value)
 
 
-def parsed_json(data: bytes, *, has_decimals: bool = False) -> Any:
-    """Parse JSON in any Unicode encoding.
+def parsed_json(data: bytes, *, has_decimals: bool = False, keeps_digits: bool = False) -> Any:
+    """Parse JSON in any Unicode encoding. With `keeps_digits`, a number that a float rounds is a LongNumber.
 
     Raises:
         DataError: the data is not valid JSON.
     """
     try:
+        if keeps_digits and long_numbers.may_have_long_numbers(data):
+            return long_numbers.loads(data)
         return json.loads(data, parse_float=Decimal) if has_decimals else json.loads(data)
     except (ValueError, RecursionError) as error:
         shown = f"{data[:40]!r}{'...' if len(data) > 40 else ''}"

@@ -1,19 +1,25 @@
 """Translates between Protobuf messages and Connect schemas (`ProtobufData.java`).
 
 Connect types that Protobuf lacks are widened to the next larger type. The fields of a `oneof` become sibling fields, of which one is set. A
-recursive message has no Connect schema.
+recursive message has no Connect schema, and neither has one with a decimal that declares no scale.
 """
 
 from __future__ import annotations
 
 import re
 from collections.abc import Callable, Mapping
-from datetime import UTC, date, datetime, time, timedelta
-from decimal import Decimal
 from typing import Any, Final
 
+from odradek.connect.converters.protobuf_logical import (
+    FIELD_META,
+    LOGICAL_NAMES,
+    MESSAGES,
+    field_options,
+    fill_logical,
+    logical_schema,
+    logical_value,
+)
 from odradek.connect.data.errors import DataError
-from odradek.connect.data.logical_types import DATE_NAME, DECIMAL_NAME, TIME_NAME, TIMESTAMP, TIMESTAMP_NAME, as_base, unscaled_bytes
 from odradek.connect.data.schema import BOOLEAN, BYTES, FLOAT64, INT32, INT64, STRING, Field, Schema, TypeName
 
 DEFAULT_NAME: Final = "ConnectDefault1"
@@ -26,7 +32,6 @@ _TO_PROTOBUF: Final[Mapping[str, str]] = {
 _FROM_PROTOBUF: Final[Mapping[int, TypeName]] = {
     1: "int32", 2: "int64", 3: "int64", 4: "int64", 5: "float64", 6: "float32", 7: "boolean", 8: "string",
 }  # fmt: skip
-_TIMESTAMP: Final = "google.protobuf.Timestamp"
 _WRAPPED: Final[Mapping[str, Schema]] = {
     "DoubleValue": FLOAT64, "FloatValue": Schema(type="float32"), "Int64Value": INT64, "UInt64Value": INT64, "Int32Value": INT32,
     "UInt32Value": INT64, "BoolValue": BOOLEAN, "StringValue": STRING, "BytesValue": BYTES,
@@ -47,7 +52,8 @@ def proto_text_of(schema: Schema) -> tuple[str, str]:
     package, _, name = (schema.name or DEFAULT_NAME).rpartition(".")
     package = ".".join(part if part.isidentifier() and part.isascii() else _identifier(part) for part in package.split(".") if part)
     body = _message(schema, _identifier(name))
-    imports = 'import "google/protobuf/timestamp.proto";\n' if f".{_TIMESTAMP}" in body else ""
+    files = [one.file for one in MESSAGES.values() if f".{one.name}" in body] + (["confluent/meta.proto"] if FIELD_META in body else [])
+    imports = "".join(f'import "{file}";\n' for file in files)
     parts = ['syntax = "proto3";\n', f"package {package};\n" if package else "", imports, body]
     return "".join(parts), f"{package}.{_identifier(name)}" if package else _identifier(name)
 
@@ -65,13 +71,13 @@ def _message(schema: Schema, name: str) -> str:
             raise DataError(f"{field.name!r} is not a valid Protobuf field name; rename it with ReplaceField")
         kind = _type(field.schema, f"{_identifier(field.name)}_type".capitalize(), nested)
         label = "optional " if field.schema.is_optional and not kind.startswith(("repeated", "map", ".")) and kind[0].islower() else ""
-        lines.append(f"  {label}{kind} {field.name} = {number};\n")
+        lines.append(f"  {label}{kind} {field.name} = {number}{field_options(field.schema)};\n")
     return f"message {name} {{\n{''.join(nested)}{''.join(lines)}}}\n"
 
 
 def _type(schema: Schema, name: str, nested: list[str]) -> str:
-    if schema.name == TIMESTAMP_NAME:
-        return f".{_TIMESTAMP}"
+    if schema.name in MESSAGES:
+        return f".{MESSAGES[schema.name].name}"
     if schema.type == "struct":
         nested.append(_message(schema, name))
         return name
@@ -101,40 +107,35 @@ def fill_message(message: Any, schema: Schema, value: Mapping[str, Any]) -> Any:
 
 
 def _fill_field(message: Any, field: Field, content: Any) -> None:
-    schema, place = field.schema, getattr(message, field.name)
-    if schema.name == TIMESTAMP_NAME:
-        place.FromDatetime(content)
-    elif schema.type == "struct":
-        place.SetInParent()
-        fill_message(place, schema, content)
+    schema, target = field.schema, getattr(message, field.name)
+    if _is_message(schema):
+        _fill_nested(target, schema, content)
+    elif schema.items is None:
+        setattr(message, field.name, content)
+    elif not _is_message(schema.items):
+        (target.extend if schema.type == "array" else target.update)(content)
     elif schema.type == "array":
-        assert schema.items is not None, "an array schema has an item schema"
         for one in content:
-            if schema.items.type == "struct":
-                fill_message(place.add(), schema.items, one)
-            elif schema.items.name == TIMESTAMP_NAME:
-                place.add().FromDatetime(one)
-            else:
-                place.append(_scalar(schema.items, one))
-    elif schema.type == "map":
-        assert schema.items is not None, "a map schema has a value schema"
-        for key, one in content.items():
-            if schema.items.type == "struct":
-                fill_message(place[key], schema.items, one)
-            else:
-                place[key] = _scalar(schema.items, one)
+            _fill_nested(target.add(), schema.items, one)
     else:
-        setattr(message, field.name, _scalar(schema, content))
+        for key, one in content.items():
+            _fill_nested(target[key], schema.items, one)
 
 
-def _scalar(schema: Schema, value: Any) -> Any:
-    if isinstance(value, Decimal) and schema.name == DECIMAL_NAME:
-        return unscaled_bytes(value, int(schema.parameters.get("scale", "0")))
-    return as_base(schema, value) if schema.name in (DATE_NAME, TIME_NAME) and isinstance(value, date | time) else value
+def _is_message(schema: Schema) -> bool:
+    return schema.type == "struct" or schema.name in MESSAGES
+
+
+def _fill_nested(message: Any, schema: Schema, content: Any) -> None:
+    if schema.name in MESSAGES:
+        fill_logical(message, schema, content)
+    else:
+        message.SetInParent()
+        fill_message(message, schema, content)
 
 
 def schema_of_message(descriptor: Any, depth_left: int = DEPTH_MAX) -> Schema | None:
-    """Return the Connect schema for a message, or None if the message is recursive."""
+    """Return the Connect schema for a message, or None if it has none."""
     if depth_left == 0:
         return None
     fields = []
@@ -161,8 +162,8 @@ def _field_schema(field: Any, depth_left: int) -> Schema | None:
 def _single(field: Any, depth_left: int) -> Schema | None:
     if field.cpp_type == _MESSAGE:
         name = field.message_type.full_name
-        if name == _TIMESTAMP:
-            return TIMESTAMP
+        if name in LOGICAL_NAMES:
+            return logical_schema(field)
         wrapped = _WRAPPED.get(name.removeprefix("google.protobuf.")) if name.startswith("google.protobuf.") else None
         return wrapped or schema_of_message(field.message_type, depth_left)
     if field.cpp_type == _STRING:
@@ -201,8 +202,8 @@ def struct_of_message(message: Any) -> dict[str, Any]:
 def _reader(field: Any) -> Callable[[Any], Any]:
     if field.cpp_type == _MESSAGE:
         name = field.message_type.full_name
-        if name == _TIMESTAMP:
-            return lambda value: datetime(1970, 1, 1, tzinfo=UTC) + timedelta(seconds=value.seconds, microseconds=value.nanos // 1_000)
+        if name in LOGICAL_NAMES:
+            return logical_value
         if name.startswith("google.protobuf.") and name.removeprefix("google.protobuf.") in _WRAPPED:
             return lambda value: value.value
         return struct_of_message

@@ -79,7 +79,11 @@ class ConnectorSettings:
         "Aliases for the predicates used by transformations.", default=(), importance=LOW, group=PREDICATES
     )
     config_action_reload: str = setting(
-        "What to do when an external secret changes.", default="restart", one_of=("none", "restart"), importance=LOW, group=COMMON
+        "What to do when a config provider's value expires. As in Kafka, the values of the built-in providers never expire.",
+        default="restart",
+        one_of=("none", "restart"),
+        importance=LOW,
+        group=COMMON,
     )
     errors_retry_timeout: int = setting(
         "How long to retry a failed operation, in milliseconds; 0 disables retries, and -1 retries forever.",

@@ -94,7 +94,7 @@ def cast_value(value: Any, schema: Schema | None, kind: TypeName) -> Any:
         raise DataError(f"a value of type {type(value).__name__} cannot be cast to {kind}")
     try:
         return _CASTS[kind](value)
-    except (ValueError, TypeError):
+    except (ValueError, TypeError, OverflowError):
         raise DataError(f"Value ({value!r}) was out of range for requested data type {kind}") from None
 
 
@@ -105,6 +105,7 @@ class Cast(PartChange):
     settings_class: ClassVar = CastSettings
 
     def __init__(self, settings: CastSettings) -> None:
+        self.needs_defaults = settings.replace_null_with_default
         self._kinds: dict[str, TypeName] = {}
         self._whole: TypeName | None = None
         for text in settings.spec:

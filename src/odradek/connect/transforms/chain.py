@@ -22,7 +22,7 @@ from odradek.connect.transforms.casting import Cast
 from odradek.connect.transforms.debezium import ByLogicalTableRouter, ExtractNewRecordState
 from odradek.connect.transforms.field_changes import ExtractField, HoistField, InsertField, MaskField, ReplaceField, SetSchemaMetadata
 from odradek.connect.transforms.outbox import EventRouter
-from odradek.connect.transforms.part import Part, PartChange
+from odradek.connect.transforms.part import Part, PartChange, with_defaults
 from odradek.connect.transforms.predicates import HasHeaderKey, Predicate, RecordIsTombstone, TopicNameMatches
 from odradek.connect.transforms.restructuring import Flatten, ValueToKey
 from odradek.connect.transforms.routing import DropHeaders, Filter, HeaderFrom, InsertHeader, RegexRouter, TimestampRouter
@@ -83,7 +83,7 @@ class OfKey:
         part = Part(record.key, record.key_schema)
         if isinstance(self._change, HeaderFrom):
             record = record.with_headers([*record.headers, *self._change.headers_from(part)])
-        return record.with_key(*self._change.change(part, record))
+        return record.with_key(*self._change.change(with_defaults(part) if self._change.needs_defaults else part, record))
 
 
 @final
@@ -97,7 +97,7 @@ class OfValue:
         part = Part(record.value, record.value_schema)
         if isinstance(self._change, HeaderFrom):
             record = record.with_headers([*record.headers, *self._change.headers_from(part)])
-        return record.with_value(*self._change.change(part, record))
+        return record.with_value(*self._change.change(with_defaults(part) if self._change.needs_defaults else part, record))
 
 
 @final

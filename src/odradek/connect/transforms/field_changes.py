@@ -47,6 +47,7 @@ class InsertField(PartChange):
     settings_class: ClassVar = InsertFieldSettings
 
     def __init__(self, settings: InsertFieldSettings) -> None:
+        self.needs_defaults = settings.replace_null_with_default
         named = (
             (settings.topic_field, STRING, "topic"),
             (settings.partition_field, INT32, "partition"),
@@ -103,6 +104,7 @@ class ReplaceField(PartChange):
     settings_class: ClassVar = ReplaceFieldSettings
 
     def __init__(self, settings: ReplaceFieldSettings) -> None:
+        self.needs_defaults = settings.replace_null_with_default
         self._included = frozenset(settings.include or settings.whitelist)
         self._excluded = frozenset(settings.exclude or settings.blacklist)
         self._renamed = pairs_of("renames", settings.renames)
@@ -162,6 +164,7 @@ class MaskField(PartChange):
     settings_class: ClassVar = MaskFieldSettings
 
     def __init__(self, settings: MaskFieldSettings) -> None:
+        self.needs_defaults = settings.replace_null_with_default
         self._masked = frozenset(settings.fields)
         self._replacement = settings.replacement
 
@@ -208,6 +211,7 @@ class ExtractField(PartChange):
     settings_class: ClassVar = ExtractFieldSettings
 
     def __init__(self, settings: ExtractFieldSettings) -> None:
+        self._uses_defaults = settings.replace_null_with_default
         self._path = path_of(settings.field, settings.field_syntax_version)
         self._schemas = BySchema(self._found_schema)
 
@@ -219,8 +223,14 @@ class ExtractField(PartChange):
     def change(self, part: Part, record: ConnectRecord) -> Part:
         schema = None if part.schema is None else self._schemas[part.schema]
         found: Any = part.value if part.value is None else fields_in(part, "ExtractField")
+        current = part.schema
         for name in self._path:
-            found = found.get(name) if isinstance(found, dict) else None
+            current = current and current.by_name[name]
+            if not isinstance(found, dict):
+                return Part(None, schema)
+            found = found.get(name)
+            if found is None and current is not None and self._uses_defaults:
+                found = current.default
         return Part(found, schema)
 
 
@@ -261,6 +271,7 @@ class SetSchemaMetadata(PartChange):
     settings_class: ClassVar = SchemaMetadataSettings
 
     def __init__(self, settings: SchemaMetadataSettings) -> None:
+        self.needs_defaults = settings.replace_null_with_default
         given = {"name": settings.schema_name, "version": settings.schema_version}
         changes: Mapping[str, Any] = {name: value for name, value in given.items() if value is not None}
         self._schemas = BySchema(lambda schema: replace_schema(schema, **changes))

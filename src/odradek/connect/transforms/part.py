@@ -26,6 +26,8 @@ class PartChange:
     """Transforms a key or value, with read-only access to the record. Its settings are an instance of `settings_class`."""
 
     settings_class: ClassVar[type]
+    # Whether the caller applies `with_defaults` to the part before `change`.
+    needs_defaults = False
 
     def __init__(self, settings: Any) -> None:
         raise NotImplementedError
@@ -60,6 +62,15 @@ def fields_in(part: Part, purpose: str) -> Mapping[str, Any]:
     kind = "null" if part.value is None else part.schema.type if part.schema is not None else type(part.value).__name__
     wanted = "a struct" if part.schema is not None else "an object"
     raise DataError(f"only {wanted} has fields, and {purpose} got {kind}{_hint(part)}")
+
+
+def with_defaults(part: Part) -> Part:
+    """Replace the null fields of a struct with their default values, as `replace.null.with.default=true` requires."""
+    value, schema = part
+    if schema is None or not isinstance(value, dict):
+        return part
+    defaults = {one.name: one.schema.default for one in schema.fields if one.schema.default is not None and value.get(one.name) is None}
+    return Part({**value, **defaults}, schema) if defaults else part
 
 
 def _hint(part: Part) -> str:

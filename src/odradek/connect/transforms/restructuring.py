@@ -10,7 +10,7 @@ from odradek.connect.data.errors import DataError
 from odradek.connect.data.record import ConnectRecord
 from odradek.connect.data.schema import Field, Schema, replace_schema, struct_of
 from odradek.connect.plugin.settings import setting
-from odradek.connect.transforms.part import BySchema, Part, PartChange, fields_in, schema_of_field
+from odradek.connect.transforms.part import BySchema, Part, PartChange, fields_in, schema_of_field, with_defaults
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -88,10 +88,12 @@ class ValueToKey:
 
     def __init__(self, settings: ValueToKeySettings) -> None:
         self._names = settings.fields
+        self._uses_defaults = settings.replace_null_with_default
         self._schemas = BySchema(lambda schema: struct_of({name: schema_of_field(schema, name) for name in self._names}))
 
     def apply(self, record: ConnectRecord) -> ConnectRecord | None:
         """The record with its new key."""
-        fields = fields_in(Part(record.value, record.value_schema), "ValueToKey")
+        part = Part(record.value, record.value_schema)
+        fields = fields_in(with_defaults(part) if self._uses_defaults else part, "ValueToKey")
         schema = None if record.value_schema is None else self._schemas[record.value_schema]
         return record.with_key({name: fields.get(name) for name in self._names}, schema)

@@ -15,7 +15,7 @@ from odradek.connect.data.logical_types import timestamp_of
 from odradek.connect.data.record import ConnectHeader, ConnectRecord
 from odradek.connect.data.schema import Schema, replace_schema
 from odradek.connect.plugin.settings import NoSettings, setting
-from odradek.connect.transforms.part import BySchema, Part, PartChange, fields_in, schema_of_field
+from odradek.connect.transforms.part import BySchema, Part, PartChange, fields_in, schema_of_field, with_defaults
 
 _GROUP: Final = re.compile(r"\\(.)|\$(\d)|\$\{(\w+)\}", re.DOTALL)
 
@@ -170,8 +170,11 @@ class HeaderFrom(PartChange):
     def __init__(self, settings: HeaderFromSettings) -> None:
         if len(settings.fields) != len(settings.headers) or not settings.fields:
             raise SettingError("'fields' config must have the same number of elements as 'headers' config.")
-        self._names = dict(zip(settings.fields, settings.headers, strict=True))
+        self._names = settings.fields
+        self._pairs = list(zip(settings.fields, settings.headers, strict=True))
+        self._uses_defaults = settings.replace_null_with_default
         self._is_moving = settings.operation.lower() == "move"
+        self.needs_defaults = self._uses_defaults and self._is_moving
         self._schemas = BySchema(self._left_schema)
 
     def _left_schema(self, schema: Schema) -> Schema:
@@ -183,9 +186,9 @@ class HeaderFrom(PartChange):
 
     def headers_from(self, part: Part) -> Sequence[ConnectHeader]:
         """Build the headers from the configured fields."""
-        fields: Any = fields_in(part, "HeaderFrom")
+        fields: Any = fields_in(with_defaults(part) if self._uses_defaults else part, "HeaderFrom")
         schemas = {} if part.schema is None else part.schema.by_name
-        return [ConnectHeader(header, fields.get(name), schemas.get(name)) for name, header in self._names.items()]
+        return [ConnectHeader(header, fields.get(name), schemas.get(name)) for name, header in self._pairs]
 
     def change(self, part: Part, record: ConnectRecord) -> Part:
         schema = None if part.schema is None else self._schemas[part.schema]

@@ -13,7 +13,7 @@ from odradek.connect.data.logical_types import DATE, DATE_NAME, TIME, TIME_NAME,
 from odradek.connect.data.record import ConnectRecord
 from odradek.connect.data.schema import INT64, STRING, Field, Schema, replace_schema
 from odradek.connect.plugin.settings import setting
-from odradek.connect.transforms.part import BySchema, Part, PartChange, fields_in, schema_of_field
+from odradek.connect.transforms.part import BySchema, Part, PartChange, fields_in
 
 _TARGETS: Final[dict[str, Schema]] = {"string": STRING, "unix": INT64, "date": DATE, "time": TIME, "timestamp": TIMESTAMP}
 _KNOWN_NAMES: Final = frozenset({DATE_NAME, TIME_NAME, TIMESTAMP_NAME})
@@ -35,11 +35,12 @@ class TimestampSettings:
 
 @final
 class TimestampConverter(PartChange):
-    """Null values pass through unchanged."""
+    """Null values pass through unchanged, and so do structs whose schema lacks the field."""
 
     settings_class: ClassVar = TimestampSettings
 
     def __init__(self, settings: TimestampSettings) -> None:
+        self.needs_defaults = settings.replace_null_with_default
         self._name = settings.field
         self._target = settings.target_type.lower()
         if self._target == "string" and not settings.format.strip():
@@ -51,7 +52,6 @@ class TimestampConverter(PartChange):
     def _changed_schema(self, schema: Schema) -> Schema:
         if not self._name:
             return self._schema_like(schema)
-        schema_of_field(schema, self._name)
         fields = [Field(one.name, self._schema_like(one.schema) if one.name == self._name else one.schema) for one in schema.fields]
         return replace_schema(schema, fields=tuple(fields), default=None)
 
@@ -68,6 +68,8 @@ class TimestampConverter(PartChange):
         if not self._name:
             return Part(self._converted(part.value), schema)
         fields = fields_in(part, "TimestampConverter")
+        if schema is not None and self._name not in schema.by_name:
+            return Part(fields, schema)
         return Part({**fields, self._name: self._converted(fields.get(self._name))}, schema)
 
     def _converted(self, value: Any) -> Any:

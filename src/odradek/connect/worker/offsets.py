@@ -27,6 +27,9 @@ from odradek.web.refusal import HttpRefusal
 TOPIC: Final = "kafka_topic"
 PARTITION: Final = "kafka_partition"
 OFFSET: Final = "kafka_offset"
+_GROUP_HAS_MEMBERS: Final = (
+    ErrorCode.NON_EMPTY_GROUP, ErrorCode.UNKNOWN_MEMBER_ID, ErrorCode.GROUP_SUBSCRIBED_TO_TOPIC, ErrorCode.REBALANCE_IN_PROGRESS,
+)  # fmt: skip
 
 
 @final
@@ -47,7 +50,7 @@ class ConnectorOffsets:
             return {"offsets": found}
         try:
             async with Admin(settings=self._client.of_connector(config).admin()) as admin:
-                committed = (await admin.committed_offsets([_group(name)])).single()
+                committed = (await admin.committed_offsets([self._group(name)])).single()
         except ClientError as error:
             raise HttpRefusal(500, f"Failed to read the offsets of connector {name}: {error}") from error
         return {
@@ -85,7 +88,7 @@ class ConnectorOffsets:
         if self._connectors.kind(config) == "sink":
             try:
                 async with Admin(settings=self._client.of_connector(config).admin()) as admin:
-                    (await admin.delete_groups([_group(name)])).single()
+                    (await admin.delete_groups([self._group(name)])).single()
             except Refused as error:
                 if error.code != ErrorCode.GROUP_ID_NOT_FOUND:
                     raise _failed(name, error) from error
@@ -133,26 +136,26 @@ class ConnectorOffsets:
             async with Admin(settings=self._client.of_connector(self._connectors.config(name)).admin()) as admin:
                 errors: dict[TopicPartition, Refused | None] = {}
                 if set_to:
-                    errors |= await admin.commit_offsets(_group(name), set_to)
+                    errors |= await admin.commit_offsets(self._group(name), set_to)
                 if removed:
-                    errors |= await admin.delete_offsets(_group(name), removed)
+                    errors |= await admin.delete_offsets(self._group(name), removed)
         except ClientError as error:
             raise _failed(name, error) from error
         for refused in errors.values():
             if refused is not None:
                 raise _failed(name, refused) from refused
 
-
-def _group(name: str) -> str:
-    return f"{GROUP_PREFIX}{name}"
+    def _group(self, name: str) -> str:
+        """The consumer group of a sink's tasks, which `consumer.override.group.id` can change."""
+        return self._client.of_connector(self._connectors.config(name)).consumer({"group.id": f"{GROUP_PREFIX}{name}"})["group.id"]
 
 
 def _failed(name: str, error: ClientError) -> HttpRefusal:
-    return HttpRefusal(
-        500,
-        f"Failed to alter consumer group offsets for connector {name}: {error}. If the group still has members, wait for them to leave "
-        "and retry",
-    )
+    message = f"Failed to alter consumer group offsets for connector {name}: {error}"
+    if isinstance(error, Refused) and error.code in _GROUP_HAS_MEMBERS:
+        # `odradek connect offsets --reset` retries when it finds these words, which Kafka's message has too.
+        message += ". Either its tasks haven't stopped completely yet or other consumers use the group: wait for them to leave and retry"
+    return HttpRefusal(500, message)
 
 
 def _place(partition: Mapping[str, Any]) -> TopicPartition:

@@ -93,6 +93,8 @@ def struct_value(value: Any, schema: Schema, values: ColumnValues) -> Any:
         case "float64":
             return float(found)
         case "boolean":
+            if found not in (0, 1):
+                raise ValueError("the column is a BOOLEAN or TINYINT(1), but the value is neither 0 nor 1")
             return bool(found)
         case "string" if not isinstance(found, str):
             return str(found) if isinstance(found, UUID | int | float | Decimal) else json_text(found)

@@ -28,10 +28,12 @@ DECIMAL_DIGITS: Final = 65
 DECIMAL_SCALE_MAX: Final = 30
 # MySQL cannot index text of unlimited length.
 KEY_LENGTH: Final = 256
-# By SQLSTATE: connection, transaction rolled back, resources, operator intervention.
-_PASSING_STATES: Final = ("08", "40", "53", "57", "55P03")
-# MySQL error codes: too many connections, lock wait timeout, deadlock, shutdown, cannot connect, server gone, connection lost.
-_PASSING_CODES: Final = frozenset({1040, 1205, 1213, 1053, 2002, 2003, 2006, 2013})
+# By SQLSTATE: connection, transaction rolled back, resources, operator intervention, I/O, lock timeout, read-only as in a failover.
+_PASSING_STATES: Final = ("08", "40", "53", "57", "58", "55P03", "25006")
+# MySQL error codes: too many connections, lock wait timeout, deadlock, shutdown, cannot connect, server gone, connection lost,
+# disk or table full, and read-only.
+_PASSING_CODES: Final = frozenset({1040, 1205, 1213, 1053, 2002, 2003, 2006, 2013, 1021, 1114, 1290, 1792, 1836})
+_PASSING_IN_SQLITE: Final = ("database is locked", "database or disk is full", "disk I/O error", "attempt to write a readonly database")
 
 
 @final
@@ -56,6 +58,7 @@ class Database:
         self.engine: Engine = self.connections.engine
         self.kind = self.engine.dialect.name
         self.is_mysql = self.kind in ("mysql", "mariadb")
+        self.creates_debezium_types = False
         self._tables: dict[tuple[str | None, str], Table] = {}
 
     def close(self) -> None:
@@ -139,6 +142,8 @@ class Database:
 
     def _type_of(self, schema: Schema, *, is_key: bool) -> TypeEngine[Any]:
         """The column type that Confluent's connector uses for a field."""
+        if self.creates_debezium_types and (found := self._debezium_type(schema.name or "")) is not None:
+            return found
         match schema.name:
             case _ if schema.name in (DECIMAL_NAME, VARIABLE_SCALE_DECIMAL.name):
                 scale = min(scale_of(schema), DECIMAL_SCALE_MAX) if schema.name == DECIMAL_NAME else DECIMAL_SCALE_MAX
@@ -168,6 +173,25 @@ class Database:
                 return mysql.LONGBLOB() if self.is_mysql else sqlalchemy.LargeBinary()
         return postgresql.JSONB() if self.kind == "postgresql" else sqlalchemy.JSON()
 
+    def _debezium_type(self, name: str) -> TypeEngine[Any] | None:
+        is_postgresql = self.kind == "postgresql"
+        match name.removeprefix("io.debezium.") if name.startswith("io.debezium.") else "":
+            case "time.Date":
+                return sqlalchemy.Date()
+            case "time.Time" | "time.MicroTime" | "time.NanoTime":
+                return mysql.TIME(fsp=6) if self.is_mysql else sqlalchemy.Time()
+            case "time.Timestamp" | "time.MicroTimestamp" | "time.NanoTimestamp":
+                return mysql.DATETIME(fsp=6) if self.is_mysql else sqlalchemy.DateTime()
+            case "time.ZonedTimestamp":
+                return mysql.DATETIME(fsp=6) if self.is_mysql else sqlalchemy.DateTime(timezone=True)
+            case "time.ZonedTime" if is_postgresql:
+                return postgresql.TIME(timezone=True)
+            case "data.Json":
+                return sqlalchemy.JSON()
+            case "data.Uuid" if is_postgresql:
+                return postgresql.UUID()
+        return None
+
     def as_connect_error(self, error: Exception) -> Exception:
         """A RetriableError for a transient error; any other error unchanged."""
         if not is_passing(error):
@@ -187,7 +211,11 @@ def is_passing(error: Exception) -> bool:
     first = origin.args[0] if origin is not None and origin.args else None
     if isinstance(first, dict):
         return str(first.get("C", "")).startswith(_PASSING_STATES)
-    return first in _PASSING_CODES or "database is locked" in str(first) or str(getattr(origin, "sqlstate", "")).startswith(_PASSING_STATES)
+    return (
+        first in _PASSING_CODES
+        or str(first).startswith(_PASSING_IN_SQLITE)
+        or str(getattr(origin, "sqlstate", "")).startswith(_PASSING_STATES)
+    )
 
 
 def reason_of(error: Exception) -> str:

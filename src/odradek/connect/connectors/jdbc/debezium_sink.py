@@ -98,6 +98,7 @@ class DebeziumJdbcSink(SinkConnector[DebeziumSinkSettings]):
         self._table_format = name[2]
         self._folds_case = "postgresql" in self.settings.connection_url.partition("//")[0] and not self.settings.quote_identifiers
         self._sink = JdbcSink(self.settings.for_jdbc_sink(), self.context)
+        self._sink.creates_debezium_types = True
         await self._sink.open()
 
     async def close(self) -> None:

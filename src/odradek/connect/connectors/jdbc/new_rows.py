@@ -1,7 +1,7 @@
 """Finds the new rows of a table or query by an incrementing column, a timestamp, or both. Every call blocks.
 
-With both, no row is skipped, whatever the batch size. With a timestamp alone, rows with the same timestamp belong together: the offset
-passes a timestamp only with the last of its rows, so a restart repeats rows rather than losing them.
+Rows can share a position, as those of a join do. Such rows come in one batch, and the offset passes the position only with the last of
+them, so a restart repeats rows rather than losing them.
 """
 
 from __future__ import annotations
@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import UTC, date, datetime, time, timedelta
+from decimal import Decimal
 from typing import TYPE_CHECKING, Any, Final, final
 
 from odradek.connect.connectors.jdbc.library import sqlalchemy
@@ -83,51 +84,61 @@ class NewRows:
     def after(self, connection: Connection, position: Position, now: datetime) -> tuple[list[tuple[Row, Position]], bool]:
         """Return the next rows, each with the position after it, and whether more rows are available."""
         statement = self._everything
+        if self._number is not None:
+            statement = statement.where(self._number.is_not(None))
+        if self._moments:
+            statement = statement.where(self._moment < self._bound(now - self._delay))
+        order = ([self._moment] if self._moments else []) + ([] if self._number is None else [self._number])
+        # One more row shows whether the batch would separate rows with the same position.
+        found = self._fetched(connection, statement.where(self._is_after(position)).order_by(*order).limit(self._count_max + 1))
+        has_more = len(found) > self._count_max
+        if has_more:
+            # Defer the rows of the last position to the next batch, or fetch all of them if there are no others.
+            last = found[-1][1]
+            found = [one for one in found if one[1] != last] or self._fetched(connection, statement.where(self._is_at(last)))
+        batch = []
+        for index, (row, own) in enumerate(found):
+            if index + 1 == len(found) or found[index + 1][1] != own:
+                position = own
+            batch.append((row, position))
+        return batch, has_more
+
+    def _is_after(self, position: Position) -> Any:
+        is_past = sqlalchemy.true()
+        if self._number is not None and position.incrementing is not None:
+            is_past = self._number > _number_parameter(position.incrementing)
         if not self._moments:
-            statement = statement.where(self._number.is_not(None)).order_by(self._number)
-            if position.incrementing is not None:
-                statement = statement.where(self._is_past(position.incrementing))
-            rows = self._fetched(connection, statement.limit(self._count_max))
-            return [(row, Position(int(row[self._number.name]))) for row in rows], len(rows) == self._count_max
-        statement = statement.where(self._moment < self._bound(now - self._delay))
-        found, is_more = (self._by_moment if self._number is None else self._by_both)(connection, statement, position)
-        return [({name: value for name, value in row.items() if name != _ROUNDED}, behind) for row, behind in found], is_more
+            return is_past
+        if position.timestamp is None:
+            return sqlalchemy.true()
+        last = self._bound(position.timestamp)
+        if self._number is None:
+            return self._moment > last
+        return sqlalchemy.or_(sqlalchemy.and_(self._moment == last, is_past), self._moment > last)
 
-    def _by_both(self, connection: Connection, statement: Any, position: Position) -> tuple[list[tuple[Row, Position]], bool]:
+    def _is_at(self, position: Position) -> Any:
+        conditions = [] if position.incrementing is None else [self._number == _number_parameter(position.incrementing)]
         if position.timestamp is not None:
-            last = self._bound(position.timestamp)
-            is_later = sqlalchemy.true() if position.incrementing is None else self._is_past(position.incrementing)
-            statement = statement.where(sqlalchemy.or_(sqlalchemy.and_(self._moment == last, is_later), self._moment > last))
-        rows = self._fetched(connection, statement.order_by(self._moment, self._number).limit(self._count_max))
-        return [(row, Position(int(row[self._number.name]), self._moment_of(row))) for row in rows], len(rows) == self._count_max
+            conditions.append(self._moment == self._bound(position.timestamp))
+        return sqlalchemy.and_(*conditions)
 
-    def _by_moment(self, connection: Connection, statement: Any, position: Position) -> tuple[list[tuple[Row, Position]], bool]:
-        if position.timestamp is not None:
-            statement = statement.where(self._moment > self._bound(position.timestamp))
-        rows = self._fetched(connection, statement.order_by(self._moment).limit(self._count_max))
-        is_more = len(rows) == self._count_max
-        if is_more:
-            # More rows may have the last timestamp. Keep them together: defer them to the next batch, or fetch all of them now.
-            last = self._moment_of(rows[-1])
-            whole = [row for row in rows if self._moment_of(row) != last]
-            rows = whole or self._fetched(connection, self._everything.where(self._moment == self._bound(last)))
-        found, passed = [], position.timestamp
-        for index, row in enumerate(rows):
-            own = self._moment_of(row)
-            if index + 1 == len(rows) or self._moment_of(rows[index + 1]) != own:
-                passed = own
-            found.append((row, Position(None, passed)))
-        return found, is_more
+    def _fetched(self, connection: Connection, statement: Any) -> list[tuple[Row, Position]]:
+        """The rows, each with its own position."""
+        found: list[tuple[Row, Position]] = []
+        for raw in connection.execute(statement):
+            row = self._decode(raw)
+            number = None if self._number is None else self._number_of(row)
+            found.append((row, Position(number, self._moment_of(row, raw) if self._moments else None)))
+        return found
 
-    def _is_past(self, number: int) -> Any:
-        return self._number > sqlalchemy.literal(number, sqlalchemy.BigInteger() if abs(number) < 1 << 63 else sqlalchemy.Numeric())
+    def _number_of(self, row: Row) -> int:
+        found = row[self._number.name]
+        if isinstance(found, float | Decimal) and found != int(found):
+            raise ConnectError(f"the incrementing column {self._number.name} has a value that is not an integer")
+        return int(found)
 
-    def _fetched(self, connection: Connection, statement: Any) -> list[Row]:
-        has_rounded = self._is_sqlite and bool(self._moments)
-        return [self._decode(row) | ({_ROUNDED: row[-1]} if has_rounded else {}) for row in connection.execute(statement)]
-
-    def _moment_of(self, row: Row) -> datetime:
-        found = row[_ROUNDED] if self._is_sqlite else next(row[column.name] for column in self._moments if row[column.name] is not None)
+    def _moment_of(self, row: Row, raw: Sequence[Any]) -> datetime:
+        found = raw[-1] if self._is_sqlite else next(row[column.name] for column in self._moments if row[column.name] is not None)
         if isinstance(found, str):
             found = datetime.fromisoformat(found)
         if not isinstance(found, date):
@@ -143,3 +154,7 @@ class NewRows:
         if not isinstance(column_type, sqlalchemy.DateTime | sqlalchemy.Date):
             column_type = sqlalchemy.DateTime()
         return sqlalchemy.literal(self._values.fitted(moment, column_type), column_type)
+
+
+def _number_parameter(number: int) -> Any:
+    return sqlalchemy.literal(number, sqlalchemy.BigInteger() if abs(number) < 1 << 63 else sqlalchemy.Numeric())

@@ -11,6 +11,7 @@ from datetime import date, datetime
 from decimal import Decimal
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, final
 
+from odradek.base.long_numbers import LongNumber
 from odradek.connect.connectors import debezium_types as debezium
 from odradek.connect.connectors.jdbc.column_schemas import UNCONSTRAINED_SCALE
 from odradek.connect.connectors.jdbc.values import ColumnValues, as_json, is_day_count, without_debezium_struct
@@ -130,6 +131,8 @@ class PostgresWriter:
                 return f"\\x{value.hex()}"
             case _, Decimal():
                 return _decimal_text(value)
+            case _, LongNumber():
+                return str(value)
             case _, float():
                 return with_quoted_floats(value)
             case "text" | "varchar" | "bpchar", dict() | list():

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any, Final, final
 
 from odradek.connect.connectors.debezium_types import UNAVAILABLE_VALUE, unavailable_uuid
 from odradek.connect.connectors.jdbc.settings import JdbcSinkSettings
-from odradek.connect.converters.json_text import parsed_json
+from odradek.connect.converters.json_converter import LenientValues
 from odradek.connect.data.errors import DataError
 from odradek.connect.data.inference import inferred_schema
 from odradek.connect.data.record import ConnectRecord
@@ -54,6 +55,7 @@ class RowRules:
         self._settings = settings
         self._mode = settings.pk_mode.lower()
         self._fields = settings.pk_fields
+        self._json = LenientValues()
         self._allowed = frozenset(settings.fields_whitelist)
         # Split the format before substitution, because a dot in a topic name does not separate schema and table.
         self._schema_format, _, self._table_format = settings.table_name_format.rpartition(".")
@@ -105,8 +107,9 @@ class RowRules:
         if key is None:
             raise DataError("pk.mode=record_key needs a key, but this record has none; ValueToKey creates one from its fields")
         if isinstance(key, str) and key.startswith("{"):
-            # The default converter reads keys as strings, and this one contains a JSON object.
-            key, schema = parsed_json(key.encode()), None
+            # The default converter reads keys as strings. This one is a JSON object, perhaps an envelope, or else text such as a GUID.
+            with suppress(DataError):
+                key, schema = self._json.read(record.topic, key.encode(), ())
         if isinstance(key, dict):
             return _chosen(key, (schema or inferred_schema(key)).by_name, self._fields or tuple(key), "key")
         if len(self._fields) != 1:

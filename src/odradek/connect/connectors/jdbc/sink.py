@@ -40,6 +40,8 @@ class JdbcSink(SinkConnector[JdbcSinkSettings]):
     aliases = ("io.confluent.connect.jdbc.JdbcSinkConnector", "io.aiven.connect.jdbc.JdbcSinkConnector")
     ignored_settings: ClassVar[Mapping[str, str]] = SINK_IGNORED
     unsupported_settings: ClassVar[Mapping[str, Unsupported]] = SINK_UNSUPPORTED
+    # Debezium's sink creates temporal and JSON columns for Debezium's types. Confluent's creates integer and text columns.
+    creates_debezium_types = False
 
     @classmethod
     async def validate(cls, settings: JdbcSinkSettings) -> Mapping[str, str]:
@@ -58,6 +60,7 @@ class JdbcSink(SinkConnector[JdbcSinkSettings]):
         """Prepare the sink. The first write connects to the database."""
         settings = self.settings
         self._database = Database(settings.connection_url, settings.connection_user, settings.connection_password, settings.tls_over)
+        self._database.creates_debezium_types = self.creates_debezium_types
         self._database.warn_of_ignored_options(self.context.connector)
         self._rules = RowRules(self.settings)
         values = ColumnValues(zone_named(self.settings.db_timezone))
@@ -98,13 +101,11 @@ class JdbcSink(SinkConnector[JdbcSinkSettings]):
             return []
         except (sqlalchemy.exc.SQLAlchemyError, DataError, OSError) as error:
             self._raise_if_passing(error)
-        # A table may have been altered since its definition was cached.
-        self._database.forget_tables()
         refused = []
         for row in rows:
             try:
                 self._in_transaction([row])
-            except (sqlalchemy.exc.SQLAlchemyError, DataError) as error:
+            except (sqlalchemy.exc.SQLAlchemyError, DataError, OSError) as error:
                 self._raise_if_passing(error)
                 refused.append((row.record, reason_of(error)))
         return refused
@@ -115,10 +116,23 @@ class JdbcSink(SinkConnector[JdbcSinkSettings]):
             raise found from error
 
     def _in_transaction(self, rows: Sequence[Row]) -> None:
-        with self._database.engine.begin() as connection:
-            for batch in self._batches(rows):
-                table, names = self._table(connection, batch)
-                self._statements.execute(connection, table, names, batch)
+        try:
+            with self._connection() as connection, connection.begin():
+                for batch in self._batches(rows):
+                    table, names = self._table(connection, batch)
+                    self._statements.execute(connection, table, names, batch)
+        except Exception:
+            # A table may have been altered since its definition was cached, and the rollback undoes this transaction's own DDL.
+            self._database.forget_tables()
+            raise
+
+    def _connection(self) -> Connection:
+        """Raises ConnectError if the database rejects the connection. That is no fault of a record, so none may be skipped for it."""
+        try:
+            return self._database.engine.connect()
+        except sqlalchemy.exc.SQLAlchemyError as error:
+            self._raise_if_passing(error)
+            raise ConnectError(f"cannot connect to {self._database.shown}: {reason_of(error)}") from error
 
     def _batches(self, rows: Sequence[Row]) -> Iterator[list[Row]]:
         """Group consecutive rows of the same shape, so that rows are written in record order."""

@@ -66,7 +66,7 @@ class JdbcSource(SourceConnector[JdbcSourceSettings]):
     aliases = ("io.confluent.connect.jdbc.JdbcSourceConnector", "io.aiven.connect.jdbc.JdbcSourceConnector")
     ignored_settings: ClassVar[Mapping[str, str]] = SOURCE_IGNORED
     unsupported_settings: ClassVar[Mapping[str, Unsupported]] = SOURCE_UNSUPPORTED
-    # Except in bulk mode. Rows with the same timestamp come in one batch, so they are committed together.
+    # Except in bulk mode. Rows with the same position come in one batch, so they are committed together.
     supports_exactly_once = True
 
     @classmethod

@@ -48,8 +48,10 @@ class Statements:
         keys, rest = [names[field] for field in rows[0].keys], [names[field] for field in fields]
         content = [self._content(connection, table, names, row, fields) for row in rows]
         if mode != "insert":
-            # Only the last record for a key matters, and one statement must not change a row twice.
-            content = list({tuple(map(str, (one[name] for name in keys))): one for one in content}.values())
+            # Only the last record for a key matters, and one statement must not change a row twice. The last records keep their order,
+            # because the database may treat keys as equal that differ here, such as "a" and "A".
+            identities = [tuple(str(one[name]) for name in keys) for one in content]
+            content = [content[index] for index in sorted({key: index for index, key in enumerate(identities)}.values())]
         if self._postgres is not None:
             return self._postgres.execute(connection, table, mode, keys, rest, content)
         if mode in ("insert", "upsert"):

@@ -13,6 +13,7 @@ from typing import Any, Final, final
 from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
 from odradek.base.errors import SettingError
+from odradek.base.long_numbers import LongNumber
 from odradek.connect.connectors import debezium_types as debezium
 from odradek.connect.connectors.jdbc.connecting import JsonText
 from odradek.connect.connectors.jdbc.library import mysql, sqlalchemy
@@ -90,6 +91,12 @@ class ColumnValues:
         try:
             if isinstance(column_type, mysql.BIT):
                 return int.from_bytes(value, "little") if isinstance(value, bytes) else int(value)
+            if (
+                isinstance(column_type, mysql.TINYINT | mysql.SMALLINT | mysql.MEDIUMINT | mysql.INTEGER | mysql.BIGINT)
+                and isinstance(value, float | Decimal)
+                and value != int(value)
+            ):
+                raise ValueError("it is not an integer")  # MySQL would round it, even in strict mode
             return self.converted(value, wanted, schema, has_zone=bool(getattr(column_type, "timezone", False)))
         except (ValueError, TypeError, ArithmeticError) as error:
             raise DataError(f"a column of type {column_type} cannot hold {value!r:.80}: {error}") from error
@@ -114,6 +121,8 @@ class ColumnValues:
             return Decimal(str(value))
         if wanted is str and isinstance(value, dict | list | Decimal):
             return f"{value:f}" if isinstance(value, Decimal) else json_text(value)
+        if wanted is str and isinstance(value, LongNumber):
+            return str(value)
         if wanted is bytes and isinstance(value, str):
             return value.encode()
         return value
