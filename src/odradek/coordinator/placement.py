@@ -9,20 +9,12 @@ from __future__ import annotations
 from functools import lru_cache
 from typing import Final
 
+from odradek.base.java_hashes import java_string_hash
+
 # The size of the LRU cache. Hashing a 40-character name takes 14 µs of the 133 µs of a commit.
 PLACES_KEPT_MAX: Final = 8_192
 
-_WRAP = 1 << 32
 _SIGN = 1 << 31
-
-
-def java_string_hash(text: str) -> int:
-    """`String.hashCode`, as a signed 32-bit number."""
-    units = text.encode("utf-16-be", "surrogatepass")
-    value = 0
-    for position in range(0, len(units), 2):
-        value = (31 * value + (units[position] << 8 | units[position + 1])) % _WRAP
-    return value - _WRAP if value >= _SIGN else value
 
 
 @lru_cache(maxsize=PLACES_KEPT_MAX)

@@ -12,6 +12,8 @@ from odradek.broker.metrics.address import MetricsAddress
 from odradek.protocol.messages.consumer_group_describe import ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse
 from odradek.protocol.messages.consumer_group_heartbeat import ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse
 from odradek.protocol.messages.create_acls import AclCreation, CreateAclsRequest, CreateAclsResponse
+from odradek.protocol.messages.join_group import JoinGroupRequest, JoinGroupRequestProtocol, JoinGroupResponse
+from odradek.protocol.messages.offset_fetch import OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchResponse
 from odradek.protocol.messages.streams_group_describe import StreamsGroupDescribeRequest, StreamsGroupDescribeResponse
 from odradek.protocol.messages.streams_group_heartbeat import StreamsGroupHeartbeatResponse
 from odradek.protocol.messages.update_features import FeatureUpdateKey, UpdateFeaturesRequest, UpdateFeaturesResponse
@@ -121,3 +123,29 @@ def test_failed_creation_is_reported_and_a_group_survives_a_restart():
             "Stable": 1,
             "NotReady": 1,
         }
+
+
+@pytest.mark.parametrize("protocol", ["consumer", "streams"])
+def test_join_of_a_former_classic_member_leaves_an_empty_group_and_its_offsets_alone(protocol):
+    with NodeInProcess(SETTINGS) as node, closing(ClusterWork("127.0.0.1", node.port)) as work:
+        work.create_topic("in", 2)
+        work.commit("app", "in", {0: 7})
+        if protocol == "consumer":
+            work.join_consumer("app", ["in"], "a")
+            work.leave_consumer("app", "a")
+        else:
+            heartbeat(node, streams_join("app", "a", [subtopology("0", ["in"])]))
+            heartbeat(node, streams_beat("app", "a", -1))
+        join = JoinGroupRequest(
+            group_id="app",
+            session_timeout_ms=10_000,
+            member_id="former",
+            protocol_type="consumer",
+            protocols=[JoinGroupRequestProtocol("range", b"")],
+        )
+
+        assert ask(node, join, JoinGroupResponse, 9).error_code == ErrorCode.UNKNOWN_MEMBER_ID
+
+        fetch = OffsetFetchRequest(groups=[OffsetFetchRequestGroup(group_id="app", topics=None)])
+        (fetched,) = ask(node, fetch, OffsetFetchResponse, 8).groups
+        assert [partition.committed_offset for topic in fetched.topics for partition in topic.partitions] == [7]

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import pytest
 
+from odradek.cli.group import any_type
 from odradek.cli.main import main
 from odradek.cli.problems import ExitCode
+from odradek.client.errors import OperationTimedOut
 from tests.broker.groups.test_streams_group_requests import heartbeat
 from tests.broker.share_state.share_wire import ShareWire
 from tests.cli.conftest import SETTINGS, CommandResult
@@ -126,3 +128,18 @@ def test_kafka_streams_groups(node, work, shell, script):
     assert script("streams", "--delete-offsets --group app --all-input-topics").table[-1] == ["orders", "1", "Successful"]
     assert "'foreign-changelog' is not inferred as internal" in script("streams", "--delete --group app --delete-all-internal-topics").out
     assert changelogs() == ["foreign-changelog"]
+
+
+def test_missing_group_is_not_requested_with_apis_that_older_brokers_never_serve(shell, monkeypatch):
+    async def unavailable(*_):
+        raise OperationTimedOut("the last error was COORDINATOR_NOT_AVAILABLE")
+
+    monkeypatch.setattr(any_type, "_describe_share_groups", unavailable)
+    assert "GROUP_ID_NOT_FOUND" in shell("group", "describe", "new").err
+    assert shell("group", "reset-offsets", "new", "--topic", "orders", "--to-earliest", "--yes").code == ExitCode.DONE
+
+
+def test_missing_group_is_not_blamed_on_a_disabled_protocol(capsys):
+    with NodeInProcess(SETTINGS | {"group.coordinator.rebalance.protocols": "classic"}) as classic:
+        main(["group", "describe", "absent", "--bootstrap-server", f"127.0.0.1:{classic.port}"])
+    assert "Group absent not found." in capsys.readouterr().err

@@ -28,7 +28,7 @@ async def describe_groups(cluster: ClusterView | AdminClient, group_ids: Collect
     """Describe groups of any type. Each describe API reports a group of another type as not found, so they are tried in turn."""
     outcomes = await cluster.describe_groups(group_ids)
     for describe in (_describe_share_groups, describe_streams_groups):
-        missing = [group_id for group_id, error in outcomes.refused.items() if _has_code(error, ErrorCode.GROUP_ID_NOT_FOUND)]
+        missing = [group_id for group_id, error in outcomes.refused.items() if _may_have_other_type(group_id, error)]
         if not missing:
             break
         try:
@@ -79,8 +79,12 @@ async def share_starts(admin: AdminClient, group_ids: Collection[str]) -> dict[s
     }
 
 
-def _has_code(error: ClientError, code: ErrorCode) -> bool:
-    return isinstance(error, BrokerError) and error.code == code
+def _may_have_other_type(group_id: str, error: ClientError) -> bool:
+    """Only the message distinguishes a group of another type from a missing group.
+
+    A missing group is not requested again: older Odradek brokers advertise the other describe APIs but fail them with a retriable error.
+    """
+    return isinstance(error, BrokerError) and error.code == ErrorCode.GROUP_ID_NOT_FOUND and error.message != f"Group {group_id} not found."
 
 
 async def _describe_share_groups(

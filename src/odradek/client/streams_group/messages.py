@@ -9,6 +9,7 @@ from itertools import groupby
 from typing import final
 
 from odradek.base.identifiers import TopicPartition
+from odradek.base.java_hashes import in_bucket_order, in_hash_map_order, java_string_hash
 from odradek.protocol.messages import streams_group_heartbeat as heartbeat
 
 # A subtopology id and a partition.
@@ -69,12 +70,17 @@ class StreamsAssignment:
 
 
 def topology_message(subtopologies: Iterable[StreamsSubtopology]) -> heartbeat.Topology:
-    """Sort everything as Java's client does, because the coordinator compares the members' topologies list by list."""
-    return heartbeat.Topology(0, [_subtopology(one) for one in sorted(subtopologies, key=lambda one: one.subtopology_id)])
+    """Order everything as Java's client does, because Apache Kafka compares the members' topologies list by list."""
+    ordered = sorted(subtopologies, key=lambda one: one.subtopology_id)
+    copartitioned_count = sum(len(group) for one in ordered for group in one.copartition_groups)
+    return heartbeat.Topology(0, [_subtopology(one, copartitioned_count) for one in ordered])
 
 
-def _subtopology(subtopology: StreamsSubtopology) -> heartbeat.Subtopology:
+def _subtopology(subtopology: StreamsSubtopology, copartitioned_count: int) -> heartbeat.Subtopology:
     sources, repartitions = sorted(subtopology.source_topics), sorted(subtopology.repartition_sources)
+    # Java keeps each copartition group in a hash set, and all groups in a hash set that is sized for the number of their topics.
+    groups = [in_hash_map_order(sorted(group)) for group in subtopology.copartition_groups]
+    groups = in_bucket_order(groups, lambda group: sum(map(java_string_hash, group)), copartitioned_count)
     return heartbeat.Subtopology(
         subtopology_id=subtopology.subtopology_id,
         source_topics=sources,
@@ -83,10 +89,10 @@ def _subtopology(subtopology: StreamsSubtopology) -> heartbeat.Subtopology:
         state_changelog_topics=_topics(subtopology.changelogs),
         copartition_groups=[
             heartbeat.CopartitionGroup(
-                source_topics=[index for index, name in enumerate(sources) if name in group],
-                repartition_source_topics=[index for index, name in enumerate(repartitions) if name in group],
+                source_topics=[sources.index(name) for name in group if name in sources],
+                repartition_source_topics=[repartitions.index(name) for name in group if name in repartitions],
             )
-            for group in subtopology.copartition_groups
+            for group in groups
         ],
     )
 

@@ -9,38 +9,18 @@ from __future__ import annotations
 import json
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from typing import Any, Final, final
+from typing import Any, final
 
+from odradek.base.java_hashes import in_hash_map_order
 from odradek.base.json_value import compact_json
 from odradek.connect.core.configs import Written
-
-# `HashMap.DEFAULT_INITIAL_CAPACITY`. A map resizes when it is more than three quarters full, which changes its order.
-_BUCKETS: Final = 16
-_LOAD: Final = 0.75
 
 Fields = Mapping[str, Any]
 
 
-def java_hash(text: str) -> int:
-    """Java's `String.hashCode`, as an unsigned number."""
-    found = 0
-    encoded = text.encode("utf-16-be", "surrogatepass")
-    for index in range(0, len(encoded), 2):
-        found = (31 * found + (encoded[index] << 8 | encoded[index + 1])) & 0xFFFFFFFF
-    return found
-
-
 def in_java_order(fields: Fields) -> dict[str, Any]:
     """Return the fields in the iteration order of a Java HashMap."""
-    buckets = _BUCKETS
-    while len(fields) > buckets * _LOAD:
-        buckets *= 2
-
-    def bucket(name: str) -> int:
-        hashed = java_hash(name)
-        return (hashed ^ hashed >> 16) & (buckets - 1)
-
-    return {name: fields[name] for name in sorted(fields, key=bucket)}
+    return {name: fields[name] for name in in_hash_map_order(fields)}
 
 
 @final

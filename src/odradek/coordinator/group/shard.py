@@ -137,11 +137,14 @@ class GroupShard:
         without_repeated_protocols(request)
         group = self._groups.get(request.group_id)
         if group is not None and group.type_name in ("consumer", "streams") and group.is_empty:
+            if request.member_id:
+                # A member of an earlier group creates no group. Deleting this one would leave its offsets without a group.
+                return Outcome.respond(ticket, refused_join(ErrorCode.UNKNOWN_MEMBER_ID, request.member_id))
             # The empty group becomes a classic group and keeps its offsets.
             tombstones = self._tombstones_of_group(group)
             self._groups.remove(request.group_id)
             outcome = Outcome(tombstones)
-            outcome.add(self._join.decide(ticket, request, caller, now))
+            outcome.add(self._join.create(ticket, request, caller, now))
             return outcome
         if isinstance(group, ConsumerGroup):
             return self._mixed.join(group, ticket, request, caller, now)

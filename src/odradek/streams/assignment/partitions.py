@@ -44,7 +44,7 @@ class SubtopologyTopics:
     repartition_sources: Mapping[str, InternalTopic] = field(default_factory=dict)
     repartition_sinks: frozenset[str] = frozenset()
     changelogs: Mapping[str, InternalTopic] = field(default_factory=dict)
-    source_changelogs: frozenset[str] = frozenset()
+    source_changelogs: Mapping[str, InternalTopic] = field(default_factory=dict)
     copartition_groups: tuple[frozenset[str], ...] = ()
 
 

@@ -28,8 +28,6 @@ log = logging.getLogger("odradek.streams")
 
 # The coordinator may learn of a new source topic later than this instance. This is two default heartbeat intervals, as in Java.
 _MISSING_SOURCE_MS_MAX: Final = 10_000
-# A source topic that serves as a changelog is listed as one, so that its tasks get standbys. It exists, so these configs have no effect.
-_SOURCE_CHANGELOG: Final = InternalTopic({"cleanup.policy": "compact", "message.timestamp.type": "CreateTime"})
 
 
 @final
@@ -166,6 +164,7 @@ def _subtopology(topics: SubtopologyTopics, replication_factor: int) -> StreamsS
         source_topics=topics.source_topics,
         repartition_sources=internal(topics.repartition_sources),
         repartition_sinks=topics.repartition_sinks,
-        changelogs=internal({**topics.changelogs, **dict.fromkeys(topics.source_changelogs, _SOURCE_CHANGELOG)}),
+        # A source topic that serves as a changelog is listed as one, so that its tasks get standbys. Its configs only have to equal Java's.
+        changelogs=internal({**topics.changelogs, **topics.source_changelogs}),
         copartition_groups=topics.copartition_groups,
     )

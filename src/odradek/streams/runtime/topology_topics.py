@@ -35,6 +35,6 @@ def _topics_of(part: SubTopology, repartitions: frozenset[str], settings: Stream
         repartition_sources={topic: InternalTopic(repartition_settings, count) for topic, count in part.repartition_sources.items()},
         repartition_sinks=repartitions.intersection(part.sink_topics),
         changelogs={topic: changelog(store) for store, topic in part.changelogs.items() if topic not in part.source_topics},
-        source_changelogs=frozenset(part.changelogs.values()).intersection(part.source_topics),
+        source_changelogs={topic: changelog(store) for store, topic in part.changelogs.items() if topic in part.source_topics},
         copartition_groups=part.copartition_groups,
     )

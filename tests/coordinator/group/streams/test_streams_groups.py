@@ -158,6 +158,27 @@ def test_repartition_topic_takes_the_count_of_its_copartition_group():
     assert {topic.name: topic.partitions for topic in result.topics} == {"first": 6, "second": 6, "joined": 6}
 
 
+def test_order_of_copartitioned_topics_is_not_a_topology_change():
+    def join(member_id, *groups):
+        joining = subtopology("0", ["in", "other", "store"])
+        joining.copartition_groups = [CopartitionGroup(source_topics=group) for group in groups]
+        return scenario.join(member_id, [joining]).error_code
+
+    scenario = StreamsScenario()
+    assert [join("a", [1, 0], [2]), join("b", [2], [0, 1]), join("c", [0], [1, 2])] == [0, 0, ErrorCode.INVALID_REQUEST]
+
+
+def test_member_revokes_the_tasks_of_a_topic_that_was_recreated_with_fewer_partitions():
+    scenario = StreamsScenario()
+    scenario.join("a", [subtopology("0", ["in"])])
+    scenario.delete_topic("in")
+    scenario.create_topic("in", 2)
+
+    assert [tasks_text(scenario.beat("a", "0_0 0_1 0_2 0_3").active_tasks) for _ in range(2)] == ["0_0 0_1"] * 2
+    assert scenario.beat("a", "0_0 0_1").error_code == 0
+    assert scenario.beat("a", "0_0 0_1 0_2").error_code == ErrorCode.INVALID_REQUEST
+
+
 @pytest.mark.parametrize("seed", range(20))
 def test_sticky_assignment_is_complete_and_stable(seed):
     rng = random.Random(seed)

@@ -70,7 +70,8 @@ class DescribeGroups:
         for group in response.groups:
             if group.error_code in (ErrorCode.GROUP_ID_NOT_FOUND, ErrorCode.UNSUPPORTED_VERSION):
                 # This message explains why the group was not found, which the next response may not do.
-                self._not_found_message_of_classic[group.group_id] = group.error_message
+                is_not_found = group.error_code == ErrorCode.GROUP_ID_NOT_FOUND
+                self._not_found_message_of_classic[group.group_id] = group.error_message if is_not_found else None
                 api_result.is_next_at_once = True
             elif group.error_code != ErrorCode.NONE:
                 api_result.add_error(group.group_id, group.error_code, group.error_message, AT_COORDINATOR)

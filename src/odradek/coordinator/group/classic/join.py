@@ -45,17 +45,21 @@ class ClassicJoin:
         found = self._groups.get(request.group_id)
         if found is None and request.member_id != NO_MEMBER_ID:
             return Outcome.respond(ticket, refused_join(ErrorCode.UNKNOWN_MEMBER_ID, request.member_id))
-        is_new_group = found is None
         if found is None:
             if len(self._groups) >= self._settings().groups_max:
                 return Outcome.respond(ticket, refused_join(ErrorCode.GROUP_MAX_SIZE_REACHED, request.member_id))
-            found = ClassicGroup(request.group_id, now.wall_ms)
-            self._groups.put(found)
+            return self.create(ticket, request, caller, now)
         assert isinstance(found, ClassicGroup), "a join to a group of another type is handled elsewhere"
-        outcome = self._enter(found, ticket, request, caller, now)
-        if is_new_group and not outcome.records:
+        return self._enter(found, ticket, request, caller, now)
+
+    def create(self, ticket: Ticket, request: JoinGroupRequest, caller: Caller, now: Moment) -> Outcome:
+        """Create the group, even if the member is then rejected."""
+        group = ClassicGroup(request.group_id, now.wall_ms)
+        self._groups.put(group)
+        outcome = self._enter(group, ticket, request, caller, now)
+        if not outcome.records:
             # Persist the new group, so that its id stays taken after a coordinator change.
-            outcome.records.append(found.record_of_name())
+            outcome.records.append(group.record_of_name())
         return outcome
 
     def _enter(self, group: ClassicGroup, ticket: Ticket, request: JoinGroupRequest, caller: Caller, now: Moment) -> Outcome:

@@ -12,8 +12,9 @@ from typing import Final, final
 
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import RequestRefused
+from odradek.base.java_hashes import in_hash_map_order
 from odradek.coordinator.group.streams.status import StatusCode
-from odradek.coordinator.group.streams.topology import InternalTopic, Subtopology, Topology, in_hash_map_order, input_topics
+from odradek.coordinator.group.streams.topology import InternalTopic, Subtopology, Topology, input_topics
 from odradek.metadata.image import MetadataImage
 
 # An assignment is written in one batch, with at least 12 bytes per task, so a larger one would not fit in the default batch size.

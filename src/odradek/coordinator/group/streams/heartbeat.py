@@ -93,7 +93,8 @@ class Heartbeat:
         """Update the group epoch and the target assignment, and reconcile the member."""
         group = self._group
         if configured.is_ready and self._owned is not None:
-            _check_tasks(self._owned, configured.task_counts)
+            # After a topic was recreated with fewer partitions, a member still lists tasks that no longer exist until it has revoked them.
+            _check_tasks(self._owned - self.member.assigned - self.member.pending_revocation, configured.task_counts)
         epoch = self._group_epoch(configured)
         target_epoch, target = group.target_epoch, group.target_of(self.member.member_id)
         if is_initial_delay_active:

@@ -2,17 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping
-from typing import Final, final
+from collections.abc import Mapping
+from copy import copy
+from typing import final
 
-from odradek.coordinator.placement import java_string_hash
+from odradek.base.java_hashes import in_hash_map_order
 from odradek.protocol.internal_records import group as records
 from odradek.protocol.messages import streams_group_heartbeat as heartbeat
 
 Subtopology = records.Subtopology
 InternalTopic = records.StreamsGroupTopologyValueTopicInfo
-
-_HASH_MAP_BUCKETS_MIN: Final = 16
 
 
 @final
@@ -37,26 +36,26 @@ class Topology:
         return cls(records.StreamsGroupTopologyValue(topology.epoch, [_subtopology(one) for one in topology.subtopologies]))
 
     def is_same_as(self, other: Topology) -> bool:
-        """Compare two topologies, ignoring the order of their subtopologies."""
-        return self.epoch == other.epoch and self.subtopologies == other.subtopologies
+        """Compare two topologies, ignoring the order of their subtopologies and copartition groups, and the order within those groups.
+
+        Java's client lists copartition groups in hash table order, which other clients cannot always reproduce.
+        """
+        return self.epoch == other.epoch and self._normalized() == other._normalized()
+
+    def _normalized(self) -> dict[str, Subtopology]:
+        normalized = {key: copy(one) for key, one in self.subtopologies.items()}
+        for one in normalized.values():
+            groups = sorted(
+                (sorted(group.source_topics), sorted(group.source_topic_regex), sorted(group.repartition_source_topics))
+                for group in one.copartition_groups
+            )
+            one.copartition_groups = [records.CopartitionGroup(*group) for group in groups]
+        return normalized
 
 
 def input_topics(subtopology: Subtopology) -> list[str]:
     """Return the source topics and the repartition source topics."""
     return [*subtopology.source_topics, *(topic.name for topic in subtopology.repartition_source_topics)]
-
-
-def in_hash_map_order(keys: Collection[str]) -> list[str]:
-    """Return `keys` in the iteration order of a `java.util.HashMap` into which they were inserted one by one."""
-    buckets = _HASH_MAP_BUCKETS_MIN
-    while 4 * len(keys) > 3 * buckets:
-        buckets *= 2
-
-    def bucket_of(key: str) -> int:
-        value = java_string_hash(key) & 0xFFFF_FFFF
-        return (value ^ value >> 16) % buckets
-
-    return sorted(keys, key=bucket_of)
 
 
 def _subtopology(sent: heartbeat.Subtopology) -> Subtopology:
