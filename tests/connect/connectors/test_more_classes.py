@@ -100,7 +100,7 @@ def test_datagen_follows_a_custom_schema_and_resumes():
     schema = {"type": "record", "name": "r", "fields": [{"name": name, "type": kind} for name, kind in types.items()]}
     config = {"kafka.topic": "t", "schema.string": json.dumps(schema), "schema.keyfield": "id", "max.interval": "0", "iterations": "4"}
     records = try_source(SampleSource, config, count=4).records
-    assert [one.key for one in records] == ["10", "15", "20", "10"]
+    assert [one.key for one in records] == [10, 15, 20, 10]
     for one in records:
         assert re.fullmatch(pattern, one.value["code"])
         assert (Decimal(1) <= one.value["price"] < 2, one.value["tags"]) == (True, ["x", "x"])

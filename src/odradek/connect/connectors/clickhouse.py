@@ -6,12 +6,14 @@ replicated table drops a retried insert. Batches can have other boundaries after
 
 from __future__ import annotations
 
+import re
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
-from typing import ClassVar, final
+from typing import ClassVar, Final, final
 from urllib.parse import urlencode
+from uuid import uuid4
 
-from odradek.base.errors import OdradekError
+from odradek.base.errors import OdradekError, SettingError
 from odradek.base.identifiers import TopicPartition
 from odradek.connect.connectors.clickhouse_state import Insert, InsertStates
 from odradek.connect.connectors.http_server import BUSY, HttpServer, Patience, Response, ServerUnreachable, tls_of, tls_problems, tls_stores
@@ -23,6 +25,12 @@ from odradek.connect.plugin.compatibility import Unsupported, each
 from odradek.connect.plugin.connector import SinkConnector
 from odradek.connect.plugin.errors import ConnectError, RetriableError
 from odradek.connect.plugin.settings import Password, setting
+
+# The first version with insert_deduplication_token.
+_TOKEN_VERSION: Final = (22, 2)
+# Errors in a row that ClickHouse can return with status 500: values that cannot be parsed or converted, and violated constraints.
+_ROW_ERROR: Final = re.compile(rb"Code: (?:25|69|70|130|131|349|407|467|469|675|676|691)\.")
+_IN_VIEW: Final = b"while pushing to view"
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -95,20 +103,24 @@ class ClickHouseSink(SinkConnector[ClickHouseSettings]):
 
     @classmethod
     async def validate(cls, settings: ClickHouseSettings) -> Mapping[str, str]:
-        """Check the TLS settings."""
-        return tls_problems(settings, settings.stores, [settings.url])
+        """Check the TLS settings, and for `exactlyOnce` the server's version if the server is reachable."""
+        if (problems := tls_problems(settings, settings.stores, [settings.url])) or not settings.exactlyOnce:
+            return problems
+        try:
+            async with _server_of(settings, retries=0) as server:
+                response = await server.ask("POST", f"/?{urlencode({'query': 'SELECT version()'})}", b"")
+        except (ServerUnreachable, SettingError):
+            return {}  # the task reports it
+        found = re.match(r"(\d+)\.(\d+)", response.shown)
+        if response.status == 200 and (found is None or (int(found[1]), int(found[2])) < _TOKEN_VERSION):
+            return {"exactlyOnce": f"exactlyOnce=true needs ClickHouse 22.2 or later, but the server's version is {response.shown!r}"}
+        return {}
 
     async def open(self) -> None:
         """Prepare the requests."""
         settings = self.settings
         self._tables = _pairs(settings.topic2TableMap)
-        self._server = HttpServer(
-            [settings.url],
-            patience=Patience(read_s=settings.timeoutSeconds, retries=settings.retryCount),
-            headers={"X-ClickHouse-User": settings.username, "X-ClickHouse-Key": str.__str__(settings.password or "")},
-            tls=tls_of(settings, settings.stores, [settings.url]),
-            busy=BUSY | {500},
-        )
+        self._server = _server_of(settings, retries=settings.retryCount)
         self._states: InsertStates | None = None
         # DLQ records are retried out of order, and were never inserted.
         if settings.exactlyOnce and not self.context.is_dlq_retry:
@@ -163,50 +175,83 @@ class ClickHouseSink(SinkConnector[ClickHouseSettings]):
                 f"{key} was inserted up to offset {last.last}, but has newer records before that offset, so the topic was recreated. "
                 f"Delete that key from the table {self.settings.zkDatabase}."
             )
+        # Held rows are kept until everything is inserted, because a retry passes only the rows of the current poll.
+        pending = self._held.get((table, partition), {}) | {row.offset or 0: row for row in rows}
         if not last.is_done:
             # The unfinished insert must be repeated with exactly its rows, which can arrive in several polls.
-            held = self._held.setdefault((table, partition), {})
-            held |= {row.offset or 0: row for row in rows if last.first <= (row.offset or 0) <= last.last}
-            if (rows[-1].offset or 0) < last.last:
+            repeated = {offset: row for offset, row in pending.items() if last.first <= offset <= last.last}
+            if max(pending) < last.last:
+                self._held[table, partition] = repeated
                 return
-            if held:
-                await self._insert(table, list(held.values()), key, span=(last.first, last.last))
-            del self._held[table, partition]
-        if new := [row for row in rows if (row.offset or 0) > last.last]:
+            if repeated:
+                await self._insert(table, list(repeated.values()), key, span=(last.first, last.last))
+        if new := [row for offset, row in pending.items() if offset > last.last]:
             await self._insert(table, new, key)
+        self._held.pop((table, partition), None)
 
     async def _insert(self, table: str, rows: Sequence[ConnectRecord], key: str | None, span: tuple[int, int] | None = None) -> None:
         """With a `key`, the insert is recorded in the state table. `span` is the offset range of an insert that is repeated."""
         first, last = span or (rows[0].offset or 0, rows[-1].offset or 0)
+        newest_ms = max(row.timestamp or -1 for row in rows)
         if self._states is not None and key is not None:
-            newest_ms = max((await self._states.last(key)).newest_ms, *(row.timestamp or -1 for row in rows))
+            newest_ms = max((await self._states.last(key)).newest_ms, newest_ms)
             await self._states.store(key, Insert(first, last, False, newest_ms))
+        # The timestamp distinguishes a retry from the same offsets of a recreated topic or of another cluster.
+        token = f"{rows[0].original_topic}-{rows[0].original_partition}-{first}-{last}{f'-{newest_ms}' if newest_ms >= 0 else ''}"
+        if self.context.is_dlq_retry:
+            # DLQ records without context headers all have offset 0.
+            token += f"-{uuid4().hex}"
         options = {
             "date_time_input_format": "best_effort",
-            "insert_deduplication_token": f"{rows[0].original_topic}-{rows[0].original_partition}-{first}-{last}",
+            "insert_deduplication_token": token,
             **_pairs(self.settings.clickhouseSettings),
             # An asynchronous insert is not deduplicated, and may be acknowledged before it is written.
             **({} if key is None else {"async_insert": "0", "insert_deduplicate": "1"}),
         }
-        body = b"".join([json_bytes(one.value) + b"\n" for one in rows])
-        response = await self._execute(f"INSERT INTO {_quoted(self.settings.database, table)} FORMAT JSONEachRow", options, body)
-        if response.status in (401, 403, 404):
-            raise ConnectError(f"ClickHouse rejected the request: HTTP status {response.status} {response.shown}")
-        if response.status >= 300 and len(rows) > 1:
+        rejection = await self._send(table, rows, options)
+        if rejection is not None and len(rows) > 1:
             # Bisect to find the rows that the server rejects.
             half = len(rows) // 2
             await self._insert(table, rows[:half], key)
             await self._insert(table, rows[half:], key)
-        elif response.status >= 300:
-            await self.context.report(rows[0], RefusedRows(f"HTTP status {response.status} {response.shown}"))
+        elif rejection is not None:
+            await self.context.report(rows[0], rejection)
         elif self._states is not None and key is not None:
             await self._states.store(key, Insert(first, last, True, newest_ms))
+
+    async def _send(self, table: str, rows: Sequence[ConnectRecord], options: Mapping[str, str]) -> OdradekError | None:
+        """Return the error if one of the rows is invalid, and raise it if any row would fail."""
+        try:
+            body = b"".join([json_bytes(one.value) + b"\n" for one in rows])
+        except DataError as error:
+            return error
+        response = await self._execute(f"INSERT INTO {_quoted(self.settings.database, table)} FORMAT JSONEachRow", options, body)
+        if response.status < 300:
+            return None
+        reason = f"HTTP status {response.status} {response.shown}"
+        if response.status < 400 or response.status in (401, 403, 404):
+            raise ConnectError(f"ClickHouse rejected the request: {reason}")
+        if _IN_VIEW in response.content:
+            # The halves of a split insert would have other tokens, and so duplicate these rows.
+            raise ConnectError(f"a materialized view of {table} failed, and the table may have the rows already: {reason}")
+        return RefusedRows(reason)
 
     async def _execute(self, statement: str, options: Mapping[str, str], body: bytes) -> Response:
         try:
             return await self._server.ask("POST", f"/?{urlencode({'query': statement, **options})}", body)
         except ServerUnreachable as error:
             raise RetriableError(str(error)) from error
+
+
+def _server_of(settings: ClickHouseSettings, *, retries: int) -> HttpServer:
+    return HttpServer(
+        [settings.url],
+        patience=Patience(read_s=settings.timeoutSeconds, retries=retries),
+        headers={"X-ClickHouse-User": settings.username, "X-ClickHouse-Key": str.__str__(settings.password or "")},
+        tls=tls_of(settings, settings.stores, [settings.url]),
+        busy=BUSY | {408, 500},
+        is_final=lambda response: _ROW_ERROR.match(response.content) is not None,
+    )
 
 
 def _quoted(*names: str) -> str:

@@ -10,7 +10,7 @@ import asyncio
 import random
 import re
 import ssl
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final, final
 from urllib.parse import unquote, urlsplit
@@ -123,6 +123,7 @@ class HttpServer:
         tls: ssl.SSLContext | None = None,
         proxy: str | None = None,
         busy: frozenset[int] = BUSY,
+        is_final: Callable[[Response], bool] = lambda _: False,
         follows_redirects: bool = False,
         rng: random.Random | None = None,
     ) -> None:
@@ -139,10 +140,10 @@ class HttpServer:
         self._addresses = list(self._logins)
         self._follows_redirects = follows_redirects
         self._patience = patience
-        self._busy = busy
+        self._busy, self._is_final = busy, is_final
         self._rng = rng or random.Random()
         self._client = httpx.AsyncClient(
-            headers=dict(headers or {}),
+            headers={name.encode(): text.encode() for name, text in (headers or {}).items()},
             timeout=httpx.Timeout(patience.read_s, connect=patience.connect_s),
             # Loading the system's CA certificates takes longer than starting a task.
             verify=(tls or True) if any(one.startswith("https") for one in addresses) else False,
@@ -165,10 +166,11 @@ class HttpServer:
     async def ask(
         self, method: str, path: str, body: bytes | None = None, *, headers: Mapping[str, str] | None = None, retries: int | None = None
     ) -> Response:
-        """Send a request and return the response. The statuses in `busy` are retried; all others are returned.
+        """Send a request and return the response. The statuses in `busy` are retried, unless `is_final` accepts the response.
 
         Raises:
             ServerUnreachable: the server was still unreachable or busy after all retries.
+            SettingError: a header is invalid.
         """
         told = ""
         retries = self._patience.retries if retries is None else retries
@@ -177,12 +179,15 @@ class HttpServer:
             for address in list(self._addresses):
                 try:
                     found = await self._request(method, address, path, body, headers or {})
+                except httpx.LocalProtocolError:
+                    # The library's message quotes the header, which may be a secret.
+                    raise SettingError(f"a header or credential for {address} has a line break, or starts or ends with a space") from None
                 except (httpx.HTTPError, httpx.InvalidURL, OSError) as error:
                     told = f"{address}: {str(error) or type(error).__name__}"
                     self._addresses.append(self._addresses.pop(0))
                     continue
                 response = Response(found.status_code, found.content, found.headers)
-                if response.status not in self._busy:
+                if response.status not in self._busy or self._is_final(response):
                     return response
                 told = f"{address}: HTTP status {response.status} {response.shown}"
                 wanted_s = max(wanted_s, _retry_after_s(response))

@@ -13,11 +13,14 @@ the current offset, that record is skipped, and so are those before it when the 
 from __future__ import annotations
 
 import asyncio
+import json
 import re
 import time
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
+from decimal import Decimal
+from hashlib import blake2b
 from typing import Any, ClassVar, Final, final
 from urllib.parse import quote, urlsplit
 
@@ -50,6 +53,10 @@ _PACKAGE: Final = "com.github.castorm.kafka.connect.http."
 _OFFSET_FILTER: Final = "OffsetRecordFilterFactory"
 _TIMESTAMP_FILTER: Final = "OffsetTimestampRecordFilterFactory"
 _NO_FILTER: Final = "PassthroughRecordFilterFactory"
+# A timestamp alone does not identify a record, so such an offset also lists digests of the delivered records with that timestamp.
+_DELIVERED: Final = "delivered"
+# If more records share a timestamp, the oldest of them can be delivered again.
+DELIVERED_MAX: Final = 1_000
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -217,7 +224,7 @@ class HttpSource(SourceConnector[HttpSourceSettings]):
         if response.status >= 300:
             raise ConnectError(f"{url} returned HTTP status {response.status} {response.shown}")
         try:
-            return parsed_json(response.content) if response.content.strip() else []
+            return _with_floats(parsed_json(response.content, has_decimals=True)) if response.content.strip() else []
         except DataError as error:
             raise ConnectError(f"{url}: {error}") from error
 
@@ -230,7 +237,10 @@ class HttpSource(SourceConnector[HttpSourceSettings]):
         found = pointed_at(content, self.settings.http_response_list_pointer)
         items = found if isinstance(found, list) else [] if found is None else [found]
         records = []
-        for one, offset in self._new([(one, {name: pointed_at(one, path) for name, path in self._pointers.items()}) for one in items]):
+        for one, offset in self._new([(one, self._offset_of(one)) for one in items]):
+            if self._pointers.keys() == {"timestamp"}:
+                earlier = self._offset.get(_DELIVERED, []) if self._is_current(offset) else []
+                self._offset[_DELIVERED] = [*earlier, _digest(one)][-DELIVERED_MAX:]
             self._offset |= offset
             key = self.settings.http_response_record_key_pointer
             records.append(
@@ -243,6 +253,15 @@ class HttpSource(SourceConnector[HttpSourceSettings]):
                 )
             )
         return records
+
+    def _offset_of(self, item: Any) -> dict[str, Any]:
+        offset = {name: pointed_at(item, path) for name, path in self._pointers.items()}
+        if offset and all(value is None for value in offset.values()):
+            raise ConnectError(f"a record has no value at {', '.join(self._pointers.values())}: check http.response.record.offset.pointer")
+        return {name: str(value) if isinstance(value, Decimal) else value for name, value in offset.items()}
+
+    def _is_current(self, offset: Mapping[str, Any]) -> bool:
+        return all(str(value) == str(self._offset.get(name)) for name, value in offset.items())
 
     def _new(self, items: list[tuple[Any, dict[str, Any]]]) -> list[tuple[Any, dict[str, Any]]]:
         """The items that are past the current offset, oldest first."""
@@ -258,9 +277,27 @@ class HttpSource(SourceConnector[HttpSourceSettings]):
             return items
         if filter_name == _TIMESTAMP_FILTER and (reached := _rank(self._offset.get("timestamp"))) is not None:
             return [item for item in items if (rank := _rank(item[1].get("timestamp"))) is None or rank > reached]
-        is_seen = [all(str(value) == str(self._offset.get(name)) for name, value in offset.items()) for _, offset in items]
-        start = is_seen.index(True) if direction != "IMPLICIT" and any(is_seen) else 0
-        return [item for item, seen in zip(items[start:], is_seen[start:], strict=True) if not seen]
+        is_current = [self._is_current(offset) for _, offset in items]
+        start = is_current.index(True) if direction != "IMPLICIT" and any(is_current) else 0
+        delivered = set(self._offset.get(_DELIVERED, ())) if self._pointers.keys() == {"timestamp"} else set()
+        return [
+            item
+            for item, current in zip(items[start:], is_current[start:], strict=True)
+            if not current or (delivered and _digest(item[0]) not in delivered)
+        ]
+
+
+def _digest(item: object) -> str:
+    return blake2b(json.dumps(item, sort_keys=True, default=str).encode(), digest_size=8).hexdigest()
+
+
+def _with_floats(value: Any) -> Any:
+    """Convert each decimal to a float, unless that would change its digits."""
+    if isinstance(value, Decimal):
+        return float(value) if Decimal(repr(float(value))) == value else value
+    if isinstance(value, dict):
+        return {name: _with_floats(one) for name, one in value.items()}
+    return [_with_floats(one) for one in value] if isinstance(value, list) else value
 
 
 def _rank(value: object) -> float | None:

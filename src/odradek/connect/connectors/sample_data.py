@@ -165,10 +165,11 @@ class SampleSource(SourceConnector[SampleSettings]):
         else:
             schema, generate = self._custom
             value, key_field = generate(rng, self._number - 1), ""
-        key = value.get(self.settings.schema_keyfield or key_field)
+        key_field = self.settings.schema_keyfield or key_field
+        key, key_schema = value.get(key_field), None if schema is None else schema.by_name.get(key_field)
         return ConnectRecord(
-            self.settings.kafka_topic, value, None if key is None else str(key), source_partition=self._partition,
-            source_offset={"iteration": self._number}, value_schema=schema,
+            self.settings.kafka_topic, value, key if key is None or key_schema else str(key), source_partition=self._partition,
+            source_offset={"iteration": self._number}, key_schema=key_schema, value_schema=schema,
         )  # fmt: skip
 
 

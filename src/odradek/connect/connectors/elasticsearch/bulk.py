@@ -46,7 +46,9 @@ class Rejected(NamedTuple):
 class BulkRequests:
     """Retries documents until each has a final result."""
 
-    def __init__(self, server: HttpServer, *, retries: int, is_compressed: bool) -> None:
+    def __init__(self, server: HttpServer, *, retries: int, is_compressed: bool, is_ordered: bool) -> None:
+        """If `is_ordered`, a retry also repeats the later actions, so that an older update is never applied last."""
+        self._is_ordered = is_ordered
         self._server = server
         self._retries = retries
         self._is_compressed = is_compressed
@@ -61,12 +63,13 @@ class BulkRequests:
         rejected: list[Rejected] = []
         for attempt in range(self._retries + 1):
             outcomes = await self._items(actions)
-            busy = []
+            busy: list[Action] = []
             for action, outcome in zip(actions, outcomes, strict=True):
                 status, error = outcome.get("status", 200), outcome.get("error")
                 if error is None or (status == 409 and action.is_versioned):
-                    continue
-                if status in BUSY:
+                    if busy and self._is_ordered:
+                        busy.append(action)
+                elif status in BUSY:
                     busy.append(action)
                 else:
                     rejected.append(Rejected(action, *_reason_of(error)))

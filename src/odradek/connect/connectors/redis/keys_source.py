@@ -11,10 +11,11 @@ from collections.abc import AsyncIterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, ClassVar, Final, final
 
-from odradek.connect.connectors.redis.server import INERT, RedisServerSettings, failure_of, redis_client
+from odradek.connect.connectors.redis.server import INERT, UNSUPPORTED, RedisServerSettings, failure_of, redis_client
 from odradek.connect.connectors.redis.stream_source import text_of
 from odradek.connect.data.record import ConnectRecord
 from odradek.connect.data.schema import FLOAT64, INT64, OPTIONAL_STRING, STRING, array_of, map_of, struct_of
+from odradek.connect.plugin.compatibility import Unsupported
 from odradek.connect.plugin.connector import SourceConnector
 from odradek.connect.plugin.errors import ConnectError
 from odradek.connect.plugin.settings import setting
@@ -54,6 +55,7 @@ class RedisKeysSource(SourceConnector[RedisKeysSettings]):
         "redis.keys.timeout": "the worker polls automatically",
         "redis.keys.queue.capacity": "changes are buffered in the connection",
     }
+    unsupported_settings: ClassVar[Mapping[str, Unsupported]] = UNSUPPORTED
 
     async def open(self) -> None:
         """Check that keyspace notifications are enabled."""

@@ -12,6 +12,7 @@ from typing import Any, Final
 from odradek.base.errors import Misuse, OdradekError, SettingError
 from odradek.base.install_hint import install_command
 from odradek.connect.connectors.tls import Tls, TlsSettings
+from odradek.connect.plugin.compatibility import Unsupported, each
 from odradek.connect.plugin.errors import ConnectError, RetriableError
 from odradek.connect.plugin.settings import Password, setting
 
@@ -28,8 +29,11 @@ INERT: Final[Mapping[str, str]] = {
     "redis.socket.keep.alive.enabled": "it is always on",
     "redis.socket.tcp.no.delay.enabled": "it is always on",
     "redis.ssl.provider": "there is one",
-    "redis.ssl.keystore.path": "see redis.key.file and redis.key.cert",
-    "redis.ssl.truststore.path": "see redis.cacert",
+    **each("redis.connection.attempts redis.connection.retry.delay.ms", "the worker retries with its own backoff"),
+}
+UNSUPPORTED: Final[Mapping[str, Unsupported]] = {
+    **each("redis.ssl.keystore.path redis.ssl.keystore.password", Unsupported("use PEM files in redis.key.file and redis.key.cert")),
+    **each("redis.ssl.truststore.path redis.ssl.truststore.password", Unsupported("use a PEM file in redis.cacert")),
 }
 
 
@@ -148,7 +152,7 @@ def failure_of(error: Exception) -> OdradekError:
 
     passing = (
         exceptions.ConnectionError, exceptions.TimeoutError, exceptions.ReadOnlyError, exceptions.OutOfMemoryError,
-        exceptions.ClusterDownError, exceptions.MasterDownError, exceptions.TryAgainError, OSError,
+        exceptions.ClusterDownError, exceptions.MasterDownError, exceptions.TryAgainError, exceptions.WatchError, OSError,
     )  # fmt: skip
     is_passing = isinstance(error, passing) and not isinstance(error, exceptions.AuthenticationError | exceptions.AuthorizationError)
     text = f"Redis: {str(error) or type(error).__name__}"

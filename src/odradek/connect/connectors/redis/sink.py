@@ -1,21 +1,21 @@
 """Writes topics to Redis, with the configuration of `com.redis.kafka.connect.RedisSinkConnector`.
 
-Each batch takes one round trip. Writes to strings, hashes and sets are idempotent; writes to streams and lists are not. With
+Each batch is sent in one pipeline. Writes to strings, hashes and sets are idempotent; writes to streams and lists are not. With
 `redis.multiexec=true`, a batch and its offsets are written in one Redis transaction and redelivered records are skipped, so each record is
 applied exactly once, even after a crash.
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Awaitable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any, ClassVar, final
+from typing import Any, ClassVar, Final, final
 
-from odradek.base.identifiers import TopicPartition
 from odradek.connect.connectors.redis.commands import COMMAND_BY_TYPE, COMMANDS, TOPIC, Command, Layout, commands_of
 from odradek.connect.connectors.redis.server import (
     CACHE_CLASS,
     INERT,
+    UNSUPPORTED,
     RedisServerSettings,
     failure_of,
     redis_client,
@@ -23,9 +23,14 @@ from odradek.connect.connectors.redis.server import (
 )
 from odradek.connect.data.errors import DataError
 from odradek.connect.data.record import ConnectRecord
+from odradek.connect.plugin.compatibility import Unsupported
 from odradek.connect.plugin.connector import SinkConnector
-from odradek.connect.plugin.errors import RetriableError, ToleranceExceeded
+from odradek.connect.plugin.errors import ConnectError, RetriableError
 from odradek.connect.plugin.settings import setting
+
+# The commands that must not be repeated, and the type that their key must have.
+_APPENDED_TYPES: Final = {"XADD": b"stream", "LPUSH": b"list", "RPUSH": b"list"}
+_NEWEST: Final = ":timestamp"
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -56,7 +61,8 @@ class RedisSink(SinkConnector[RedisSinkSettings]):
     """Writes records to strings, hashes, streams, lists, sets, sorted sets, JSON documents and time series."""
 
     aliases = ("com.redis.kafka.connect.RedisSinkConnector", "com.redislabs.kafka.connect.RedisSinkConnector", CACHE_CLASS)
-    ignored_settings: ClassVar[Mapping[str, str]] = INERT
+    ignored_settings: ClassVar[Mapping[str, str]] = {**INERT, "redis.offset.namespace": "offset keys contain the connector's name"}
+    unsupported_settings: ClassVar[Mapping[str, Unsupported]] = UNSUPPORTED
 
     @classmethod
     async def validate(cls, settings: RedisSinkSettings) -> Mapping[str, str]:
@@ -77,7 +83,6 @@ class RedisSink(SinkConnector[RedisSinkSettings]):
         # A DLQ record is older than the stored offset. It must neither be skipped nor move that offset back.
         self._counts_once = self.settings.redis_multiexec and not self.context.is_dlq_retry
         self._layout = layout_of(self.settings, self.context.config)
-        self._next_offsets: dict[TopicPartition, int] = {}
         self._client = redis_client(self.settings, self.context.config)
         await self._ask(("PING",))
 
@@ -86,77 +91,82 @@ class RedisSink(SinkConnector[RedisSinkSettings]):
         if hasattr(self, "_client"):
             await self._client.aclose()
 
-    async def on_assigned(self, partitions: Collection[TopicPartition]) -> None:
-        """Clear the cached offsets, because another task may have written the partitions in the meantime."""
-        self._next_offsets.clear()
-
     async def write(self, records: Sequence[ConnectRecord]) -> None:
         """Send the commands for all records in one pipeline."""
-        commands: list[Command] = []
-        senders: list[ConnectRecord] = []
-        ends: dict[TopicPartition, int] = {}
-        for record in records:
-            place, offset = TopicPartition(record.original_topic, record.original_partition or 0), record.offset or 0
-            if self._counts_once and offset < await self._next_offset(place):
-                continue
-            ends[place] = offset + 1
-            try:
-                new = commands_of(record, self._layout)
-            except DataError as error:
-                await self.context.report(record, error)
-                continue
-            commands += new
-            senders += [record] * len(new)
-        if self._counts_once:
-            commands += [("SET", self._offset_key(place), end) for place, end in ends.items()]
-        if not commands:
-            return
-        results = await self._sent(commands)
-        if self._counts_once:
-            self._next_offsets |= ends
-        await self._judge(senders, results)
-        if self.settings.redis_wait_replicas:
+        options = {} if self.settings.is_cluster else {"transaction": self.settings.redis_multiexec}
+        async with self._client.pipeline(**options) as pipeline:
+            offsets: list[Command] = []
+            if self._counts_once and records:
+                records, offsets = await self._unwritten(pipeline, records)
+            writes = await self._writes(pipeline, records)
+            if self._counts_once:
+                pipeline.multi()
+            for command in (*(command for _, command in writes), *offsets):
+                pipeline.execute_command(*command)
+            results = await _answered(pipeline.execute(raise_on_error=False))
+        await self._report([(record, one) for (record, _), one in zip(writes, results, strict=False) if isinstance(one, Exception)])
+        if self.settings.redis_wait_replicas and results:
             await self._wait()
 
-    async def _next_offset(self, place: TopicPartition) -> int:
-        if place not in self._next_offsets:
-            self._next_offsets[place] = int(await self._ask(("GET", self._offset_key(place))) or 0)
-        return self._next_offsets[place]
+    async def _unwritten(self, pipeline: Any, records: Sequence[ConnectRecord]) -> tuple[list[ConnectRecord], list[Command]]:
+        """Return the records past the stored offsets, and the commands that store the new offsets.
 
-    async def _sent(self, commands: Sequence[Command]) -> list[Any]:
-        pipeline = self._client.pipeline() if self.settings.is_cluster else self._client.pipeline(transaction=self.settings.redis_multiexec)
-        for command in commands:
-            pipeline.execute_command(*command)
-        try:
-            results: list[Any] = await pipeline.execute(raise_on_error=False)
-        except Exception as error:  # a redis library error
-            # The transaction may or may not have committed, so reread the offsets from the server.
-            self._next_offsets.clear()
-            raise failure_of(error) from error
-        return results
-
-    async def _judge(self, senders: Sequence[ConnectRecord], results: Sequence[Any]) -> None:
-        """Report the records that Redis rejected. Raises RetriableError if the server is temporarily unable to write."""
-        for record, result in zip(senders, results, strict=False):
-            if not isinstance(result, Exception):
-                continue
-            if isinstance(failure := failure_of(result), RetriableError):
-                await self._take_back(record)
-                raise failure
-            try:
-                await self.context.report(record, failure)
-            except ToleranceExceeded:
-                await self._take_back(record)
-                raise
-
-    async def _take_back(self, record: ConnectRecord) -> None:
-        """Rewind the stored offset to a rejected record, which the transaction has marked as written, so that its redelivery is not
-        skipped.
+        The offsets are watched, so the transaction fails if another task or a delayed earlier attempt writes first. They are also written
+        if no record is new, so that the WAIT of a retry covers the transaction that the replicas have not acknowledged yet.
         """
-        if self._counts_once:
-            place = TopicPartition(record.original_topic, record.original_partition or 0)
-            self._next_offsets[place] = record.offset or 0
-            await self._ask(("SET", self._offset_key(place), record.offset or 0))
+        keys = [self._offset_key(record) for record in records]
+        partitions: dict[str, list[ConnectRecord]] = {}
+        for key, record in zip(keys, records, strict=True):
+            partitions.setdefault(key, []).append(record)
+        names = [key + suffix for key in partitions for suffix in ("", _NEWEST)]
+        await _answered(pipeline.watch(*partitions))
+        stored = {name: int(one) for name, one in zip(names, await _answered(pipeline.mget(names)), strict=True) if one is not None}
+        commands: list[Command] = []
+        for key, group in partitions.items():
+            start, end, newest_ms = stored.get(key, 0), (group[-1].offset or 0) + 1, stored.get(key + _NEWEST)
+            if newest_ms is not None and any((one.offset or 0) < start and (one.timestamp or -1) > newest_ms for one in group):
+                raise ConnectError(
+                    f"the partition has records before offset {start} that are newer than all written ones, so its topic was recreated. "
+                    f"Delete the Redis keys {key} and {key}{_NEWEST}."
+                )
+            commands.append(("SET", key, max(start, end)))
+            if end >= start:
+                commands.append(("SET", key + _NEWEST, max(newest_ms or -1, *(one.timestamp or -1 for one in group))))
+        return [record for key, record in zip(keys, records, strict=True) if (record.offset or 0) >= stored.get(key, 0)], commands
+
+    async def _writes(self, pipeline: Any, records: Sequence[ConnectRecord]) -> list[tuple[ConnectRecord, Command]]:
+        """Return each command with its record, and report the records that cannot be written."""
+        # Redis continues a transaction after an error, and the entries that follow a rejected one would be repeated with it.
+        needed = _APPENDED_TYPES.get(self._layout.command) if self._counts_once else None
+        types: dict[object, bytes] = {}
+        writes = []
+        for record in records:
+            try:
+                commands = commands_of(record, self._layout)
+                if needed and commands:
+                    if (key := commands[0][1]) not in types:
+                        types[key] = await _answered(pipeline.type(key))
+                    if types[key] not in (needed, b"none"):
+                        raise DataError(f"the Redis key {key!r} holds a {types[key].decode()} instead of a {needed.decode()}")
+            except DataError as error:
+                await self.context.report(record, error)
+            else:
+                writes += [(record, command) for command in commands]
+        return writes
+
+    async def _report(self, rejected: Sequence[tuple[ConnectRecord, Exception]]) -> None:
+        """Report the records that Redis rejected. Raises RetriableError if the server is temporarily unable to write."""
+        for index, (record, error) in enumerate(rejected):
+            try:
+                if isinstance(failure := failure_of(error), RetriableError):
+                    raise failure
+                await self.context.report(record, failure)
+            except Exception:
+                if self._counts_once:
+                    # The transaction has marked these records as written, so rewind each partition to the first of them.
+                    firsts = {self._offset_key(one): one.offset or 0 for one, _ in reversed(rejected[index:])}
+                    await _answered(self._client.mset(firsts))
+                raise
 
     async def _wait(self) -> None:
         """Send WAIT on the connection that wrote the batch, because WAIT covers only the writes of its own connection."""
@@ -166,13 +176,17 @@ class RedisSink(SinkConnector[RedisSinkSettings]):
             raise RetriableError(f"only {found} of {wanted} Redis replicas acknowledged the records")
 
     async def _ask(self, command: Command) -> Any:
-        try:
-            return await self._client.execute_command(*command)
-        except Exception as error:  # a redis library error
-            raise failure_of(error) from error
+        return await _answered(self._client.execute_command(*command))
 
-    def _offset_key(self, place: TopicPartition) -> str:
-        return f"odradek:connect:{self.context.connector}:{place.topic}:{place.partition}"
+    def _offset_key(self, record: ConnectRecord) -> str:
+        return f"odradek:connect:{self.context.connector}:{record.original_topic}:{record.original_partition or 0}"
+
+
+async def _answered(request: Awaitable[Any]) -> Any:
+    try:
+        return await request
+    except Exception as error:  # a redis library error
+        raise failure_of(error) from error
 
 
 def layout_of(settings: RedisSinkSettings, config: Mapping[str, str]) -> Layout:

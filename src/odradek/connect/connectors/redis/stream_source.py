@@ -10,9 +10,10 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, ClassVar, Final, final
 
-from odradek.connect.connectors.redis.server import INERT, RedisServerSettings, failure_of, redis_client
+from odradek.connect.connectors.redis.server import INERT, UNSUPPORTED, RedisServerSettings, failure_of, redis_client
 from odradek.connect.data.record import ConnectRecord
 from odradek.connect.data.schema import STRING, map_of, struct_of
+from odradek.connect.plugin.compatibility import Unsupported
 from odradek.connect.plugin.connector import SourceConnector
 from odradek.connect.plugin.settings import setting
 
@@ -28,7 +29,7 @@ class RedisStreamSettings(RedisServerSettings):
 
     redis_stream_name: str = setting("The stream to read.")
     topic: str = setting("The topic to write to. ${stream} is replaced with the stream's name.", default=STREAM)
-    redis_stream_offset: str = setting("The entry ID after which to start.", default="0-0")
+    redis_stream_offset: str = setting("The entry ID after which to start; $ is the end of the stream.", default="0-0")
     redis_stream_block: int = setting("How long to wait for new entries, in milliseconds.", default=100, minimum=1)
     batch_size: int = setting("The maximum number of entries per poll.", default=500, minimum=1)
 
@@ -45,6 +46,7 @@ class RedisStreamSource(SourceConnector[RedisStreamSettings]):
         "redis.stream.claim.idle": "see redis.stream.consumer.group",
         "redis.stream.delivery": "no entry is lost, and with exactly.once.source.support none is duplicated",
     }
+    unsupported_settings: ClassVar[Mapping[str, Unsupported]] = UNSUPPORTED
     supports_exactly_once = True
 
     async def open(self) -> None:
@@ -64,6 +66,10 @@ class RedisStreamSource(SourceConnector[RedisStreamSettings]):
     async def poll(self) -> Sequence[ConnectRecord]:
         """Wait for the next entries and return them."""
         try:
+            if self._last_id == "$":
+                # XREAD would evaluate `$` in each poll, and so miss the entries that are added between two polls.
+                newest = await self._client.xrevrange(self._name, count=1)
+                self._last_id = newest[0][0].decode() if newest else "0-0"
             found: Any = await self._client.xread(
                 {self._name: self._last_id}, count=self.settings.batch_size, block=self.settings.redis_stream_block
             )

@@ -29,7 +29,13 @@ def _json_lines(records: Sequence[ConnectRecord]) -> bytes:
 
 
 def _bytes_lines(records: Sequence[ConnectRecord]) -> bytes:
-    return b"".join([(one.value if isinstance(one.value, bytes) else str(one.value).encode()) + b"\n" for one in records])
+    return b"".join([_bytes_of(one.value) + b"\n" for one in records])
+
+
+def _bytes_of(value: object) -> bytes:
+    if isinstance(value, dict | list):
+        return json_bytes(value)
+    return value if isinstance(value, bytes) else str(value).encode()
 
 
 def _avro(records: Sequence[ConnectRecord]) -> bytes:

@@ -39,9 +39,9 @@ _HEADERS: Final = array_of(struct_of({"key": STRING, "value": OPTIONAL_STRING}))
 
 @dataclass(slots=True)
 class _Partition:
-    """The buffered records of a partition, by folder."""
+    """The buffered records of a partition, by their topic after transformations and by folder."""
 
-    folders: dict[str, list[ConnectRecord]] = field(default_factory=dict)
+    folders: dict[tuple[str, str], list[ConnectRecord]] = field(default_factory=dict)
     count: int = 0
     first_offset: int = 0
     first_ms: int = 0
@@ -93,6 +93,9 @@ class S3Sink(SinkConnector[S3Settings]):
         if settings.store_kafka_headers:
             self._companions.append((".headers", format_named(settings.headers_format_class, is_compressed=is_compressed), _headers_of))
         self._folders = Folders(self.settings, lambda: int(time.time() * 1_000))
+        # Transformations can route several topics to one, and then only the original topic makes an object's name unique.
+        config = self.context.config
+        self._has_several_topics = bool(config.get("topics.regex")) or "," in config.get("topics", "")
         self._partitions: dict[TopicPartition, _Partition] = {}
 
     async def write(self, records: Sequence[ConnectRecord]) -> None:
@@ -133,9 +136,10 @@ class S3Sink(SinkConnector[S3Settings]):
         place = TopicPartition(record.original_topic, record.original_partition or 0)
         folder, time_ms = self._folders.folder(record), self._folders.time_ms(record)
         schemas = (record.value_schema, _key_of(record).value_schema if self.settings.store_kafka_keys else None)
-        known = self._partitions.get(place)
+        # During a DLQ retry, the buffer can only hold a record whose upload failed, and which therefore stays in the DLQ.
+        known = None if self.context.is_dlq_retry else self._partitions.get(place)
         if known is not None:
-            is_late = 0 <= self.settings.rotate_interval_ms <= time_ms - known.first_ms
+            is_late = 0 < self.settings.rotate_interval_ms <= time_ms - known.first_ms
             if is_late or known.schemas != schemas:
                 await self._write(place)
                 known = None
@@ -143,21 +147,21 @@ class S3Sink(SinkConnector[S3Settings]):
             due_s = time.monotonic() + self.settings.rotate_schedule_interval_ms / 1_000
             known = _Partition(first_offset=record.offset or 0, first_ms=time_ms, schemas=schemas, due_s=due_s)
             self._partitions[place] = known
-        known.folders.setdefault(folder, []).append(record)
+        known.folders.setdefault((record.topic, folder), []).append(record)
         known.count += 1
-        if known.count >= self.settings.flush_size:
+        # A retried DLQ record is never redelivered, so it must not stay in the buffer.
+        if known.count >= self.settings.flush_size or self.context.is_dlq_retry:
             await self._write(place)
 
     async def _write_overdue(self) -> None:
-        if self.settings.rotate_schedule_interval_ms >= 0:
+        if self.settings.rotate_schedule_interval_ms >= 0 and not self.context.is_dlq_retry:
             for place in [place for place, known in self._partitions.items() if time.monotonic() >= known.due_s]:
                 await self._write(place)
 
     async def _write(self, place: TopicPartition) -> None:
-        for folder, records in self._partitions[place].folders.items():
-            first = records[0]
-            parts = (first.topic, str(place.partition), str(first.offset).zfill(OFFSET_DIGITS))
-            path = f"{self.settings.topics_dir}/{first.topic}/{folder}/{self.settings.file_delim.join(parts)}".lstrip("/")
+        for (topic, folder), records in self._partitions[place].folders.items():
+            parts = (place.topic if self._has_several_topics else topic, str(place.partition), str(records[0].offset).zfill(OFFSET_DIGITS))
+            path = f"{self.settings.topics_dir}/{topic}/{folder}/{self.settings.file_delim.join(parts)}".lstrip("/")
             # The values come last, so that a reader who finds them also finds their keys and headers.
             for infix, object_format, part_of in self._companions:
                 await asyncio.to_thread(self._put, path + infix, object_format, [part_of(record) for record in records])
@@ -174,10 +178,13 @@ class S3Sink(SinkConnector[S3Settings]):
         except DataError as error:
             # Most of these records came from earlier calls, so they can no longer be reported individually.
             raise ConnectError(f"{path} cannot be written: {error}") from error
+        part_size = self.settings.s3_part_size
         try:
-            obstore.put(
-                self._store, path, content, use_multipart=len(content) > self.settings.s3_part_size, chunk_size=self.settings.s3_part_size
-            )
+            if self.context.is_dlq_retry:
+                # An existing object with this name can hold other records too.
+                obstore.put(self._store, path, content, mode="create")
+            else:
+                obstore.put(self._store, path, content, use_multipart=len(content) > part_size, chunk_size=part_size)
         except (BaseError, OSError) as error:
             raise ConnectError(f"{path} was not written: {str(error).strip().splitlines()[0]}") from error
 
