@@ -28,6 +28,7 @@ if TYPE_CHECKING:
         UnknownBroker,
         UnsupportedByBroker,
     )
+    from odradek.client.producer.core.partitioner import partition_of_key
     from odradek.client.producer.delivery import Delivery, RecordMetadata
     from odradek.client.producer.producer import Producer
     from odradek.client.runtime.client_tasks import ClientBroken
@@ -84,6 +85,7 @@ else:
             "UnknownBroker": "odradek.client.errors",
             "UnreadableRecord": "odradek.client.serialization",
             "UnsupportedByBroker": "odradek.client.errors",
+            "partition_of_key": "odradek.client.producer.core.partitioner",
         },
     )
 
@@ -130,4 +132,5 @@ __all__ = [
     "UnknownBroker",
     "UnreadableRecord",
     "UnsupportedByBroker",
+    "partition_of_key",
 ]
