@@ -1,0 +1,183 @@
+"""`odradek streams reset`: makes a stopped application start from scratch (`kafka-streams-application-reset`).
+
+It rewinds the input offsets, deletes the internal topics, and deletes the local state on this machine. Output topics are not changed. The
+offsets go first, because the coordinator rejects that commit if an instance has joined meanwhile. An interrupted reset can be repeated.
+"""
+
+from __future__ import annotations
+
+import argparse
+import re
+import sys
+from collections.abc import Collection
+from contextlib import ExitStack
+from dataclasses import dataclass
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+from odradek.base.error_codes import ErrorCode
+from odradek.base.identifiers import TopicPartition
+from odradek.cli.common.chosen_cluster import BOOTSTRAP_SERVERS
+from odradek.cli.common.cluster_command import Report, add_change_arguments, add_cluster_arguments, change, failed, is_wanted, not_wanted
+from odradek.cli.common.offset_argument import BEGINNING, OffsetArgument, offset_argument, print_zone_notes
+from odradek.cli.group.any_type import describe_groups
+from odradek.cli.group.arguments import refused_for_members
+from odradek.cli.output.table import TABLE, lines_of
+from odradek.cli.problems import CommandFailed, ExitCode
+from odradek.cli.streams.program import add_program_arguments, is_program, load_application
+from odradek.cli.streams.reset_plan import Evidence, looks_internal, plan_topics
+from odradek.client.admin.admin_client import AdminClient
+from odradek.client.errors import BrokerError
+
+if TYPE_CHECKING:
+    from odradek.streams.runtime.state_directory import LockedDirectory
+
+_COLUMNS: Final = ("action", "name", "partition", "offset")
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class _Application:
+    """Without a program, only the id is known."""
+
+    id: str
+    internal_topics: frozenset[str] | None = None
+    inputs: frozenset[str] = frozenset()
+    patterns: tuple[re.Pattern[str], ...] = ()
+    other_topics: frozenset[str] = frozenset()
+    directory: Path | None = None
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    add_program_arguments(parser, "FILE.py, MODULE:NAME, or an application id")
+    parser.add_argument("--to", type=offset_argument, default=BEGINNING, metavar="WHERE", help="beginning (default), end, an offset or a time")
+    for name, text in (("input", "rewind only these inputs"), ("internal", "delete this ambiguous topic"), ("keep", "do not delete it")):
+        parser.add_argument(f"--{name}-topic", action="append", default=[], metavar="TOPIC", help=f"{text}; can be repeated")
+    add_cluster_arguments(parser)
+    add_change_arguments(parser)
+
+
+def run(options: argparse.Namespace) -> int:
+    if options.to.count_from_end:
+        raise CommandFailed("--to cannot count from the end; use an offset or a time", code=ExitCode.WRONG_USAGE)
+    if not is_program(options.application) and (options.set or options.config):
+        raise CommandFailed("--set and --config need a program, not an application id", code=ExitCode.WRONG_USAGE)
+    print_zone_notes(options.to)
+    app = _from_program(options) if is_program(options.application) else _Application(id=options.application)
+
+    async def effect(admin: AdminClient) -> Report:
+        await _check_inactive(admin, app.id)
+        with ExitStack() as locks:
+            return await _reset(admin, options, app, _locked_state(app.directory, locks))
+
+    return change(options, effect)
+
+
+def _from_program(options: argparse.Namespace) -> _Application:
+    """This also points `options` at the program's cluster."""
+    app = load_application(options)
+    from odradek.config.value_text import given_text
+    from odradek.streams.runtime.state_directory import application_directory
+    from odradek.streams.runtime.topology_topics import subtopology_topics
+    from odradek.streams.settings import DEAD_LETTER_TOPIC, StreamsSettings
+
+    settings, topology = StreamsSettings(app.application_id, app.settings), app.topology()
+    options.client_settings = {name: given_text(name, value) for name, value in settings.admin("").items()}
+    options.bootstrap = options.client_settings.pop(BOOTSTRAP_SERVERS)
+    parts = subtopology_topics(topology, settings)
+    internal = frozenset(name for part in parts for name in (*part.changelogs, *part.repartition_sources))
+    named = frozenset(name for part in topology.sub_topologies() for name in (*part.source_topics, *part.sink_topics))
+    return _Application(
+        id=app.application_id,
+        internal_topics=internal,
+        inputs=frozenset(name for part in parts for name in part.source_topics),
+        patterns=tuple(pattern for part in parts for pattern in part.source_patterns),
+        other_topics=(named - internal) | {settings[DEAD_LETTER_TOPIC] or ""},
+        directory=application_directory(settings),
+    )
+
+
+async def _check_inactive(admin: AdminClient, group_id: str) -> None:
+    described = await describe_groups(admin, [group_id])
+    error = described.refused.get(group_id)
+    if error is not None and not (isinstance(error, BrokerError) and error.code == ErrorCode.GROUP_ID_NOT_FOUND):
+        raise failed(f"cannot check whether {group_id} is running", error)
+    if error is None and described.done[group_id].has_members:
+        active = BrokerError(ErrorCode.NON_EMPTY_GROUP, "it is still running")
+        raise await refused_for_members(admin, f"cannot reset {group_id}", active, described.done[group_id])
+
+
+def _locked_state(directory: Path | None, locks: ExitStack) -> list[LockedDirectory]:
+    if directory is None:
+        return []
+    from odradek.streams.runtime.state_directory import try_lock
+
+    found = []
+    for path in sorted(directory.glob("instance-*")):
+        if not re.fullmatch(r"instance-[0-9]+", path.name) or path.is_symlink() or not path.is_dir():
+            continue
+        if (locked := try_lock(path)) is None:
+            raise CommandFailed(f"cannot reset {directory.name}: a running instance uses {path}", help_line="stop it first")
+        locks.callback(locked.release)
+        found.append(locked)
+    return found
+
+
+async def _reset(admin: AdminClient, options: argparse.Namespace, app: _Application, state: list[LockedDirectory]) -> Report:
+    counts = {name: len(topic.partitions) for name, topic in (await admin.describe_topics(None)).topics.items()}
+    committed = (await admin.committed_offsets([app.id])).all()[app.id]
+    topics = plan_topics(
+        Evidence(
+            application_id=app.id,
+            topics=counts,
+            group_ids=[group.group_id for group in await admin.list_groups()],
+            used=app.internal_topics,
+            confirmed=options.internal_topic,
+            kept={*options.keep_topic, *options.input_topic, *app.other_topics},
+        )
+    )
+    if unknown := [name for name in (*options.input_topic, *options.keep_topic) if name not in counts]:
+        raise CommandFailed(f"the topic {unknown[0]} does not exist")
+    inputs = options.input_topic or _inputs(app, counts, {one.topic for one in committed}) - set(topics.deleted)
+    offsets = await _offsets(admin, options.to, [TopicPartition(name, index) for name in sorted(inputs) for index in range(counts[name])])
+    rows = [{"action": "rewind", "name": one.topic, "partition": one.partition, "offset": offset} for one, offset in offsets.items()]
+    rows += [{"action": "delete topic", "name": name, "partition": None, "offset": None} for name in topics.deleted]
+    rows += [{"action": "delete local state", "name": str(one.path), "partition": None, "offset": None} for one in state]
+    if not rows:
+        raise CommandFailed(f"the application {app.id} has no offsets, internal topics or local state")
+    report = Report(lines_of(options.output, _COLUMNS, rows), notes=[f"kept {name}: {why}" for name, why in topics.kept.items()])
+    if options.dry_run:
+        report.notes.append("dry run: nothing was changed")
+        return report
+    if not options.yes:
+        print("\n".join([*lines_of(TABLE, _COLUMNS, rows), *report.notes]), file=sys.stderr)
+    if not is_wanted(options, f"Reset {app.id}? Its state cannot be recovered."):
+        return not_wanted()
+    # The prompt may have waited for a long time.
+    await _check_inactive(admin, app.id)
+    errors = await admin.commit_offsets(app.id, offsets) if offsets else {}
+    failures = [failed(f"cannot rewind {one}", error, "repeat the reset") for one, error in errors.items() if error is not None]
+    if failures:
+        return Report(failures=failures, done_count=len(errors) - len(failures))
+    if topics.deleted and (undeleted := (await admin.delete_topics(topics.deleted)).refused):
+        help_line = "repeat the reset before you start the application"
+        return Report(failures=[failed(f"cannot delete {name}", error, help_line) for name, error in undeleted.items()], done_count=1)
+    for directory in state:
+        directory.clear()
+    report.notes.append(f"also delete the application's directory in state.dir on every {'other ' if app.directory else ''}machine")
+    return report
+
+
+def _inputs(app: _Application, existing: Collection[str], committed: Collection[str]) -> set[str]:
+    if app.internal_topics is None:
+        return {name for name in committed if name in existing and not looks_internal(app.id, name)}
+    matching = {name for name in existing if not name.startswith("__") and any(pattern.fullmatch(name) for pattern in app.patterns)}
+    return (matching | app.inputs.intersection(existing)) - app.internal_topics
+
+
+async def _offsets(admin: AdminClient, where: OffsetArgument, partitions: list[TopicPartition]) -> dict[TopicPartition, int]:
+    if not partitions:
+        return {}
+    plan = await admin.plan_offsets(where.reset_target(), partitions, {})
+    for warning in plan.warnings:
+        print(f"warning: {warning}", file=sys.stderr)
+    return dict(plan.offsets)

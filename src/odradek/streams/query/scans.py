@@ -1,0 +1,130 @@
+"""Answers a query from the stores of one worker. This runs in the worker's process, between two batches.
+
+A query leaves no entries in a store's cache, because only processing evicts them, and it never flushes, because that would emit results.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator
+from typing import TYPE_CHECKING, Any, Final
+
+from odradek.streams.query.model import Entry, InvalidQuery, Page, Query, UnknownStore, Visit, first_page
+from odradek.streams.serdes.serde import SerdeUse
+from odradek.streams.stores.backend import prefix_end
+from odradek.streams.stores.key_value import KeyValueSpec, KeyValueStore
+from odradek.streams.stores.segmented import TIME, SegmentedSpec, SegmentedStore
+from odradek.streams.stores.session import SessionSpec, SessionStore
+from odradek.streams.stores.store import StateStore, StoreSpec
+from odradek.streams.stores.versioned import VersionedSpec, VersionedStore
+from odradek.streams.stores.window import WindowSpec
+from odradek.streams.topology.topology import Topology
+
+if TYPE_CHECKING:
+    from odradek.streams.runtime.worker import Worker
+
+_QUERYABLE: Final = (KeyValueSpec, WindowSpec, SessionSpec, VersionedSpec)
+_TIMESTAMP_BYTES: Final = 8
+
+
+class StoreCodec:
+    """The serdes of a queryable store."""
+
+    def __init__(self, topology: Topology, name: str) -> None:
+        """Raises UnknownStore."""
+        stores = queryable_stores(topology)
+        if name not in stores:
+            known = f"the stores are {', '.join(stores)}" if stores else 'only named stores can be queried, as in count("name")'
+            raise UnknownStore(f"the application has no queryable store {name!r}; {known}")
+        self.spec = spec = stores[name]
+        keys, values = (SerdeUse(topology.changelog_topic(name), is_key) for is_key in (True, False))
+        self.encode_key, self.decode_key = spec.key_serde.encoder(keys), spec.key_serde.decoder(keys)
+        self.encode_value, self.decode_value = spec.value_serde.encoder(values), spec.value_serde.decoder(values)
+
+
+def queryable_stores(topology: Topology) -> dict[str, StoreSpec]:
+    """The stores that the application has named, without the internal ones of joins and suppression."""
+    return {name: spec for name, spec in sorted(topology.stores.items()) if spec.is_queryable and type(spec) in _QUERYABLE}
+
+
+def read_page(worker: Worker, query: Query, partitions: Collection[int] | None) -> Page:
+    """Read those of `partitions` that the worker has. None selects all that it has."""
+    codec = StoreCodec(worker.topology, query.store)
+    if query.has_times and isinstance(codec.spec, KeyValueSpec):
+        raise InvalidQuery(f"{query.store} is a key-value store, so it cannot be queried by time")
+    if query.has_times and isinstance(codec.spec, VersionedSpec) and query.key is None:
+        raise InvalidQuery(f"{query.store} is a versioned store, so a query by time needs a key")
+    local = worker.local_stores(query.store, include_stale=query.allows_stale)
+    stores = {partition: store for partition, store in sorted(local.items()) if partitions is None or partition in partitions}
+    return first_page(stores, [_scan(store, codec, query, partition) for partition, store in stores.items()], query.limit)
+
+
+def _scan(store: StateStore, codec: StoreCodec, query: Query, partition: int) -> Iterator[Visit]:
+    if isinstance(store, KeyValueStore):
+        visits = _key_values(store, codec, query, partition)
+    elif isinstance(store, VersionedStore):
+        visits = _versions(store, codec, query, partition) if query.key is not None else _latest_versions(store, codec, query, partition)
+    else:
+        assert isinstance(store, SegmentedStore)
+        visits = _windows(store, codec, query, partition)
+    return (visit for visit in visits if query.after is None or visit[0] > query.after)
+
+
+def _key_values(store: KeyValueStore[Any, Any], codec: StoreCodec, query: Query, partition: int) -> Iterator[Visit]:
+    if query.key is not None:
+        if (value := store.cache.serialized(query.key)) is not None:
+            yield query.key, Entry(query.key, partition, query.key, value)
+        return
+    for key, stored in store.cache.scan(max(query.key_from, query.after or b""), query.key_before):
+        yield key, Entry(key, partition, key, stored[_TIMESTAMP_BYTES:])
+
+
+def _windows(store: SegmentedStore[Any, Any], codec: StoreCodec, query: Query, partition: int) -> Iterator[Visit]:
+    """Windows match by their start. Sessions match if they overlap the times; they are stored by their end."""
+    assert isinstance(codec.spec, SegmentedSpec)
+    time_from, time_to = query.times
+    first = max(time_from, store.observed_time - codec.spec.retention_ms + 1)
+    last = store.observed_time if isinstance(store, SessionStore) else min(time_to, store.observed_time)
+    for segment in range(first // store.segment_ms, last // store.segment_ms + 1) if first <= last else ():
+        start, end = _segment_range(store, query, segment, first)
+        for position, stored in store.cache.scan(max(start, query.after or b""), end):
+            key, suffix = store.split(position)
+            window = store.windowed_key(position)
+            is_match = first <= TIME.unpack_from(suffix)[0] and window.start <= time_to
+            yield position, Entry(position, partition, key, stored[_TIMESTAMP_BYTES:], window.start, window.end) if is_match else None
+
+
+def _segment_range(store: SegmentedStore[Any, Any], query: Query, segment: int, time_from: int) -> tuple[bytes, bytes | None]:
+    def before(key: bytes) -> bytes:
+        return store.backend_key(key, segment * store.segment_ms, b"")
+
+    if query.key is not None:
+        return before(query.key) + TIME.pack(time_from), prefix_end(before(query.key))
+    return before(query.key_from), TIME.pack(segment + 1) if query.key_before is None else before(query.key_before)
+
+
+def _versions(store: VersionedStore[Any, Any], codec: StoreCodec, query: Query, partition: int) -> Iterator[Visit]:
+    assert query.key is not None
+    cache_bytes = store.cache_bytes()
+    key = _decoded_key(codec, query.key)
+    if query.has_times:
+        versions = [tuple(version) for version in store.versions(key, *query.times)]
+    else:
+        versions = [(*latest, None)] if (latest := store.read(key)) else []
+    # A versioned store caches only reads, so evicting emits nothing.
+    if store.cache_bytes() > max(cache_bytes, 1 << 20):
+        store.evict()
+    for value, valid_from, valid_to in versions:
+        position = TIME.pack(valid_from)
+        yield position, Entry(position, partition, query.key, codec.encode_value(value), valid_from, valid_to)
+
+
+def _latest_versions(store: VersionedStore[Any, Any], codec: StoreCodec, query: Query, partition: int) -> Iterator[Visit]:
+    for key, value in store.serialized_range(max(query.key_from, query.after or b""), query.key_before):
+        yield key, Entry(key, partition, key, value)
+
+
+def _decoded_key(codec: StoreCodec, key: bytes) -> Any:
+    try:
+        return codec.decode_key(key)
+    except Exception as error:
+        raise InvalidQuery(f"the key is not valid for the store {codec.spec.name}: {error}") from error

@@ -1,0 +1,197 @@
+"""The HTTP server of an instance: store queries, status and metrics. `query.listener` enables it.
+
+Any instance answers any query. It reads other instances' partitions through their `/local` route, which never forwards, and passes the
+caller's credentials along, so all instances need the same users file.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import ssl
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection
+from contextlib import asynccontextmanager, suppress
+from dataclasses import dataclass
+from functools import partial, wraps
+from http.client import HTTPException
+from ipaddress import ip_address
+from pathlib import Path
+from typing import Final, final
+
+import msgspec
+from starlette.requests import Request
+
+from odradek.base.errors import StartRefused
+from odradek.streams.assignment.task_id import HostInfo
+from odradek.streams.query import metrics
+from odradek.streams.query.http_format import page_json, parse_query
+from odradek.streams.query.model import InvalidQuery, Page, Query, StoreUnavailable, UnknownStore
+from odradek.streams.query.routing import TIMEOUT_S, Router
+from odradek.streams.query.scans import StoreCodec, queryable_stores
+from odradek.streams.runtime.instance import Instance
+from odradek.streams.runtime.status import State, WorkerStatus
+from odradek.streams.runtime.worker_process import WorkerFailed
+from odradek.streams.settings import QUERY_CA, QUERY_CERTIFICATE, QUERY_KEY, QUERY_KEY_PASSWORD, QUERY_USERS
+from odradek.web.application import JsonApplication, Reply, json_route
+from odradek.web.exchange import exchanged
+from odradek.web.limits import Limits
+from odradek.web.login import UserFile
+from odradek.web.metrics import HttpMetrics
+from odradek.web.refusal import HttpRefusal
+from odradek.web.serving import ServerAddress, TlsFiles, serving
+
+log = logging.getLogger("odradek.streams")
+
+# Each query in progress holds up to a page per instance. Reads for other instances do not wait on the network, and are not counted.
+QUERIES_MAX: Final = 64
+_REQUEST_BYTES_MAX: Final = 1 << 20
+_RETRY: Final = {"Retry-After": "1"}
+
+
+@dataclass(frozen=True, slots=True)
+class _LocalRead:
+    application_id: str
+    query: Query
+    partitions: frozenset[int]
+
+
+@asynccontextmanager
+async def serving_queries(instance: Instance) -> AsyncIterator[None]:
+    """Serve during the block. Raises StartRefused if the address, the users file or a certificate cannot be used."""
+    settings = instance.settings
+    listener, users, certificate = settings.query_listener, settings[QUERY_USERS], settings[QUERY_CERTIFICATE]
+    assert listener is not None
+    tls = TlsFiles(certificate=certificate, key=settings[QUERY_KEY], password=settings[QUERY_KEY_PASSWORD]) if certificate else None
+    try:
+        peer_tls = ssl.create_default_context(cafile=settings[QUERY_CA]) if tls else None
+    except OSError as error:
+        raise StartRefused(f"the CA certificates in {settings[QUERY_CA]} cannot be used: {error}") from error
+    routes = _Routes(instance, peer_tls)
+    is_local = _is_loopback(listener.host)
+    application = JsonApplication(
+        [
+            json_route("GET", "/status", routes.status),
+            json_route("GET", "/stores", routes.stores),
+            json_route("GET", "/stores/{store:segment}", _with_statuses(routes.query)),
+            json_route("GET", "/stores/{store:segment}/partitions", _with_statuses(routes.partitions)),
+            json_route("POST", "/local", _with_statuses(routes.read_local)),
+        ],
+        limits=Limits(body_bytes_max=_REQUEST_BYTES_MAX),
+        login=None if users is None else UserFile.read(Path(users)),
+        metrics=HttpMetrics(metrics.PREFIX, lambda: metrics.families(instance.state, routes.workers), refresh=routes.refresh),
+        guard=routes.check_host if is_local and users is None else None,
+        is_reading=lambda method, path: True,
+    )
+    async with serving(application, ServerAddress(listener.host, listener.port), tls=tls) as served:
+        log.info("serving queries and metrics", extra={"url": served.url})
+        if users is None and not is_local:
+            log.warning("the query server has no authentication and is not limited to loopback; set query.users.file")
+        yield
+
+
+def _is_loopback(host: str) -> bool:
+    with suppress(ValueError):
+        return ip_address(host).is_loopback
+    return host == "localhost"
+
+
+def _with_statuses(handler: Callable[[Request], Awaitable[object]]) -> Callable[[Request], Awaitable[object]]:
+    @wraps(handler)
+    async def handle(request: Request) -> object:
+        try:
+            return await handler(request)
+        except InvalidQuery as error:
+            raise HttpRefusal(400, str(error)) from error
+        except UnknownStore as error:
+            raise HttpRefusal(404, str(error)) from error
+        except StoreUnavailable as error:
+            raise HttpRefusal(503, str(error), headers=_RETRY) from error
+
+    return handle
+
+
+@final
+class _Routes:
+    def __init__(self, instance: Instance, peer_tls: ssl.SSLContext | None) -> None:
+        self.workers: list[WorkerStatus] = []
+        self._instance = instance
+        self._peer_tls = peer_tls
+        self._router = Router(instance)
+        self._queries = asyncio.Semaphore(QUERIES_MAX)
+
+    def check_host(self, request: Request) -> None:
+        """Without this, a web page could read a loopback server by pointing its own DNS name at 127.0.0.1."""
+        host, endpoint = request.url.hostname or "", self._instance.settings.endpoint
+        if not _is_loopback(host) and (endpoint is None or host != endpoint.host.lower()):
+            raise HttpRefusal(403, "the Host header must be a loopback address or application.server, unless query.users.file is set")
+
+    async def refresh(self) -> None:
+        """Update `workers`. If a worker does not answer, only the instance's state is reported."""
+        try:
+            async with asyncio.timeout(TIMEOUT_S):
+                self.workers = await self._instance.status()
+        except (WorkerFailed, TimeoutError):
+            self.workers = []
+
+    async def status(self, request: Request) -> Reply:
+        await self.refresh()
+        tasks = [
+            {
+                "id": str(task.id),
+                "worker": worker.number,
+                "role": task.role,
+                "lag": sum(task.lag.values()),
+                "restore_remaining": sum(one.remaining for one in task.restoration),
+            }
+            for worker in self.workers
+            for task in worker.tasks
+        ]
+        state = self._instance.state
+        body = {"application": self._instance.settings.application_id, "state": state.value, "tasks": tasks}
+        return Reply(msgspec.json.encode(body), 200 if state is State.RUNNING else 503)
+
+    async def stores(self, request: Request) -> object:
+        topology = self._instance.topology
+        stores = queryable_stores(topology).items()
+        return [{"store": name, "kind": spec.kind, "global": name in topology.global_stores} for name, spec in stores]
+
+    async def partitions(self, request: Request) -> object:
+        hosts = await self._router.hosts(StoreCodec(self._instance.topology, request.path_params["store"]).spec.name)
+        return [
+            {"partition": index, "active": one.active and str(one.active), "standbys": list(map(str, one.standbys))}
+            for index, one in hosts.items()
+        ]
+
+    async def query(self, request: Request) -> Reply:
+        codec = StoreCodec(self._instance.topology, request.path_params["store"])
+        asked = parse_query(codec, request.query_params)
+        if self._queries.locked():
+            raise HttpRefusal(429, f"{QUERIES_MAX} queries are already in progress", headers=_RETRY)
+        async with self._queries:
+            partitions = await self._router.partitions(asked.query, asked.partition, searches_all=asked.searches_all)
+            page = await self._router.read(asked.query, partitions, partial(self._read_remote, request.headers.get("authorization")))
+        return Reply(page_json(codec, page, is_raw=asked.is_raw))
+
+    async def read_local(self, request: Request) -> Reply:
+        try:
+            read = msgspec.json.decode(request.state.body, type=_LocalRead)
+        except msgspec.DecodeError as error:
+            raise InvalidQuery(f"the request is not valid: {error}") from error
+        if read.application_id != self._instance.settings.application_id:
+            raise InvalidQuery("this address belongs to another application")
+        return Reply(msgspec.json.encode(await self._router.read_local(read.query, read.partitions)))
+
+    async def _read_remote(self, authorization: str | None, host: HostInfo, query: Query, partitions: Collection[int]) -> Page:
+        url = f"{'https' if self._peer_tls else 'http'}://{host}"
+        body = msgspec.json.encode(_LocalRead(self._instance.settings.application_id, query, frozenset(partitions)))
+        headers = {"Content-Type": "application/json"}
+        if authorization is not None and self._instance.settings[QUERY_USERS] is not None:
+            headers["Authorization"] = authorization
+        try:
+            async with asyncio.timeout(TIMEOUT_S):
+                reply = await exchanged(url, "POST", "/local", body, headers, timeout_s=TIMEOUT_S, tls=self._peer_tls)
+            if reply.status != 200:
+                raise StoreUnavailable(f"the instance at {host} answered {reply.status}: {reply.body[:300].decode(errors='replace')}")
+            return msgspec.json.decode(reply.body, type=Page)
+        except (OSError, HTTPException, msgspec.DecodeError) as error:
+            raise StoreUnavailable(f"the instance at {host} did not answer: {str(error) or 'timed out'}") from error
