@@ -15,6 +15,7 @@ _DECLARATIONS: Final = {
     "registry": ("registry", "COMMAND"),
     "connect": ("connect", "COMMAND"),
     "mirror": ("mirror", "COMMAND"),
+    "streams": ("streams", "COMMAND"),
     "schema": ("schema", "COMMAND"),
     "produce": ("records", "PRODUCE"),
     "consume": ("records", "CONSUME"),

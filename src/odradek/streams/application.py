@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from contextvars import ContextVar
 from typing import TYPE_CHECKING, Any
 
 from odradek.streams.dsl.builder import StreamsBuilder
@@ -11,6 +13,8 @@ from odradek.streams.testing.driver import TestDriver
 if TYPE_CHECKING:
     from odradek.client.connection.connector import Connector, TokenSource
     from odradek.streams.runtime.instance import Instance
+
+_IS_INTERCEPTING = ContextVar("is_intercepting", default=False)
 
 
 class Streams(StreamsBuilder):
@@ -25,6 +29,8 @@ class Streams(StreamsBuilder):
 
         With `num.stream.threads` above 1, each worker is a forked process, so call this before the program starts any thread.
         """
+        if _IS_INTERCEPTING.get():
+            raise RunIntercepted(self)
         from odradek.streams.runtime.launcher import run
 
         run(self.start())
@@ -34,8 +40,33 @@ class Streams(StreamsBuilder):
 
         `connector` and `token` are those of the clients. Raises SettingError.
         """
+        if _IS_INTERCEPTING.get():
+            raise RunIntercepted(self)
         from odradek.streams.runtime.clients import Environment
         from odradek.streams.runtime.instance import Instance
         from odradek.streams.settings import StreamsSettings
 
-        return Instance(self.topology(), StreamsSettings(self.application_id, self.settings), Environment(connector=connector, token=token))
+        settings = StreamsSettings(self.application_id, self.settings)
+        instance = Instance(self.topology(), settings, Environment(connector=connector, token=token))
+        if settings.query_listener is not None:
+            from odradek.streams.query.server import serving_queries
+
+            instance.services.append(serving_queries)
+        return instance
+
+
+class RunIntercepted(BaseException):
+    """A program tried to run `app` within `intercepting_run`. Like SystemExit, this passes the program's `except Exception`."""
+
+    def __init__(self, app: Streams) -> None:
+        self.app = app
+
+
+@contextmanager
+def intercepting_run() -> Iterator[None]:
+    """Lets a command import a program that calls `run()` at its top level, without processing any record."""
+    token = _IS_INTERCEPTING.set(True)
+    try:
+        yield
+    finally:
+        _IS_INTERCEPTING.reset(token)

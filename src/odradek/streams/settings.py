@@ -18,13 +18,13 @@ from odradek.config.broker.unknown_names import meant_by
 from odradek.config.client.admin_settings import ADMIN_SETTINGS
 from odradek.config.client.consumer_settings import CONSUMER_SETTINGS
 from odradek.config.client.producer_settings import PRODUCER_SETTINGS, TRANSACTION_TIMEOUT_MS
-from odradek.config.declaration import INERT, REFUSED, boolean, integer, listing, long, optional_integer, optional_string, string
+from odradek.config.declaration import INERT, REFUSED, boolean, integer, listing, long, optional_integer, optional_string, password, string
 from odradek.config.setting import Setting
 from odradek.config.settings import Settings
 from odradek.config.validators import OneOf, OneOfAnyCase
 from odradek.config.value_text import given_text
 from odradek.streams.assignment.high_availability import AssignorSettings
-from odradek.streams.assignment.task_id import parse_host
+from odradek.streams.assignment.task_id import HostInfo, parse_host
 from odradek.streams.errors import ErrorHandler, StreamsError, error_handler
 
 log = logging.getLogger("odradek.streams")
@@ -32,7 +32,13 @@ log = logging.getLogger("odradek.streams")
 T = TypeVar("T")
 
 APPLICATION_ID = string("application.id", "", "The group id, and the prefix of internal topics.")
-APPLICATION_SERVER = string("application.server", "", "The host:port at which other instances can query this one.")
+APPLICATION_SERVER = string("application.server", "", "The host:port at which other instances can query this one; by default query.listener.")
+QUERY_LISTENER = optional_string("query.listener", "The host:port of the server for queries and metrics. A port alone means 127.0.0.1.")
+QUERY_USERS = optional_string("query.users.file", "The users file with which the query server authenticates requests.")
+QUERY_CERTIFICATE = optional_string("query.ssl.certificate.location", "The query server's PEM certificate chain, which enables TLS.")
+QUERY_KEY = optional_string("query.ssl.key.location", "The PEM key, unless it is in the certificate's file.")
+QUERY_KEY_PASSWORD = password("query.ssl.key.password", "The password of that key.")
+QUERY_CA = optional_string("query.ssl.ca.location", "The CA certificates that verify other instances; by default the system's.")
 CLIENT_ID = string("client.id", "", "The prefix of the client ids; by default the application id and the process id.")
 PROCESSING_GUARANTEE = string(
     "processing.guarantee", "at_least_once", "What a failure may cause.", validator=OneOf(("at_least_once", "exactly_once_v2"))
@@ -149,11 +155,27 @@ class StreamsSettings:
         self.commit_interval_ms = _EXACTLY_ONCE_COMMIT_INTERVAL_MS if is_default_interval else self[COMMIT_INTERVAL_MS]
         self.topic_settings = {name: given_text(name, value) for name, value in self._prefixed(_TOPIC_PREFIX).items()}
         self.tags = {name: str(value) for name, value in self._prefixed(_TAG_PREFIX).items()}
-        self.endpoint = parse_host(self[APPLICATION_SERVER])
+        self.query_listener = self._query_listener()
+        self.endpoint = parse_host(self[APPLICATION_SERVER]) if self[APPLICATION_SERVER] else self.query_listener
         self._check_consistency()
 
     def __getitem__(self, setting: Setting[T]) -> T:
         return self._values[setting]
+
+    def _query_listener(self) -> HostInfo | None:
+        tls = (QUERY_KEY, QUERY_KEY_PASSWORD, QUERY_CA)
+        for needed, dependents in ((QUERY_LISTENER, (QUERY_USERS, QUERY_CERTIFICATE, *tls)), (QUERY_CERTIFICATE, tls)):
+            for setting in dependents:
+                if self[setting] is not None and not (self[setting] and self[needed]):
+                    raise SettingError(f"{setting.name} needs {needed.name}" if self[setting] else f"{setting.name} must not be empty")
+        if not (text := self[QUERY_LISTENER]):
+            return None
+        listener = parse_host(f"127.0.0.1:{text}" if text.isdigit() else text)
+        if listener is None or listener.port == 0 or "/" in text:
+            raise SettingError(f"query.listener={text} must be a port or host:port, and the port must not be 0")
+        if listener.host in ("0.0.0.0", "::") and not self[APPLICATION_SERVER]:
+            raise SettingError(f"query.listener={text} is a wildcard address, so application.server must have one that other instances can reach")
+        return listener
 
     def _check_consistency(self) -> None:
         if self[APPLICATION_SERVER] and self.endpoint is None:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Awaitable, Callable, Iterable, Iterator
 from typing import Final, final
 
 from odradek.broker.metrics.text import CONTENT_TYPE, COUNTER, GAUGE, Family, Metric, at_hand, escaped, exposition
@@ -17,9 +17,13 @@ _METHODS: Final = frozenset({"GET", "HEAD", "POST", "PUT", "PATCH", "DELETE"})
 
 @final
 class HttpMetrics:
-    """Counts the server's requests under names that start with `prefix`. `source` yields the server's other metrics for each scrape."""
+    """Counts the server's requests under names that start with `prefix`. `source` yields the server's other metrics for each scrape.
 
-    def __init__(self, prefix: str, source: Callable[[], Iterable[Family]]) -> None:
+    `refresh` is awaited before each scrape, for a source that has to fetch its values.
+    """
+
+    def __init__(self, prefix: str, source: Callable[[], Iterable[Family]], *, refresh: Callable[[], Awaitable[None]] | None = None) -> None:
+        self._refresh = refresh
         self._source = source
         self._requests = Metric(f"{prefix}_http_requests_total", ("method", "status"), "HTTP requests answered.", COUNTER)
         self._time = Metric(f"{prefix}_http_request_seconds_total", ("method",), "Time spent answering HTTP requests.", COUNTER)
@@ -34,6 +38,8 @@ class HttpMetrics:
 
     async def text(self) -> bytes:
         """All metrics in the Prometheus text format."""
+        if self._refresh is not None:
+            await self._refresh()
         return b"".join([piece async for piece in exposition([at_hand(self._own), at_hand(self._source)])])
 
     def _own(self) -> Iterator[Family]:

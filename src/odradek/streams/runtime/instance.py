@@ -11,6 +11,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Callable, Mapping
+from contextlib import AbstractAsyncContextManager, AsyncExitStack
 from dataclasses import dataclass
 from operator import attrgetter
 from types import TracebackType
@@ -59,6 +60,9 @@ class Instance:
         self.settings = settings
         self.state = State.CREATED
         self.state_listeners: list[Callable[[State], object]] = []
+        self.state_changes = 0
+        # These run for as long as the workers do, as the query server does. Add them before `start`.
+        self.services: list[Callable[[Instance], AbstractAsyncContextManager[object]]] = []
         self._environment = environment or Environment()
         self._parts_by_store = {store: part for part in topology.sub_topologies() if not part.is_global for store in part.stores}
         self._directory: StateDirectory | None = None
@@ -103,18 +107,27 @@ class Instance:
         assert self._directory is not None
         log.info("starting", extra={"application": self.settings.application_id, "state_directory": str(self._directory.path)})
         tasks = [asyncio.create_task(worker.run()) for worker in self._workers]
+        has_failed = False
         try:
-            done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
-            self.stop()
-            await asyncio.wait(tasks)
+            # A task that is cancelled before its first step would not clean up its worker.
+            await asyncio.sleep(0)
+            async with AsyncExitStack() as stack:
+                for service in self.services:
+                    await stack.enter_async_context(service(self))
+                done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+                self.stop()
+                await asyncio.wait(tasks)
             for task in sorted(tasks, key=lambda one: one not in done):
                 task.result()
+        except Exception:
+            has_failed = True
+            raise
         finally:
             for task in tasks:
                 task.cancel()
             outcomes = await asyncio.gather(*tasks, return_exceptions=True)
             self._directory.release()
-            self._set_state(State.ERROR if any(isinstance(one, Exception) for one in outcomes) else State.NOT_RUNNING)
+            self._set_state(State.ERROR if has_failed or any(isinstance(one, Exception) for one in outcomes) else State.NOT_RUNNING)
 
     def _update_state(self) -> None:
         """The final states wait until the state directory is released."""
@@ -124,6 +137,7 @@ class Instance:
     def _set_state(self, state: State) -> None:
         if state is not self.state:
             self.state = state
+            self.state_changes += 1
             log.info("the application is %s", state.value, extra={"application": self.settings.application_id})
             self._state_changed.set()
             for listener in self.state_listeners:

@@ -8,8 +8,6 @@ import logging
 import signal
 import sys
 import threading
-from collections.abc import Callable, Sequence
-from contextlib import AbstractAsyncContextManager, AsyncExitStack
 from typing import Final
 
 from odradek.base.errors import Misuse
@@ -17,13 +15,11 @@ from odradek.base.structured_log import LogFormat, configure
 from odradek.streams.runtime.instance import CLOSE_TIMEOUT_S, Instance
 from odradek.streams.settings import NUM_STREAM_THREADS
 
-# Something that runs alongside an instance, such as a query server.
-Service = Callable[[Instance], AbstractAsyncContextManager[object]]
 # A batch allocates thousands of short-lived objects, which the default threshold of 700 would have the collector scan repeatedly.
 _YOUNG_OBJECTS_MAX: Final = 50_000
 
 
-def run(instance: Instance, services: Sequence[Service] = ()) -> None:
+def run(instance: Instance) -> None:
     """The first signal starts a graceful shutdown. A second one, or `CLOSE_TIMEOUT_S`, ends it without a commit.
 
     A program that has not set up logging gets INFO lines on standard error.
@@ -42,10 +38,10 @@ def run(instance: Instance, services: Sequence[Service] = ()) -> None:
         gc.set_threshold(_YOUNG_OBJECTS_MAX)
     if instance.settings[NUM_STREAM_THREADS] > 1:
         instance.fork_workers()
-    asyncio.run(_run(instance, services))
+    asyncio.run(_run(instance))
 
 
-async def _run(instance: Instance, services: Sequence[Service]) -> None:
+async def _run(instance: Instance) -> None:
     loop = asyncio.get_running_loop()
     closers: list[asyncio.Task[None]] = []
 
@@ -56,9 +52,7 @@ async def _run(instance: Instance, services: Sequence[Service]) -> None:
         for number in (signal.SIGINT, signal.SIGTERM):
             loop.add_signal_handler(number, on_signal)
     try:
-        async with instance, AsyncExitStack() as stack:
-            for service in services:
-                await stack.enter_async_context(service(instance))
+        async with instance:
             await instance.wait()
     finally:
         await asyncio.gather(*closers, return_exceptions=True)

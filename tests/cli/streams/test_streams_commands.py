@@ -1,0 +1,145 @@
+"""`odradek streams`, with the word count of examples/streams."""
+
+import json
+import re
+import shutil
+import signal
+import socket
+import subprocess
+import sys
+import time
+from pathlib import Path
+from xml.etree import ElementTree
+
+import pytest
+
+from odradek.cli.problems import CommandFailed
+from odradek.cli.streams import COMMAND
+from odradek.cli.streams.reset_plan import Evidence, plan_topics
+from odradek.testing import Kafka
+from tests.support.shell_line import run_line
+
+EXAMPLES = Path(__file__).resolve().parents[3] / "examples" / "streams"
+
+
+@pytest.fixture(autouse=True)
+def directory(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
+    monkeypatch.setattr(sys, "path", list(sys.path))
+    shutil.copy(EXAMPLES / "word_count.py", tmp_path)
+
+
+def succeeds(line, given=b""):
+    ran = run_line(line, given)
+    assert ran.code == 0, ran.err
+    return ran.out
+
+
+def test_the_help_examples_run_query_and_reset_an_application_with_worker_processes(tmp_path, monkeypatch):
+    with socket.create_server(("127.0.0.1", 0)) as probe:
+        port = probe.getsockname()[1]
+    monkeypatch.setenv("ODRADEK_STREAMS_URL", f"127.0.0.1:{port}")
+    examples = {name: verb.examples for name, verb in COMMAND.verbs.items()}
+    with Kafka() as kafka:
+        program = tmp_path / "word_count.py"
+        settings = f'"{kafka.bootstrap}", "state.dir": "{tmp_path / "state"}", "heartbeat.interval.ms": 200'
+        program.write_text(program.read_text().replace('"127.0.0.1:9092"', settings))
+        succeeds(f"odradek context add test -b {kafka.bootstrap}")
+        succeeds("odradek context use test")
+        succeeds("odradek topic create lines counts word-count-eu-totals-changelog --partitions 2")
+        succeeds("odradek produce lines", b"kafka wrote kafka\nkarl read kafka\n")
+
+        def count_words(check):
+            command = [sys.executable, "-m", "odradek", *examples["run"][1].replace("8090", str(port)).split()[1:]]
+            with subprocess.Popen(command) as process:
+                try:
+                    deadline, expected = time.monotonic() + 90, {"kafka": 3, "karl": 1, "read": 1, "wrote": 1}
+                    while (found := counts()) != expected:
+                        assert time.monotonic() < deadline and process.poll() is None, found
+                        time.sleep(0.2)
+                    check()
+                finally:
+                    process.send_signal(signal.SIGTERM)
+            assert process.returncode == 0
+
+        def counts():
+            rows = map(json.loads, run_line("odradek streams query word-counts -o json").out.splitlines())
+            return {row["key"]: row["value"] for row in rows}
+
+        def while_running():
+            assert succeeds(examples["query"][0]).splitlines()[1].split()[:2] == ["kafka", "3"]
+            assert [json.loads(line)["key"] for line in succeeds(examples["query"][1]).splitlines()] == ["kafka", "karl"]
+            assert "key-value" in succeeds("odradek streams query")
+            assert "has no entry" in run_line("odradek streams query word-counts max").err
+            assert "increase --limit" in run_line("odradek streams query word-counts -n 1").err
+            assert "it is still running" in run_line(examples["reset"][1]).err
+
+        count_words(while_running)
+        topics = succeeds("odradek topic list")
+        assert "cannot tell whether" in run_line("odradek streams reset word-count --yes").err
+        assert succeeds(examples["reset"][0]).count("delete topic") == 2
+        assert succeeds("odradek topic list") == topics
+        succeeds(examples["reset"][1])
+        assert re.findall(r"word-count\S+", succeeds("odradek topic list")) == ["word-count-eu-totals-changelog"]
+        assert not list((tmp_path / "state").rglob("*.sqlite"))
+        count_words(lambda: None)
+
+
+def test_describe_prints_text_and_mermaid():
+    text, chart = map(succeeds, COMMAND.verbs["describe"].examples)
+    assert text.startswith("Topologies:")
+    assert chart.count('[/"word-count-word-counts-repartition"/]') == 1
+
+
+def test_describe_escapes_names_and_does_not_run_the_program():
+    pattern = '"]<b>&`#\x07\nend'
+    lines = ["import re", "from odradek.streams import Streams", "app = Streams('a')", f"app.stream(re.compile({pattern!r})).to('b')"]
+    Path("odd.py").write_text("\n".join([*lines, "app.run()"]))
+    image = ElementTree.fromstring(succeeds("odradek streams describe odd.py -o svg"))
+    assert 'topic: "]<b>&`#\ufffd\ufffdend' in [one.text for one in image.iter()]
+    assert '[/"#34;#93;#60;b#62;#38;#96;#35;#65533;#65533;end"/]' in succeeds("odradek streams describe odd.py -o mermaid")
+
+
+@pytest.mark.parametrize(
+    ("text", "message"),
+    [
+        ("x = 1\nx / 0", "broken.py:2: x / 0"),
+        ("x = 1", "has no Streams object"),
+        ("from odradek.streams import Streams\na, b = Streams('a'), Streams('b')", "choose one: broken.py:a"),
+    ],
+)
+def test_a_program_that_cannot_be_loaded_is_explained(text, message):
+    Path("broken.py").write_text(text)
+    assert message in run_line("odradek streams describe broken.py").err
+
+
+OWN = ["shop-KSTREAM-AGGREGATE-STATE-STORE-0000000003-repartition", "shop-counts-changelog"]
+AMBIGUOUS = "shop-eu-counts-changelog"
+
+
+def deleted(application_id="shop", group_ids=(), **evidence):
+    topics = [*OWN, AMBIGUOUS, "shop-orders", "shopping-counts-changelog"]
+    return plan_topics(Evidence(application_id=application_id, topics=topics, group_ids=group_ids, **evidence)).deleted
+
+
+def test_reset_deletes_only_topics_that_are_known_to_be_the_applications():
+    assert deleted(group_ids=["shop", "shop-eu"]) == deleted(used=()) == deleted(kept=[AMBIGUOUS]) == OWN
+    assert deleted(used=[AMBIGUOUS]) == deleted(confirmed=[AMBIGUOUS]) == [*OWN, AMBIGUOUS]
+    assert deleted("shop-eu") == [AMBIGUOUS]
+    assert deleted("shop-eu", ["shop"], used=()) == []
+
+
+@pytest.mark.parametrize(
+    ("evidence", "message"),
+    [
+        ({}, "cannot tell"),
+        ({"application_id": "shop-eu", "group_ids": ["shop"]}, "cannot tell"),
+        ({"group_ids": ["shop-eu"], "used": [AMBIGUOUS]}, "cannot tell"),
+        ({"group_ids": ["shop-eu"], "confirmed": [AMBIGUOUS]}, "belongs to the application shop-eu"),
+        ({"confirmed": ["shop-orders"]}, "is not an internal topic"),
+    ],
+)
+def test_reset_is_rejected_if_a_topic_may_be_another_applications(evidence, message):
+    with pytest.raises(CommandFailed, match=message):
+        deleted(**evidence)
