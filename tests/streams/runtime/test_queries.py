@@ -167,7 +167,7 @@ async def test_typed_keys_global_stores_and_invalid_queries(kafka):
     app.global_table(kafka.sink, "rates", value=str)
     await kafka.create(2)
     key = (12345678).to_bytes(8)
-    await kafka.write(['{"owner": "ada"}'], keys=[key], partition=1 - partition_of_key(key, 2))
+    await kafka.write(['{"owner": "ada"}'], keys=[key], partitions=[1 - partition_of_key(key, 2)])
     await kafka.write(["1.1"], kafka.sink, keys=["eur"])
     async with app.start() as instance:
         await instance.wait_until_running()
