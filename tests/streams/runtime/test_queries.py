@@ -214,3 +214,15 @@ def test_a_page_ends_at_the_byte_limit():
     entries = [model.Entry(bytes([number]), 0, b"", bytes(model.PAGE_BYTES_MAX // 2)) for number in range(3)]
     page = model.first_page([0], [[(entry.position, entry) for entry in entries]], 100)
     assert (len(page.entries), page.cursor) == (2, b"\1")
+
+
+@in_loop
+async def test_the_python_example_of_the_manual(kafka):
+    page = (Path(__file__).resolve().parents[3] / "docs" / "streams-operations.md").read_text(encoding="utf-8")
+    names = {}
+    exec(page.partition("```python\n")[2].partition("```")[0], names)
+    await kafka.create()
+    await kafka.write(["kafka wrote kafka"])
+    async with kafka.word_count(store="word-counts").start():
+        await kafka.counts(3)
+    assert await names["top_word"](kafka.word_count(store="word-counts")) == (2, ["kafka", "wrote"])
