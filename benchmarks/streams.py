@@ -2,8 +2,8 @@
 
     python -m benchmarks.streams [--jobs map,window,join] [--libraries odradek,java,quix] [--quick] [--write-docs]
 
-Each job runs with both guarantees, one library after the other, against one node. docs/streams.md describes the method. Run it in a compiled
-checkout (`make compile`). The first run installs Quix Streams into a separate, cached environment.
+Each job runs with both guarantees, one library after the other, against one node. docs/streams.md describes the method. Run it in a
+compiled checkout (`make compile`). The first run installs Quix Streams into a separate, cached environment.
 """
 
 from __future__ import annotations

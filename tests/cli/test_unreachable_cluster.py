@@ -24,6 +24,7 @@ NOT_ASKED = {
     "context add": "it saves the address",
     "doctor": "it says more",
     "schema breaks": "it asks a registry first",
+    "streams run": "it waits for the cluster",
     "tier check": "it reads the settings of a node first",
 }
 # Where the first example does not ask a cluster, or listens at a port that somebody may have.
@@ -31,6 +32,7 @@ LINES = {
     "generate": "odradek generate clicks --to clicks -n 1",
     "connect run": "odradek connect run --port 0",
     "registry": "odradek registry --port 0",
+    "streams reset": "odradek streams reset word-count",
 }
 
 

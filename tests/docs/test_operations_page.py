@@ -26,6 +26,7 @@ OWN_PAGES = {
     "web": "schema-registry.md",
     "connect": "connect.md",
     "mirror": "mirror.md",
+    "streams": "streams-operations.md",
 }
 PIECE_LENGTH_MAX = 30
 

@@ -32,7 +32,9 @@ log = logging.getLogger("odradek.streams")
 T = TypeVar("T")
 
 APPLICATION_ID = string("application.id", "", "The group id, and the prefix of internal topics.")
-APPLICATION_SERVER = string("application.server", "", "The host:port at which other instances can query this one; by default query.listener.")
+APPLICATION_SERVER = string(
+    "application.server", "", "The host:port at which other instances can query this one; by default query.listener."
+)
 QUERY_LISTENER = optional_string("query.listener", "The host:port of the server for queries and metrics. A port alone means 127.0.0.1.")
 QUERY_USERS = optional_string("query.users.file", "The users file with which the query server authenticates requests.")
 QUERY_CERTIFICATE = optional_string("query.ssl.certificate.location", "The query server's PEM certificate chain, which enables TLS.")
@@ -41,17 +43,21 @@ QUERY_KEY_PASSWORD = password("query.ssl.key.password", "The password of that ke
 QUERY_CA = optional_string("query.ssl.ca.location", "The CA certificates that verify other instances; by default the system's.")
 CLIENT_ID = string("client.id", "", "The prefix of the client ids; by default the application id and the process id.")
 PROCESSING_GUARANTEE = string(
-    "processing.guarantee", "at_least_once", "What a failure may cause.", validator=OneOf(("at_least_once", "exactly_once_v2"))
+    "processing.guarantee", "at_least_once", "at_least_once or exactly_once_v2.", validator=OneOf(("at_least_once", "exactly_once_v2"))
 )
 COMMIT_INTERVAL_MS = long("commit.interval.ms", 30_000, "How often tasks commit; 100 with exactly_once_v2.", minimum=0)
 NUM_STREAM_THREADS = integer("num.stream.threads", 1, "The number of worker processes.", minimum=1, maximum=256)
-GROUP_PROTOCOL = string("group.protocol", "classic", "The rebalance protocol.", validator=OneOfAnyCase(("classic", "streams")))
+GROUP_PROTOCOL = string(
+    "group.protocol", "classic", "The rebalance protocol: classic or streams.", validator=OneOfAnyCase(("classic", "streams"))
+)
 POLL_MS = long("poll.ms", 100, "How long an idle worker waits for records before it checks its timers.", minimum=1)
 MAX_TASK_IDLE_MS = long("max.task.idle.ms", 0, "How long a task waits for an empty input; -1 ignores even its lag.", minimum=-1)
 BUFFERED_RECORDS = integer("buffered.records.per.partition", 1_000, "A partition with more waiting records is paused.", minimum=1)
 TASK_TIMEOUT_MS = long("task.timeout.ms", 300_000, "How long tasks retry after timeouts and aborts without a commit.", minimum=0)
 STATE_DIR = string("state.dir", "", "The directory for local state; by default a private one in the temporary directory.")
-STATE_BACKEND = string("state.backend", "sqlite", "What stores persistent state.", validator=OneOf(("sqlite", "rocksdb")))
+STATE_BACKEND = string(
+    "state.backend", "sqlite", "sqlite, or rocksdb for state much larger than memory.", validator=OneOf(("sqlite", "rocksdb"))
+)
 STATE_CLEANUP_DELAY_MS = long("state.cleanup.delay.ms", 600_000, "How long the state of a task that has moved is kept.", minimum=0)
 STATE_MAX_AGE_MS = long("state.cleanup.dir.max.age.ms", -1, "State that is older is deleted at startup; -1 keeps it.", minimum=-1)
 ALLOW_GROUP_WRITE = boolean("allow.os.group.write.access", False, "Whether the user's group may write to the state directory.")
@@ -69,19 +75,19 @@ ADDITIONAL_RETENTION_MS = long(
 TOPOLOGY_OPTIMIZATION = string("topology.optimization", "none", "The optimizations to apply: none, all, or a list.")
 EXPLICIT_NAMING = boolean("ensure.explicit.internal.resource.naming", False, "Whether generated store and topic names are errors.")
 TOPOLOGY_CHANGE = string(
-    "topology.change.check", "fail", "What an incompatible topology change causes at startup.", validator=OneOf(("fail", "warn"))
+    "topology.change.check", "fail", "fail or warn, for an incompatible topology change.", validator=OneOf(("fail", "warn"))
 )
 DEFAULT_DSL_STORE = string(
     "default.dsl.store", "rocksDB", "in_memory keeps all state in memory.", validator=OneOf(("rocksDB", "in_memory"))
 )
-DEAD_LETTER_TOPIC = optional_string("errors.dead.letter.queue.topic.name", "The topic for records that an error handler receives.")
+DEAD_LETTER_TOPIC = optional_string("errors.dead.letter.queue.topic.name", "The topic for records that an error handler skips.")
 DESERIALIZATION_HANDLER = string("deserialization.exception.handler", "fail", "fail, continue, or a function.")
 PROCESSING_HANDLER = string("processing.exception.handler", "fail", "fail, continue, or a function.")
 PRODUCTION_HANDLER = string("production.exception.handler", "fail", "fail, continue, or a function.")
 UNCAUGHT_RESPONSE = string(
     "uncaught.exception.response",
     "shutdown_client",
-    "What follows when a worker fails.",
+    "When a worker fails: shutdown_client, shutdown_application or replace_thread.",
     validator=OneOf(("shutdown_client", "shutdown_application", "replace_thread")),
 )
 
@@ -174,7 +180,9 @@ class StreamsSettings:
         if listener is None or listener.port == 0 or "/" in text:
             raise SettingError(f"query.listener={text} must be a port or host:port, and the port must not be 0")
         if listener.host in ("0.0.0.0", "::") and not self[APPLICATION_SERVER]:
-            raise SettingError(f"query.listener={text} is a wildcard address, so application.server must have one that other instances can reach")
+            raise SettingError(
+                f"query.listener={text} is a wildcard address, so application.server must have one that other instances can reach"
+            )
         return listener
 
     def _check_consistency(self) -> None:

@@ -22,7 +22,9 @@ class HttpMetrics:
     `refresh` is awaited before each scrape, for a source that has to fetch its values.
     """
 
-    def __init__(self, prefix: str, source: Callable[[], Iterable[Family]], *, refresh: Callable[[], Awaitable[None]] | None = None) -> None:
+    def __init__(
+        self, prefix: str, source: Callable[[], Iterable[Family]], *, refresh: Callable[[], Awaitable[None]] | None = None
+    ) -> None:
         self._refresh = refresh
         self._source = source
         self._requests = Metric(f"{prefix}_http_requests_total", ("method", "status"), "HTTP requests answered.", COUNTER)

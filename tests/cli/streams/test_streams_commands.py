@@ -56,7 +56,8 @@ def test_the_help_examples_run_query_and_reset_an_application_with_worker_proces
                 try:
                     deadline, expected = time.monotonic() + 90, {"kafka": 3, "karl": 1, "read": 1, "wrote": 1}
                     while (found := counts()) != expected:
-                        assert time.monotonic() < deadline and process.poll() is None, found
+                        assert process.poll() is None
+                        assert time.monotonic() < deadline, found
                         time.sleep(0.2)
                     check()
                 finally:
@@ -84,6 +85,27 @@ def test_the_help_examples_run_query_and_reset_an_application_with_worker_proces
         assert re.findall(r"word-count\S+", succeeds("odradek topic list")) == ["word-count-eu-totals-changelog"]
         assert not list((tmp_path / "state").rglob("*.sqlite"))
         count_words(lambda: None)
+
+
+def test_the_first_application_of_the_manual_runs():
+    page = (EXAMPLES.parents[1] / "docs" / "streams.md").read_text(encoding="utf-8")
+    with socket.create_server(("127.0.0.1", 0)) as probe:
+        port = probe.getsockname()[1]
+    create, run, produce, query = re.findall(r"^    (.*odradek \w+ .*)$", page, re.MULTILINE)
+    with Kafka() as kafka:
+        Path("revenue.py").write_text(page.partition("```python\n")[2].partition("```")[0].replace("127.0.0.1:9092", kafka.bootstrap))
+        succeeds(f"{create} -b {kafka.bootstrap}")
+        succeeds(f"{produce.partition(' | ')[2]} -b {kafka.bootstrap}", produce.split("'")[1].encode())
+        with subprocess.Popen([sys.executable, "-m", *run.replace("8090", str(port)).split(), "--set", "state.dir=state"]) as process:
+            try:
+                deadline = time.monotonic() + 90
+                while (ran := run_line(f"{query} --url 127.0.0.1:{port} -o json")).code != 0:
+                    assert process.poll() is None
+                    assert time.monotonic() < deadline, ran.err
+                    time.sleep(0.2)
+            finally:
+                process.terminate()
+    assert json.loads(ran.out)["value"] == 250
 
 
 def test_describe_prints_text_and_mermaid():

@@ -6,6 +6,7 @@ import json
 import socket
 import ssl
 from dataclasses import dataclass
+from pathlib import Path
 from urllib.parse import urlencode
 
 import pytest
@@ -70,7 +71,7 @@ def table(kafka, settings):
 
 async def each_runs_one_task(*instances):
     async def is_balanced():
-        return all([list((await roles(one)).values()).count("running") == 1 and one.state is State.RUNNING for one in instances])  # noqa: C419
+        return all([list((await roles(one)).values()).count("running") == 1 and one.state is State.RUNNING for one in instances])
 
     await until(is_balanced)
 
@@ -84,7 +85,7 @@ async def test_any_instance_answers_for_all_partitions_over_tls_with_authenticat
         "permissions": [{"username": "ci", "operation": "Read", "resource": ".*"}],
     }
     (tmp_path / "users.json").write_text(json.dumps(users))
-    ca = next(tmp_path.rglob("ca.pem"))
+    ca = next(tmp_path.rglob("certificate.pem"))
     secured = {
         "query.users.file": "users.json",
         "query.ssl.certificate.location": next(tmp_path.rglob("server.pem")),
@@ -189,9 +190,10 @@ async def test_typed_keys_global_stores_and_invalid_queries(kafka):
 async def test_a_port_in_use_ends_the_instance(kafka):
     await kafka.create()
     with socket.create_server(("127.0.0.1", 0)) as taken:
-        instance = await table(kafka, {"query.listener": taken.getsockname()[1]}).start()
+        instance = table(kafka, {"query.listener": taken.getsockname()[1]}).start()
         with pytest.raises(StartRefused, match="cannot listen"):
-            await instance.wait_until_running()
+            async with instance:
+                await instance.wait_until_running()
     assert instance.state is State.ERROR
 
 
@@ -225,4 +227,4 @@ async def test_the_python_example_of_the_manual(kafka):
     await kafka.write(["kafka wrote kafka"])
     async with kafka.word_count(store="word-counts").start():
         await kafka.counts(3)
-    assert await names["top_word"](kafka.word_count(store="word-counts")) == (2, ["kafka", "wrote"])
+    assert await names["read_counts"](kafka.word_count(store="word-counts")) == (2, ["kafka", "wrote"])

@@ -85,7 +85,8 @@ def _module(source: str) -> ModuleType:
     sys.path.insert(0, str(path.parent))
     # The file's own name could shadow a module that is in use.
     spec = importlib.util.spec_from_file_location("__streams_application__", path)
-    assert spec is not None and spec.loader is not None
+    assert spec is not None
+    assert spec.loader is not None
     module = sys.modules[spec.name] = importlib.util.module_from_spec(spec)
     spec.loader.exec_module(module)
     return module

@@ -118,7 +118,9 @@ class _Server:
             message = str(body.get("message") if isinstance(body, dict) else body)
             message = message if message.isprintable() else ascii(message)
             if response.status == 401:
-                raise CommandFailed(f"{self._name} requires credentials", help_line=f"put USER:PASSWORD@ in the URL, or set {TOKEN_VARIABLE}")
+                raise CommandFailed(
+                    f"{self._name} requires credentials", help_line=f"put USER:PASSWORD@ in the URL, or set {TOKEN_VARIABLE}"
+                )
             if response.status not in (429, 503):
                 raise CommandFailed(message)
             if time.monotonic() + _RETRY_S > deadline_s:

@@ -49,7 +49,9 @@ class _Application:
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     add_program_arguments(parser, "FILE.py, MODULE:NAME, or an application id")
-    parser.add_argument("--to", type=offset_argument, default=BEGINNING, metavar="WHERE", help="beginning (default), end, an offset or a time")
+    parser.add_argument(
+        "--to", type=offset_argument, default=BEGINNING, metavar="WHERE", help="beginning (default), end, an offset or a time"
+    )
     for name, text in (("input", "rewind only these inputs"), ("internal", "delete this ambiguous topic"), ("keep", "do not delete it")):
         parser.add_argument(f"--{name}-topic", action="append", default=[], metavar="TOPIC", help=f"{text}; can be repeated")
     add_cluster_arguments(parser)

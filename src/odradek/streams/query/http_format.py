@@ -87,7 +87,9 @@ def _key(codec: StoreCodec, text: str) -> bytes:
         for reading in _KEY_READINGS:
             with suppress(Exception):
                 return codec.encode_key(codec.decode_key(codec.encode_key(reading(text))))
-    raise InvalidQuery(f"{text[:60]!r} cannot be converted to a key of the store {codec.spec.name}; with raw=true, pass its bytes as Base64")
+    raise InvalidQuery(
+        f"{text[:60]!r} cannot be converted to a key of the store {codec.spec.name}; with raw=true, pass its bytes as Base64"
+    )
 
 
 def page_json(codec: StoreCodec, page: Page, *, is_raw: bool) -> bytes:
@@ -100,7 +102,12 @@ def _entry_json(codec: StoreCodec, entry: Entry, is_raw: bool) -> dict[str, obje
     times = {} if entry.start is None else {"start": entry.start, "end": entry.end}
     if is_raw:
         return {"key": entry.key, **times, "value": entry.value, "partition": entry.partition}
-    return {"key": _json(codec.decode_key(entry.key)), **times, "value": _json(codec.decode_value(entry.value)), "partition": entry.partition}
+    return {
+        "key": _json(codec.decode_key(entry.key)),
+        **times,
+        "value": _json(codec.decode_value(entry.value)),
+        "partition": entry.partition,
+    }
 
 
 def _json(value: Any) -> msgspec.Raw:

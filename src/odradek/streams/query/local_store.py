@@ -81,6 +81,7 @@ class LocalStore:
     def _public_key(self, entry: Entry) -> Any:
         key = self._codec.decode_key(entry.key)
         if isinstance(self._codec.spec, SegmentedSpec):
-            assert entry.start is not None and entry.end is not None
+            assert entry.start is not None
+            assert entry.end is not None
             return Windowed(key, entry.start, entry.end)
         return key
