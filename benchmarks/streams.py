@@ -17,6 +17,7 @@ import subprocess
 import sys
 import tempfile
 import threading
+import time
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -198,8 +199,10 @@ def measure_all(options: argparse.Namespace) -> Results:
             fill(broker, order_count)
             for (job, guarantee), found in results.items():
                 for library in options.libraries:
+                    start_s = time.monotonic()
                     found[library] = one = measure(broker, Path(directory), library, job, guarantee, order_count)
-                    print(f"{job}, {guarantee}, {library}: {one.records_per_cpu_s:,.0f}/s, {one.peak_mib:.0f} MiB", file=sys.stderr)
+                    figures = f"{one.records_per_cpu_s:,.0f}/s, {one.peak_mib:.0f} MiB"
+                    print(f"{job}, {guarantee}, {library}: {figures} ({time.monotonic() - start_s:.0f} s)", file=sys.stderr)
         finally:
             session.close()
     return results

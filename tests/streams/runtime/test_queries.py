@@ -228,3 +228,21 @@ async def test_the_python_example_of_the_manual(kafka):
     async with kafka.word_count(store="word-counts").start():
         await kafka.counts(3)
     assert await names["read_counts"](kafka.word_count(store="word-counts")) == (2, ["kafka", "wrote"])
+
+
+@in_loop
+async def test_a_streams_group_is_queried_and_reset(kafka):
+    http = Http()
+    settings = http.settings | {"group.protocol": "streams"}
+    await kafka.create(2)
+    await kafka.write(["a b a"])
+    reset = ["streams", "reset", kafka.name, "-b", kafka.bootstrap, "--yes"]
+    async with kafka.word_count(settings).start() as instance:
+        await instance.wait_until_running()
+        await http.has("counts", [("a", 2), ("b", 1)])
+        assert await asyncio.to_thread(main, reset) == 1
+    assert await asyncio.to_thread(main, reset) == 0
+    assert {one.offset for one in (await kafka.committed()).values()} == {0}
+    async with kafka.word_count(settings).start() as instance:
+        await instance.wait_until_running()
+        await http.has("counts", [("a", 2), ("b", 1)])

@@ -27,6 +27,7 @@ from odradek.cli.problems import CommandFailed, ExitCode
 from odradek.cli.streams.program import add_program_arguments, is_program, load_application
 from odradek.cli.streams.reset_plan import Evidence, looks_internal, plan_topics
 from odradek.client.admin.admin_client import AdminClient
+from odradek.client.admin.core.group_description import STREAMS
 from odradek.client.errors import BrokerError
 
 if TYPE_CHECKING:
@@ -98,7 +99,8 @@ def _from_program(options: argparse.Namespace) -> _Application:
     )
 
 
-async def _check_inactive(admin: AdminClient, group_id: str) -> None:
+async def _check_inactive(admin: AdminClient, group_id: str) -> str | None:
+    """Return the type of the group, if it exists."""
     described = await describe_groups(admin, [group_id])
     error = described.refused.get(group_id)
     if error is not None and not (isinstance(error, BrokerError) and error.code == ErrorCode.GROUP_ID_NOT_FOUND):
@@ -106,6 +108,7 @@ async def _check_inactive(admin: AdminClient, group_id: str) -> None:
     if error is None and described.done[group_id].has_members:
         active = BrokerError(ErrorCode.NON_EMPTY_GROUP, "it is still running")
         raise await refused_for_members(admin, f"cannot reset {group_id}", active, described.done[group_id])
+    return None if error is not None else described.done[group_id].type
 
 
 def _locked_state(directory: Path | None, locks: ExitStack) -> list[LockedDirectory]:
@@ -155,7 +158,8 @@ async def _reset(admin: AdminClient, options: argparse.Namespace, app: _Applicat
     if not is_wanted(options, f"Reset {app.id}? Its state cannot be recovered."):
         return not_wanted()
     # The prompt may have waited for a long time.
-    await _check_inactive(admin, app.id)
+    if await _check_inactive(admin, app.id) == STREAMS:
+        report.notes.append(f"a streams group keeps its topology; if that has changed, also run `odradek group delete {app.id}`")
     errors = await admin.commit_offsets(app.id, offsets) if offsets else {}
     failures = [failed(f"cannot rewind {one}", error, "repeat the reset") for one, error in errors.items() if error is not None]
     if failures:

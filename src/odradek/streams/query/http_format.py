@@ -76,7 +76,7 @@ def _number(given: Mapping[str, str], name: str) -> int | None:
 
 def _base64(name: str, text: str) -> bytes:
     try:
-        return base64.b64decode(text, altchars=b"-_", validate=True)
+        return base64.b64decode(text.replace("-", "+").replace("_", "/"), validate=True)
     except ValueError:
         raise InvalidQuery(f"{name} is not valid Base64") from None
 

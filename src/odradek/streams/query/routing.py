@@ -9,8 +9,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Collection
 from typing import Final, TypeAlias, final
 
-from odradek.client import ClientError
-from odradek.client.producer.core.partitioner import partition_of_key
+from odradek.client import ClientError, partition_of_key
 from odradek.streams.assignment.task_id import HostInfo
 from odradek.streams.query.model import InvalidQuery, Page, Query, StoreUnavailable, merged
 from odradek.streams.query.scans import read_page

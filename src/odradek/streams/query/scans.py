@@ -10,7 +10,6 @@ from typing import TYPE_CHECKING, Any, Final
 
 from odradek.streams.query.model import Entry, InvalidQuery, Page, Query, UnknownStore, Visit, first_page
 from odradek.streams.serdes.serde import SerdeUse
-from odradek.streams.stores.backend import prefix_end
 from odradek.streams.stores.key_value import KeyValueSpec, KeyValueStore
 from odradek.streams.stores.segmented import TIME, SegmentedSpec, SegmentedStore
 from odradek.streams.stores.session import SessionSpec, SessionStore
@@ -60,16 +59,16 @@ def read_page(worker: Worker, query: Query, partitions: Collection[int] | None) 
 
 def _scan(store: StateStore, codec: StoreCodec, query: Query, partition: int) -> Iterator[Visit]:
     if isinstance(store, KeyValueStore):
-        visits = _key_values(store, codec, query, partition)
+        visits = _key_values(store, query, partition)
     elif isinstance(store, VersionedStore):
-        visits = _versions(store, codec, query, partition) if query.key is not None else _latest_versions(store, codec, query, partition)
+        visits = _versions(store, codec, query, partition) if query.key is not None else _latest_versions(store, query, partition)
     else:
         assert isinstance(store, SegmentedStore)
         visits = _windows(store, codec, query, partition)
     return (visit for visit in visits if query.after is None or visit[0] > query.after)
 
 
-def _key_values(store: KeyValueStore[Any, Any], codec: StoreCodec, query: Query, partition: int) -> Iterator[Visit]:
+def _key_values(store: KeyValueStore[Any, Any], query: Query, partition: int) -> Iterator[Visit]:
     if query.key is not None:
         if (value := store.cache.serialized(query.key)) is not None:
             yield query.key, Entry(query.key, partition, query.key, value)
@@ -85,7 +84,7 @@ def _windows(store: SegmentedStore[Any, Any], codec: StoreCodec, query: Query, p
     first = max(time_from, store.observed_time - codec.spec.retention_ms + 1)
     last = store.observed_time if isinstance(store, SessionStore) else min(time_to, store.observed_time)
     for segment in range(first // store.segment_ms, last // store.segment_ms + 1) if first <= last else ():
-        start, end = _segment_range(store, query, segment, first)
+        start, end = _segment_range(store, query, segment, first, last)
         for position, stored in store.cache.scan(max(start, query.after or b""), end):
             key, suffix = store.split(position)
             window = store.windowed_key(position)
@@ -93,12 +92,12 @@ def _windows(store: SegmentedStore[Any, Any], codec: StoreCodec, query: Query, p
             yield position, Entry(position, partition, key, stored[_TIMESTAMP_BYTES:], window.start, window.end) if is_match else None
 
 
-def _segment_range(store: SegmentedStore[Any, Any], query: Query, segment: int, time_from: int) -> tuple[bytes, bytes | None]:
+def _segment_range(store: SegmentedStore[Any, Any], query: Query, segment: int, first: int, last: int) -> tuple[bytes, bytes | None]:
     def before(key: bytes) -> bytes:
         return store.backend_key(key, segment * store.segment_ms, b"")
 
     if query.key is not None:
-        return before(query.key) + TIME.pack(time_from), prefix_end(before(query.key))
+        return before(query.key) + TIME.pack(first), before(query.key) + (last + 1).to_bytes(8)
     return before(query.key_from), TIME.pack(segment + 1) if query.key_before is None else before(query.key_before)
 
 
@@ -118,7 +117,7 @@ def _versions(store: VersionedStore[Any, Any], codec: StoreCodec, query: Query, 
         yield position, Entry(position, partition, query.key, codec.encode_value(value), valid_from, valid_to)
 
 
-def _latest_versions(store: VersionedStore[Any, Any], codec: StoreCodec, query: Query, partition: int) -> Iterator[Visit]:
+def _latest_versions(store: VersionedStore[Any, Any], query: Query, partition: int) -> Iterator[Visit]:
     for key, value in store.serialized_range(max(query.key_from, query.after or b""), query.key_before):
         yield key, Entry(key, partition, key, value)
 

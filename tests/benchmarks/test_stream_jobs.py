@@ -1,0 +1,30 @@
+"""The jobs of the streams benchmark compute what its page describes, and the page can take its table."""
+
+import pytest
+
+from benchmarks import streams
+from benchmarks.report.page import with_sections
+from benchmarks.stream_jobs.odradek_jobs import Enriched, Order, Sale, Totals, User, application
+
+
+@pytest.mark.parametrize(
+    ("job", "expected"),
+    [
+        ("map", [Sale(0, "ada", "FOOD", 10)]),
+        ("window", [Totals(1, 5), Totals(2, 10)]),
+        ("join", [Enriched(0, 5, "Ada", "gold"), Enriched(1, 5, "Ada", "gold")]),
+    ],
+)
+def test_a_job_writes_its_results(job, expected, tmp_path):
+    with application("unused:9092", job, "at_least_once", str(tmp_path), "out").test() as driver:
+        if job == "join":
+            driver.send("users", User("Ada", "gold"), key="ada", timestamp=0)
+        for number, status in enumerate(("paid", "open")):
+            driver.send("orders", Order(number, "ada", "tea", "food", 2, 5, "DE", status, 0), key="ada", timestamp=number)
+        assert driver.read_values("out") == expected
+
+
+def test_the_table_goes_into_the_page():
+    results = {("map", "at_least_once"): {"odradek": streams.Result(200_000, 50), "java": streams.Result(100_000, 250)}}
+    page = with_sections(streams.PAGE.read_text(encoding="utf-8"), {"speed": streams.table(results, ["odradek", "java"])})
+    assert "| Filter and map, at least once | 200 | 100 (2.0×) | 50 / 250 |" in page
