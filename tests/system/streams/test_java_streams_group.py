@@ -13,8 +13,7 @@ shop = handover.shop
 def streams_protocol(monkeypatch):
     monkeypatch.setitem(handover.SETTINGS, "group.protocol", "streams")
     monkeypatch.delitem(handover.SETTINGS, "heartbeat.interval.ms")
-    for name, value in {"initial.rebalance.delay.ms": "0", "min.heartbeat.interval.ms": "300", "heartbeat.interval.ms": "300"}.items():
-        monkeypatch.setitem(handover.NODE_SETTINGS, f"group.streams.{name}", value)
+    monkeypatch.setitem(handover.NODE_SETTINGS, "group.streams.initial.rebalance.delay.ms", "0")
 
 
 @pytest.mark.timeout(300)
