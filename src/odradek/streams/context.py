@@ -7,7 +7,7 @@ from collections import Counter
 from collections.abc import Callable, Sequence
 from typing import TypeAlias
 
-from odradek.records.record import Header
+from odradek.client import Header
 from odradek.streams.durations import TIME_MAX
 from odradek.streams.records import OutputRecord, RawRecord, RecordMetadata
 

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Generic, NamedTuple, Protocol, TypeAlias, TypeVar
 
-from odradek.records.record import Header
+from odradek.client import Header
 
 K = TypeVar("K")
 V = TypeVar("V")

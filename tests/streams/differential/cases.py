@@ -64,7 +64,10 @@ class _Generator:
                 if self.chance(0.05):
                     self.add("foreach", stream)
         settings = {"topology.optimization": self.optimization}
-        if self.chance(0.4):
+        # If both tables of a join have cached updates, Java forwards old results that it never emitted, and we do not.
+        joins = {step["id"] for step in self.steps if step["op"] == "join"}
+        uses_join = any(step["op"] != "to_stream" and joins & {step.get("of"), step.get("other")} for step in self.steps)
+        if self.chance(0.4) or uses_join:
             settings["statestore.cache.max.bytes"] = 0
         for step in self.steps:
             # When stream time jumps, Java expires windows before it emits them, and we do not. Java's cache also still shows expired

@@ -16,13 +16,13 @@ from odradek.streams.dsl.stream import Stream
 from odradek.streams.dsl.table import Table
 from odradek.streams.errors import TopologyError
 from odradek.streams.processors.api import Processor, StoreDefinition, custom_processor
-from odradek.streams.processors.functions import UserFunction
+from odradek.streams.processors.functions import with_all_arguments
 from odradek.streams.processors.tables import TableSource
 from odradek.streams.serdes.inference import UNKNOWN, ClientSerde, SerdeLike, serde_or
 from odradek.streams.serdes.primitives import BYTES, STRING
 from odradek.streams.topology.description import describe
 from odradek.streams.topology.names import caller_location, checked_name
-from odradek.streams.topology.nodes import SourceNode, TimestampExtractor
+from odradek.streams.topology.nodes import SourceNode
 from odradek.streams.topology.topology import Topology
 
 if TYPE_CHECKING:
@@ -196,7 +196,7 @@ class StreamsBuilder:
             location=caller_location(),
             key_serde=serde_or(key, self._default_key) or STRING,
             value_serde=serde_or(value, self._default_value) or BYTES,
-            timestamp_extractor=None if timestamp is None else _extractor(timestamp),
+            timestamp_extractor=None if timestamp is None else with_all_arguments(timestamp),
             offset_reset=offset_reset,
         )
         if isinstance(topics, re.Pattern):
@@ -206,16 +206,6 @@ class StreamsBuilder:
             if not source.topics:
                 raise TopologyError("a stream needs at least one topic")
         return source
-
-
-def _extractor(function: TimestampFunction) -> TimestampExtractor:
-    count = UserFunction(function).parameter_count
-
-    def extract(key: Any, value: Any, record: Any) -> int:
-        return function(value) if count == 1 else function(key, value) if count == 2 else function(key, value, record)
-
-    extract.__wrapped__ = function  # type: ignore[attr-defined]
-    return extract
 
 
 def _check_explicit_names(topology: Topology) -> None:

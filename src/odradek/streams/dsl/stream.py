@@ -16,7 +16,7 @@ from odradek.streams.dsl.table import Table
 from odradek.streams.errors import TopologyError
 from odradek.streams.processors import stateless
 from odradek.streams.processors.api import Processor, StoreDefinition, custom_processor
-from odradek.streams.processors.functions import UserFunction
+from odradek.streams.processors.functions import UserFunction, with_all_arguments
 from odradek.streams.processors.tables import TableSource
 from odradek.streams.records import RecordMetadata
 from odradek.streams.serdes.inference import element_type, inferred_serde, pair_serdes, result_type, serde_or
@@ -117,6 +117,7 @@ class Stream(StreamJoins[K, V], AsyncOperators[K, V]):
 
         A batch holds records that have already arrived, so batching adds no latency. Its results follow the results that other branches
         produce from the same records. If the function raises, it is called again with parts of the batch to find the failing record.
+        With a processing exception handler, it therefore gets copies of the values.
         """
         if size_max < 1:
             raise TopologyError(f"size_max must be at least 1, not {size_max}")
@@ -189,7 +190,7 @@ class Stream(StreamJoins[K, V], AsyncOperators[K, V]):
 
     def to(
         self,
-        topic: str | Callable[[K, V, RecordMetadata], str],
+        topic: str | Callable[[V], str] | Callable[[K, V], str] | Callable[[K, V, RecordMetadata], str],
         *,
         key: AnySerde = None,
         value: AnySerde = None,
@@ -200,7 +201,7 @@ class Stream(StreamJoins[K, V], AsyncOperators[K, V]):
         graph = self.graph
         sink = SinkNode(
             name=graph.names.node("KSTREAM-SINK-", name),
-            topic=checked_name(topic) if isinstance(topic, str) else topic,
+            topic=checked_name(topic) if isinstance(topic, str) else with_all_arguments(topic),
             key_serde=(serde_or(key, self.key_serde) or graph.default_key_serde).for_sink(),
             value_serde=(serde_or(value, self.value_serde) or graph.default_value_serde).for_sink(),
             partitioner=partitioner,

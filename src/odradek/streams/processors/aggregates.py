@@ -9,7 +9,7 @@ from typing import Any
 from odradek.streams.context import TaskContext
 from odradek.streams.processors.functions import UserFunction
 from odradek.streams.processors.node import NodeContext, Process
-from odradek.streams.processors.tables import Lookup, TableOperator, value_of
+from odradek.streams.processors.tables import Lookup, TableOperator, isolating_rows, value_of
 from odradek.streams.stores.key_value import KeyValueStore
 from odradek.streams.stores.store import Change, StoreSpec
 
@@ -114,7 +114,7 @@ class TableAggregate(TableOperator):
                 aggregate = add(key, new, initializer() if aggregate is None else aggregate)
             write(key, aggregate, value_of(read(key)) if sends_old else None, timestamp)
 
-        return process
+        return isolating_rows(process, node)
 
 
 class CogroupMerge(TableOperator):

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from operator import index
 from typing import Any, Generic, TypeVar, overload
 
-from odradek.records.record import Header
+from odradek.client import Header
 from odradek.streams.durations import TIME_MAX, Duration, to_ms
 from odradek.streams.errors import TopologyError
 from odradek.streams.processors.node import NodeContext, Process

@@ -14,7 +14,7 @@ from typing import Any
 
 from odradek.streams.processors.functions import UserFunction
 from odradek.streams.processors.node import NodeContext, Process
-from odradek.streams.processors.tables import Lookup
+from odradek.streams.processors.tables import Lookup, isolating_rows
 from odradek.streams.serdes.serde import Serde, SerdeUse
 from odradek.streams.stores.key_value import KeyValueStore
 from odradek.streams.stores.store import Change
@@ -79,7 +79,7 @@ class ForeignKeyJoin:
                     new_key, (digest, SUBSCRIBE_AND_RESPOND if is_left or has_moved else SUBSCRIBE_AND_RESPOND_IF_PRESENT, key, partition)
                 )
 
-        return process
+        return isolating_rows(process, node)
 
     def store_subscriptions(self, node: NodeContext) -> Process:
         store: SubscriptionStore = node.store(self.store)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import inspect
 from collections.abc import Callable
+from functools import wraps
 from typing import Any
 
 from odradek.streams.context import TaskContext
@@ -42,6 +43,17 @@ class UserFunction:
         if self._operands == 1:
             return lambda key, value: function(value)
         return lambda key, first, second: function(first, second)
+
+
+def with_all_arguments(function: Callable[..., Any]) -> Callable[[Any, Any, Any], Any]:
+    """Return a source's or sink's function in the form that takes the key, the value and the record's metadata."""
+    count = UserFunction(function).parameter_count
+
+    @wraps(function)
+    def call(key: Any, value: Any, record: Any) -> Any:
+        return function(value) if count == 1 else function(key, value) if count == 2 else function(key, value, record)
+
+    return call
 
 
 def _required_parameters(function: Callable[..., Any], least: int) -> int:

@@ -18,6 +18,8 @@ from odradek.streams.stores.backend import Backend, MemoryBackend
 from odradek.streams.stores.store import StateStore, StoreSpec
 
 Process: TypeAlias = Callable[[Any, Any], object]
+# The errors that no handler sees. A `RecordError` has already been through one.
+UNSKIPPABLE = (RecordError, FatalError, TopologyError, MemoryError)
 
 
 @dataclass(kw_only=True, slots=True)
@@ -60,6 +62,13 @@ class NodeContext:
     on_start: Callable[[], object] | None = None
     on_drain: Callable[[], object] | None = None
     on_close: Callable[[], object] | None = None
+    # If an operator sets this before it opens a lookup, the lookup does not see the cached updates that are not forwarded yet.
+    reads_flushed: bool = False
+
+    @property
+    def may_skip(self) -> bool:
+        """Whether the processing handler may skip a failed record."""
+        return self.environment.on_processing_error is not fail
 
     def store(self, name: str) -> Any:
         """Return a store that is connected to this operator, or a global store."""
@@ -74,7 +83,7 @@ class NodeContext:
 
     def handle(self, error: Exception, kind: type[RecordError] = ProcessingError, handler: ErrorHandler | None = None) -> None:
         """Pass a failure to an error handler, by default the processing handler. Raises unless the handler skips the record."""
-        if isinstance(error, (RecordError, FatalError, TopologyError, MemoryError)):
+        if isinstance(error, UNSKIPPABLE):
             raise error
         failure = kind(self.name, self.location, self.context.task_id, self.context.record, error)
         try:

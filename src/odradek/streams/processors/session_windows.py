@@ -69,6 +69,7 @@ class SessionWindowAggregate(WindowAggregate):
             # The aggregator runs before the deletions, so that its failure leaves the sessions intact.
             aggregate = add(key, value, aggregate)
             if start != end:
+                store.cache.check(aggregate)
                 for session in merged:
                     write(session, None, store.get(session) if sends_old else None, session.end)
             write(Windowed(key, start, end), aggregate, None, end)

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable
 from functools import lru_cache
 from typing import Any
 
-from odradek.client.producer.core.partitioner import partition_of_key
+from odradek.client import partition_of_key
 from odradek.streams.errors import SerializationError
 from odradek.streams.processors.node import NodeContext, Process
 from odradek.streams.serdes.serde import SerdeUse

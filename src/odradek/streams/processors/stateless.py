@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
+from copy import deepcopy
 from typing import Any
 
 from odradek.streams.context import SavedContext
@@ -123,9 +124,11 @@ def map_batches(mapper: Callable[[list[Any]], Iterable[Any]], size_max: int, nod
     context, forward = node.context, node.forward
     pending: list[tuple[Any, Any, SavedContext]] = []
 
-    def apply(batch: list[tuple[Any, Any, SavedContext]]) -> None:
+    def apply(batch: list[tuple[Any, Any, SavedContext]], forwards: bool = True) -> None:
         try:
-            results = list(mapper([value for _, value, _ in batch]))
+            values = [value for _, value, _ in batch]
+            # The function may modify the values before it fails, and a second attempt needs the original ones.
+            results = list(mapper(deepcopy(values) if node.may_skip and len(batch) > 1 else values))
             if len(results) != len(batch):
                 raise ValueError(f"the function returned {len(results)} results for {len(batch)} values")
         except Exception as error:
@@ -134,9 +137,13 @@ def map_batches(mapper: Callable[[list[Any]], Iterable[Any]], size_max: int, nod
                 node.handle(error)
                 return
             # Halving finds the records at fault, so that the error names them and a handler skips no others.
-            apply(batch[: len(batch) // 2])
-            apply(batch[len(batch) // 2 :])
-        else:
+            apply(batch[: len(batch) // 2], node.may_skip)
+            apply(batch[len(batch) // 2 :], node.may_skip)
+            if not node.may_skip:
+                context.load(batch[0][2])
+                node.handle(error)
+            return
+        if forwards:
             for (key, _, saved), result in zip(batch, results, strict=True):
                 context.record, context.timestamp, context.headers = saved
                 forward(key, result)

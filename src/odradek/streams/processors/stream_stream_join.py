@@ -79,7 +79,12 @@ def join_side(join: StreamStreamJoin, side: bytes, node: NodeContext) -> Process
         for other_timestamp, data in matches:
             if other_waits and unmatched is not None:
                 unmatched.discard(other_side, key, other_timestamp)
-            result = joiner(key, value, decode(data)) if is_left else joiner(key, decode(data), value)
+            try:
+                result = joiner(key, value, decode(data)) if is_left else joiner(key, decode(data), value)
+            except Exception as error:
+                # The stored record may be the one at fault, so the other matches must still be joined.
+                node.handle(error)
+                continue
             context.timestamp = other_timestamp if other_timestamp > timestamp else timestamp
             forward(key, result)
             context.timestamp = timestamp
@@ -155,7 +160,12 @@ def self_join(join: StreamStreamJoin, node: NodeContext) -> Process:
         pairs += [(other, store.decode_value(data), value) for other, data in earlier if other > timestamp]
         for other, left, right in pairs:
             context.timestamp = max(other, timestamp)
-            forward(key, joiner(key, left, right))
+            try:
+                result = joiner(key, left, right)
+            except Exception as error:
+                node.handle(error)
+            else:
+                forward(key, result)
         context.timestamp = timestamp
 
     return process

@@ -7,7 +7,7 @@ from typing import Any, NamedTuple
 
 from odradek.streams.processors.functions import UserFunction
 from odradek.streams.processors.node import NodeContext, Process
-from odradek.streams.processors.tables import Getter, Lookup, TableOperator
+from odradek.streams.processors.tables import Getter, Lookup, TableOperator, isolating_rows, value_of
 from odradek.streams.stores.store import Change, StoreSpec
 
 
@@ -43,6 +43,10 @@ class TableJoin(TableOperator):
 
     def side(self, is_left: bool, node: NodeContext) -> Process:
         this, other = (self._left, self._right) if is_left else (self._right, self._left)
+        # The old result must be the one that was forwarded last, or an aggregate would subtract something that it never added. If both
+        # tables have cached updates, the first one to flush therefore must not see those of the other. A cached result store supplies
+        # the old result itself.
+        node.reads_flushed = self.sends_old and (self.store is None or not self.store.caching)
         context, forward, read, sends_old = node.context, node.forward, other.lookup.open(node), self.sends_old
         in_order = self._row_function(node)
         compute = in_order if is_left else lambda key, right, left: in_order(key, left, right)
@@ -57,13 +61,14 @@ class TableJoin(TableOperator):
             if row is None and (not is_outer or (new is None and old is None)):
                 return
             match, match_timestamp = row or (None, -1)
-            result = compute(key, new, match), compute(key, old, match) if sends_old else None, is_latest
+            # The joiner may modify or return its argument, so the old result gets a separate object.
+            result = compute(key, new, match), compute(key, old, row and value_of(read(key))) if sends_old else None, is_latest
             timestamp = context.timestamp
             context.timestamp = max(timestamp, match_timestamp)
             forward(key, result)
             context.timestamp = timestamp
 
-        return process
+        return isolating_rows(process, node) if sends_old else process
 
     def __call__(self, node: NodeContext) -> Process:
         if self.store is None:

@@ -7,7 +7,9 @@ from collections.abc import Callable
 from typing import Any, NamedTuple, Protocol, TypeAlias
 
 from odradek.streams.processors.functions import UserFunction
-from odradek.streams.processors.node import NodeContext, Process
+from odradek.streams.processors.node import UNSKIPPABLE, NodeContext, Process
+from odradek.streams.stores.key_value import KeyValueStore
+from odradek.streams.stores.segmented import SegmentedStore
 from odradek.streams.stores.store import Change, StoreSpec, TableStore
 
 
@@ -46,7 +48,13 @@ class TableOperator(ABC):
     def lookup(self) -> Lookup:
         assert self.store is not None
         name = self.store.name
-        return Lookup((name,), lambda node: node.store(name).read)
+
+        def open_getter(node: NodeContext) -> Getter:
+            store = node.store(name)
+            read: Getter = store.read
+            return store.cache.as_flushed(read) if node.reads_flushed and isinstance(store, KeyValueStore | SegmentedStore) else read
+
+        return Lookup((name,), open_getter)
 
     def open_store(self, node: NodeContext) -> Any:
         assert self.store is not None
@@ -153,7 +161,7 @@ class DerivedTable(TableOperator):
                 forward(key, (new, old, is_latest))
 
         if self.store is None:
-            return unmaterialized
+            return isolating_rows(unmaterialized, node) if sends_old else unmaterialized
         read, write = self.open_store(node).read, self.writer(node)
 
         def materialized(key: Any, change: Change) -> None:
@@ -217,7 +225,35 @@ def regroup(selector: UserFunction, is_versioned: bool, node: NodeContext) -> Pr
         if has_new:
             forward(new_key, (new, None, is_latest))
 
-    return process
+    return isolating_rows(process, node)
+
+
+def isolating_rows(process: Process, node: NodeContext) -> Process:
+    """Wrap an operator that computes with both values of a change, and that forwards nothing before it fails.
+
+    A skipped row returns as the old value of its key's next change, and would make that fail too. The operator therefore treats a
+    row that it fails on as absent, and applies the other half of the change.
+    """
+    if not node.may_skip:
+        return process
+
+    def isolated(key: Any, change: Change) -> None:
+        try:
+            process(key, change)
+        except Exception as error:
+            node.handle(error)
+            new, old, is_latest = change
+            if new is not None and old is not None:
+                for half in ((None, old, is_latest), (new, None, is_latest)):
+                    try:
+                        process(key, half)
+                    except UNSKIPPABLE:
+                        raise
+                    except Exception:
+                        continue
+                    return
+
+    return isolated
 
 
 def value_of(row: tuple[Any, int] | None) -> Any:

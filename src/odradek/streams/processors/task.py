@@ -15,6 +15,7 @@ from odradek.streams.errors import DeserializationError, ProcessingError, Stream
 from odradek.streams.processors.node import NodeContext, Process, TaskEnvironment, fan_out
 from odradek.streams.processors.punctuation import PunctuationQueue
 from odradek.streams.processors.sink import sink
+from odradek.streams.processors.source_restoration import as_changelog
 from odradek.streams.records import OutputRecord, RawRecord, RecordMetadata
 from odradek.streams.serdes.serde import SerdeUse
 from odradek.streams.stores.store import StateStore, StoreContext
@@ -51,6 +52,9 @@ class Task:
         return spec.open(StoreContext(self.context, backend, topology.changelog_topic(name), topology.is_logged(name), is_cached, may_skip))
 
     def restore(self, store: str, records: Iterable[RawRecord]) -> None:
+        if topic := self.topology.source_changelogs.get(store):
+            may_skip = (self.environment.on_deserialization_error, self.environment.on_processing_error) != (fail, fail)
+            records = as_changelog(topic, records, self._source(topic)[0], self.sub_topology.stores[store], self.context, may_skip=may_skip)
         self.stores[store].restore(records)
 
     def set_partition_time(self, topic: str, timestamp: int) -> None:
@@ -244,6 +248,10 @@ class Task:
         while self.cache_bytes() > self.cache_bytes_max:
             store = max(self.stores.values(), key=lambda each: each.cache_bytes())
             self._in_store(store, store.evict)
+        # This task's lookups fill the caches of global stores, whose own tasks run only when their topics have new records.
+        global_stores = self.environment.global_stores.values()
+        while global_stores and sum(store.cache_bytes() for store in global_stores) > self.cache_bytes_max:
+            max(global_stores, key=lambda each: each.cache_bytes()).evict()
 
     def _in_store(self, store: StateStore, action: Callable[[], object]) -> object:
         """Run a flush. An error that gets here interrupted it, so no handler may skip it."""

@@ -82,6 +82,9 @@ class TimeWindowAggregate(WindowAggregate):
             if start != current_start:
                 current_start, prefix, suffix = start, TIME.pack(start // store.segment_ms), b"\0\0" + WINDOW_SUFFIX.pack(start, 0)
                 if start > store.observed_time:
+                    if closed is not None and node.may_skip:
+                        # Even if the aggregator fails, the next flush expires the windows that this record has closed.
+                        closed.emit(time.now - grace_ms)
                     store.observed_time = start
                     store.cache.assume_absent(suffix)
             backend_key = prefix + encode_key(key).replace(b"\0", b"\0\xff") + suffix

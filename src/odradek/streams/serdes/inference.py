@@ -9,8 +9,6 @@ from collections.abc import Callable, Iterable
 from functools import lru_cache
 from typing import Any, Protocol, TypeAlias, TypeVar
 
-import msgspec
-
 from odradek.streams.durations import Duration, to_ms
 from odradek.streams.errors import TopologyError
 from odradek.streams.records import Windowed
@@ -132,7 +130,7 @@ class UnknownType(Serde[Any]):
     def encoder(self, use: SerdeUse) -> Callable[[Any], bytes]:
         argument = "key" if use.is_key else "value"
         allowed = {str} if use.is_key else {dict, list, str, int, float, bool}
-        write: Callable[[Any], bytes] = str.encode if use.is_key else encode_json
+        write: Callable[[Any], bytes] = str.encode if use.is_key else json(object).encoder(use)
 
         def encode(value: Any) -> bytes:
             if type(value) not in allowed:
@@ -146,7 +144,7 @@ class UnknownType(Serde[Any]):
         return encode
 
     def decoder(self, use: SerdeUse) -> Callable[[bytes], Any]:
-        return bytes.decode if use.is_key else msgspec.json.Decoder().decode
+        return bytes.decode if use.is_key else json(object).decoder(use)
 
     def for_sink(self) -> Serde[Any]:
         return _ByRuntimeType()
@@ -161,12 +159,21 @@ class _ByRuntimeType(Serde[Any]):
     def encoder(self, use: SerdeUse) -> Callable[[Any], bytes]:
         kind: Any = None
         write: Callable[[Any], bytes] = encode_json
+        numbers: set[Serde[Any]] = set()
 
         def encode(value: Any) -> bytes:
             nonlocal kind, write
             if type(value) is not kind:
-                self._last = inferred_serde(type(value)) or json(object)
-                kind, write = type(value), self._last.encoder(use)
+                serde = inferred_serde(type(value)) or json(object)
+                if serde in (LONG, DOUBLE):
+                    if numbers - {serde}:
+                        raise TypeError(
+                            f"{use.topic} would get both ints and floats, which a reader cannot tell apart; "
+                            f"pass {'key' if use.is_key else 'value'}=float to to()"
+                        )
+                    numbers.add(serde)
+                self._last = serde
+                kind, write = type(value), serde.for_sink().encoder(use)
             return write(value)
 
         return encode

@@ -11,11 +11,13 @@ import types
 import typing
 import uuid
 from collections.abc import Callable
+from functools import partial
 from typing import Any, TypeVar
 
 import msgspec
 
-from odradek.streams.serdes.serde import Serde
+from odradek.streams.serdes.round_trip import checked_encoder
+from odradek.streams.serdes.serde import Serde, SerdeUse
 
 T = TypeVar("T")
 
@@ -39,12 +41,31 @@ def json(kind: type[T]) -> Serde[T]:
     """Return a serde that writes `kind` as JSON and validates what it reads. `json(int)` writes `42`, whereas `int` is Java's Long."""
     if _is_pydantic_model(kind):
         model: Any = kind
-        write = model.__pydantic_serializer__.to_json
-        return Serde.of(
-            lambda value: write(value, by_alias=True, round_trip=True), model.model_validate_json, is_immutable=_is_immutable(kind)
-        )
-    decode: Callable[[bytes], T] = msgspec.json.Decoder(kind, dec_hook=_decode_custom).decode
-    return Serde.of(encode_json, decode, is_immutable=_is_immutable(kind))
+        write = partial(model.__pydantic_serializer__.to_json, by_alias=True, round_trip=True)
+        return JsonSerde(write, write, model.model_validate_json, _is_immutable(kind))
+    decode: Callable[[bytes], T] = msgspec.json.Decoder(Any if kind is object else kind, dec_hook=_decode_custom).decode
+    return JsonSerde(encode_json, _encode_sorted, decode, _is_immutable(kind))
+
+
+@dataclasses.dataclass(eq=False)
+class JsonSerde(Serde[T]):
+    """Except in an output topic, each value is checked to survive the round trip."""
+
+    _encode_value: Callable[[T], bytes]
+    _encode_key: Callable[[T], bytes]
+    _decode: Callable[[bytes], T]
+    is_immutable: bool = False
+    _is_read_back: bool = True
+
+    def encoder(self, use: SerdeUse) -> Callable[[T], bytes]:
+        encode = self._encode_key if use.is_key else self._encode_value
+        return checked_encoder(encode, self._decode) if self._is_read_back else encode
+
+    def decoder(self, use: SerdeUse) -> Callable[[bytes], T]:
+        return self._decode
+
+    def for_sink(self) -> Serde[T]:
+        return dataclasses.replace(self, _is_read_back=False)
 
 
 def is_json_type(kind: Any) -> bool:
@@ -73,6 +94,8 @@ def _decode_custom(kind: Any, value: Any) -> Any:
 
 
 encode_json: Callable[[Any], bytes] = msgspec.json.Encoder(enc_hook=_encode_custom).encode
+# Keys are compared as bytes, so equal dicts and sets need equal bytes. The fields of a class keep their declared order.
+_encode_sorted: Callable[[Any], bytes] = msgspec.json.Encoder(enc_hook=_encode_custom, order="deterministic").encode
 
 
 def _is_immutable(kind: Any, enclosing: tuple[Any, ...] = ()) -> bool:

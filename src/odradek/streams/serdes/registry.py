@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Any, TypeVar
 
 import odradek.serde
-from odradek.serde.errors import MissingLibrary, RegistryError, RegistryRefused
+from odradek.serde import MissingLibrary, RegistryError, RegistryRefused
 from odradek.streams.errors import FatalError
 from odradek.streams.serdes.serde import Serde, SerdeUse
 

@@ -5,14 +5,16 @@ from __future__ import annotations
 import struct
 from collections.abc import Callable, Iterator, Sequence
 from itertools import islice
-from typing import Any, TypeAlias
+from typing import Any, TypeAlias, TypeVar
 
-from odradek.records.record import Header
+from odradek.client import Header
 from odradek.streams.errors import StoreError
 from odradek.streams.records import OutputRecord, RawRecord
 from odradek.streams.serdes.serde import Serde
 from odradek.streams.stores.backend import iterate
 from odradek.streams.stores.store import FlushListener, StoreContext
+
+T = TypeVar("T")
 
 _TIMESTAMP = struct.Struct(">q")
 # The memory of an entry apart from its key and value: the dict slot, the tuple and the object headers.
@@ -73,6 +75,23 @@ class StoreCache:
             return None
         return (held if self._holds_objects else self._decode(held)), entry[1]
 
+    def as_flushed(self, read: Callable[..., T]) -> Callable[..., T]:
+        """Wrap a function that reads this store, so that it does not see the updates that the listener has not received yet."""
+
+        def read_flushed(*arguments: Any) -> T:
+            dirty, self._dirty = self._dirty, {}
+            try:
+                return read(*arguments)
+            finally:
+                self._dirty = dirty
+
+        return read_flushed
+
+    def check(self, value: Any) -> None:
+        """If a handler may skip the record in process, raise the error that writing the value would raise."""
+        if self._context.serializes_each_write and value is not None:
+            self._encode(value)
+
     def serialized(self, key: bytes) -> bytes | None:
         """The value's bytes as they were written, which can differ from a new serialization if another program wrote them."""
         if key in self._dirty:
@@ -83,7 +102,8 @@ class StoreCache:
     def _load(self, key: bytes) -> _Entry:
         if key.endswith(self._fully_cached_suffixes):
             return _ABSENT
-        stored = self._backend.get(key)
+        overwritten = self._overwritten
+        stored = overwritten[key] if overwritten and key in overwritten else self._backend.get(key)
         if stored is None:
             entry: _Entry = None, -1, _ENTRY_BYTES + len(key)
         else:

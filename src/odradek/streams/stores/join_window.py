@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from odradek.records.record import Header
+from odradek.client import Header
 from odradek.streams.durations import TIME_MAX
 from odradek.streams.records import RawRecord
 from odradek.streams.serdes.serde import Serde

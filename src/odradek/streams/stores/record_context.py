@@ -6,7 +6,7 @@ import struct
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from odradek.records.record import Header
+from odradek.client import Header
 from odradek.streams.context import SavedContext
 from odradek.streams.records import RawRecord
 

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, ClassVar, Protocol, TypeAlias
 
-from odradek.records.record import Header
+from odradek.client import Header
 from odradek.streams.context import TaskContext
 from odradek.streams.records import RawRecord
 from odradek.streams.serdes.serde import Serde, SerdeUse

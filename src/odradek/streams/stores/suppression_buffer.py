@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 
 from sortedcontainers import SortedList  # type: ignore[import-untyped]
 
-from odradek.records.record import Header
+from odradek.client import Header
 from odradek.streams.errors import StoreError
 from odradek.streams.records import RawRecord
 from odradek.streams.stores.store import Change, StateStore, StoreContext, StoreSpec

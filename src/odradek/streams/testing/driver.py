@@ -6,7 +6,7 @@ from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, NamedTuple, Self
 
-from odradek.records.record import Header
+from odradek.client import Header
 from odradek.streams.context import TaskContext
 from odradek.streams.durations import Duration, to_ms
 from odradek.streams.errors import StreamsError, error_handler
@@ -87,8 +87,8 @@ class TestDriver:
     def send(self, topic: str, value: Any, *, key: Any = None, timestamp: int | None = None, headers: Headers = ()) -> None:
         """Serialize a record with the source's serdes and process it completely. The timestamp defaults to the virtual clock."""
         source, context = self._source(topic), self._serde_context(_header_list(headers))
-        key_bytes = None if key is None else source.key_serde.encoder(SerdeUse(topic, True, context))(key)
-        value_bytes = None if value is None else source.value_serde.encoder(SerdeUse(topic, False, context))(value)
+        key_bytes = None if key is None else source.key_serde.for_sink().encoder(SerdeUse(topic, True, context))(key)
+        value_bytes = None if value is None else source.value_serde.for_sink().encoder(SerdeUse(topic, False, context))(value)
         self.send_raw(topic, value_bytes, key=key_bytes, timestamp=timestamp, headers=context.headers)
 
     def send_raw(
