@@ -189,6 +189,28 @@ def test_setting_a_dead_letter_topic_requires_write_on_it(make):
     assert queue.configure({DLQ: "dlq.open"}) == 0
 
 
+def test_only_a_user_who_may_grant_permissions_has_records_copied(make):
+    """Otherwise the owner of a group's configs and of a dead letter topic could read the failed records of any topic."""
+    queue = make({DLQ: "dlq.jobs", COPY: True}, OPEN_ACLS)
+    assert queue.configure({DLQ: "dlq.mine"}, name="other") == 0
+    queue.deny(AclOperation.READ, ResourceKind.TOPIC, "jobs")
+    everything = AclCreation(ResourceKind.CLUSTER, "kafka-cluster", 3, "User:ANONYMOUS", "*", AclOperation.ALL, 3)
+    assert send(queue.kafka.bootstrap, CreateAclsRequest([everything])).results[0].error_code == 0
+    queue.deny(AclOperation.ALTER, ResourceKind.CLUSTER, "kafka-cluster")
+    configs = [alter_configs.AlterableConfig(DLQ, "dlq.mine"), alter_configs.AlterableConfig(COPY, "true")]
+    legacy = alter_configs.AlterConfigsRequest([alter_configs.AlterConfigsResource(ResourceType.GROUP, "new", configs)])
+
+    codes = {
+        queue.configure({DLQ: "dlq.mine"}),
+        queue.configure({COPY: " TRUE "}, name="other"),
+        queue.configure({COPY: True}, name="without-a-topic"),
+        send(queue.kafka.bootstrap, legacy).responses[0].error_code,
+    }
+
+    assert codes == {ErrorCode.CLUSTER_AUTHORIZATION_FAILED}
+    assert queue.configure({"share.delivery.count.limit": 3}) == queue.configure({DLQ: "dlq.mine", COPY: False}) == 0
+
+
 def test_backoff_lasts_although_the_only_member_reconnects(make):
     queue = make({"share.redelivery.backoff.ms": 50_000})
     queue.produce(b"job")

@@ -9,7 +9,7 @@ from odradek.base.errors import Misuse, SettingError
 from odradek.cli.main import main
 from odradek.client import AcknowledgementFailed, BrokerError, ConsumerClosed, NewTopic, ShareConsumer
 from odradek.testing import Kafka, KafkaCluster
-from tests.client.share.queue_scenarios import BROKER_SETTINGS, PATIENCE_S, SCENARIOS, Queue, run, take
+from tests.client.share.queue_scenarios import BROKER_SETTINGS, PATIENCE_S, SCENARIOS, SHORT_LOCKS, Queue, run, take
 
 
 @pytest.fixture(scope="module")
@@ -71,6 +71,33 @@ def test_waiting_poll_is_served_after_another_poll_takes_the_buffer(kafka):
         await consumer.close()
 
     run(two_polls, kafka.bootstrap)
+
+
+@pytest.mark.parametrize("method", ["process", "poll"])
+def test_buffered_records_keep_their_locks_during_slow_work_on_others(kafka, method):
+    async def slow_work():
+        queue = Queue(kafka.bootstrap, f"slow-{method}")
+        await queue.fill(8, SHORT_LOCKS)
+        # Like a fetch from several brokers, this mode acquires more records than the consumer needs.
+        queue.settings |= {"share.acquire.mode": "batch_optimized", "max.poll.interval.ms": 1_000}
+        consumer, counts = await queue.consumer(), []
+
+        async def handle(record):
+            counts.append(record.delivery_count)
+            await asyncio.sleep(0.5)
+            if len(counts) == 8:
+                consumer.stop()
+
+        if method == "process":
+            await consumer.process(handle)
+        while len(counts) < 8:
+            (record,) = await consumer.poll(1)
+            await handle(record)
+            consumer.acknowledge(record)
+        await consumer.close()
+        return counts
+
+    assert asyncio.run(asyncio.wait_for(slow_work(), PATIENCE_S)) == [1] * 8
 
 
 def test_denied_group_ends_processing(kafka):

@@ -9,8 +9,9 @@ from __future__ import annotations
 import copy
 import logging
 from collections.abc import Mapping
+from contextlib import suppress
 from inspect import isawaitable
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import SettingError
@@ -28,9 +29,12 @@ if TYPE_CHECKING:
     from odradek.broker.handlers.signature import Handler
     from odradek.broker.node import Node
     from odradek.broker.requests.context import RequestContext
+    from odradek.config.setting import Setting
     from odradek.protocol.message import Message
 
 log = logging.getLogger("odradek.broker.guard")
+
+Value = TypeVar("Value")
 
 CODE_BY_RESOURCE: Final[Mapping[ResourceKind, ErrorCode]] = {
     ResourceKind.TOPIC: ErrorCode.TOPIC_AUTHORIZATION_FAILED,
@@ -154,21 +158,33 @@ def _take_out(access: Access, node: Node, need: Need, request: Message, context:
 
 
 def _dead_letter_refusal(access: Access, node: Node, resource: Any, context: RequestContext) -> ErrorCode:
-    """Require WRITE on a share group's dead letter topic to set it or to have records copied there. Brokers write to it as themselves."""
+    """Authorize a change to a share group's dead letter queue. Brokers read the records and write the queue with their own principal.
+
+    Choosing the topic requires WRITE on it. Copying reveals records of every topic that the group will ever consume, so it requires ALTER
+    on the cluster, which is the permission to grant READ on those topics.
+    """
     topic_setting, copy_setting = ERRORS_DEADLETTERQUEUE_TOPIC_NAME, ERRORS_DEADLETTERQUEUE_COPY_RECORD_ENABLE
     given = [config for config in resource.configs if config.value is not None]
-    topics = [config.value for config in given if config.name == topic_setting.name]
-    if any(config.name == copy_setting.name for config in given):
-        topics = topics or [node.image.configs.of(ResourceType.GROUP, resource.resource_name).get(topic_setting.name, "")]
-    for text in topics:
-        try:
-            topic = topic_setting.parse(text)
-        except SettingError:
-            # The controller rejects the value.
-            continue
-        if topic and not access.may(context, AclOperation.WRITE, ResourceKind.TOPIC, topic):
-            return ErrorCode.TOPIC_AUTHORIZATION_FAILED
+    topic_texts, copy_texts = ([config.value for config in given if config.name == it.name] for it in (topic_setting, copy_setting))
+    if not topic_texts and not copy_texts:
+        return ErrorCode.NONE
+    stored = node.image.configs.of(ResourceType.GROUP, resource.resource_name)
+    topics = [topic for topic in _valid_values(topic_setting, topic_texts or [stored.get(topic_setting.name, "")]) if topic]
+    if not all(access.may(context, AclOperation.WRITE, ResourceKind.TOPIC, topic) for topic in topics):
+        return ErrorCode.TOPIC_AUTHORIZATION_FAILED
+    is_copying = any(_valid_values(copy_setting, copy_texts or [stored.get(copy_setting.name, "false")]))
+    if is_copying and (topics or copy_texts) and not access.may(context, AclOperation.ALTER, ResourceKind.CLUSTER):
+        return ErrorCode.CLUSTER_AUTHORIZATION_FAILED
     return ErrorCode.NONE
+
+
+def _valid_values(setting: Setting[Value], texts: list[str]) -> list[Value]:
+    """Parse `texts`, and skip those that the controller will reject."""
+    values = []
+    for text in texts:
+        with suppress(SettingError):
+            values.append(setting.parse(text))
+    return values
 
 
 def _list_name(need: Need, context: RequestContext) -> str:

@@ -4,7 +4,7 @@ A record is archived only after its DLQ record is acknowledged by all in-sync re
 can contain duplicates.
 
 The broker produces with its own principal. It therefore writes only to a topic whose name has the configured prefix and that has opted in
-with `errors.deadletterqueue.group.enable`. `handlers/guard.py` also requires WRITE on the topic from the user who sets it.
+with `errors.deadletterqueue.group.enable`. `handlers/guard.py` authorizes the user who sets the topic or enables copying.
 """
 
 from __future__ import annotations

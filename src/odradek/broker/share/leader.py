@@ -127,7 +127,15 @@ class SharePartitionLeader:
             state.resume_backoffs(self._earlier_backoffs)
             self._earlier_backoffs = []
             self.state = state
+            self._report_truncation(state)
         self._finish_work()
+
+    def _report_truncation(self, state: SharePartition) -> None:
+        """As in Kafka, the state is kept: it does not show whether the log was truncated or the offsets were reset to beyond its end."""
+        ends = {"log_end_offset": self.partition.log.log_end_offset, "state_end_offset": state.records.end_offset}
+        if ends["state_end_offset"] > ends["log_end_offset"]:
+            extra = {"group": self.key.group_id, "partition": str(self.partition.topic_partition), **ends}
+            log.warning("share group state is beyond the log end; new records may be skipped until its offsets are reset", extra=extra)
 
     async def _stored_state(self) -> SharePartition:
         parts = self._parts

@@ -257,6 +257,7 @@ class ShareConsumer:
     def _end_processing(self) -> None:
         self._is_stopping = False
         self._inbox.unmet_count = 0
+        self._inbox.renew_until_s = asyncio.get_running_loop().time() + self._settings[MAX_POLL_INTERVAL_MS] / 1_000
 
     # Polling and acknowledging
 

@@ -45,6 +45,8 @@ class Inbox:
         # The count of a poll that has timed out. It causes one more fetch, so that polls with a zero timeout receive records too.
         self.unmet_count = 0
         self.commits_count = 0
+        # Until when the locks of buffered records are renewed. Each poll extends it.
+        self.renew_until_s = 0.0
 
     @property
     def wanted_count(self) -> int:
@@ -52,6 +54,7 @@ class Inbox:
 
     def take(self, count_max: int, now_s: float, renew_until_s: float) -> list[ShareRecord]:
         """Remove and return buffered records. Those whose lock is gone are dropped, because the broker delivers them again."""
+        self.renew_until_s = renew_until_s
         taken: list[ShareRecord] = []
         while self.records and len(taken) < count_max:
             record = self.records.popleft()
@@ -64,6 +67,16 @@ class Inbox:
         if taken:
             self.unmet_count = 0
         return taken
+
+    def keep_buffered(self, now_s: float) -> None:
+        """Apply `renew_until_s` to the buffered records before a renewal.
+
+        Otherwise a record that waits for slow work on other records would expire, and could reach the delivery limit without being seen.
+        """
+        for record in self.records:
+            lock = record._lock
+            if lock is not None and now_s < lock.expires_s:
+                lock.renew_until_s = self.renew_until_s
 
     def fail(self, error: OdradekError) -> None:
         self.error = self.error or error

@@ -103,6 +103,8 @@ class ShareSession:
         is_urgent = (
             self._is_closing or self._inbox.commits_count or any(it.is_sent_alone or it.partition not in self.partitions for it in pending)
         )
+        if now_s >= self.locks.renew_at_s:
+            self._inbox.keep_buffered(now_s)
         if renewals := self.locks.take_renewals(now_s):
             await self._send_acknowledgements(renewals, is_renewal=True)
         elif pending and (is_urgent or self._epoch == INITIAL_EPOCH or (not may_fetch and now_s >= self._acknowledge_at_s)):
