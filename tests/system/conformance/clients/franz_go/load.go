@@ -47,6 +47,8 @@ func load(bootstrap []string, role, topic, argument string) {
 	}
 	if role == "produce" {
 		loadProducer(topic, append(options, kgo.ProducerBatchCompression(codecOf(argument))))
+	} else if role == "share" {
+		shareConsumer(append(options, kgo.ConsumeTopics(topic), kgo.ShareGroup(argument)))
 	} else {
 		loadConsumer(append(options, kgo.ConsumeTopics(topic), kgo.ConsumerGroup(argument)))
 	}
