@@ -49,7 +49,7 @@ def _answer(session: Any, asked: Asked) -> Answer:
         for name, value in given.items():
             session.query(f"SET {name} = '{value}'")
             begun.append(name)
-        return Answer(200, bytes(session.query(statement.decode(), "TabSeparated").bytes()))
+        return Answer(200, bytes(session.query(statement.decode() if statement.isascii() else statement, "TabSeparated").bytes()))
     except RuntimeError as error:
         found = re.match(r"Code: (\d+)", str(error))
         code = int(found[1]) if found else 0

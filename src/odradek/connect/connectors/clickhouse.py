@@ -9,7 +9,7 @@ from __future__ import annotations
 import re
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
-from typing import ClassVar, Final, final
+from typing import Any, ClassVar, Final, final
 from urllib.parse import urlencode
 from uuid import uuid4
 
@@ -18,7 +18,7 @@ from odradek.base.identifiers import TopicPartition
 from odradek.connect.connectors.clickhouse_state import Insert, InsertStates
 from odradek.connect.connectors.http_server import BUSY, HttpServer, Patience, Response, ServerUnreachable, tls_of, tls_problems, tls_stores
 from odradek.connect.connectors.tls import TlsSettings
-from odradek.connect.converters.json_text import json_bytes
+from odradek.connect.converters.json_text import json_text, with_quoted_floats
 from odradek.connect.data.errors import DataError
 from odradek.connect.data.record import ConnectRecord
 from odradek.connect.plugin.compatibility import Unsupported, each
@@ -136,12 +136,15 @@ class ClickHouseSink(SinkConnector[ClickHouseSettings]):
             await self._server.close()
 
     async def write(self, records: Sequence[ConnectRecord]) -> None:
-        """Insert the rows of each partition together."""
+        """Insert the rows of each partition together, and skip tombstones."""
+        if self._states is not None:
+            # This task may have stalled since its last insert, while another task owned the partitions.
+            self._states.forget()
         rows = []
         for record in records:
             if isinstance(record.value, dict):
                 rows.append(record)
-            else:
+            elif record.value is not None:
                 await self.context.report(record, DataError("a row needs fields, and this value has none"))
         groups: dict[tuple[str, TopicPartition], list[ConnectRecord]] = {}
         for row in rows:
@@ -162,15 +165,13 @@ class ClickHouseSink(SinkConnector[ClickHouseSettings]):
         return safe
 
     async def on_assigned(self, partitions: Collection[TopicPartition]) -> None:
-        """Reread the state, which another task may have changed."""
+        """Discard the held rows of these partitions, which are delivered again."""
         self._held = {key: held for key, held in self._held.items() if key[1] not in partitions}
-        if self._states is not None:
-            self._states.forget()
 
     async def _insert_once(self, states: InsertStates, table: str, partition: TopicPartition, rows: Sequence[ConnectRecord]) -> None:
         key = f"{table}/{partition.topic}-{partition.partition}"
         last = await states.last(key)
-        if any((row.offset or 0) <= last.last and (row.timestamp or -1) > last.newest_ms for row in rows):
+        if states.has_timestamps and any((row.offset or 0) <= last.last and (row.timestamp or -1) > last.newest_ms for row in rows):
             raise ConnectError(
                 f"{key} was inserted up to offset {last.last}, but has newer records before that offset, so the topic was recreated. "
                 f"Delete that key from the table {self.settings.zkDatabase}."
@@ -194,7 +195,7 @@ class ClickHouseSink(SinkConnector[ClickHouseSettings]):
         first, last = span or (rows[0].offset or 0, rows[-1].offset or 0)
         newest_ms = max(row.timestamp or -1 for row in rows)
         if self._states is not None and key is not None:
-            newest_ms = max((await self._states.last(key)).newest_ms, newest_ms)
+            newest_ms = max((await self._states.last(key)).newest_ms, newest_ms) if self._states.has_timestamps else -1
             await self._states.store(key, Insert(first, last, False, newest_ms))
         # The timestamp distinguishes a retry from the same offsets of a recreated topic or of another cluster.
         token = f"{rows[0].original_topic}-{rows[0].original_partition}-{first}-{last}{f'-{newest_ms}' if newest_ms >= 0 else ''}"
@@ -204,6 +205,7 @@ class ClickHouseSink(SinkConnector[ClickHouseSettings]):
         options = {
             "date_time_input_format": "best_effort",
             "insert_deduplication_token": token,
+            "async_insert": "0",
             **_pairs(self.settings.clickhouseSettings),
             # An asynchronous insert is not deduplicated, and may be acknowledged before it is written.
             **({} if key is None else {"async_insert": "0", "insert_deduplicate": "1"}),
@@ -222,7 +224,7 @@ class ClickHouseSink(SinkConnector[ClickHouseSettings]):
     async def _send(self, table: str, rows: Sequence[ConnectRecord], options: Mapping[str, str]) -> OdradekError | None:
         """Return the error if one of the rows is invalid, and raise it if any row would fail."""
         try:
-            body = b"".join([json_bytes(one.value) + b"\n" for one in rows])
+            body = b"".join([_line(one.value) for one in rows])
         except DataError as error:
             return error
         response = await self._execute(f"INSERT INTO {_quoted(self.settings.database, table)} FORMAT JSONEachRow", options, body)
@@ -241,6 +243,25 @@ class ClickHouseSink(SinkConnector[ClickHouseSettings]):
             return await self._server.ask("POST", f"/?{urlencode({'query': statement, **options})}", body)
         except ServerUnreachable as error:
             raise RetriableError(str(error)) from error
+
+
+def _line(row: Mapping[str, Any]) -> bytes:
+    """A row in the format JSONEachRow, whose strings can hold any bytes. Raises DataError."""
+    try:
+        return json_text(_with_raw_bytes(row)).encode(errors="surrogateescape") + b"\n"
+    except (UnicodeEncodeError, RecursionError) as error:
+        raise DataError(f"this row cannot be written as JSON: {error}") from error
+
+
+def _with_raw_bytes(value: Any) -> Any:
+    """A copy in which NaN and the infinities are strings, and so are bytes, with surrogate escapes for invalid UTF-8."""
+    if isinstance(value, dict):
+        return {_with_raw_bytes(name): one if type(one) in (str, int) else _with_raw_bytes(one) for name, one in value.items()}
+    if isinstance(value, list):
+        return [_with_raw_bytes(one) for one in value]
+    if isinstance(value, bytes):
+        return value.decode(errors="surrogateescape")
+    return with_quoted_floats(value) if isinstance(value, float) else value
 
 
 def _server_of(settings: ClickHouseSettings, *, retries: int) -> HttpServer:

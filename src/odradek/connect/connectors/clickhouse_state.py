@@ -41,6 +41,8 @@ class InsertStates:
         self._execute, self._table, self._keeper_path, self._cluster = execute, table, keeper_path, cluster
         self._known: dict[str, Insert] = {}
         self._has_table = False
+        # A state table that the Java connector created has no column for timestamps. `last` finds that out.
+        self.has_timestamps = True
 
     def forget(self) -> None:
         """Clear the cache, because another task may have written the partitions in the meantime."""
@@ -56,7 +58,7 @@ class InsertStates:
             self._known[key] = (
                 Insert()
                 if row is None
-                else Insert(int(row["minOffset"]), int(row["maxOffset"]), row["state"] == _DONE, int(row["maxTimestamp"]))
+                else Insert(int(row["minOffset"]), int(row["maxOffset"]), row["state"] == _DONE, int(row.get("maxTimestamp", -1)))
             )
         return self._known[key]
 
@@ -66,7 +68,7 @@ class InsertStates:
         self._known.pop(key, None)
         state = _DONE if insert.is_done else _STARTED
         row = {"key": key, "minOffset": insert.first, "maxOffset": insert.last, "state": state, "maxTimestamp": insert.newest_ms}
-        options = {"insert_deduplicate": "0", "async_insert": "0"}
+        options = {"insert_deduplicate": "0", "async_insert": "0", "input_format_skip_unknown_fields": "1"}
         self._checked(await self._execute(f"INSERT INTO {self._table} FORMAT JSONEachRow", options, json_bytes(row)))
         self._known[key] = insert
 
@@ -81,6 +83,7 @@ class InsertStates:
             if self._cluster or not any(text in str(error) for text in _WITHOUT_KEEPER):
                 raise
             self._checked(await self._execute(f"{create}ReplacingMergeTree ORDER BY key", {}, b""))
+        self.has_timestamps = b"maxTimestamp" in self._checked(await self._execute(f"DESCRIBE TABLE {self._table}", {}, b"")).content
         self._has_table = True
 
     def _checked(self, response: Response) -> Response:

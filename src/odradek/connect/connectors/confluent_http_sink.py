@@ -16,19 +16,21 @@ from urllib.parse import quote, urlsplit
 from odradek.base.errors import SettingError
 from odradek.connect.connectors.http_login import ClientToken, TokenRequest
 from odradek.connect.connectors.http_reporter import Reporter, ReporterSettings
-from odradek.connect.connectors.http_server import HttpServer, Patience, ServerUnreachable, shown_url, tls_of, tls_problems, tls_stores
-from odradek.connect.connectors.http_sink import RefusedRequest, pairs_of, token_tls
+from odradek.connect.connectors.http_server import BUSY, HttpServer, Patience, ServerUnreachable, shown_url, tls_of, tls_problems, tls_stores
+from odradek.connect.connectors.http_sink import RefusedRequest, body_of, pairs_of, token_tls
 from odradek.connect.connectors.tls import TlsSettings
-from odradek.connect.converters.json_text import json_bytes, json_text
 from odradek.connect.data.errors import DataError
 from odradek.connect.data.record import ConnectRecord
 from odradek.connect.plugin.compatibility import Unsupported, each
 from odradek.connect.plugin.connector import SinkConnector
+from odradek.connect.plugin.errors import ConnectError
 from odradek.connect.plugin.settings import Password, setting
 
 log = logging.getLogger("odradek.connect")
 
 _STATUS_END: Final = 600
+# Every record would fail in the same way: there is no response, the server is unavailable, or it rejects the credentials.
+_SERVER_FAILURES: Final = BUSY | {None, 401, 403}
 _PLACEHOLDER: Final = re.compile(r"\$\{(topic|key)\}")
 
 
@@ -50,7 +52,7 @@ class ConfluentHttpSettings(ReporterSettings, TlsSettings):
         "What a tombstone does; delete sends a DELETE request.", default="ignore", one_of=("ignore", "log", "delete", "fail")
     )
     behavior_on_error: str = setting(
-        "What a failed request does. With fail, errors.tolerance applies.", default="fail", one_of=("fail", "log", "ignore")
+        "What a failed request does. With fail, errors.tolerance applies if the server rejects the record.", default="fail", one_of=("fail", "log", "ignore")
     )
     max_retries: int = setting("How often to retry a request.", default=10, minimum=0)
     retry_backoff_ms: int = setting("The delay before the first retry; it doubles each time.", default=3_000, minimum=0)
@@ -139,15 +141,15 @@ class ConfluentHttpSink(SinkConnector[ConfluentHttpSettings]):
 
     async def write(self, records: Sequence[ConnectRecord]) -> None:
         """Send the records in order."""
-        requests = []
+        requests, is_json = [], self.settings.request_body_format.lower() == "json"
         for record in records:
             try:
                 if (target := self._target(record)) is not None:
-                    requests.append((target, record))
+                    requests.append((target, (record, body_of(record.value, is_json=is_json))))
             except DataError as error:
                 await self.context.report(record, error)
         for (method, path), group in groupby(requests, key=lambda one: one[0]):
-            alike, size = [record for _, record in group], self.settings.batch_max_size
+            alike, size = [one for _, one in group], self.settings.batch_max_size
             for start in range(0, len(alike), size):
                 await self._send(method, path, alike[start : start + size])
 
@@ -162,14 +164,16 @@ class ConfluentHttpSink(SinkConnector[ConfluentHttpSettings]):
             if behavior != "delete":
                 return None
             method = "DELETE"
-        key = b"" if record.key is None else _text(record.key)
+        key = b"" if record.key is None else body_of(record.key)
         # These keys would address the collection or its parent instead of one resource.
         if "${key}" in self._path and key in (b"", b".", b".."):
             raise DataError("http.api.url has ${key}, but the record's key is null, empty, `.` or `..`")
         return method, _PLACEHOLDER.sub(lambda found: quote(key if found[1] == "key" else record.topic.encode(), safe=""), self._path)
 
-    async def _send(self, method: str, path: str, batch: Sequence[ConnectRecord]) -> None:
-        body = None if method == "DELETE" else self._body(batch)
+    async def _send(self, method: str, path: str, encoded: Sequence[tuple[ConnectRecord, bytes]]) -> None:
+        batch = [record for record, _ in encoded]
+        body = None if method == "DELETE" else self._body([part for _, part in encoded])
+        status: int | None
         try:
             response = await self._server.ask(method, path, body, headers=await self._authorization())
             if response.status == 401 and self._token is not None:
@@ -179,28 +183,27 @@ class ConfluentHttpSink(SinkConnector[ConfluentHttpSettings]):
                 await self._reporter.report(batch, response.content.decode(errors="replace"), is_error=False)
                 return
             reason = f"{shown_url(self.settings.http_api_url)} rejected the request: HTTP status {response.status} {response.shown}"
+            status = response.status
         except ServerUnreachable as error:
-            reason = str(error)
+            reason, status = str(error), error.status
         await self._reporter.report(batch, reason, is_error=True)
         behavior = self.settings.behavior_on_error.lower()
         if behavior == "log":
             log.warning("a record was skipped", extra={"topic": batch[0].topic, "offset": batch[0].offset, "reason": reason})
         if behavior == "fail":
+            if status in _SERVER_FAILURES:
+                raise ConnectError(reason)
             for record in batch:
                 await self.context.report(record, RefusedRequest(reason))
 
     async def _authorization(self) -> dict[str, str]:
         return {} if self._token is None else {"Authorization": f"Bearer {await self._token.value()}"}
 
-    def _body(self, batch: Sequence[ConnectRecord]) -> bytes:
-        settings, values = self.settings, [record.value for record in batch]
+    def _body(self, parts: Sequence[bytes]) -> bytes:
+        settings = self.settings
         if settings.request_body_format.lower() == "json":
-            return json_bytes(values if settings.batch_json_as_array or len(values) > 1 else values[0])
-        return settings.batch_prefix.encode() + settings.batch_separator.encode().join(map(_text, values)) + settings.batch_suffix.encode()
-
-
-def _text(value: object) -> bytes:
-    return value if isinstance(value, bytes) else (value if isinstance(value, str) else json_text(value)).encode()
+            return b"[%b]" % b",".join(parts) if settings.batch_json_as_array or len(parts) > 1 else parts[0]
+        return settings.batch_prefix.encode() + settings.batch_separator.encode().join(parts) + settings.batch_suffix.encode()
 
 
 def _headers(settings: ConfluentHttpSettings) -> dict[str, str]:

@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import json
 import os
+import stat
 import sys
 from codecs import BOM_UTF8, BOM_UTF16_BE, BOM_UTF16_LE
 from collections import deque
@@ -148,7 +149,8 @@ class FileSink(SinkConnector[FileSinkSettings]):
 
     async def flush(self) -> None:
         assert self._output is not None, "it was opened"
-        if self.settings.file is not None:
+        # Pipes and devices, such as /dev/stdout, cannot be synced.
+        if self.settings.file is not None and stat.S_ISREG(os.fstat(self._output.fileno()).st_mode):
             await asyncio.to_thread(os.fsync, self._output.fileno())
 
     async def close(self) -> None:

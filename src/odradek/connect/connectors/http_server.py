@@ -40,7 +40,11 @@ _TLS_SETTINGS: Final = {row.name: row for row in SECURITY_SETTINGS if row.name.s
 
 @final
 class ServerUnreachable(OdradekError):
-    """No address returned a usable response, even after all retries."""
+    """No address returned a usable response, even after all retries. `status` is that of the last attempt, if it got a response."""
+
+    def __init__(self, message: str, status: int | None = None) -> None:
+        super().__init__(message)
+        self.status = status
 
 
 @dataclass(frozen=True, slots=True)
@@ -173,6 +177,7 @@ class HttpServer:
             SettingError: a header is invalid.
         """
         told = ""
+        status: int | None = None
         retries = self._patience.retries if retries is None else retries
         for attempt in range(retries + 1):
             wanted_s = 0.0
@@ -183,17 +188,17 @@ class HttpServer:
                     # The library's message quotes the header, which may be a secret.
                     raise SettingError(f"a header or credential for {address} has a line break, or starts or ends with a space") from None
                 except (httpx.HTTPError, httpx.InvalidURL, OSError) as error:
-                    told = f"{address}: {str(error) or type(error).__name__}"
+                    told, status = f"{address}: {str(error) or type(error).__name__}", None
                     self._addresses.append(self._addresses.pop(0))
                     continue
                 response = Response(found.status_code, found.content, found.headers)
                 if response.status not in self._busy or self._is_final(response):
                     return response
-                told = f"{address}: HTTP status {response.status} {response.shown}"
+                told, status = f"{address}: HTTP status {response.status} {response.shown}", response.status
                 wanted_s = max(wanted_s, _retry_after_s(response))
             if attempt < retries:
                 await asyncio.sleep(max(wanted_s, self.pause_s(attempt)))
-        raise ServerUnreachable(f"{told}; tried {retries + 1} times")
+        raise ServerUnreachable(f"{told}; tried {retries + 1} times", status)
 
     async def _request(self, method: str, address: str, path: str, body: bytes | None, headers: Mapping[str, str]) -> httpx.Response:
         """Redirects are only followed within the origin, because the configured headers may contain secrets."""

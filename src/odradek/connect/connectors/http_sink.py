@@ -17,7 +17,7 @@ from odradek.config.setting import Importance
 from odradek.connect.connectors.http_login import ClientToken, TokenRequest
 from odradek.connect.connectors.http_server import BUSY, HttpServer, Patience, Response, shown_url, tls_of, tls_problems, tls_stores
 from odradek.connect.connectors.tls import TlsSettings
-from odradek.connect.converters.json_text import json_bytes
+from odradek.connect.converters.json_text import json_bytes, with_quoted_floats
 from odradek.connect.data.errors import DataError
 from odradek.connect.data.record import ConnectRecord
 from odradek.connect.plugin.compatibility import Unsupported
@@ -103,6 +103,11 @@ class HttpSink(SinkConnector[HttpSinkSettings]):
         settings, parts = self.settings, urlsplit(self.settings.http_url)
         self._path = (parts.path or "/") + (f"?{parts.query}" if parts.query else "")
         tls = tls_of(settings, settings.stores, [settings.http_url])
+        # Parsed settings are trimmed, but a line break is a common separator.
+        self._prefix, self._separator, self._suffix = (
+            self.context.config.get(f"batch.{name}", parsed).encode()
+            for name, parsed in (("prefix", settings.batch_prefix), ("separator", settings.batch_separator), ("suffix", settings.batch_suffix))
+        )
         self._token = token_of(settings) if settings.http_authorization_type.lower() == "oauth2" else None
         headers = {"Content-Type": settings.http_headers_content_type or "application/json", **pairs_of(settings.http_headers_additional)}
         if settings.http_authorization_type.lower() == "static":
@@ -126,31 +131,29 @@ class HttpSink(SinkConnector[HttpSinkSettings]):
         """Post the records in order."""
         present = []
         for record in records:
-            if record.value is None:
-                await self.context.report(record, DataError("the value is null, and there is nothing to post"))
-            else:
-                present.append(record)
+            try:
+                if record.value is None:
+                    raise DataError("the value is null, and there is nothing to post")
+                present.append((record, body_of(record.value)))
+            except DataError as error:
+                await self.context.report(record, error)
         for batch in self._batches(present):
-            response = await self._post(self._body(batch))
+            response = await self._post(self._body([part for _, part in batch]))
             if response.status >= 300:
                 url = shown_url(self.settings.http_url)
-                error = RefusedRequest(f"{url} rejected the request: HTTP status {response.status} {response.shown}")
+                rejection = RefusedRequest(f"{url} rejected the request: HTTP status {response.status} {response.shown}")
                 if response.status in (401, 403, 404, 405):
-                    raise ConnectError(str(error))  # every record would fail in the same way
-                for record in batch:
-                    await self.context.report(record, error)
+                    raise ConnectError(str(rejection))  # every record would fail in the same way
+                for record, _ in batch:
+                    await self.context.report(record, rejection)
 
-    def _batches(self, records: Sequence[ConnectRecord]) -> Iterator[Sequence[ConnectRecord]]:
+    def _batches(self, records: Sequence[tuple[ConnectRecord, bytes]]) -> Iterator[Sequence[tuple[ConnectRecord, bytes]]]:
         size = self.settings.batch_max_size if self.settings.batching_enabled else 1
         for begin in range(0, len(records), size):
             yield records[begin : begin + size]
 
-    def _body(self, batch: Sequence[ConnectRecord]) -> bytes:
-        parts = [_body_of(record.value) for record in batch]
-        if not self.settings.batching_enabled:
-            return parts[0]
-        settings = self.settings
-        return settings.batch_prefix.encode() + settings.batch_separator.encode().join(parts) + settings.batch_suffix.encode()
+    def _body(self, parts: Sequence[bytes]) -> bytes:
+        return self._prefix + self._separator.join(parts) + self._suffix if self.settings.batching_enabled else parts[0]
 
     async def _post(self, body: bytes) -> Response:
         if self._token is None:
@@ -162,10 +165,17 @@ class HttpSink(SinkConnector[HttpSinkSettings]):
         return response
 
 
-def _body_of(value: object) -> bytes:
-    if isinstance(value, str):
-        return value.encode()
-    return value if isinstance(value, bytes) else json_bytes(value)
+def body_of(value: object, *, is_json: bool = False) -> bytes:
+    """Encode a value as JSON. Strings and bytes stay unchanged, unless `is_json` is set. Raises DataError."""
+    if isinstance(value, str | bytes) and not is_json:
+        try:
+            return value.encode() if isinstance(value, str) else value
+        except UnicodeEncodeError as error:
+            raise DataError("a string has an unpaired surrogate, which UTF-8 cannot encode") from error
+    try:
+        return json_bytes(value)
+    except DataError:
+        return json_bytes(with_quoted_floats(value))
 
 
 def pairs_of(texts: Sequence[str]) -> dict[str, str]:

@@ -53,7 +53,8 @@ _PACKAGE: Final = "com.github.castorm.kafka.connect.http."
 _OFFSET_FILTER: Final = "OffsetRecordFilterFactory"
 _TIMESTAMP_FILTER: Final = "OffsetTimestampRecordFilterFactory"
 _NO_FILTER: Final = "PassthroughRecordFilterFactory"
-# A timestamp alone does not identify a record, so such an offset also lists digests of the delivered records with that timestamp.
+# A timestamp neither identifies records nor orders those that share it, so an offset also lists digests of the delivered
+# records with its timestamp.
 _DELIVERED: Final = "delivered"
 # If more records share a timestamp, the oldest of them can be delivered again.
 DELIVERED_MAX: Final = 1_000
@@ -238,9 +239,9 @@ class HttpSource(SourceConnector[HttpSourceSettings]):
         items = found if isinstance(found, list) else [] if found is None else [found]
         records = []
         for one, offset in self._new([(one, self._offset_of(one)) for one in items]):
-            if self._pointers.keys() == {"timestamp"}:
-                earlier = self._offset.get(_DELIVERED, []) if self._is_current(offset) else []
-                self._offset[_DELIVERED] = [*earlier, _digest(one)][-DELIVERED_MAX:]
+            if "timestamp" in offset:
+                earlier = self._offset.get(_DELIVERED, []) if self._is_current({"timestamp": offset["timestamp"]}) else []
+                self._offset[_DELIVERED] = [*earlier, _digest(one if len(offset) == 1 else offset)][-DELIVERED_MAX:]
             self._offset |= offset
             key = self.settings.http_response_record_key_pointer
             records.append(
@@ -279,7 +280,9 @@ class HttpSource(SourceConnector[HttpSourceSettings]):
             return [item for item in items if (rank := _rank(item[1].get("timestamp"))) is None or rank > reached]
         is_current = [self._is_current(offset) for _, offset in items]
         start = is_current.index(True) if direction != "IMPLICIT" and any(is_current) else 0
-        delivered = set(self._offset.get(_DELIVERED, ())) if self._pointers.keys() == {"timestamp"} else set()
+        delivered = set(self._offset.get(_DELIVERED, ())) if "timestamp" in self._pointers else set()
+        if self._pointers.keys() != {"timestamp"}:
+            return [item for item in items[start:] if not self._is_current(item[1]) and _digest(item[1]) not in delivered]
         return [
             item
             for item, current in zip(items[start:], is_current[start:], strict=True)

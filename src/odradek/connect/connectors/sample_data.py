@@ -7,7 +7,6 @@ the original connector fails deliberately.
 from __future__ import annotations
 
 import asyncio
-import json
 import random
 import re
 import time
@@ -26,6 +25,8 @@ from odradek.connect.data.record import ConnectRecord
 from odradek.connect.data.schema import Schema
 from odradek.connect.plugin.connector import SourceConnector
 from odradek.connect.plugin.settings import setting
+from odradek.schema.avro.json_text import read_json
+from odradek.schema.parsed_schema import InvalidSchema
 
 _CITIES: Final = ("Berlin", "Lagos", "Lima", "Osaka", "Turin")
 _CHANNELS: Final = ("web", "ios", "android", "shop")
@@ -180,7 +181,7 @@ def _custom(settings: SampleSettings) -> tuple[Schema, Generate] | None:
     if settings.schema_string and settings.schema_filename:
         raise SettingError("set only one of schema.string and schema.filename")
     try:
-        avro = json.loads(settings.schema_string or Path(settings.schema_filename).read_bytes())
+        avro = read_json(settings.schema_string or Path(settings.schema_filename).read_bytes().decode())
         schema = schema_of_avro(avro)
         if schema is None or schema.type != "struct":
             raise SettingError("the schema must be an Avro record, without recursion and without unions of several types")
@@ -190,7 +191,7 @@ def _custom(settings: SampleSettings) -> tuple[Schema, Generate] | None:
         raise SettingError(f"cannot read {settings.schema_filename}: {error.strerror}") from error
     except SettingError:
         raise
-    except (ValueError, LookupError, TypeError, AttributeError, ArithmeticError, re.error, DataError) as error:
+    except (ValueError, LookupError, TypeError, AttributeError, ArithmeticError, re.error, DataError, InvalidSchema) as error:
         raise SettingError(f"the schema or its arg.properties are invalid: {type(error).__name__}: {error}") from error
     if settings.schema_keyfield and settings.schema_keyfield not in schema.by_name:
         raise SettingError(f"the schema has no field {settings.schema_keyfield} for schema.keyfield")

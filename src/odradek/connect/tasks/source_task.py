@@ -62,14 +62,15 @@ class SourceTask:
         self._writing = writing
         self._host = host
         self._signals = signals
-        self._offsets: Places = ()
+        # A source can have a partition for each of many thousands of objects, so the offsets are indexed.
+        self._offsets: dict[frozenset[tuple[str, str]], list[tuple[Fields, Fields]]] = {}
         self._topics: set[str] = set()
         # The last offset stored for each source partition since the task started.
         self.stored: dict[bytes, tuple[Fields, Fields]] = {}
 
     async def offset(self, partition: Mapping[str, Any]) -> Mapping[str, Any] | None:
         """Return a source partition's offset as of task startup."""
-        return next((offset for known, offset in self._offsets if known == partition), None)
+        return next((offset for known, offset in self._offsets.get(_string_fields(partition), ()) if known == partition), None)
 
     async def run(self, source: SourceConnector[Any]) -> None:
         """Run until stopped. Raises the error that fails the task."""
@@ -77,7 +78,8 @@ class SourceTask:
         offsets = await self._writing.begin()
         if offsets is None:
             return
-        self._offsets = offsets
+        for one in offsets:
+            self._offsets.setdefault(_string_fields(one[0]), []).append(one)
         try:
             await self._run_open()
         finally:
@@ -166,3 +168,7 @@ class SourceTask:
             stage, class_name = self._outlet.stage, self._outlet.class_name
             await self._errors.give_up(Failure(task=self._plan.id, stage=stage, class_name=class_name, error=final_error), None)
             return None
+
+
+def _string_fields(partition: Fields) -> frozenset[tuple[str, str]]:
+    return frozenset((name, value) for name, value in partition.items() if isinstance(value, str))

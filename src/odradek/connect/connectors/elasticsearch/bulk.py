@@ -1,7 +1,8 @@
 """Sends bulk requests (`POST /_bulk`) and handles the result of each document.
 
 The HTTP status does not reflect the individual documents. A document is retried if the cluster was overloaded. A version conflict means
-that the record is a duplicate. Other failures are reported with the cluster's reason.
+that the record is a duplicate. A failure of the index or the cluster fails the task, because it would reject every record. Other
+failures are reported with the cluster's reason.
 """
 
 from __future__ import annotations
@@ -25,6 +26,7 @@ MALFORMED: Final = frozenset(
     f"{kind}_exception"
     for kind in ("mapper_parsing", "document_parsing", "strict_dynamic_mapping", "illegal_argument", "action_request_validation")
 )
+_UNUSABLE_INDEX: Final = frozenset({"index_closed_exception", "index_not_found_exception", "cluster_block_exception"})
 _JSON_LINES: Final = {"Content-Type": "application/x-ndjson"}
 _INVALID_REQUEST: Final = b"action_request_validation_exception"
 _ALL_WELL: Final = b'"errors":false'
@@ -72,7 +74,10 @@ class BulkRequests:
                 elif status in BUSY:
                     busy.append(action)
                 else:
-                    rejected.append(Rejected(action, *_reason_of(error)))
+                    kind, reason = _reason_of(error)
+                    if kind not in MALFORMED and (status in (401, 403) or status >= 500 or kind in _UNUSABLE_INDEX):
+                        raise ConnectError(f"the search cluster cannot write to the index {action.target}: {kind}: {reason}")
+                    rejected.append(Rejected(action, kind, reason))
             if not busy:
                 return rejected
             actions = busy

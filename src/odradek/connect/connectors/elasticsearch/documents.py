@@ -121,7 +121,8 @@ class Documents:
         return f"{record.original_topic}+{record.original_partition}+{record.offset if self._has_offset(record) else uuid4().hex}"
 
     def _is_key_ignored(self, record: ConnectRecord) -> bool:
-        return self._settings.key_ignore or record.original_topic in self._settings.topic_key_ignore
+        topics = self._settings.topic_key_ignore
+        return self._settings.key_ignore or record.topic in topics or record.original_topic in topics
 
     def _id(self, record: ConnectRecord) -> str:
         if self._is_key_ignored(record):
@@ -139,7 +140,7 @@ class Documents:
 
     def _version(self, record: ConnectRecord) -> dict[str, object]:
         if (name := self._settings.external_version_header) is not None:
-            found = next((one.value for one in record.headers if one.key == name), None)
+            found = next((one.value for one in reversed(record.headers) if one.key == name), None)
             try:
                 return {"version": int(found), "version_type": "external"}  # type: ignore[arg-type]
             except (TypeError, ValueError):

@@ -66,7 +66,8 @@ class ElasticsearchSink(SinkConnector[ElasticsearchSettings]):
     async def open(self) -> None:
         """Connect to the cluster. Raises ConnectError if the cluster is not supported."""
         self._documents = Documents(self.settings, is_dlq_retry=self.context.is_dlq_retry)
-        self._indexes: set[str] = set()
+        # The prepared indexes, and whether a tombstone prepared them, which has no schema for the mapping.
+        self._indexes: set[tuple[str, bool]] = set()
         self._server = _server_of(self.settings, retries=self.settings.max_retries)
         self._bulk = BulkRequests(
             self._server,
@@ -94,7 +95,7 @@ class ElasticsearchSink(SinkConnector[ElasticsearchSettings]):
                 await self._give_up(record, error)
                 continue
             if action is not None:
-                if action.target not in self._indexes:
+                if (action.target, record.value is None) not in self._indexes:
                     await self._prepare(action)
                 actions.append(action)
         try:
@@ -173,9 +174,9 @@ class ElasticsearchSink(SinkConnector[ElasticsearchSettings]):
             elif found.status in (401, 403):
                 raise ConnectError(f"this user is not authorized to use the index {action.target} (HTTP status {found.status})")
             record = action.record
-            if record.value_schema is not None and not self._documents.is_schema_ignored(record.original_topic):
+            if record.value_schema is not None and not any(map(self._documents.is_schema_ignored, (record.topic, record.original_topic))):
                 await self._ensure_mapping(path, mapping_of(record.value_schema, has_compact_maps=self.settings.compact_map_entries))
-        self._indexes.add(action.target)
+        self._indexes.add((action.target, action.record.value is None))
 
     async def _ensure_mapping(self, path: str, mapping: Mapping[str, Any]) -> None:
         """Set the mapping if the index has none yet."""

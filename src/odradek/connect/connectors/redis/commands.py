@@ -7,9 +7,11 @@ removes it.
 
 from __future__ import annotations
 
+import json
+import math
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any, Final, TypeAlias, final
+from typing import Any, Final, NoReturn, TypeAlias, final
 
 from odradek.connect.converters.json_text import json_text
 from odradek.connect.data.errors import DataError
@@ -53,7 +55,7 @@ def commands_of(record: ConnectRecord, layout: Layout) -> list[Command]:
     if record.value is None:
         return []
     if layout.command == "TSADD":
-        if not isinstance(record.key, int):
+        if not isinstance(record.key, int) or isinstance(record.key, bool):
             raise DataError("the key of a time series record must be its timestamp in milliseconds, but this one is not a number")
         return [("TS.ADD", keyspace, record.key, _number(record.value)), *_expiry(keyspace, layout)]
     fields = [(name.encode(layout.charset), value) for name, value in _fields(record.value).items() if value is not None]
@@ -73,8 +75,7 @@ def _of_own_key(record: ConnectRecord, layout: Layout, keyspace: bytes) -> list[
     if layout.command == "SET":
         return [("SET", key, _bytes(record.value, layout), *(("EX", layout.ttl_s) if layout.ttl_s > 0 else ()))]
     if layout.command == "JSONSET":
-        value = record.value
-        return [("JSON.SET", key, "$", value if isinstance(value, str | bytes) else json_text(value)), *_expiry(key, layout)]
+        return [("JSON.SET", key, "$", _document(record.value)), *_expiry(key, layout)]
     fields = _fields(record.value)
     given = [part for name, value in fields.items() if value is not None for part in (name.encode(layout.charset), _bytes(value, layout))]
     # Delete null fields, which an earlier record may have set.
@@ -104,8 +105,24 @@ def _fields(value: Any) -> Mapping[str, Any]:
     return {str(name): one for name, one in value.items()}
 
 
+def _document(value: Any) -> str | bytes:
+    if not isinstance(value, str | bytes):
+        return json_text(value)
+    try:
+        json.loads(value, parse_constant=_reject_constant)
+    except (ValueError, RecursionError) as error:
+        raise DataError(f"JSONSET needs a JSON document, but this value is not valid JSON: {error}") from error
+    return value
+
+
+def _reject_constant(name: str) -> NoReturn:
+    raise ValueError(f"{name} is not a JSON number")
+
+
 def _number(value: Any) -> float | int:
-    if isinstance(value, int | float) and not isinstance(value, bool):
+    if isinstance(value, float) and not math.isnan(value):
+        return float(value)
+    if isinstance(value, int) and not isinstance(value, bool):
         return value
     raise DataError("the value must be a number")
 

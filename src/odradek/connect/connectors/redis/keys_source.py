@@ -91,7 +91,7 @@ class RedisKeysSource(SourceConnector[RedisKeysSettings]):
                     self._scan = None
                 else:
                     keys[key] = None
-            return [await self._record(key) for key in keys]
+            return [record for key in keys if (record := await self._record(key)) is not None]
         except Exception as error:  # a redis library error
             if self._listener is not None:
                 await self._listener.aclose()
@@ -118,10 +118,17 @@ class RedisKeysSource(SourceConnector[RedisKeysSettings]):
                 break
         return keys
 
-    async def _record(self, key: bytes) -> ConnectRecord:
+    async def _record(self, key: bytes) -> ConnectRecord | None:
+        """None if the key changes its type while it is read. Redis sends another notification for that change."""
         kind = text_of(await self._client.type(key))
         ttl = await self._client.pexpiretime(key)
-        value = dict.fromkeys(VALUE_SCHEMA.by_name) | {"key": text_of(key), "type": kind, "ttl": ttl} | await self._content(key, kind)
+        try:
+            content = await self._content(key, kind)
+        except Exception as error:  # a redis library error
+            if str(error).startswith("WRONGTYPE"):
+                return None
+            raise
+        value = dict.fromkeys(VALUE_SCHEMA.by_name) | {"key": text_of(key), "type": kind, "ttl": ttl} | content
         return ConnectRecord(
             self.settings.topic, value, text_of(key), key_schema=STRING, value_schema=VALUE_SCHEMA,
             source_partition=self._partition, source_offset={"read_ms": int(time.time() * 1_000)},

@@ -21,7 +21,7 @@ DEFAULT_PORT: Final = 6379
 CACHE_CLASS: Final = "com.github.jcustenborder.kafka.connect.redis.RedisSinkConnector"
 
 INERT: Final[Mapping[str, str]] = {
-    "redis.pool": "a task has one connection",
+    "redis.pool": "a task opens the connections that it needs, at most two",
     "redis.auto.reconnect.enabled": "a lost connection is always reopened",
     "redis.operation.timeout.ms": "see redis.timeout",
     "redis.request.queue.size": "each batch is sent after the previous one is written",

@@ -7,7 +7,7 @@ applied exactly once, even after a crash.
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Mapping, Sequence
+from collections.abc import Awaitable, Collection, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, ClassVar, Final, final
 
@@ -28,8 +28,11 @@ from odradek.connect.plugin.connector import SinkConnector
 from odradek.connect.plugin.errors import ConnectError, RetriableError
 from odradek.connect.plugin.settings import setting
 
-# The commands that must not be repeated, and the type that their key must have.
-_APPENDED_TYPES: Final = {"XADD": b"stream", "LPUSH": b"list", "RPUSH": b"list"}
+# The type that a command's key must have, if it exists.
+_KEY_TYPES: Final = {
+    "XADD": b"stream", "LPUSH": b"list", "RPUSH": b"list", "HSET": b"hash", "SADD": b"set", "ZADD": b"zset", "JSONSET": b"ReJSON-RL",
+    "TSADD": b"TSDB-TYPE",
+}  # fmt: skip
 _NEWEST: Final = ":timestamp"
 
 
@@ -98,13 +101,15 @@ class RedisSink(SinkConnector[RedisSinkSettings]):
             offsets: list[Command] = []
             if self._counts_once and records:
                 records, offsets = await self._unwritten(pipeline, records)
-            writes = await self._writes(pipeline, records)
+            writes = await self._writes(records)
             if self._counts_once:
                 pipeline.multi()
             for command in (*(command for _, command in writes), *offsets):
                 pipeline.execute_command(*command)
             results = await _answered(pipeline.execute(raise_on_error=False))
-        await self._report([(record, one) for (record, _), one in zip(writes, results, strict=False) if isinstance(one, Exception)])
+        # Several commands of one record can fail.
+        rejected = {id(record): (record, one) for (record, _), one in zip(writes, results, strict=False) if isinstance(one, Exception)}
+        await self._report(list(rejected.values()))
         if self.settings.redis_wait_replicas and results:
             await self._wait()
 
@@ -134,25 +139,38 @@ class RedisSink(SinkConnector[RedisSinkSettings]):
                 commands.append(("SET", key + _NEWEST, max(newest_ms or -1, *(one.timestamp or -1 for one in group))))
         return [record for key, record in zip(keys, records, strict=True) if (record.offset or 0) >= stored.get(key, 0)], commands
 
-    async def _writes(self, pipeline: Any, records: Sequence[ConnectRecord]) -> list[tuple[ConnectRecord, Command]]:
-        """Return each command with its record, and report the records that cannot be written."""
-        # Redis continues a transaction after an error, and the entries that follow a rejected one would be repeated with it.
-        needed = _APPENDED_TYPES.get(self._layout.command) if self._counts_once else None
-        types: dict[object, bytes] = {}
-        writes = []
+    async def _writes(self, records: Sequence[ConnectRecord]) -> list[tuple[ConnectRecord, Command]]:
+        """Return each command with its record, and report the records that cannot be written.
+
+        Redis continues a transaction after an error, so it stores the offset of a rejected record too. A crash before the report would
+        lose that record, so keys of the wrong type are found and reported before the transaction.
+        """
+        planned = []
         for record in records:
             try:
-                commands = commands_of(record, self._layout)
-                if needed and commands:
-                    if (key := commands[0][1]) not in types:
-                        types[key] = await _answered(pipeline.type(key))
-                    if types[key] not in (needed, b"none"):
-                        raise DataError(f"the Redis key {key!r} holds a {types[key].decode()} instead of a {needed.decode()}")
+                if commands := commands_of(record, self._layout):
+                    planned.append((record, commands))
             except DataError as error:
                 await self.context.report(record, error)
+        needed = _KEY_TYPES.get(self._layout.command) if self._counts_once else None
+        types = await self._types({commands[0][1] for _, commands in planned}) if needed else {}
+        writes = []
+        for record, commands in planned:
+            name, key = commands[0][:2]
+            if name == "DEL":
+                types.pop(key, None)
+            if needed and types.get(key, needed) not in (needed, b"none"):
+                reason = f"the Redis key {key!r} holds a {types[key].decode()} instead of a {needed.decode()}"
+                await self.context.report(record, DataError(reason))
             else:
                 writes += [(record, command) for command in commands]
         return writes
+
+    async def _types(self, keys: Collection[object]) -> dict[object, bytes]:
+        async with self._client.pipeline(transaction=False) as pipeline:
+            for key in keys:
+                pipeline.type(key)
+            return dict(zip(keys, await _answered(pipeline.execute()), strict=True))
 
     async def _report(self, rejected: Sequence[tuple[ConnectRecord, Exception]]) -> None:
         """Report the records that Redis rejected. Raises RetriableError if the server is temporarily unable to write."""

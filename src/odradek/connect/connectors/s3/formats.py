@@ -10,32 +10,44 @@ from typing import Final, NamedTuple
 from odradek.base.errors import SettingError
 from odradek.base.install_hint import install_command
 from odradek.connect.converters.avro_schemas import avro_of, value_changes
-from odradek.connect.converters.json_text import json_bytes
+from odradek.connect.converters.json_text import json_bytes, with_quoted_floats
 from odradek.connect.data.errors import DataError
 from odradek.connect.data.record import ConnectRecord
 from odradek.connect.data.schema import struct_of
 
 
 class ObjectFormat(NamedTuple):
-    """`encode` gets records of one schema."""
+    """`prepare` takes each record as it arrives, and `encode` takes prepared records of one schema. Both raise DataError."""
 
     suffix: str
     encode: Callable[[Sequence[ConnectRecord]], bytes]
-    needs_schema: bool = False
+    prepare: Callable[[ConnectRecord], ConnectRecord] = lambda record: record
 
 
-def _json_lines(records: Sequence[ConnectRecord]) -> bytes:
-    return b"".join([json_bytes(one.value) + b"\n" for one in records])
+def _lines(records: Sequence[ConnectRecord]) -> bytes:
+    return b"".join([one.value + b"\n" for one in records])
 
 
-def _bytes_lines(records: Sequence[ConnectRecord]) -> bytes:
-    return b"".join([_bytes_of(one.value) + b"\n" for one in records])
+def _as_json(record: ConnectRecord) -> ConnectRecord:
+    try:
+        return record.with_value(json_bytes(record.value))
+    except DataError:
+        return record.with_value(json_bytes(with_quoted_floats(record.value)))
 
 
-def _bytes_of(value: object) -> bytes:
-    if isinstance(value, dict | list):
-        return json_bytes(value)
-    return value if isinstance(value, bytes) else str(value).encode()
+def _as_bytes(record: ConnectRecord) -> ConnectRecord:
+    if isinstance(record.value, dict | list):
+        return _as_json(record)
+    try:
+        return record if isinstance(record.value, bytes) else record.with_value(str(record.value).encode())
+    except UnicodeEncodeError as error:
+        raise DataError("a string has an unpaired surrogate, which UTF-8 cannot encode") from error
+
+
+def _with_schema(record: ConnectRecord) -> ConnectRecord:
+    if record.value_schema is None:
+        raise DataError("an Avro file needs records with a schema; JsonFormat and ParquetFormat need none")
+    return record
 
 
 def _avro(records: Sequence[ConnectRecord]) -> bytes:
@@ -76,9 +88,9 @@ def _parquet(records: Sequence[ConnectRecord]) -> bytes:
 
 
 _FORMATS: Final[Mapping[str, ObjectFormat]] = {
-    "json": ObjectFormat(".json", _json_lines),
-    "bytearray": ObjectFormat(".bin", _bytes_lines),
-    "avro": ObjectFormat(".avro", _avro, needs_schema=True),
+    "json": ObjectFormat(".json", _lines, _as_json),
+    "bytearray": ObjectFormat(".bin", _lines, _as_bytes),
+    "avro": ObjectFormat(".avro", _avro, _with_schema),
     "parquet": ObjectFormat(".parquet", _parquet),
 }
 
@@ -91,4 +103,4 @@ def format_named(name: str, *, is_compressed: bool) -> ObjectFormat:
         raise SettingError(f"format.class={name} is not one of JsonFormat, ByteArrayFormat, AvroFormat and ParquetFormat")
     if not is_compressed or short in ("avro", "parquet"):
         return found
-    return ObjectFormat(f"{found.suffix}.gz", lambda records: gzip.compress(found.encode(records), mtime=0))
+    return ObjectFormat(f"{found.suffix}.gz", lambda records: gzip.compress(found.encode(records), mtime=0), found.prepare)

@@ -72,6 +72,9 @@ class S3Settings(BucketSettings):
     rotate_schedule_interval_ms: int = setting(
         "The wall-clock time after which an object is written; -1 disables it.", default=-1, minimum=-1
     )
+    enable_conditional_writes: bool = setting(
+        "With rotation by wall-clock time, stop a stalled task from overwriting the objects of its successor.", default=True, importance=LOW
+    )
     topics_dir: str = setting("The top-level folder.", default="topics")
     file_delim: str = setting("The separator between the parts of an object's name.", default="+", importance=LOW)
     s3_compression_type: str = setting("The compression for JsonFormat and ByteArrayFormat.", default="none", one_of=("none", "gzip"))
@@ -108,7 +111,6 @@ IGNORED: Final[Mapping[str, str]] = {
 UNSUPPORTED: Final[Mapping[str, Unsupported]] = {
     "s3.credentials.provider.*": Unsupported("it configures a credentials provider that is not supported"),
     "s3.object.tagging": Unsupported("objects are not tagged", ("false",)),
-    "enable.conditional.writes": Unsupported("an object that is written again is overwritten", ("false",)),
     "s3.schema.partition.affix.type": Unsupported("paths do not contain the schema name", ("NONE",)),
     "filename.offset.zero.pad.width": Unsupported("offsets in object names have 10 digits", ("10",)),
     "format.bytearray.extension": Unsupported("the extension is always .bin", (".bin",)),

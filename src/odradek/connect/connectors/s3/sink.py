@@ -6,6 +6,10 @@ It has the configuration of `io.confluent.connect.s3.S3SinkConnector`:
 
 An object is named after its first offset, and offsets are committed only at object boundaries. Redelivered records therefore overwrite the
 same object and cause no duplicates, unless objects are rotated by wall-clock time.
+
+With such rotation, two tasks can put different records under one name, and a stalled task could replace its successor's object with a
+shorter one. A task therefore overwrites an object only after it has consumed the records again, which a task that has lost the partition
+cannot do.
 """
 
 from __future__ import annotations
@@ -23,7 +27,7 @@ from odradek.connect.connectors.s3.folders import Folders
 from odradek.connect.connectors.s3.formats import ObjectFormat, format_named
 from odradek.connect.connectors.s3.settings import IGNORED, UNSUPPORTED, S3Settings
 from odradek.connect.connectors.s3.store import client_options, encryption_options, store_of
-from odradek.connect.converters.json_text import json_text
+from odradek.connect.converters.json_text import json_text, with_quoted_floats
 from odradek.connect.data.errors import DataError
 from odradek.connect.data.inference import inferred_schema
 from odradek.connect.data.record import ConnectRecord
@@ -34,14 +38,16 @@ from odradek.connect.plugin.errors import ConnectError
 from odradek.tables.object_stores import OBJECT_SCHEMES
 
 OFFSET_DIGITS: Final = 10
+# The response of S3-compatible stores that lack conditional writes.
+_NO_CONDITIONS: Final = "501 Not Implemented"
 _HEADERS: Final = array_of(struct_of({"key": STRING, "value": OPTIONAL_STRING}))
 
 
 @dataclass(slots=True)
 class _Partition:
-    """The buffered records of a partition, by their topic after transformations and by folder."""
+    """The buffered records of a partition, by their topic after transformations and by folder. Each is prepared once per output."""
 
-    folders: dict[tuple[str, str], list[ConnectRecord]] = field(default_factory=dict)
+    folders: dict[tuple[str, str], list[list[ConnectRecord]]] = field(default_factory=dict)
     count: int = 0
     first_offset: int = 0
     first_ms: int = 0
@@ -85,29 +91,35 @@ class S3Sink(SinkConnector[S3Settings]):
         settings = self.settings
         self._store = store_of(settings)
         is_compressed = settings.s3_compression_type.lower() == "gzip"
-        self._format = format_named(settings.format_class, is_compressed=is_compressed)
-        # The objects that accompany each object of values: the infix of their names, their format, and what they hold of a record.
-        self._companions: list[tuple[str, ObjectFormat, Callable[[ConnectRecord], ConnectRecord]]] = []
+        # The objects for each group of records: the infix of their names, their format, and what they hold of a record.
+        self._outputs: list[tuple[str, ObjectFormat, Callable[[ConnectRecord], ConnectRecord]]] = []
         if settings.store_kafka_keys:
-            self._companions.append((".keys", format_named(settings.keys_format_class, is_compressed=is_compressed), _key_of))
+            self._outputs.append((".keys", format_named(settings.keys_format_class, is_compressed=is_compressed), _key_of))
         if settings.store_kafka_headers:
-            self._companions.append((".headers", format_named(settings.headers_format_class, is_compressed=is_compressed), _headers_of))
+            self._outputs.append((".headers", format_named(settings.headers_format_class, is_compressed=is_compressed), _headers_of))
+        # The values come last, so that a reader who finds them also finds their keys and headers.
+        self._outputs.append(("", format_named(settings.format_class, is_compressed=is_compressed), lambda record: record))
         self._folders = Folders(self.settings, lambda: int(time.time() * 1_000))
         # Transformations can route several topics to one, and then only the original topic makes an object's name unique.
         config = self.context.config
         self._has_several_topics = bool(config.get("topics.regex")) or "," in config.get("topics", "")
         self._partitions: dict[TopicPartition, _Partition] = {}
+        has_wall_clock_interval = settings.rotate_interval_ms > 0 and settings.timestamp_extractor.lower() == "wallclock"
+        self._is_conditional = settings.enable_conditional_writes and (settings.rotate_schedule_interval_ms >= 0 or has_wall_clock_interval)
+        # The first offset of the buffer that may overwrite objects, because its partition was rewound to it.
+        self._may_overwrite: dict[TopicPartition, int] = {}
+        # The partitions that were rewound during the current `write`.
+        self._rewound: set[TopicPartition] = set()
 
     async def write(self, records: Sequence[ConnectRecord]) -> None:
         """Buffer the records, and upload the objects that are complete."""
+        self._rewound.clear()
         for record in records:
             if record.value is None:
                 if self.settings.behavior_on_null_values.lower() == "fail":
                     await self.context.report(record, DataError("the value is null; behavior.on.null.values=ignore skips it"))
                 continue
             try:
-                if self._format.needs_schema and record.value_schema is None:
-                    raise DataError("an Avro file needs records with a schema; JsonFormat and ParquetFormat need none")
                 if self.settings.store_kafka_keys and record.key is None:
                     raise DataError("store.kafka.keys=true needs a key, and this record has none")
                 await self._keep(record)
@@ -121,7 +133,8 @@ class S3Sink(SinkConnector[S3Settings]):
 
     async def flush(self) -> None:
         """Upload the objects that are due by wall-clock time. Other records stay buffered, and their offsets are not committed."""
-        await self._write_overdue()
+        # A rebalance calls this during a poll, which would still return the records that follow a rewound buffer.
+        await self._write_overdue(may_rewind=False)
 
     def safe_offsets(self, offsets: Mapping[TopicPartition, int]) -> Mapping[TopicPartition, int]:
         """Limit each offset to the first buffered record."""
@@ -131,11 +144,13 @@ class S3Sink(SinkConnector[S3Settings]):
         """Discard the buffered records. The next owner of the partitions consumes them again."""
         for place in partitions:
             self._partitions.pop(place, None)
+            self._may_overwrite.pop(place, None)
 
     async def _keep(self, record: ConnectRecord) -> None:
         place = TopicPartition(record.original_topic, record.original_partition or 0)
         folder, time_ms = self._folders.folder(record), self._folders.time_ms(record)
         schemas = (record.value_schema, _key_of(record).value_schema if self.settings.store_kafka_keys else None)
+        prepared = [object_format.prepare(part_of(record)) for _, object_format, part_of in self._outputs]
         # During a DLQ retry, the buffer can only hold a record whose upload failed, and which therefore stays in the DLQ.
         known = None if self.context.is_dlq_retry else self._partitions.get(place)
         if known is not None:
@@ -143,34 +158,47 @@ class S3Sink(SinkConnector[S3Settings]):
             if is_late or known.schemas != schemas:
                 await self._write(place)
                 known = None
+        if place in self._rewound:
+            return
         if known is None:
             due_s = time.monotonic() + self.settings.rotate_schedule_interval_ms / 1_000
             known = _Partition(first_offset=record.offset or 0, first_ms=time_ms, schemas=schemas, due_s=due_s)
             self._partitions[place] = known
-        known.folders.setdefault((record.topic, folder), []).append(record)
+        known.folders.setdefault((record.topic, folder), []).append(prepared)
         known.count += 1
         # A retried DLQ record is never redelivered, so it must not stay in the buffer.
         if known.count >= self.settings.flush_size or self.context.is_dlq_retry:
             await self._write(place)
 
-    async def _write_overdue(self) -> None:
+    async def _write_overdue(self, *, may_rewind: bool = True) -> None:
         if self.settings.rotate_schedule_interval_ms >= 0 and not self.context.is_dlq_retry:
             for place in [place for place, known in self._partitions.items() if time.monotonic() >= known.due_s]:
-                await self._write(place)
+                await self._write(place, may_rewind=may_rewind)
 
-    async def _write(self, place: TopicPartition) -> None:
-        for (topic, folder), records in self._partitions[place].folders.items():
-            parts = (place.topic if self._has_several_topics else topic, str(place.partition), str(records[0].offset).zfill(OFFSET_DIGITS))
+    async def _write(self, place: TopicPartition, *, may_rewind: bool = True) -> None:
+        known, is_retry = self._partitions[place], self.context.is_dlq_retry
+        # In a DLQ retry, an existing object with the same name can hold other records too.
+        must_be_new = is_retry or (self._is_conditional and self._may_overwrite.get(place) != known.first_offset)
+        for (topic, folder), rows in known.folders.items():
+            parts = (place.topic if self._has_several_topics else topic, str(place.partition), str(rows[0][0].offset).zfill(OFFSET_DIGITS))
             path = f"{self.settings.topics_dir}/{topic}/{folder}/{self.settings.file_delim.join(parts)}".lstrip("/")
-            # The values come last, so that a reader who finds them also finds their keys and headers.
-            for infix, object_format, part_of in self._companions:
-                await asyncio.to_thread(self._put, path + infix, object_format, [part_of(record) for record in records])
-            await asyncio.to_thread(self._put, path, self._format, records)
+            for (infix, object_format, _), records in zip(self._outputs, zip(*rows, strict=True), strict=True):
+                if await asyncio.to_thread(self._put, path + infix, object_format, records, must_be_new=must_be_new):
+                    continue
+                if is_retry:
+                    raise ConnectError(f"{path}{infix}{object_format.suffix} was not written: it exists already")
+                if may_rewind:
+                    self.context.rewind({place: known.first_offset})
+                    self._may_overwrite[place] = known.first_offset
+                    self._rewound.add(place)
+                    del self._partitions[place]
+                return
         del self._partitions[place]
 
-    def _put(self, stem: str, object_format: ObjectFormat, records: Sequence[ConnectRecord]) -> None:
+    def _put(self, stem: str, object_format: ObjectFormat, records: Sequence[ConnectRecord], *, must_be_new: bool) -> bool:
+        """Return False if the object must be new but exists."""
         import obstore
-        from obstore.exceptions import BaseError
+        from obstore.exceptions import AlreadyExistsError, BaseError
 
         path = stem + object_format.suffix
         try:
@@ -180,13 +208,18 @@ class S3Sink(SinkConnector[S3Settings]):
             raise ConnectError(f"{path} cannot be written: {error}") from error
         part_size = self.settings.s3_part_size
         try:
-            if self.context.is_dlq_retry:
-                # An existing object with this name can hold other records too.
+            if must_be_new:
                 obstore.put(self._store, path, content, mode="create")
             else:
                 obstore.put(self._store, path, content, use_multipart=len(content) > part_size, chunk_size=part_size)
-        except (BaseError, OSError) as error:
+        except AlreadyExistsError:
+            return False
+        except (BaseError, OSError, NotImplementedError) as error:
+            if must_be_new and not self.context.is_dlq_retry and (isinstance(error, NotImplementedError) or _NO_CONDITIONS in str(error)):
+                self._is_conditional = False
+                return self._put(stem, object_format, records, must_be_new=False)
             raise ConnectError(f"{path} was not written: {str(error).strip().splitlines()[0]}") from error
+        return True
 
 
 def _key_of(record: ConnectRecord) -> ConnectRecord:
@@ -197,7 +230,11 @@ def _key_of(record: ConnectRecord) -> ConnectRecord:
 def _headers_of(record: ConnectRecord) -> ConnectRecord:
     """A record whose value lists the headers, with their values as strings."""
     headers = [
-        {"key": one.key, "value": one.value if one.value is None or isinstance(one.value, str) else json_text(one.value).strip('"')}
+        {"key": one.key, "value": one.value if one.value is None or isinstance(one.value, str) else _text(one.value)}
         for one in record.headers
     ]
     return record.with_value(headers, _HEADERS)
+
+
+def _text(value: object) -> str:
+    return json_text(with_quoted_floats(value)).strip('"')

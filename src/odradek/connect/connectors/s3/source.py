@@ -1,7 +1,8 @@
 """Restores topics from the objects that the S3 sink wrote, with the configuration of `io.confluent.connect.s3.source.S3SourceConnector`.
 
 The objects of a partition are read in the order of their first offsets. If the sink spread a partition over several folders, its records
-keep their order only within each folder. An offset names the last object of a folder and the number of its records that were delivered.
+keep their order only within each folder. Each object has its own source offset, which counts its delivered records, so an object is also
+read if it appears after objects with higher offsets.
 """
 
 from __future__ import annotations
@@ -52,12 +53,11 @@ class S3SourceSettings(BucketSettings):
 
 
 class _Object(NamedTuple):
-    """`stream` identifies a sequence of objects that shares one source offset, and `start` orders it."""
+    """`start` is the offset of the object's first record."""
 
     topic: str
     partition: int | None
     start: int
-    stream: str
     path: str
     size: int
     companions: Mapping[str, str]
@@ -139,39 +139,35 @@ class S3Source(SourceConnector[S3SourceSettings]):
         if settings.mode.upper() == "GENERIC":
             rules = _topic_rules(settings)
             topics = {path: next((topic for topic, pattern in rules if pattern.fullmatch(path)), None) for path in sorted(sizes)}
-            return [_Object(topic, None, 0, path, path, sizes[path], {}) for path, topic in topics.items() if topic]
+            return [_Object(topic, None, 0, path, sizes[path], {}) for path, topic in topics.items() if topic]
         delimiter = re.escape(settings.file_delim)
-        name = re.compile(rf"(((?:.*/)?([^/]+){delimiter}(\d+)){delimiter}(\d+))(?:\.(keys|headers))?(\.\w+)(?:\.gz)?")
+        name = re.compile(rf"((?:.*/)?([^/]+){delimiter}(\d+){delimiter}(\d+))(?:\.(keys|headers))?(\.\w+)(?:\.gz)?")
         matches = [found for found in map(name.fullmatch, sizes) if found]
         companions: dict[str, dict[str, str]] = {}
         for found in matches:
-            if found[6]:
-                companions.setdefault(found[1], {})[found[6]] = found[0]
+            if found[5]:
+                companions.setdefault(found[1], {})[found[5]] = found[0]
         objects = [
-            _Object(found[3], int(found[4]), int(found[5]), found[2], found[0], sizes[found[0]], companions.get(found[1], {}))
+            _Object(found[2], int(found[3]), int(found[4]), found[0], sizes[found[0]], companions.get(found[1], {}))
             for found in matches
-            if not found[6] and found[7] == _suffix(settings)
+            if not found[5] and found[6] == _suffix(settings)
         ]
         if matches and not objects and not companions:
             raise ConnectError(f"no object in {settings.topics_dir} has the format {settings.format_class}; one is {matches[0][0]}")
         return sorted(objects, key=lambda one: one[:4])
 
     async def _start(self, found: _Object) -> None:
-        partition = {"bucket": self.settings.s3_bucket_name, "stream": found.stream}
-        if found.stream not in self._offsets:
-            self._offsets[found.stream] = await self.context.offset(partition) or {"start": -1}
-        offset = self._offsets[found.stream]
+        partition = {"bucket": self.settings.s3_bucket_name, "object": found.path}
+        offset = self._offsets.get(found.path) or await self.context.offset(partition) or {"records": 0}
         # After a crash, the sink can write an object again with more records.
-        if found.start < offset["start"] or (found.start == offset["start"] and offset.get("finished_size") == found.size):
+        if offset.get("finished_size") == found.size:
             return
         records = await asyncio.to_thread(self._read, found)
         for count, record in enumerate(records, 1):
             record.source_partition = partition
-            record.source_offset = {"start": found.start, "records": count} | (
-                {"finished_size": found.size} if count == len(records) else {}
-            )
-        self._records = iter(records[offset["records"] if found.start == offset["start"] else 0 :])
-        self._offsets[found.stream] = {"start": found.start, "records": len(records), "finished_size": found.size}
+            record.source_offset = {"records": count} | ({"finished_size": found.size} if count == len(records) else {})
+        self._records = iter(records[offset["records"] :])
+        self._offsets[found.path] = {"records": max(len(records), offset["records"]), "finished_size": found.size}
 
     def _read(self, found: _Object) -> list[ConnectRecord]:
         values = self._values(found.path, _suffix(self.settings))
