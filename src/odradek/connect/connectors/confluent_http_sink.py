@@ -16,7 +16,16 @@ from urllib.parse import quote, urlsplit
 from odradek.base.errors import SettingError
 from odradek.connect.connectors.http_login import ClientToken, TokenRequest
 from odradek.connect.connectors.http_reporter import Reporter, ReporterSettings
-from odradek.connect.connectors.http_server import BUSY, HttpServer, Patience, ServerUnreachable, shown_url, tls_of, tls_problems, tls_stores
+from odradek.connect.connectors.http_server import (
+    BUSY,
+    HttpServer,
+    Patience,
+    ServerUnreachable,
+    shown_url,
+    tls_of,
+    tls_problems,
+    tls_stores,
+)
 from odradek.connect.connectors.http_sink import RefusedRequest, body_of, pairs_of, token_tls
 from odradek.connect.connectors.tls import TlsSettings
 from odradek.connect.data.errors import DataError
@@ -52,7 +61,9 @@ class ConfluentHttpSettings(ReporterSettings, TlsSettings):
         "What a tombstone does; delete sends a DELETE request.", default="ignore", one_of=("ignore", "log", "delete", "fail")
     )
     behavior_on_error: str = setting(
-        "What a failed request does. With fail, errors.tolerance applies if the server rejects the record.", default="fail", one_of=("fail", "log", "ignore")
+        "What a failed request does. With fail, errors.tolerance applies if the server rejects the record.",
+        default="fail",
+        one_of=("fail", "log", "ignore"),
     )
     max_retries: int = setting("How often to retry a request.", default=10, minimum=0)
     retry_backoff_ms: int = setting("The delay before the first retry; it doubles each time.", default=3_000, minimum=0)

@@ -106,7 +106,11 @@ class HttpSink(SinkConnector[HttpSinkSettings]):
         # Parsed settings are trimmed, but a line break is a common separator.
         self._prefix, self._separator, self._suffix = (
             self.context.config.get(f"batch.{name}", parsed).encode()
-            for name, parsed in (("prefix", settings.batch_prefix), ("separator", settings.batch_separator), ("suffix", settings.batch_suffix))
+            for name, parsed in (
+                ("prefix", settings.batch_prefix),
+                ("separator", settings.batch_separator),
+                ("suffix", settings.batch_suffix),
+            )
         )
         self._token = token_of(settings) if settings.http_authorization_type.lower() == "oauth2" else None
         headers = {"Content-Type": settings.http_headers_content_type or "application/json", **pairs_of(settings.http_headers_additional)}
