@@ -54,6 +54,14 @@ def test_sink_reads_the_data_that_the_source_wrote(event_format, data_format):
     assert (event["data"], event["datacontenttype"]) == ({"before": None, "after": row}, f"application/{data_format}")
 
 
+def test_event_does_not_publish_the_registry_password():
+    with ScriptedRegistry() as registry:
+        converter = cloud_events({"data.serializer.type": "avro", "avro.schema.registry.url": registry.url.replace("//", "//me:secret@")})
+        event = json.loads(converter.write("t", *change_event({"id": 1}, {"id": INT32}), []))
+
+    assert event["dataschema"] == f"{registry.url}/schemas/ids/1"
+
+
 def test_other_values_are_kept_and_other_settings_rejected():
     converter = cloud_events({"json.schemas.enable": "false"})
 

@@ -6,7 +6,7 @@ import asyncio
 from collections.abc import Callable, Iterator
 from datetime import UTC, date, datetime, time
 from decimal import Decimal
-from functools import cache
+from functools import cache, partial
 from pathlib import Path
 from typing import Any
 
@@ -15,6 +15,7 @@ import sqlalchemy
 
 from odradek.base.errors import OdradekError, SettingError
 from odradek.connect.connectors import debezium_types as debezium
+from odradek.connect.connectors.jdbc import new_rows
 from odradek.connect.connectors.jdbc.column_schemas import schema_of_column, struct_value
 from odradek.connect.connectors.jdbc.database import Database
 from odradek.connect.connectors.jdbc.debezium_sink import DebeziumJdbcSink
@@ -241,6 +242,100 @@ def test_rows_that_share_a_number_are_all_read(url, mode):
     found = try_source(JdbcSource, settings, count=7).records
     assert sorted(one.value["line"] for one in found) == list(range(7))
     assert [one.source_offset["incrementing"] for one in found] == [1, 1, 2, 2, 2, 3, 4]
+
+
+def polled(config, *steps):
+    """The ids of the rows that a source returns. It polls once after each step, which is a function."""
+
+    async def read():
+        source = JdbcSource(settings_from(JdbcSourceSettings, config), SourceRun(config))
+        await source.open()
+        records = []
+        for step in steps:
+            step()
+            records += await source.poll()
+        await source.close()
+        return [one.value["id"] for one in records]
+
+    return asyncio.run(read())
+
+
+@pytest.mark.parametrize(
+    ("kind", "zone", "steps"),
+    [
+        # Each step has the time in UTC and the timestamp of a new row.
+        ("TIMESTAMP", "UTC", [("01-01 12:00:00.3", "01-01 12:00:00"), ("01-01 12:00:00.7", "01-01 12:00:00")]),
+        ("DATE", "America/New_York", [("01-02 01:00:00", "01-01"), ("01-02 02:00:00", "01-01")]),
+        ("TIMESTAMP", "Europe/Berlin", [("10-27 00:51:00", "10-27 02:50:00"), ("10-27 01:11:00", "10-27 02:10:00")]),
+    ],
+    ids=["same second", "same day", "end of daylight saving time"],
+)
+def test_offset_does_not_pass_a_timestamp_that_a_new_row_can_still_get(url, monkeypatch, kind, zone, steps):
+    run(url, "DROP TABLE IF EXISTS stamped", f"CREATE TABLE stamped (id INT, at {kind} NULL)")
+    config = {
+        "connection.url": url, "table.whitelist": "stamped", "mode": "timestamp", "timestamp.column.name": "at", "db.timezone": zone,
+        "poll.interval.ms": "0",
+    }  # fmt: skip
+
+    def insert(number, now, stamp):
+        monkeypatch.setattr(new_rows, "database_time", lambda *_: datetime.fromisoformat(f"2024-{now}+00:00"))
+        run(url, f"INSERT INTO stamped VALUES ({number}, '2024-{stamp}')".replace(":", "\\:"))
+
+    later = ("12-31 00:00:00", "12-31" if kind == "DATE" else "12-31 23:00:00")
+    assert sorted(polled(config, *(partial(insert, number, *step) for number, step in enumerate([*steps, later])))) == [0, 1]
+
+
+def test_delay_is_measured_by_the_clock_of_the_database(url):
+    if "mariadb" not in url:
+        pytest.skip("only MariaDB can set the clock of a session")
+    run(url, "CREATE TABLE lagging (id INT, at DATETIME)", "INSERT INTO lagging VALUES (1, '2001-09-09 01:40'), (2, '2001-09-09 01:46')")
+    config = {
+        # The server's clock shows 01:46:40.
+        "connection.url": f"{url}&init_command=SET%20time_zone%3D'%2B00:00',timestamp%3D1000000000", "table.whitelist": "lagging",
+        "mode": "timestamp", "timestamp.column.name": "at", "timestamp.delay.interval.ms": "60000",
+    }  # fmt: skip
+    assert polled(config, lambda: None) == [1]
+
+
+@pytest.mark.parametrize("selection", [{"table.whitelist": "unusual"}, {"query": "SELECT * FROM unusual"}])
+def test_mysql_columns_keep_their_schemas_and_their_unusual_values(url, selection):
+    if "mariadb" not in url:
+        pytest.skip("these are MySQL's types")
+    run(
+        url,
+        "CREATE OR REPLACE TABLE unusual (n BIGINT UNSIGNED, day DATE, span TIME)",
+        f"INSERT INTO unusual VALUES (NULL, NULL, NULL), (5, '2024-01-01', '01:00:00'), ({2**64 - 1}, '0000-00-00', '-25:00:00')",
+    )
+    config = {"connection.url": url, "mode": "bulk", **selection}
+    empty, usual, unusual = try_source(JdbcSource, config, count=3).records
+    assert empty.value_schema == usual.value_schema
+    assert [LenientValues().write("t", one.value, one.value_schema, []) for one in (usual, unusual)] == [
+        b'{"n":5,"day":"2024-01-01","span":"01:00:00"}',
+        b'{"n":18446744073709551615,"day":"0000-00-00","span":"-25:00:00"}',
+    ]
+    assert [one.schema.type for one in unusual.value_schema.fields] == ["bytes", "string", "string"]
+    config["connection.url"] += "&zeroDateTimeBehavior=CONVERT_TO_NULL"
+    assert try_source(JdbcSource, config, count=3).records[2].value["day"] is None
+
+
+def test_source_resumes_at_the_offset_of_confluents_connector(url):
+    run(url, "CREATE TABLE migrated (id INT PRIMARY KEY)", "INSERT INTO migrated VALUES (1), (2)")
+    table = "public.migrated" if "postgresql" in url else "test.migrated" if "mariadb" in url else "migrated"
+    config = {"connection.url": url, "table.whitelist": "migrated", "mode": "incrementing"}
+    found = try_source(JdbcSource, config, count=1, offsets=[({"protocol": "1", "table": table}, {"incrementing": 1})])
+    assert [one.value for one in found.records] == [{"id": 2}]
+
+
+def test_binary_key_can_be_the_primary_key_of_a_new_table(url):
+    assert try_sink(JdbcSink, {"connection.url": url, **KEYED}, [record("binary_key", {"n": 1}, b"\xff\x00")]).reported == []
+
+
+def test_debezium_sink_writes_a_row_whose_columns_are_named_like_event_fields(tmp_path):
+    url = f"jdbc:sqlite:{tmp_path / 'test.db'}"
+    row = {"source": "git", "ddl": "DROP", "before": "a", "after": "b", "op": "d"}
+    event = {"source": {"db": "shop"}, "databaseName": "shop", "ddl": "DROP"}
+    found = try_sink(DebeziumJdbcSink, {"connection.url": url, "schema.evolution": "basic"}, [record("log", one) for one in (row, event)])
+    assert (found.reported, run(url, "SELECT * FROM log")) == ([], [tuple(row.values())])
 
 
 def test_tinyint_is_not_flattened_to_true():

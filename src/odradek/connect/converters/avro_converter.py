@@ -10,6 +10,7 @@ from odradek.connect.converters.avro_schemas import avro_of, schema_of_avro, val
 from odradek.connect.converters.registry_converter import Change, ReadSchema, RegistryConverter, Serde
 from odradek.connect.data.errors import DataError
 from odradek.connect.data.schema import Schema
+from odradek.schema.parsed_schema import SchemaType
 from odradek.serde import registered_schema
 from odradek.serde.avro_serde import AvroSerde
 
@@ -17,6 +18,8 @@ from odradek.serde.avro_serde import AvroSerde
 @final
 class AvroConverter(RegistryConverter):
     """If a schema has references, its values are read without a Connect schema."""
+
+    schema_type = SchemaType.AVRO
 
     def _serde(self, schema: Schema | None) -> Serde:
         return AvroSerde(self._registry, None if schema is None else avro_of(schema), self._settings)

@@ -72,7 +72,8 @@ class CloudEventsConverter:
             raise SettingError("serializer.type=avro needs data.serializer.type=avro")
         if not set(settings.metadata_source) <= _METADATA_FROM_VALUE:
             raise SettingError("metadata.source: attributes from headers are not supported; remove the setting")
-        self._registry_url = avro.get("schema.registry.url", "")
+        # Every event publishes this URL, so it must not include credentials.
+        self._registry_url = re.sub(r"//[^/]*@", "//", avro.get("schema.registry.url", ""))
         self._data_converter = _avro_converter(avro) if self._has_avro_data else JsonConverter(settings_from(JsonSettings, json))
         self._schemas: BoundedCache[tuple[Schema, str, str], _Schemas] = BoundedCache(SCHEMAS_MAX)
 

@@ -118,6 +118,8 @@ def _logical_reader(schema: Schema) -> Change:
         def read_decimal(value: Any) -> Decimal:
             if type(value) is int or isinstance(value, Decimal):
                 return Decimal(value)
+            if isinstance(value, float) and math.isfinite(value):
+                return Decimal(str(value))
             found: Decimal = as_logical(schema, _bytes_in(value))
             return found
 

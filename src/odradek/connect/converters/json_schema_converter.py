@@ -12,10 +12,12 @@ from dataclasses import dataclass
 from typing import Any, ClassVar, Final, Self, cast, final, get_args
 
 from odradek.connect.converters.json_payload import PayloadRules, reader_of, writer_of
+from odradek.connect.converters.json_text import parsed_json
 from odradek.connect.converters.registry_converter import Change, ReadSchema, RegistryConverter, Serde
 from odradek.connect.data.logical_types import LOGICAL_NAMES
 from odradek.connect.data.schema import Field, Schema, TypeName, replace_schema
 from odradek.connect.plugin.settings import setting, settings_from
+from odradek.schema.parsed_schema import SchemaType
 from odradek.serde import registered_schema
 from odradek.serde.json_schema_serde import JsonSchemaSerde
 
@@ -99,7 +101,8 @@ def schema_of_json(content: Any) -> Schema | None:
 
 def _container(content: dict[str, Any], kind: str, own: object) -> Schema | None:
     if kind == "array" and own == "map":
-        parts = [schema_of_json(one) for one in content["items"]["items"]]
+        # Confluent's converter writes such a map as an array of objects instead of pairs. Its values stay schemaless.
+        parts = [schema_of_json(one) for one in content["items"].get("items", (None, None))]
         return None if None in parts else Schema(type="map", keys=parts[0], items=parts[1])
     if kind == "array":
         items = schema_of_json(content.get("items"))
@@ -123,11 +126,17 @@ def _container(content: dict[str, Any], kind: str, own: object) -> Schema | None
     return Schema(type="struct", fields=tuple(fields))
 
 
+def _decoded(data: bytes) -> Any:
+    """Keeps all digits of a number, which may be a decimal that was written with decimal.format=NUMERIC."""
+    return parsed_json(data, keeps_digits=True)
+
+
 @final
 class JsonSchemaConverter(RegistryConverter):
     """Values are schemaless if Connect cannot express their schema."""
 
     ignored_settings: ClassVar = {name: why for name, why in RegistryConverter.ignored_settings.items() if name != _KEEP_NULLS}
+    schema_type = SchemaType.JSON
     _rules = _RULES
 
     @classmethod
@@ -138,7 +147,7 @@ class JsonSchemaConverter(RegistryConverter):
         return converter
 
     def _serde(self, schema: Schema | None) -> Serde:
-        return JsonSchemaSerde(self._registry, None if schema is None else json_schema_of(schema), self._settings)
+        return JsonSchemaSerde(self._registry, None if schema is None else json_schema_of(schema), self._settings, decode=_decoded)
 
     def _read_schema(self, registered: registered_schema.Schema) -> ReadSchema:
         schema = schema_of_json(json.loads(registered.text))

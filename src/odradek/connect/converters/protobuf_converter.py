@@ -6,8 +6,9 @@ from collections.abc import Mapping, Sequence
 from typing import Any, Final, Self, final
 
 from odradek.connect.converters.protobuf_schemas import fill_message, proto_text_of, schema_of_message, struct_of_message
+from odradek.connect.converters.registered_types import RegisteredTypes
+from odradek.connect.converters.registry_converter import converter_error
 from odradek.connect.converters.registry_settings import RegistrySettings, registry_settings
-from odradek.connect.data.errors import DataError
 from odradek.connect.data.inference import inferred_schema
 from odradek.connect.data.schema import Schema
 from odradek.records.record import Header
@@ -17,6 +18,7 @@ from odradek.serde.bounded_cache import BoundedCache
 from odradek.serde.errors import SerdeError
 from odradek.serde.protobuf_files import FileOfMessages
 from odradek.serde.protobuf_serde import ProtobufSerde
+from odradek.serde.schema_choice import SchemaChoice
 
 SCHEMAS_MAX: Final = 1_000
 
@@ -30,7 +32,12 @@ class ProtobufConverter:
         self._is_key = is_key
         self._serde = ProtobufSerde(self._registry, settings=self._settings)
         self._known: BoundedCache[Any, Schema | None] = BoundedCache(SCHEMAS_MAX)
-        self._classes: BoundedCache[Schema, type] = BoundedCache(SCHEMAS_MAX)
+        self._classes: BoundedCache[Schema, Any] = BoundedCache(SCHEMAS_MAX)
+        self._given: BoundedCache[tuple[registered_schema.Schema, Schema], Any] = BoundedCache(SCHEMAS_MAX)
+        self._choice = SchemaChoice(self._registry, self._settings, subject=None, rules=None)
+        self._types = RegisteredTypes(
+            self._choice, lambda registered, own: schema_of_message(self._registered_class(registered, own).DESCRIPTOR), is_key=is_key
+        )
 
     @classmethod
     def from_config(cls, config: Mapping[str, str], *, is_key: bool) -> Self:
@@ -44,7 +51,7 @@ class ProtobufConverter:
         try:
             message = self._serde.deserialize(topic, data, is_key=self._is_key, headers=headers)
         except SerdeError as error:
-            raise DataError(str(error)) from error
+            raise converter_error(error) from error
         descriptor = message.DESCRIPTOR
         return struct_of_message(message), self._known.get(descriptor, lambda: schema_of_message(descriptor))
 
@@ -52,12 +59,27 @@ class ProtobufConverter:
         """See `Converter.write`."""
         if value is None:
             return None
-        known = schema or inferred_schema(value)
+
+        def serialize(content: Any, known: Schema) -> bytes | None:
+            return self._serde.serialize(topic, self._message(topic, content, known), is_key=self._is_key, headers=headers)
+
         try:
-            message = fill_message(self._classes.get(known, lambda: _class_of(known))(), known, value)
-            return self._serde.serialize(topic, message, is_key=self._is_key, headers=headers)
+            return self._types.write(topic, value, schema or inferred_schema(value), serialize)
         except SerdeError as error:
-            raise DataError(str(error)) from error
+            raise converter_error(error) from error
+
+    def _message(self, topic: str, value: Any, schema: Schema) -> Any:
+        own = self._classes.get(schema, lambda: _class_of(schema))
+        if not self._choice.is_given_by_registry:
+            return fill_message(own(), schema, value)
+        # The record will carry the id of the registry's schema, so it must have that schema's field numbers and types.
+        registered = self._choice.for_writing(self._choice.subject(topic, self._is_key, own.DESCRIPTOR.full_name), None).schema
+        return fill_message(self._given.get((registered, schema), lambda: self._registered_class(registered, schema))(), schema, value)
+
+    def _registered_class(self, registered: registered_schema.Schema, schema: Schema) -> Any:
+        """The message with the name of `schema`, or else the first message of the file."""
+        file = FileOfMessages(registered, self._registry.referenced(registered))
+        return file.class_of(file.full_name_of(proto_text_of(schema)[1]) or file.message_at((0,)))
 
 
 def _class_of(schema: Schema) -> type:

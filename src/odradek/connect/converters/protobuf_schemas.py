@@ -67,7 +67,7 @@ def _message(schema: Schema, name: str) -> str:
     nested: list[str] = []
     lines = []
     for number, field in enumerate(schema.fields, 1):
-        if _identifier(field.name) != field.name:
+        if not (field.name.isidentifier() and field.name.isascii()):
             raise DataError(f"{field.name!r} is not a valid Protobuf field name; rename it with ReplaceField")
         kind = _type(field.schema, f"{_identifier(field.name)}_type".capitalize(), nested)
         label = "optional " if field.schema.is_optional and not kind.startswith(("repeated", "map", ".")) and kind[0].islower() else ""
@@ -94,11 +94,13 @@ def _type(schema: Schema, name: str, nested: list[str]) -> str:
 
 
 def fill_message(message: Any, schema: Schema, value: Mapping[str, Any]) -> Any:
-    """Copy a struct into a message of the matching type. Raises DataError if a value does not fit."""
+    """Copy a struct into a message, by field name. Raises DataError if the message lacks a field, or if a value does not fit."""
     for one in schema.fields:
         content = value.get(one.name)
         if content is None:
             continue
+        if one.name not in message.DESCRIPTOR.fields_by_name:
+            raise DataError(f"the registered message {message.DESCRIPTOR.full_name} has no field {one.name}: add it, or use ReplaceField")
         try:
             _fill_field(message, one, content)
         except (TypeError, ValueError, AttributeError) as error:
@@ -110,6 +112,9 @@ def _fill_field(message: Any, field: Field, content: Any) -> None:
     schema, target = field.schema, getattr(message, field.name)
     if _is_message(schema):
         _fill_nested(target, schema, content)
+    elif schema.items is None and hasattr(target, "DESCRIPTOR") and target.DESCRIPTOR.file.name == "google/protobuf/wrappers.proto":
+        target.SetInParent()
+        target.value = content
     elif schema.items is None:
         setattr(message, field.name, content)
     elif not _is_message(schema.items):

@@ -59,6 +59,9 @@ _DEBEZIUM_PACKAGES: Final = {
     "TimezoneConverter": "io.debezium.transforms.",
     "UnwrapFromEnvelope": "io.debezium.transforms.",
 }
+# Other packages have classes with these names that select what to drop or hide differently. Kafka's Filter, for example, would drop every
+# record in place of Confluent's or Debezium's. Any other name resolves regardless of its package.
+_NEED_KAFKA_PACKAGE: Final = frozenset({"Filter", "MaskField", "ReplaceField"})
 PREDICATES: Final[Mapping[str, Callable[[Any], Predicate]]] = {
     "HasHeaderKey": HasHeaderKey,
     "RecordIsTombstone": RecordIsTombstone,
@@ -139,10 +142,17 @@ def chain_settings(config: Mapping[str, str]) -> tuple[str, ...]:
         classes: Mapping[str, object] = PREDICATES if setting == "predicates" else {**OF_PARTS, **OF_RECORDS}
         for alias in filter(None, map(str.strip, config.get(setting, "").split(","))):
             class_name = config.get(f"{setting}.{alias}.type", "").strip()
-            kind = THIRD_PARTY.get(class_name) or classes.get(class_name.rpartition(".")[2].partition("$")[0])
+            kind = THIRD_PARTY.get(class_name) or classes.get(_built_in_name(class_name))
             own = ["*"] if kind is None else [one.name for one in definitions_of(getattr(kind, "settings_class", NoSettings))]
             names += [f"{setting}.{alias}.{name}" for name in (*common, *own)]
     return tuple(names)
+
+
+def _built_in_name(kind: str) -> str:
+    """The name under which to look up a type among the built-in classes; empty if it only shares its name with one of them."""
+    package, dot, rest = kind.rpartition(".")
+    name = rest.partition("$")[0]
+    return "" if name in _NEED_KAFKA_PACKAGE and package + dot not in ("", PACKAGE) else name
 
 
 def _names(config: Mapping[str, str], setting: str) -> list[str]:
@@ -167,7 +177,7 @@ def _step(name: str, config: Mapping[str, str], predicates: Mapping[str, Predica
 
 def transformation_of(kind: str, own: Mapping[str, str], prefix: str) -> Transformation:
     """Create a transformation from its type and its settings. `prefix` is used in error messages."""
-    name, _, part = kind.rpartition(".")[2].partition("$")
+    name, part = _built_in_name(kind), kind.partition("$")[2]
     if change := OF_PARTS.get(name):
         if part.lower() not in ("key", "value"):
             raise SettingError(f"{prefix}type={kind} must select keys or values: use {kind}$Key or {kind}$Value")
@@ -176,6 +186,8 @@ def transformation_of(kind: str, own: Mapping[str, str], prefix: str) -> Transfo
     found = OF_RECORDS.get(name) or next((one.load() for one in entry_points(group=ENTRY_POINTS) if one.name == kind), None)
     # An installed package that provides one of these classes takes precedence.
     found = found or THIRD_PARTY.get(kind)
+    if found is None and kind and not name:
+        raise SettingError(f"{prefix}type={kind} is not supported. The class of that name in {PACKAGE[:-1]} behaves differently.")
     if found is None:
         raise SettingError(_unknown(f"{prefix}type", kind, [*OF_PARTS, *OF_RECORDS]))
     transformation: Transformation = _made(found, own, prefix)

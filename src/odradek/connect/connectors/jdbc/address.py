@@ -25,6 +25,8 @@ _IMPLEMENTED: Final = frozenset(
     {"user", "password", "currentschema", "applicationname", "options", "ssl", "usessl", "requiressl", "sslmode", "sslrootcert",
      "serversslcert", "sslcert", "sslkey", "sslpassword", "verifyservercertificate", "trustservercertificate"}
 )  # fmt: skip
+# The only value of this option that has an effect. Newer drivers spell it CONVERT_TO_NULL.
+_ZERO_DATES_AS_NULL: Final = "zerodatetimebehavior=converttonull"
 # The names that the MySQL and MariaDB drivers have for libpq's modes.
 _MYSQL_MODES: Final = {
     "disabled": "disable", "preferred": "prefer", "required": "require", "trust": "require", "verify-identity": "verify-full",
@@ -45,6 +47,7 @@ class DatabaseAddress(NamedTuple):
     tls: Tls = Tls()
     startup: Mapping[str, str] = {}
     ignored_options: tuple[str, ...] = ()
+    reads_zero_dates_as_null: bool = False
 
 
 def shown_address(text: str) -> str:
@@ -74,6 +77,8 @@ def parse_address(text: str, user: str | None = None, password: str | None = Non
     if unsupported := [name for name in query if name != name.lower() or name == "sslfactory"]:
         raise Misuse(f"the URL option {', '.join(unsupported)} is not supported: remove it")
     startup = {"search_path": "currentschema", "application_name": "applicationname", "options": "options"}
+    ignored = {name: value for name, value in options.items() if name.lower() in _IGNORED}
+    zero_dates = [name for name, value in ignored.items() if f"{name}={value}".lower().replace("_", "") == _ZERO_DATES_AS_NULL]
     return DatabaseAddress(
         driver,
         user or given.get("user") or (unquote(parts.username) if parts.username else None),
@@ -84,7 +89,8 @@ def parse_address(text: str, user: str | None = None, password: str | None = Non
         query,
         _tls_of(given),
         {parameter: given[option] for parameter, option in startup.items() if option in given},
-        tuple(name for name in options if name.lower() in _IGNORED),
+        tuple(name for name in ignored if name not in zero_dates),
+        bool(zero_dates),
     )
 
 

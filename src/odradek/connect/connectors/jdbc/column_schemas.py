@@ -43,9 +43,9 @@ def _present(column_type: Any, numeric_mapping: str, *, is_sqlite: bool) -> Sche
         return FLOAT64
     if isinstance(column_type, sqlalchemy.Integer) and not is_sqlite:  # in SQLite, every integer may have eight bytes
         size = 0 if isinstance(column_type, sqlalchemy.SmallInteger) else 2 if isinstance(column_type, sqlalchemy.BigInteger) else 1
-        # An unsigned column needs the next larger type, unless it is smaller than its signed schema.
+        # An unsigned column needs the next larger type, unless it is smaller than its signed schema. For BIGINT, see `struct_value`.
         is_widened = getattr(column_type, "unsigned", False) and not isinstance(column_type, mysql.TINYINT | mysql.MEDIUMINT)
-        return (INT16, INT32, INT64, decimal_schema(0))[size + is_widened]
+        return (INT16, INT32, INT64, INT64)[size + is_widened]
     if isinstance(column_type, sqlalchemy.Numeric):
         if is_sqlite and column_type.scale is None:
             return FLOAT64  # which is what SQLite stores
@@ -76,7 +76,11 @@ def numeric_schema(digits: tuple[int, int] | None, numeric_mapping: str) -> Sche
 
 
 def struct_value(value: Any, schema: Schema, values: ColumnValues) -> Any:
-    """A driver's value as its schema requires. Raises ValueError if the schema cannot hold it."""
+    """A driver's value as its schema requires. Some of MySQL's values need another schema, which `schema_of_value` returns.
+
+    Raises:
+        ValueError: the schema cannot hold the value.
+    """
     if value is None:
         return None
     if schema.name == DECIMAL_NAME:
@@ -85,9 +89,9 @@ def struct_value(value: Any, schema: Schema, values: ColumnValues) -> Any:
         items = schema.items
         return [struct_value(one, items, values) for one in value]
     found = values.from_column(value)
-    if schema.name in LOGICAL_NAMES and isinstance(found, str):
-        raise ValueError(f"{found} is outside the range of {schema.name}")
     match schema.type:
+        case "int64" if type(found) is int and found >= 1 << 63:
+            return Decimal(found)
         case "int64" if isinstance(found, Decimal):
             return int(found)
         case "float64":
@@ -99,6 +103,15 @@ def struct_value(value: Any, schema: Schema, values: ColumnValues) -> Any:
         case "string" if not isinstance(found, str):
             return str(found) if isinstance(found, UUID | int | float | Decimal) else json_text(found)
     return found
+
+
+def schema_of_value(value: Any, schema: Schema) -> Schema:
+    """The column's schema, except for a BIGINT UNSIGNED beyond int64, and for the text of a zero date or of a TIME outside one day."""
+    if isinstance(value, Decimal) and schema.type == "int64":
+        return decimal_schema(0, is_optional=schema.is_optional)
+    if isinstance(value, str) and schema.name in LOGICAL_NAMES:
+        return Schema(type="string", is_optional=schema.is_optional)
+    return schema
 
 
 def scaled(value: Decimal | float | str, scale: int) -> Decimal:

@@ -58,6 +58,7 @@ class Database:
         self.engine: Engine = self.connections.engine
         self.kind = self.engine.dialect.name
         self.is_mysql = self.kind in ("mysql", "mariadb")
+        self.reads_zero_dates_as_null = self.is_mysql and address.reads_zero_dates_as_null
         self.creates_debezium_types = False
         self._tables: dict[tuple[str | None, str], Table] = {}
 
@@ -169,6 +170,8 @@ class Database:
                 return sqlalchemy.Double()
             case "string":
                 return sqlalchemy.String(KEY_LENGTH) if self.is_mysql and is_key else sqlalchemy.Text()
+            case "bytes" if self.is_mysql and is_key:
+                return mysql.VARBINARY(KEY_LENGTH)
             case "bytes":
                 return mysql.LONGBLOB() if self.is_mysql else sqlalchemy.LargeBinary()
         return postgresql.JSONB() if self.kind == "postgresql" else sqlalchemy.JSON()

@@ -120,9 +120,11 @@ class DebeziumJdbcSink(SinkConnector[DebeziumSinkSettings]):
     def _row(self, record: ConnectRecord) -> ConnectRecord | None:
         value, schema = record.value, record.value_schema
         names = {"topic": record.topic}
-        if isinstance(value, dict) and value.keys() >= {"source", "ddl"}:
+        # An unwrapped row can have columns with the names of an event's fields, but no column holds a struct.
+        is_event = isinstance(value, dict) and isinstance(value.get("source"), dict)
+        if is_event and value.keys() >= {"databaseName", "ddl"}:
             return None
-        if isinstance(value, dict) and value.keys() >= {"before", "after", "op"}:
+        if isinstance(value, dict) and value.keys() >= {"before", "after", "op"} and (is_event or _has_row_images(value)):
             if value["op"] in ("t", "m"):
                 return None
             names |= {f"source.{name}": str(one) for name, one in (value.get("source") or {}).items()}
@@ -137,3 +139,7 @@ class DebeziumJdbcSink(SinkConnector[DebeziumSinkSettings]):
         except KeyError as error:
             raise DataError(f"collection.name.format refers to {error.args[0]}, which the record does not have") from None
         return record.with_topic(table.lower() if self._folds_case else table)
+
+
+def _has_row_images(value: Mapping[str, object]) -> bool:
+    return isinstance(value["before"], dict) or isinstance(value["after"], dict)

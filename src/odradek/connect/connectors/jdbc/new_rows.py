@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
-from datetime import UTC, date, datetime, time, timedelta
+from datetime import UTC, date, datetime, time, timedelta, tzinfo
 from decimal import Decimal
 from typing import TYPE_CHECKING, Any, Final, final
 
@@ -49,6 +49,18 @@ class Position:
         return found
 
 
+def database_time(connection: Connection, zone: tzinfo) -> datetime:
+    """The time by the clock that stamps the rows. If the worker's clock were ahead of it, rows could still appear before the offset."""
+    if connection.dialect.name == "sqlite":
+        return datetime.now(UTC)
+    clocks: list[Any] = [sqlalchemy.func.current_timestamp()]
+    if connection.dialect.name in ("mysql", "mariadb"):
+        clocks.append(sqlalchemy.func.utc_timestamp())
+    times: Sequence[datetime] = connection.execute(sqlalchemy.select(*clocks)).one()
+    # If `db.timezone` is not the zone of a MySQL server, either clock may have stamped the rows. The earlier one is safe for both.
+    return min(one.replace(tzinfo=one.tzinfo or default).astimezone(UTC) for one, default in zip(times, (zone, UTC), strict=False))
+
+
 @final
 class NewRows:
     """Queries the new rows of the table or query that `everything` selects."""
@@ -81,13 +93,13 @@ class NewRows:
             self._moment = sqlalchemy.func.strftime(_SQLITE_FORMAT, self._moment, type_=sqlalchemy.String())
             self._everything = everything.add_columns(self._moment.label(_ROUNDED))
 
-    def after(self, connection: Connection, position: Position, now: datetime) -> tuple[list[tuple[Row, Position]], bool]:
+    def after(self, connection: Connection, position: Position) -> tuple[list[tuple[Row, Position]], bool]:
         """Return the next rows, each with the position after it, and whether more rows are available."""
         statement = self._everything
         if self._number is not None:
             statement = statement.where(self._number.is_not(None))
         if self._moments:
-            statement = statement.where(self._moment < self._bound(now - self._delay))
+            statement = statement.where(self._moment < self._bound(self._end(database_time(connection, self._values.zone))))
         order = ([self._moment] if self._moments else []) + ([] if self._number is None else [self._number])
         # One more row shows whether the batch would separate rows with the same position.
         found = self._fetched(connection, statement.where(self._is_after(position)).order_by(*order).limit(self._count_max + 1))
@@ -102,6 +114,19 @@ class NewRows:
                 position = own
             batch.append((row, position))
         return batch, has_more
+
+    def _end(self, now: datetime) -> datetime:
+        """The earliest timestamp that a new row can still get. Only rows before it are read, so that the offset never passes a new row."""
+        zone, column_type = self._values.zone, self._moments[0].type
+        # Many columns hold whole seconds, so the current second is incomplete.
+        end = (now - self._delay).replace(microsecond=0).astimezone(zone)
+        if isinstance(column_type, sqlalchemy.Date):
+            return datetime.combine(end.date(), time(), zone if self._is_sqlite else UTC)
+        if getattr(column_type, "timezone", False):
+            return end
+        # Local times occur twice when daylight saving time ends. Their rows wait until the second occurrence is over.
+        first, second = (end.replace(fold=fold).astimezone(UTC) for fold in (0, 1))
+        return first - (second - first)
 
     def _is_after(self, position: Position) -> Any:
         is_past = sqlalchemy.true()

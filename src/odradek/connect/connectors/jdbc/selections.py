@@ -12,7 +12,7 @@ from datetime import UTC, date, datetime, time, timedelta
 from decimal import Decimal
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, final
 
-from odradek.connect.connectors.jdbc.column_schemas import numeric_schema, scaled, schema_of_column, struct_value
+from odradek.connect.connectors.jdbc.column_schemas import numeric_schema, scaled, schema_of_column, schema_of_value, struct_value
 from odradek.connect.connectors.jdbc.database import Database
 from odradek.connect.connectors.jdbc.library import mysql, sqlalchemy
 from odradek.connect.connectors.jdbc.table_selection import TableName
@@ -31,6 +31,10 @@ _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 # The DB-API type code of DECIMAL in MySQL, and the most digits that it can have.
 _MYSQL_DECIMAL: Final = 246
 _MYSQL_DIGITS_MAX: Final = 65
+# The schemas of MySQL's other type codes. Text and binary columns share their codes, so their first value decides.
+_MYSQL_SCHEMAS: Final[Mapping[object, Schema]] = {
+    **dict.fromkeys((1, 2, 3, 8, 9, 13), INT64), 4: FLOAT64, 5: FLOAT64, 7: TIMESTAMP, 10: DATE, 11: TIME, 12: TIMESTAMP,
+}  # fmt: skip
 
 Read = Callable[[Any], Any]
 
@@ -78,10 +82,12 @@ class Selection:
 
     def schemas(self, row: Mapping[str, Any]) -> dict[str, Schema]:
         """The schema of each column of a decoded row."""
-        for column in self.columns:
-            if column.schema is None and column.name not in self._learned and row[column.name] is not None:
-                self._learned[column.name] = inferred_schema(row[column.name])
-        return {one.name: one.schema or self._learned.get(one.name, OPTIONAL_STRING) for one in self.columns}
+        schemas = {}
+        for name, declared, _, _ in self.columns:
+            if declared is None and name not in self._learned and row[name] is not None:
+                self._learned[name] = inferred_schema(row[name])
+            schemas[name] = schema_of_value(row[name], declared or self._learned.get(name, OPTIONAL_STRING))
+        return schemas
 
 
 @final
@@ -147,15 +153,24 @@ class Selections:
         schema = schema_of_column(sql_type, is_nullable=is_nullable, numeric_mapping=self._numeric_mapping, is_sqlite=is_sqlite)
         if isinstance(sql_type, mysql.BIT):
             return SourceColumn(name, schema, lambda value: str(int.from_bytes(value)), sql_type)
-        return SourceColumn(name, schema, lambda value: struct_value(value, schema, self._values), sql_type)
+        return self._typed_column(name, schema, sql_type)
+
+    def _typed_column(self, name: str, schema: Schema, sql_type: Any = None) -> SourceColumn:
+        def read(value: Any) -> Any:
+            return struct_value(value, schema, self._values)
+
+        if self._database.reads_zero_dates_as_null and schema.name in (DATE.name, TIMESTAMP.name):
+            return SourceColumn(name, schema.as_optional(), lambda value: None if _is_zero_date(value) else read(value), sql_type)
+        return SourceColumn(name, schema, read, sql_type)
 
     def _query_column(self, raw: tuple[str, object, int | None]) -> SourceColumn:
         name, type_code, scale = raw
         if self._database.is_mysql and type_code == _MYSQL_DECIMAL:
             # The driver does not report the precision. `numeric.mapping` applies if the scale alone does not rule it out.
             digits = (_MYSQL_DIGITS_MAX if self._numeric_mapping == "none" or not scale else scale, scale or 0)
-            schema = numeric_schema(digits, self._numeric_mapping).as_optional()
-            return SourceColumn(name, schema, lambda value: struct_value(value, schema, self._values))
+            return self._typed_column(name, numeric_schema(digits, self._numeric_mapping).as_optional())
+        if self._database.is_mysql and (schema := _MYSQL_SCHEMAS.get(type_code)) is not None:
+            return self._typed_column(name, schema.as_optional(), sqlalchemy.Date() if schema == DATE else None)
         return SourceColumn(name, None, self._values.from_column)
 
     def _postgresql_columns(self, connection: Connection, raw: Sequence[Any], *, is_query: bool) -> list[SourceColumn]:
@@ -192,6 +207,11 @@ class Selections:
 def _shape_of(raw_columns: Sequence[Any]) -> list[str]:
     # SQLAlchemy's types do not compare by value.
     return [repr(one) for one in raw_columns]
+
+
+def _is_zero_date(value: object) -> bool:
+    # The driver returns the text of a date that Python does not have.
+    return isinstance(value, str) and value.startswith("0000-00-00")
 
 
 def _utc(text: str) -> datetime:

@@ -11,7 +11,7 @@ import time
 from collections.abc import Generator, Mapping, Sequence
 from contextlib import closing
 from dataclasses import dataclass, field
-from datetime import UTC, datetime, timedelta
+from datetime import datetime, timedelta
 from typing import TYPE_CHECKING, Any, ClassVar, Final, final
 
 from odradek.base.errors import SettingError
@@ -19,7 +19,7 @@ from odradek.connect.connectors.jdbc.column_schemas import granular_schema, gran
 from odradek.connect.connectors.jdbc.connection_checks import connection_problems
 from odradek.connect.connectors.jdbc.database import Database, is_passing
 from odradek.connect.connectors.jdbc.library import sqlalchemy
-from odradek.connect.connectors.jdbc.new_rows import NewRows, Position, Row
+from odradek.connect.connectors.jdbc.new_rows import NewRows, Position, Row, database_time
 from odradek.connect.connectors.jdbc.selections import Selection, Selections
 from odradek.connect.connectors.jdbc.settings import SOURCE_IGNORED, SOURCE_UNSUPPORTED, JdbcSourceSettings
 from odradek.connect.connectors.jdbc.table_selection import TableName, TableSelection, check_patterns
@@ -124,13 +124,15 @@ class JdbcSource(SourceConnector[JdbcSourceSettings]):
         self._selections = Selections(self._database, self._values, settings.query_text, settings.numeric_mapping.lower())
         try:
             self._targets = await asyncio.to_thread(self._open_targets)
+            initial = await asyncio.to_thread(self._initial_timestamp)
         except (sqlalchemy.exc.SQLAlchemyError, OSError) as error:
             raise self._database.as_connect_error(error) from error
         for target in self._targets:
-            if (stored := await self.context.offset(target.partition)) is not None:
-                target.position = Position.read(stored)
-            elif (initial := settings.timestamp_initial) is not None and "timestamp" in settings.mode.lower():
-                target.position = Position(None, datetime.now(UTC) if initial < 0 else timestamp_of(initial))
+            target.position = Position(None, initial)
+            for partition in (target.partition, *_confluent_partitions(target.table)):
+                if (stored := await self.context.offset(partition)) is not None:
+                    target.position = Position.read(stored)
+                    break
 
     async def close(self) -> None:
         """Close the connections."""
@@ -160,6 +162,16 @@ class JdbcSource(SourceConnector[JdbcSourceSettings]):
             target.position = found[-1][1]
         return [self._record(target, row, position) for row, position in found]
 
+    def _initial_timestamp(self) -> datetime | None:
+        initial = self.settings.timestamp_initial
+        if initial is None or "timestamp" not in self.settings.mode.lower():
+            return None
+        if initial >= 0:
+            return timestamp_of(initial)
+        with self._database.engine.connect() as connection:
+            # The position is exclusive, and rows with whole seconds can still get the current one.
+            return database_time(connection, self._values.zone).replace(microsecond=0) - timedelta(milliseconds=1)
+
     def _open_targets(self) -> list[_Target]:
         settings, engine = self.settings, self._database.engine
         if settings.query_text:
@@ -184,11 +196,16 @@ class JdbcSource(SourceConnector[JdbcSourceSettings]):
         number = None
         if "incrementing" in mode:
             number = selection.column(self._tables.incrementing_column(table) or _integer_key(connection, table, selection))
+        everything = selection.everything
+        timestamps = [selection.column(name) for name in self._tables.timestamp_columns(table)] if "timestamp" in mode else []
+        if timestamps and self._database.is_mysql:
+            # Like null, a zero date has no position.
+            everything = everything.where(sqlalchemy.func.year(sqlalchemy.func.coalesce(*timestamps)).is_distinct_from(0))
         return selection, NewRows(
-            selection.everything,
+            everything,
             selection.decode,
             number,
-            [selection.column(name) for name in self._tables.timestamp_columns(table)] if "timestamp" in mode else [],
+            timestamps,
             self._values,
             count_max=self.settings.batch_max_rows,
             delay=timedelta(milliseconds=self.settings.timestamp_delay_interval_ms),
@@ -206,7 +223,7 @@ class JdbcSource(SourceConnector[JdbcSourceSettings]):
         assert target.new_rows is not None, "only bulk mode has none"
         with self._database.engine.connect() as connection:
             try:
-                batch, has_more = target.new_rows.after(connection, target.position, datetime.now(UTC))
+                batch, has_more = target.new_rows.after(connection, target.position)
             except (sqlalchemy.exc.SQLAlchemyError, ConnectError) as error:
                 connection.rollback()
                 if is_passing(error) or not self._refresh(connection, target):
@@ -251,6 +268,13 @@ def _database_of(settings: JdbcSourceSettings) -> Database:
     return Database(settings.connection_url, settings.connection_user, settings.connection_password, settings.tls_over)
 
 
+def _confluent_partitions(table: TableName | None) -> list[Mapping[str, str]]:
+    """The other source partitions under which Confluent's connector stores a table's offset, depending on its driver and version."""
+    if table is None:
+        return []
+    return [{"protocol": "1", "table": str(table)}, {"protocol": "1", "table": table.name}, {"table": table.name}]
+
+
 def _task_name(table: TableName) -> str:
     """Identifies a table in a task's list. The schema is not needed, because the selected tables have distinct names."""
     return table.name.replace(",", "%2C")
@@ -267,7 +291,6 @@ def _integer_key(connection: Connection, table: TableName | None, selection: Sel
 
 
 def _is_integer(schema: Schema) -> bool:
-    # MySQL's BIGINT UNSIGNED is a decimal.
     return schema.parameters.get("scale") == "0" or (schema.type.startswith("int") and schema.name is None)
 
 

@@ -17,6 +17,7 @@ from odradek.base.long_numbers import LongNumber
 from odradek.connect.connectors import debezium_types as debezium
 from odradek.connect.connectors.jdbc.connecting import JsonText
 from odradek.connect.connectors.jdbc.library import mysql, sqlalchemy
+from odradek.connect.connectors.postgres.text_format import time_text
 from odradek.connect.converters.json_text import json_text
 from odradek.connect.data.errors import DataError
 from odradek.connect.data.logical_types import INFINITE_DATES, timestamp_of
@@ -134,7 +135,9 @@ class ColumnValues:
                 return (value if value.tzinfo is not None else value.replace(tzinfo=self.zone)).astimezone(UTC)
             case timedelta():
                 # MySQL's TIME is a duration, which is nearly always a time of day.
-                return (datetime.min + value).time() if timedelta() <= value < timedelta(days=1) else str(value)
+                if timedelta() <= value < timedelta(days=1):
+                    return (datetime.min + value).time()
+                return ("-" if value < timedelta() else "") + time_text(abs(value) // timedelta(microseconds=1))
             case memoryview() | bytearray():
                 return bytes(value)
         return value

@@ -1,0 +1,131 @@
+"""Lets a converter continue with the field types that its subject has, if the registry rejects new ones or dictates the schema.
+
+Earlier releases registered other types for the same data: bytes and integers for Protobuf's decimals, dates and times, doubles for some
+decimals, and 64 bits for every integer of a query. A value is converted only if that does not change it.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Callable
+from decimal import Decimal
+from typing import Any, Final, NamedTuple, final
+
+from odradek.connect.data.errors import DataError
+from odradek.connect.data.logical_types import DATE_NAME, DECIMAL_NAME, TIME_NAME, as_base, scale_of
+from odradek.connect.data.schema import Field, Schema, replace_schema
+from odradek.serde import registered_schema
+from odradek.serde.bounded_cache import BoundedCache
+from odradek.serde.errors import RegistryRefused
+from odradek.serde.schema_choice import SchemaChoice
+from odradek.serde.subject_names import NamelessSubject
+
+log = logging.getLogger("odradek.connect")
+
+SCHEMAS_MAX: Final = 1_000
+_INCOMPATIBLE: Final = 409
+# The error code of a lookup, with auto.register.schemas=false.
+_SCHEMA_NOT_FOUND: Final = 40403
+
+
+class Retyped(NamedTuple):
+    """A schema with the registered types, and the function that converts a value to it."""
+
+    schema: Schema
+    change: Callable[[Any], Any]
+
+
+@final
+class RegisteredTypes:
+    """Remembers which schemas of which topics need the registered types."""
+
+    def __init__(
+        self, choice: SchemaChoice, translate: Callable[[registered_schema.Schema, Schema], Schema | None], *, is_key: bool
+    ) -> None:
+        """`translate` returns the part of a registry schema that corresponds to a Connect schema."""
+        self._choice = choice
+        self._translate = translate
+        self._is_key = is_key
+        # An entry is an empty list until the registry rejects the schema.
+        self._rejected: BoundedCache[tuple[str, Schema], list[Retyped]] = BoundedCache(SCHEMAS_MAX)
+        self._retyped: BoundedCache[tuple[registered_schema.Schema, Schema], Retyped | None] = BoundedCache(SCHEMAS_MAX)
+
+    def write(self, topic: str, value: Any, schema: Schema, serialize: Callable[[Any, Schema], bytes | None]) -> bytes | None:
+        """Raises SerdeError and DataError."""
+        if self._choice.is_given_by_registry:
+            found = self._from_subject(topic, schema)
+            return serialize(value, schema) if found is None else serialize(found.change(value), found.schema)
+        if known := self._rejected.get((topic, schema), list):
+            return serialize(known[0].change(value), known[0].schema)
+        try:
+            return serialize(value, schema)
+        except RegistryRefused as error:
+            is_rejected = error.refusal.status == _INCOMPATIBLE or error.refusal.code == _SCHEMA_NOT_FOUND
+            if not is_rejected or (found := self._from_subject(topic, schema)) is None:
+                raise
+        data = serialize(found.change(value), found.schema)
+        known.append(found)
+        log.info("the registry rejects the new field types of %s, so the types of its latest schema are kept", topic)
+        return data
+
+    def _from_subject(self, topic: str, schema: Schema) -> Retyped | None:
+        choice = self._choice
+        try:
+            subject = choice.subject(topic, self._is_key, schema.name)
+            registered = (choice.for_writing(subject, None) if choice.is_given_by_registry else choice.registry.latest(subject)).schema
+            return self._retyped.get((registered, schema), lambda: _retyped(schema, self._translate(registered, schema)))
+        except (NamelessSubject, RegistryRefused, DataError):
+            return None  # the serializer reports what matters
+
+
+def _retyped(schema: Schema, registered: Schema | None) -> Retyped | None:
+    """Give each field the type of the registered field with its name, where a conversion exists. Returns None if nothing changes."""
+    found = None if registered is None else _present(schema, registered)
+    if found is None:
+        return None
+
+    def change(value: Any) -> Any:
+        return None if value is None else found.change(value)
+
+    return Retyped(replace_schema(found.schema, default=change(schema.default)), change)
+
+
+def _present(schema: Schema, registered: Schema) -> Retyped | None:
+    if schema.type == registered.type == "struct":
+        parts = {one.name: part for one in schema.fields if (part := _retyped(one.schema, registered.by_name.get(one.name)))}
+        if not parts:
+            return None
+        fields = tuple(Field(one.name, parts[one.name].schema) if one.name in parts else one for one in schema.fields)
+        return Retyped(
+            replace_schema(schema, fields=fields),
+            lambda value: {name: parts[name].change(one) if name in parts else one for name, one in value.items()},
+        )
+    if schema.items is not None:
+        item = _retyped(schema.items, registered.items) if schema.type == registered.type else None
+        if item is None:
+            return None
+        container = replace_schema(schema, items=item.schema)
+        if schema.type == "array":
+            return Retyped(container, lambda value: [item.change(one) for one in value])
+        return Retyped(container, lambda value: {key: item.change(one) for key, one in value.items()})
+    change = None if registered.name is not None else _conversion(schema, registered.type)
+    return None if change is None else Retyped(Schema(type=registered.type, is_optional=schema.is_optional), change)
+
+
+def _conversion(schema: Schema, registered_type: str) -> Callable[[Any], Any] | None:
+    if schema.name in (DECIMAL_NAME, DATE_NAME, TIME_NAME) and schema.type == registered_type:
+        return lambda value: as_base(schema, value)
+    if schema.name == DECIMAL_NAME and registered_type == "float64":
+        return _exact_double
+    is_integer = scale_of(schema) == 0 if schema.name == DECIMAL_NAME else schema.name is None and schema.type in ("int16", "int32")
+    return int if is_integer and registered_type == "int64" else None
+
+
+def _exact_double(number: Decimal) -> float:
+    near = float(number)
+    if Decimal(repr(near)) != number:
+        raise DataError(
+            "the subject has a double for a decimal that a double would round: change the subject's compatibility level, "
+            "or allow rounding with numeric.mapping=best_fit_eager_double or the Cast transformation"
+        )
+    return near
