@@ -4,8 +4,9 @@ import os
 
 import pytest
 
-from odradek.client import NewTopic, TopicPartition
-from odradek.client.blocking import Admin, Producer
+from odradek.client import AcknowledgeType, NewTopic, TopicPartition
+from odradek.client.blocking import Admin, Producer, ShareConsumer
+from tests.broker.share.sparse_logs import configure_group
 from tests.broker.share_state.share_wire import ACKNOWLEDGED, AVAILABLE, ShareWire, check_membership, check_share_state, until
 from tests.client.share import queue_scenarios
 from tests.support.reference_kafka import missing_reason
@@ -44,7 +45,7 @@ def wire_of(cluster, name, leader):
 
 
 def place(cluster, leaders):
-    """Move the leadership of the internal partitions, and wait until both nodes know it."""
+    """Move the leadership of the partitions, and wait until both nodes know it."""
 
     def is_placed(address):
         with Admin(address) as admin:
@@ -81,6 +82,47 @@ def test_both_coordinators_fail_over_to_the_other_implementation(cluster, first,
     assert (wire.read(), wire.summary(), wire.offsets(), sorted(map(repr, wire.describe().members))) == before
     # The metadata hash is the same, so the group does not rebalance.
     assert wire.heartbeat("b", epoch).member_epoch == epoch
+
+
+@pytest.mark.parametrize(("first", "second"), [(ODRADEK, KAFKA), (KAFKA, ODRADEK)])
+def test_share_partition_fails_over_to_the_other_implementation(cluster, first, second):
+    place(cluster, {STATE: first})
+    name = f"leader-{first}"
+    configure_group(cluster.bootstrap, name)
+    with Admin(cluster.bootstrap) as admin, Producer(cluster.bootstrap) as producer:
+        admin.create_topics({name: NewTopic(assignments=[[first, second]])}).all()
+        producer.send_many(name, [b"job"] * 10)
+
+    def take(count):
+        records = []
+        until(lambda: records.extend(consumer.poll(timeout_s=1)) or len(records) >= count)
+        return sorted(records, key=lambda record: record.offset)
+
+    with ShareConsumer(cluster.bootstrap, {"group.id": name}) as consumer:
+        consumer.subscribe(name)
+        records = take(10)
+        for offset in (0, 1, 4, 8):
+            consumer.acknowledge(records[offset])
+        consumer.acknowledge(records[5], AcknowledgeType.REJECT)
+        consumer.acknowledge(records[6], AcknowledgeType.RELEASE)
+        consumer.commit()
+
+        place(cluster, {TopicPartition(name, 0): second})
+
+        # The old leader did not store the deliveries that were in progress.
+        records = take(5)
+        assert [(it.offset, it.delivery_count) for it in records] == [(2, 1), (3, 1), (6, 2), (7, 1), (9, 1)]
+        for record in records[1:]:
+            consumer.acknowledge(record)
+        consumer.commit()
+
+        place(cluster, {TopicPartition(name, 0): first})
+
+        (record,) = take(1)
+        assert record.offset == 2
+        consumer.acknowledge(record)
+        consumer.commit()
+    until(lambda: ShareWire(cluster.addresses[ODRADEK], name, name).offsets()[0][1] == 0)
 
 
 @pytest.mark.parametrize("scenario", queue_scenarios.SCENARIOS, ids=lambda scenario: scenario.__name__)
