@@ -14,7 +14,7 @@ HEADLINES: Final = (
     ("Start until the first record is acknowledged, s", "start", "first acknowledged record"),
     ("Memory of an idle node, MiB", "idle", "memory"),
     ("Produce in batches of 16 KiB, MB/s", "produce-16k", "throughput"),
-    ("Three nodes: produce to three replicas, MB/s", "cluster-produce-16k", "throughput"),
+    ("Fetch 1 MiB per request, MB/s", "fetch-1m", "throughput"),
     ("Three nodes: librdkafka's pause when a leader is killed, s", "cluster-failover", "longest pause"),
 )
 
