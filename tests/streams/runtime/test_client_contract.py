@@ -5,8 +5,7 @@ from itertools import groupby
 
 import pytest
 
-from odradek.client import Consumer, Producer, TopicPartition
-from odradek.client.producer.block_delivery import BlockDelivery
+from odradek.client import BlockDelivery, BrokerError, Consumer, Producer, TopicPartition
 from tests.streams.runtime.harness import in_loop
 
 
@@ -45,6 +44,9 @@ async def test_send_rows_reports_a_failure_through_its_block(kafka, interceptors
         assert block.error is None
         await producer.send_rows(kafka.sink, [(None, "x" * 1_000, None, None, None)], block)
         await producer.flush()
+        assert block.error.name == "MESSAGE_TOO_LARGE"
+        with pytest.raises(BrokerError):
+            await producer.send_rows(kafka.source, [(None, "x", None, None, None)], block)
         assert block.error.name == "MESSAGE_TOO_LARGE"
     (record,) = await kafka.read(1)
     assert (record.key, record.value, record.timestamp_ms, list(record.headers)) == (b"k", b"v", 7, [("h", b"1")])

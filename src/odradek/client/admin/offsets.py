@@ -6,6 +6,7 @@ from collections.abc import Collection, Mapping
 from typing import TYPE_CHECKING
 
 from odradek.base.identifiers import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP, TopicPartition
+from odradek.client.admin.core.current_offsets import ListOffsetsAtLeast
 from odradek.client.admin.core.offset_calls import UNKNOWN_OFFSET, CommittedByPartition, ListOffsets
 from odradek.client.admin.core.replica_calls import ReadTimestamps
 from odradek.client.admin.group_lags import log_end_offsets
@@ -30,14 +31,16 @@ class OffsetOperations(TopicOperations):
         return await log_end_offsets(self._questions, partitions)
 
     async def offsets_at(
-        self, partitions: Collection[TopicPartition], timestamp_ms: int, *, timeout_s: float
+        self, partitions: Collection[TopicPartition], timestamp_ms: int, *, timeout_s: float, at_least: Mapping[TopicPartition, int] | None = None
     ) -> Outcomes[TopicPartition, int]:
         """The offset of the first record of this time or later in each partition; UNKNOWN_OFFSET where there is none.
+
+        A result below the partition's entry in `at_least` is retried until the timeout, because a former leader may have returned it.
 
         >>> (await admin.offsets_at([TopicPartition("orders", 0)], 1_767_225_600_000, timeout_s=10)).all()
         {TopicPartition(topic='orders', partition=0): 0}
         """
-        return await self._requester.ask(ListOffsets(timestamp_ms), partitions, Deadline.after(timeout_s))
+        return await self._requester.ask(ListOffsetsAtLeast(timestamp_ms, at_least or {}), partitions, Deadline.after(timeout_s))
 
     async def timestamps_at(self, offsets: Mapping[TopicPartition, int], *, timeout_s: float) -> Outcomes[TopicPartition, int | None]:
         """The time of the record at an offset of each partition, in milliseconds since 1970; None where consumers can read none there.

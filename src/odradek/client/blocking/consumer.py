@@ -314,6 +314,13 @@ class Consumer:
         """
         self._run(partial(self._consumer.seek_to_committed, partitions))
 
+    def set_offset_reset(self, topic: str, policy: str) -> None:
+        """Replace `auto.offset.reset` for one topic. Raises Misuse if `policy` is not a value of that setting.
+
+        >>> consumer.set_offset_reset("orders", "latest")
+        """
+        self._call(partial(self._consumer.set_offset_reset, topic, policy))
+
     def offsets_at(self, timestamp_ms: int, partitions: Iterable[TopicPartition] | None = None) -> dict[TopicPartition, int]:
         """The first offset with this timestamp or a later one in each partition, or its end offset if there is none.
 

@@ -157,6 +157,7 @@ class Consumer(RecordStream, ReadingPositions, PartitionSharing):
             is_committed_only=self._is_committed_only,
             timeout_s=self._timeout_s,
             on_found=self._wake,
+            coordinator_id=lambda: None if self._member is None else self._member.coordinator_id,
             time_ns=self._time_ns,
         )
         self._fetcher = Fetcher(

@@ -32,6 +32,11 @@ class GroupCoordinator:
         self._timeout_s = timeout_s
         self._node_id: int | None = None
 
+    @property
+    def node_id(self) -> int | None:
+        """The broker that the next request goes to, unless it has to be discovered."""
+        return self._node_id
+
     async def ask(
         self, request: Message, response_type: type[Response], timeout_s: float | None = None, *, version_min: int = 0
     ) -> Response:

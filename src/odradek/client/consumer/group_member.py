@@ -68,6 +68,11 @@ class GroupMember(ABC):
         return self._identity
 
     @property
+    def coordinator_id(self) -> int | None:
+        """The broker that receives the heartbeats. None while this is not a member, because nothing then notices that it moves."""
+        return self._coordinator.node_id if self._is_member else None
+
+    @property
     @abstractmethod
     def _identity(self) -> GroupMembership:
         """The identity that the coordinator last confirmed."""

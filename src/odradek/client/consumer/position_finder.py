@@ -13,7 +13,8 @@ from typing import Final, final
 
 from odradek.base.error_codes import ErrorCode
 from odradek.base.identifiers import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP, ZERO_UUID, TopicPartition
-from odradek.client.admin.core.offset_calls import UNKNOWN_OFFSET, CommittedByPartition, FetchOffsets, ListOffsets
+from odradek.client.admin.core.offset_calls import UNKNOWN_OFFSET, CommittedByPartition, ListOffsets
+from odradek.client.admin.core.current_offsets import FetchOffsetsAsMember
 from odradek.client.connection.core.keyed_call import ApiResult, Ask
 from odradek.client.connection.requester import Deadline, Requester
 from odradek.client.consumer.core.positions import NO_EPOCH, PartitionState, Positions
@@ -49,7 +50,12 @@ class PositionFinder:
         timeout_s: float,
         on_found: Callable[[], None],
         time_ns: Callable[[], int],
+        coordinator_id: Callable[[], int | None] = lambda: None,
     ) -> None:
+        """`coordinator_id` returns the broker at which the consumer is a member, if it is one."""
+        # Policies that replace `reset`, by topic.
+        self.reset_by_topic: dict[str, str] = {}
+        self._coordinator_id = coordinator_id
         self._positions = positions
         self._requester = requester
         self._group_requester = group_requester
@@ -97,12 +103,12 @@ class PositionFinder:
         log.warning("a topic was recreated; resetting the position", extra={"partition": str(partition), "position": state.position})
         state.high_watermark = state.last_stable_offset = state.start_offset = None
         state.former_topic_ids |= {state.topic_id}
-        if self._reset != "none":
+        if self._reset_policy(partition) != "none":
             state.topic_id = ZERO_UUID
         self._reset_position(state, f"the topic of {partition} was deleted and recreated")
 
     def _reset_position(self, state: PartitionState, reason: str) -> None:
-        timestamp = self._reset_timestamp()
+        timestamp = self._reset_timestamp(state.partition, self._time_ns() // 1_000_000)
         if timestamp is None:
             state.error = NoOffset(f"{reason}, and auto.offset.reset is none")
         else:
@@ -116,7 +122,7 @@ class PositionFinder:
         if truncation.offset is None:
             self.on_out_of_range(partition)
             return
-        if self._reset == "none":
+        if self._reset_policy(partition) == "none":
             state.error = RecordsLost(partition, state.position or 0, truncation.offset)
         else:
             log.warning(
@@ -131,7 +137,7 @@ class PositionFinder:
         if self._group_id is None or not partitions:
             return {}
         # Only these partitions: otherwise an open transaction of any member would delay the response.
-        call = FetchOffsets(is_stable=True, partitions=partitions)
+        call = FetchOffsetsAsMember(partitions, self._coordinator_id)
         return (await self._group_requester.ask(call, [self._group_id], Deadline.after(self._timeout_s))).single()
 
     async def offsets_at(self, partitions: Iterable[TopicPartition], timestamp: int) -> dict[TopicPartition, int]:
@@ -178,13 +184,13 @@ class PositionFinder:
     async def _find_committed(self, states: Sequence[PartitionState], lookup: object) -> None:
         unknown = [state for state in self._pending(states, lookup) if state.reset_to is None]
         committed = await self.committed([state.partition for state in unknown])
-        timestamp = self._reset_timestamp()
+        now_ms = self._time_ns() // 1_000_000
         for state in self._pending(unknown, lookup):
             if (found := committed.get(state.partition)) is not None:
                 state.start_at(found.offset, NO_EPOCH if found.leader_epoch is None else found.leader_epoch)
             elif state.start_offset is not None:
                 state.seek(state.start_offset)
-            elif timestamp is not None:
+            elif (timestamp := self._reset_timestamp(state.partition, now_ms)) is not None:
                 state.reset(timestamp)
             else:
                 state.error = NoOffset(f"{state.partition} has no committed offset, and auto.offset.reset is none")
@@ -226,8 +232,11 @@ class PositionFinder:
             error = Refused(error.code, f"the partition {state.partition} does not exist")
         state.error = error
 
-    def _reset_timestamp(self) -> int | None:
-        match self._reset:
+    def _reset_policy(self, partition: TopicPartition) -> str:
+        return self.reset_by_topic.get(partition.topic, self._reset)
+
+    def _reset_timestamp(self, partition: TopicPartition, now_ms: int) -> int | None:
+        match self._reset_policy(partition):
             case "earliest":
                 return EARLIEST_TIMESTAMP
             case "latest":
@@ -235,7 +244,7 @@ class PositionFinder:
             case "none":
                 return None
             case text:
-                return self._time_ns() // 1_000_000 - (duration_ms(text.removeprefix(_BY_DURATION)) or 0)
+                return now_ms - (duration_ms(text.removeprefix(_BY_DURATION)) or 0)
 
 
 @final

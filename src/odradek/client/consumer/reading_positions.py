@@ -19,6 +19,7 @@ from odradek.client.consumer.fetcher import Fetcher
 from odradek.client.consumer.position_finder import RETRY_S, PositionFinder
 from odradek.client.consumer.record_delivery import RecordDelivery
 from odradek.client.errors import DeadlinePassed, Refused
+from odradek.config.group.offset_reset import OffsetResetStrategy
 
 Result = TypeVar("Result")
 
@@ -117,6 +118,15 @@ class ReadingPositions(ABC):
         """
         for state in self._positions.states() if partitions is None else [self._state(one) for one in partitions]:
             self._finder.go_to_committed(state)
+
+    def set_offset_reset(self, topic: str, policy: str) -> None:
+        """Replace `auto.offset.reset` for one topic. Raises Misuse if `policy` is not a value of that setting.
+
+        >>> consumer.set_offset_reset("orders", "latest")
+        """
+        if OffsetResetStrategy(is_none_allowed=True).complaint("auto.offset.reset", policy) is not None:
+            raise Misuse(f"{policy!r} is not an offset reset policy: use earliest, latest, none or by_duration:DURATION")
+        self._finder.reset_by_topic[topic] = policy
 
     async def _seek_by_time(self, partitions: Iterable[TopicPartition] | None, timestamp: int) -> None:
         states = [self._state(partition) for partition in partitions or self._positions]

@@ -1,4 +1,4 @@
-"""The combined result of many records, which `Producer.place` fills when the caller does not need each record's offset."""
+"""The combined result of many records, which `Producer.place` and `Producer.send_rows` fill."""
 
 from __future__ import annotations
 
@@ -11,7 +11,11 @@ from odradek.client.producer.delivery import Delivery
 
 @final
 class BlockDelivery:
-    """Done when all of its records are delivered or have failed. A batch that also holds other records counts as a whole."""
+    """Done when all of its records are delivered or have failed. A batch that also holds other records counts as a whole.
+
+    >>> BlockDelivery().is_done
+    True
+    """
 
     __slots__ = ("batches", "late")
 
@@ -24,6 +28,14 @@ class BlockDelivery:
     def is_done(self) -> bool:
         """Whether no record is pending any more."""
         return all(batch.is_done for batch in self.batches) and all(one.is_done for one in self.late)
+
+    def add(self, delivery: Delivery) -> None:
+        """Include a record of `Producer.send`.
+
+        >>> block = BlockDelivery()
+        >>> block.add(producer.send("drinks", "tea"))
+        """
+        self.late[:] = [one for one in (*self.late, delivery) if not one.is_done or one.error is not None]
 
     @property
     def error(self) -> ClientError | None:

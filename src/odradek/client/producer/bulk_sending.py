@@ -224,10 +224,9 @@ def _rows(values: Iterable[Any], keys: Iterable[Any] | None, *others: Iterable[A
 
 
 def _raise_failed(batches: set[PendingBatch]) -> None:
-    """Remove the finished batches, and raise the error of one that failed."""
-    done = [batch for batch in batches if batch.is_done]
-    batches.difference_update(done)
-    _raise_first([batch.retrieve_error() for batch in done])
+    """Remove the delivered batches, and raise the error of one that failed. It stays, so that `BlockDelivery.error` reports it too."""
+    batches.difference_update([batch for batch in batches if batch.is_done and batch.error is None])
+    _raise_first([batch.retrieve_error() for batch in batches])
 
 
 def _raise_first(errors: list[ClientError | None]) -> None:

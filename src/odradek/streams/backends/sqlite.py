@@ -41,6 +41,7 @@ class SqliteDatabase:
     def __init__(self, directory: Path, stores: Collection[str]) -> None:
         self.is_corrupt = False
         self._path = directory / FILE_NAME
+        self._failure: str | None = None
         try:
             self._connection = sqlite3.connect(self._path, isolation_level=None, timeout=0)
             # A cursor that outlives `close` would keep the file locked, so all statements share this one.
@@ -90,10 +91,12 @@ class SqliteDatabase:
     def failure(self, error: sqlite3.Error) -> StoreError:
         """Close the database: SQLite may have ended the transaction, and would then commit each later write without a checkpoint."""
         self.close()
-        if getattr(error, "sqlite_errorcode", 0) & 0xFF in _DAMAGED:
-            self.is_corrupt = True
-            return CorruptDatabase(f"the state database {self._path} is damaged: {error}; it is restored when the task starts again")
-        return StoreError(f"the state database {self._path} failed: {error}")
+        # Later calls fail only because the database is closed, so they repeat the first cause.
+        cause = self._failure = self._failure or str(error)
+        self.is_corrupt |= getattr(error, "sqlite_errorcode", 0) & 0xFF in _DAMAGED
+        if self.is_corrupt:
+            return CorruptDatabase(f"the state database {self._path} is damaged: {cause}; it is restored when the task starts again")
+        return StoreError(f"the state database {self._path} failed: {cause}")
 
 
 @final

@@ -2,6 +2,8 @@
 
 Calls for different keys run concurrently, and calls for one key run one after the other. Results are forwarded in input order, so
 downstream operators see the same sequence however long each call takes. A task does not commit before all its calls have finished.
+
+If an operator feeds a stateful one, the task's other inputs wait for its calls. A join then sees both sides in timestamp order.
 """
 
 from __future__ import annotations
@@ -17,6 +19,7 @@ from odradek.streams.context import SavedContext
 from odradek.streams.processors.node import NodeContext, Operator, Process
 from odradek.streams.processors.task import Task
 from odradek.streams.records import RecordMetadata
+from odradek.streams.topology.nodes import ProcessorNode
 
 # Takes the key, the value and the record's metadata, and returns the keys and values to forward.
 AsyncFunction: TypeAlias = Callable[[Any, Any, RecordMetadata], Awaitable[Iterable[tuple[Any, Any]]]]
@@ -155,6 +158,7 @@ class AsyncOperators:
         self._operators = [node.on_drain for node in task.nodes.values() if isinstance(node.on_drain, AsyncCalls)]
         for calls in self._operators:
             calls.is_adopted = True
+        self._blockers: dict[str, list[AsyncCalls]] = {}
 
     def __bool__(self) -> bool:
         return bool(self._operators)
@@ -163,6 +167,23 @@ class AsyncOperators:
     def is_pending(self) -> bool:
         """Whether any record is not finished."""
         return any(map(len, self._operators))
+
+    def blocks(self, topic: str) -> bool:
+        """Whether a record of this topic could reach a store before the results of earlier records."""
+        if topic not in self._blockers:
+            source = self._task.sub_topology.source_for(topic, self._task.topology)
+            reached = self._downstream(source.name) if source else set()
+            stateful = {node.name for node in self._task.sub_topology.nodes if isinstance(node, ProcessorNode) and node.stores}
+            bypassed = (calls for calls in self._operators if calls.node.name not in reached)
+            self._blockers[topic] = [calls for calls in bypassed if self._downstream(calls.node.name) & stateful]
+        return any(map(len, self._blockers[topic]))
+
+    def _downstream(self, name: str) -> set[str]:
+        found = {name}
+        for node in self._task.sub_topology.nodes:
+            if not found.isdisjoint(node.parents):
+                found.add(node.name)
+        return found
 
     def free_slots(self) -> int:
         """How many more input records the task should take now."""

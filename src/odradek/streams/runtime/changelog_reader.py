@@ -3,6 +3,9 @@
 An active task is restored up to the end offsets that its changelogs have after its committed input offsets were read. That order matters:
 reading those offsets waits for a transaction of the previous owner that can still commit, and such a transaction has written all of its
 changelog records. A `read_committed` consumer then also waits for every other open transaction below the end offsets.
+
+A former leader that is cut off from the cluster reports an end offset that is too low. Each commit therefore records how far the task has
+written, and the lookup is retried while an end offset is below that or below the local state.
 """
 
 from __future__ import annotations
@@ -10,6 +13,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Final, final
 
@@ -24,9 +28,10 @@ from odradek.client import (
     RecordsLost,
     TopicPartition,
 )
-from odradek.client.admin.admin_client import AdminClient
+from odradek.client import AdminClient
 from odradek.streams.errors import FatalError
 from odradek.streams.runtime.input_queues import by_partition
+from odradek.streams.runtime.offset_metadata import changelog_end_name, decode_offset_metadata
 from odradek.streams.runtime.status import RestoreProgress, WorkerCounters
 from odradek.streams.runtime.task_state import TaskState
 
@@ -145,7 +150,7 @@ class ChangelogReader:
             raise OperationTimedOut(f"the changelog topic {missing[0]} does not exist")
         topic_ids = {one: "" if (found := topics[one.topic].topic_id) == ZERO_UUID else found.hex() for one in state.changelogs}
         starts = (await self._admin.offsets_at(list(state.changelogs), EARLIEST_TIMESTAMP, timeout_s=_LOOKUP_S)).all()
-        ends = (await self._admin.offsets_at(list(state.changelogs), LATEST_TIMESTAMP, timeout_s=_LOOKUP_S)).all()
+        ends = await self._end_offsets(replica, _known_ends(replica, topic_ids))
         replica.ends = ends | {one: min(ends[one], max(starts[one], _offset(replica.committed, one))) for one in replica.limited}
         if (reason := _mismatch(state, topic_ids, starts, replica.ends)) is not None:
             self._wipe(replica, reason)
@@ -154,6 +159,17 @@ class ChangelogReader:
         replica.starts = dict(state.positions)
         if replica.is_global and not state.core.nodes:
             state.core.start()
+
+    async def _end_offsets(self, replica: Replica, known: Mapping[TopicPartition, int]) -> dict[TopicPartition, int]:
+        """If no broker reports the `known` offsets in time, the changelog was truncated, and the task continues with what is left."""
+        partitions = list(replica.state.changelogs)
+        with suppress(OperationTimedOut):
+            return (await self._admin.offsets_at(partitions, LATEST_TIMESTAMP, timeout_s=_LOOKUP_S, at_least=known)).all()
+        ends = (await self._admin.offsets_at(partitions, LATEST_TIMESTAMP, timeout_s=_LOOKUP_S)).all()
+        for partition in (one for one in known if ends[one] < known[one]):
+            details = {"partition": str(partition), "end_offset": ends[partition], "expected": known[partition]}
+            log.warning("a changelog has lost records; the task is restored without them", extra=details)
+        return ends
 
     async def _raise_limits(self, replica: Replica) -> None:
         committed = await replica.read_committed()
@@ -283,6 +299,17 @@ class ChangelogReader:
 
 def _offset(committed: Offsets, partition: TopicPartition) -> int:
     return committed[partition].offset if partition in committed else 0
+
+
+def _known_ends(replica: Replica, topic_ids: Mapping[TopicPartition, str]) -> dict[TopicPartition, int]:
+    """The offsets that the changelogs have reached, according to the last commit and the local state."""
+    state, recorded = replica.state, [decode_offset_metadata(one.metadata)[1] for one in replica.committed.values()]
+    known = {}
+    for partition, topic_id in topic_ids.items():
+        if topic_id:
+            local = state.positions.get(partition, 0) if state.topic_ids.get(partition) == topic_id else 0
+            known[partition] = max([local, *(values.get(changelog_end_name(topic_id), 0) for values in recorded)])
+    return known
 
 
 def _wants(replica: Replica, partition: TopicPartition) -> bool:

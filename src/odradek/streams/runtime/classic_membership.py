@@ -18,7 +18,7 @@ from odradek.client import (
     Subscriber,
     TopicPartition,
 )
-from odradek.client.admin.admin_client import AdminClient
+from odradek.client import AdminClient
 from odradek.streams.assignment.group_assignment import Member, MemberAssignment, assign_group, error_assignments
 from odradek.streams.assignment.partitions import AssignmentError, MissingSourceTopics, SubtopologyTopics, TaskLayout
 from odradek.streams.assignment.task_id import TaskId

@@ -10,7 +10,7 @@ from typing import final
 from uuid import UUID
 
 from odradek.client import Admin, Consumer, PartitionAssignor, Producer
-from odradek.client.connection.connector import Connector, TokenSource
+from odradek.client import Connector, TokenSource
 from odradek.streams.settings import CLIENT_ID, StreamsSettings
 
 

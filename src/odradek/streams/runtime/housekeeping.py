@@ -7,7 +7,7 @@ import logging
 from typing import Final
 
 from odradek.client import ClientError, TopicPartition
-from odradek.client.admin.admin_client import AdminClient
+from odradek.client import AdminClient
 from odradek.streams.runtime.clients import Clients
 from odradek.streams.runtime.state_directory import StateDirectory
 from odradek.streams.runtime.task_set import TaskSet

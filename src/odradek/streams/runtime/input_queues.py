@@ -75,12 +75,17 @@ class InputQueues:
         return queue.records[queue.head].offset if queue.head < len(queue.records) else None
 
     def take(
-        self, count_max: int, lag_of: Callable[[TopicPartition], int | None], now_ms: int
+        self, count_max: int, lag_of: Callable[[TopicPartition], int | None], now_ms: int, is_blocked: Callable[[str], bool] | None = None
     ) -> Iterator[tuple[str, list[ConsumerRecord]]]:
-        """Remove and yield runs of records of one topic, until `count_max` is reached or an empty partition has to be waited for."""
+        """Remove and yield runs of records of one topic, until `count_max` is reached or an empty partition has to be waited for.
+
+        This also stops if `is_blocked` returns True for the topic of the next record.
+        """
         while count_max > 0 and self.count:
             ready = [queue for queue in self._queues.values() if queue.head < len(queue.records)]
             if len(ready) < len(self._queues) and self._has_to_wait(lag_of, now_ms):
+                return
+            if is_blocked is not None and is_blocked((ready[0] if len(ready) == 1 else min(ready, key=_head_timestamp)).partition.topic):
                 return
             if len(ready) == 1:
                 topic, run = self._cut(ready[0], min(ready[0].head + count_max, len(ready[0].records)))
@@ -90,6 +95,8 @@ class InputQueues:
                 for topic, run in self._merged(ready, count_max):
                     count_max -= len(run)
                     yield topic, run
+                    if is_blocked is not None:
+                        break
 
     def _merged(self, ready: list[_Queue], count_max: int) -> Iterator[tuple[str, list[ConsumerRecord]]]:
         """Yield runs in timestamp order until one of the queues is empty."""

@@ -4,12 +4,22 @@ from __future__ import annotations
 
 import base64
 import struct
+import zlib
 from collections.abc import Mapping
 from typing import Final
 
 UNKNOWN_TIME: Final = -1
 _VERSION: Final = 2
 _HEAD: Final = struct.Struct(">bq")
+CHANGELOG_END_PREFIX: Final = "end:"
+
+
+def changelog_end_name(topic_id: str) -> str:
+    """The name of the value that holds the offset after the task's last record in a changelog. Java keeps and ignores such values.
+
+    It is short because brokers limit the metadata, and it follows from the topic's id so that it does not apply to a recreated topic.
+    """
+    return f"{CHANGELOG_END_PREFIX}{zlib.crc32(topic_id.encode()):08x}"
 
 
 def encode_offset_metadata(partition_time_ms: int, values: Mapping[str, int]) -> str:

@@ -11,14 +11,11 @@ from collections import defaultdict, deque
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from operator import itemgetter
-from typing import Final, final
+from typing import Final, TypeAlias, final
 
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import Misuse
-from odradek.client import BrokerError, BufferFull, ClientError, Delivery, GroupMembership, OffsetAndMetadata, Producer, TopicPartition
-from odradek.client.producer.block_delivery import BlockDelivery
-from odradek.client.producer.core.pending_batch import RECORD_OVERHEAD_MAX
-from odradek.client.producer.core.record_parts import headers_size_max
+from odradek.client import BlockDelivery, record_size, BrokerError, BufferFull, ClientError, Delivery, GroupMembership, OffsetAndMetadata, Producer, TopicPartition
 from odradek.config.client.producer_settings import MAX_REQUEST_SIZE
 from odradek.streams.context import TaskContext
 from odradek.streams.errors import FatalError, fail
@@ -37,6 +34,8 @@ _TOPIC: Final = itemgetter(0)
 # The order of `Producer.send_rows`: key, value, partition, timestamp and headers.
 _ROW: Final = itemgetter(2, 3, 1, 4, 5)
 
+_Watched: TypeAlias = tuple[TaskContext, OutputRecord, Delivery]
+
 
 @final
 class RecordWriter:
@@ -53,7 +52,7 @@ class RecordWriter:
         self._is_in_transaction = False
         self._block = BlockDelivery()
         self._last_changes: dict[TopicPartition, Delivery] = {}
-        self._watched: deque[tuple[TaskContext, OutputRecord, Delivery]] = deque()
+        self._watched: deque[_Watched] = deque()
         # Whether anything was sent since the last commit.
         self.has_written = False
 
@@ -90,7 +89,7 @@ class RecordWriter:
             records = [record for record in records if self._fits(task, record)]
         # A transaction cannot commit after the broker has rejected a record, so the handler has no choice then.
         if is_lenient and not self._is_transactional:
-            self._check_watched()
+            await self._check_watched()
             for record in records:
                 self._watched.append((task, record, await self._send_one(record)))
         else:
@@ -103,7 +102,7 @@ class RecordWriter:
         previous = self._last_changes.get(changelog)
         self._last_changes[changelog] = await self._send_one(records[-1])
         if previous is not None:
-            self._block.late[:] = [one for one in (*self._block.late, previous) if not one.is_done or one.error is not None]
+            self._block.add(previous)
 
     async def _send_dead_letters(self) -> None:
         if records := self._handlers.dead_letters:
@@ -145,13 +144,23 @@ class RecordWriter:
         self._skip(task, record, Misuse(f"the record takes {size} bytes, and max.request.size is {self._record_size_max}"))
         return False
 
-    def _check_watched(self) -> None:
+    async def _check_watched(self) -> None:
         while self._watched and self._watched[0][2].is_done:
-            task, record, delivery = self._watched.popleft()
-            if (error := delivery.error) is not None:
-                if not (isinstance(error, BrokerError) and error.code in _RECORD_ERRORS):
-                    raise error
-                self._skip(task, record, error)
+            if self._watched[0][2].error is None:
+                self._watched.popleft()
+            else:
+                sent, self._watched = list(self._watched), deque()
+                await self._isolate_rejected(sent)
+
+    async def _isolate_rejected(self, sent: Sequence[_Watched]) -> None:
+        """A broker rejects a whole batch for one record. Send the records again in halves, and skip only one that fails alone."""
+        await self.producer.flush()
+        if len(sent) == 1 and (error := _rejection(sent[0][2])) is not None:
+            self._skip(sent[0][0], sent[0][1], error)
+            return
+        again = _to_send_again(sent)
+        for half in filter(None, (again[: len(again) // 2], again[len(again) // 2 :])):
+            await self._isolate_rejected([(task, record, await self._send_one(record)) for task, record, _ in half])
 
     def _skip(self, task: TaskContext, record: OutputRecord, cause: Exception) -> None:
         """Raise unless the handler skips the record."""
@@ -163,7 +172,7 @@ class RecordWriter:
     async def flush(self) -> dict[TopicPartition, int]:
         """Wait until all records are written. Return the offset after the last record of each changelog that was written."""
         await self.producer.flush()
-        self._check_watched()
+        await self._check_watched()
         if self._handlers.dead_letters:
             await self._send_dead_letters()
             await self.producer.flush()
@@ -209,6 +218,27 @@ class RecordWriter:
                 await producer.close(timeout_s=0 if self._is_transactional else _CLOSE_S)
 
 
+def _rejection(delivery: Delivery) -> BrokerError | None:
+    """The error of a delivery that has failed because of a record. Any other error is raised."""
+    error = delivery.error
+    if error is None or (isinstance(error, BrokerError) and error.code in _RECORD_ERRORS):
+        return error
+    raise error
+
+
+def _to_send_again(sent: Iterable[_Watched]) -> list[_Watched]:
+    """The rejected records, and the later ones with the same keys, so that each key still ends with its latest value."""
+    again: list[_Watched] = []
+    keys: set[tuple[str, bytes]] = set()
+    for one in sent:
+        topic, _, key, *_ = one[1]
+        if _rejection(one[2]) is not None or (key is not None and (topic, bytes(key)) in keys):
+            again.append(one)
+            if key is not None:
+                keys.add((topic, bytes(key)))
+    return again
+
+
 def _by_topic(output: list[OutputRecord]) -> Mapping[str, list[OutputRecord]]:
     if len(set(map(_TOPIC, output))) == 1:
         return {output[0][0]: output}
@@ -220,4 +250,4 @@ def _by_topic(output: list[OutputRecord]) -> Mapping[str, list[OutputRecord]]:
 
 def _size(record: OutputRecord) -> int:
     _, _, key, value, _, headers, _ = record
-    return RECORD_OVERHEAD_MAX + len(key or b"") + len(value or b"") + (headers_size_max(headers) if headers else 0)
+    return record_size(key, value, headers)

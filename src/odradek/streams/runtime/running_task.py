@@ -3,14 +3,18 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from typing import final
+from typing import Final, final
 
 from odradek.client import OffsetAndMetadata, TopicPartition
 from odradek.streams.assignment.task_id import TaskId
 from odradek.streams.processors.async_calls import AsyncOperators
+from odradek.streams.records import OutputRecord
 from odradek.streams.runtime.input_queues import InputQueues
-from odradek.streams.runtime.offset_metadata import UNKNOWN_TIME, decode_offset_metadata, encode_offset_metadata
+from odradek.streams.runtime.offset_metadata import CHANGELOG_END_PREFIX, UNKNOWN_TIME, changelog_end_name, decode_offset_metadata, encode_offset_metadata
 from odradek.streams.runtime.task_state import TaskState
+
+# A task that holds back more changelog records than this requests a commit, which waits for its async calls.
+_HELD_RECORDS_MAX: Final = 10_000
 
 
 @final
@@ -33,6 +37,7 @@ class RunningTask:
         self.paused: set[TopicPartition] = set()
         self.records_processed = 0
         self.async_calls = AsyncOperators(core)
+        self._held_changes: list[OutputRecord] = []
         extractors = {one: core.timestamp_of for one in partitions if core.has_timestamp_extractor(one.topic)}
         self.queues = InputQueues(partitions, extractors, idle_ms_max)
         for partition, offset in committed.items():
@@ -40,6 +45,14 @@ class RunningTask:
             core.set_partition_time(partition.topic, partition_time_ms)
             for name, value in values.items():
                 core.context.offset_metadata[name] = max(value, core.context.offset_metadata.get(name, value))
+        self._drop_outdated_ends()
+
+    def _drop_outdated_ends(self) -> None:
+        """Forget the recorded ends of changelogs that were removed, recreated or truncated."""
+        values = self.core.context.offset_metadata
+        ends = {changelog_end_name(topic_id): self.state.positions[one] for one, topic_id in self.state.topic_ids.items()}
+        for name in [name for name in values if name.startswith(CHANGELOG_END_PREFIX) and values[name] > ends.get(name, -1)]:
+            del values[name]
 
     def start(self) -> None:
         """Initialize the operators, which may already write to the stores."""
@@ -53,7 +66,7 @@ class RunningTask:
         if self.async_calls:
             self.async_calls.forward_finished()
             count_max = min(count_max, self.async_calls.free_slots())
-        for topic, run in self.queues.take(count_max, lag_of, now_ms):
+        for topic, run in self.queues.take(count_max, lag_of, now_ms, self.async_calls.blocks if self.async_calls else None):
             self.state.is_dirty = True
             process(topic, run)
         self.async_calls.next_calls()
@@ -73,6 +86,22 @@ class RunningTask:
             if not self.async_calls.is_pending:
                 return
 
+    def take_output(self, *, is_transactional: bool) -> list[OutputRecord]:
+        """The records to send now. Without a transaction, changelog records wait until no async call is pending.
+
+        An operator can delete a record from its store when it forwards it, as an outer join does. If that deletion were written and the
+        call then failed, nothing would emit the record again.
+        """
+        output = self.core.take_output()
+        if not is_transactional and self.async_calls.is_pending:
+            topics = {one.topic for one in self.state.changelogs}
+            self._held_changes += [record for record in output if record[0] in topics]
+            self.core.context.commit_requested |= len(self._held_changes) > _HELD_RECORDS_MAX
+            return [record for record in output if record[0] not in topics]
+        if self._held_changes:
+            output, self._held_changes = self._held_changes + output, []
+        return output
+
     def changed_offsets(self, positions: Mapping[TopicPartition, OffsetAndMetadata]) -> dict[TopicPartition, OffsetAndMetadata]:
         """The offsets that differ from the committed ones. Without a waiting record, the consumer's position also passes markers."""
         found = {}
@@ -88,7 +117,10 @@ class RunningTask:
 
     def on_flushed(self, written: Mapping[TopicPartition, int]) -> None:
         """The changelogs have the task's records up to these offsets."""
-        self.state.positions |= {one: written[one] for one in self.state.changelogs if one in written and one not in self.partitions}
+        for changelog in (one for one in self.state.changelogs if one in written and one not in self.partitions):
+            self.state.positions[changelog] = written[changelog]
+            if topic_id := self.state.topic_ids.get(changelog):
+                self.core.context.offset_metadata[changelog_end_name(topic_id)] = written[changelog]
 
     def on_committed(self, offsets: Mapping[TopicPartition, OffsetAndMetadata]) -> None:
         """Kafka has committed everything that the task has processed, so the local state can follow."""
@@ -103,4 +135,6 @@ class RunningTask:
         try:
             self.core.close()
         finally:
+            # What an operator writes while it closes reaches no changelog, so an in-memory store must not keep it.
+            self.state.is_dirty |= bool(self.core.context.output)
             self.state.release_core()

@@ -168,11 +168,16 @@ class TaskSet:
             self._start_offsets |= found
         return committed
 
-    def _reset_timestamp(self, task_id: TaskId, partition: TopicPartition) -> int:
+    def _reset_policy(self, task_id: TaskId, topic: str) -> str:
         part = self._factory.parts[task_id.subtopology]
-        source = part.source_for(partition.topic, self._factory.topology)
-        policy = (source and source.offset_reset) or str(self._clients.main_consumer_settings["auto.offset.reset"])
-        if policy == "earliest" or partition.topic in part.repartition_sources:
+        if topic in part.repartition_sources:
+            return "earliest"
+        source = part.source_for(topic, self._factory.topology)
+        return (source and source.offset_reset) or str(self._clients.main_consumer_settings["auto.offset.reset"])
+
+    def _reset_timestamp(self, task_id: TaskId, partition: TopicPartition) -> int:
+        policy = self._reset_policy(task_id, partition.topic)
+        if policy == "earliest":
             return EARLIEST_TIMESTAMP
         if policy == "latest":
             return LATEST_TIMESTAMP
@@ -188,6 +193,7 @@ class TaskSet:
         self._task_of |= dict.fromkeys(partitions, task)
         self._share_cache()
         for partition in sorted(partitions):
+            self._consumer.set_offset_reset(partition.topic, self._reset_policy(task_id, partition.topic))
             self._consumer.seek(partition, replica.committed.get(partition) or self._start_offsets[partition])
         self._consumer.resume(sorted(partitions))
         task.start()

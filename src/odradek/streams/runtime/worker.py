@@ -16,7 +16,7 @@ from typing import Any, Final, final
 
 from odradek.base.error_codes import ErrorCode
 from odradek.client import BrokerError, ClientError, CommitFailed, Fenced, OffsetAndMetadata, TopicPartition
-from odradek.client.admin.admin_client import AdminClient
+from odradek.client import AdminClient
 from odradek.streams.assignment.task_id import TaskId
 from odradek.streams.errors import FatalError
 from odradek.streams.runtime.changelog_reader import UNCOMMITTED_BYTES_MAX, ChangelogReader
@@ -96,6 +96,7 @@ class Worker:
         self._needs_reset = True
         # The times of the first and the latest recovery since the last commit.
         self._failing: tuple[float, float] | None = None
+        self._revocation: asyncio.Task[None] | None = None
         self._tasks: TaskSet
         self._membership: Membership
 
@@ -136,6 +137,7 @@ class Worker:
         reader = await self._start_reader(stack, admin, "restore")
         self._tasks = TaskSet(self._factory, self._clients, self._directory, reader, self._membership.consumer)
         stack.callback(self._tasks.close)
+        stack.push_async_callback(self._cancel_revocation)
         if self._subtopologies:
             await self._membership.start()
             await self._check_sinks(admin)
@@ -281,8 +283,8 @@ class Worker:
             await asyncio.sleep(0)
 
     async def _send_output(self, task: RunningTask) -> None:
-        if task.core.context.output or self._handlers.dead_letters:
-            await self._writer.send(task.core.context, task.core.take_output())
+        if (output := task.take_output(is_transactional=self._settings.is_exactly_once)) or self._handlers.dead_letters:
+            await self._writer.send(task.core.context, output)
 
     # Commits
 
@@ -298,12 +300,12 @@ class Worker:
         for task in tasks:
             await task.flush()
             await self._send_output(task)
+        written = await self._writer.flush() if self._writer.has_written else {}
+        for task in tasks:
+            task.on_flushed(written)
         positions = self._membership.consumer.offsets_to_commit() if tasks else {}
         offsets = {partition: offset for task in tasks for partition, offset in task.changed_offsets(positions).items()}
         if offsets or self._writer.has_written:
-            written = await self._writer.flush()
-            for task in tasks:
-                task.on_flushed(written)
             if self._settings.is_exactly_once:
                 # Without offsets, the coordinator would not fence the output of punctuators on a member that it has evicted.
                 fencing = offsets or {partition: offset for task in tasks for partition, offset in task.committed.items()}
@@ -376,9 +378,18 @@ class Worker:
     async def revoke(self, partitions: Collection[TopicPartition]) -> None:
         try:
             if revoked := [task.id for task in self._tasks.running.values() if not task.partitions.isdisjoint(partitions)]:
-                await self._commit_and_stop(revoked)
+                self._revocation = asyncio.create_task(self._commit_and_stop(revoked), name=f"{self._clients.name} revocation")
+                await asyncio.wait([self._revocation])
+                if not self._revocation.cancelled():
+                    self._revocation.result()
         finally:
+            await self._cancel_revocation()
             self._tasks.give_up(partitions)
+
+    async def _cancel_revocation(self) -> None:
+        """A rebalance outlives a cancelled poll. Its commit must end before the tasks close, or it would cover work that they discard."""
+        if self._revocation is not None:
+            await _cancel(self._revocation)
 
     def lose_all(self) -> None:
         self.counters.evictions += 1
