@@ -3,6 +3,7 @@
 import importlib
 import subprocess
 import sys
+from typing import get_origin
 
 import pytest
 
@@ -44,7 +45,8 @@ def test_released_import_path_works(module):
 @pytest.mark.parametrize("package", PACKAGES)
 def test_every_export_resolves(package):
     module = importlib.import_module(package)
-    assert [getattr(module, name).__name__ for name in module.__all__] == module.__all__
+    found = {name: getattr(module, name) for name in module.__all__}
+    assert [name for name, value in found.items() if value.__name__ != name and get_origin(value) is None] == []
 
 
 def test_importing_the_packages_loads_no_implementation():

@@ -8,7 +8,9 @@ if TYPE_CHECKING:
     from odradek.base.errors import Misuse, SettingError
     from odradek.base.identifiers import TopicPartition
     from odradek.client.admin.admin import Admin
+    from odradek.client.admin.admin_client import AdminClient
     from odradek.client.admin.core.topic_calls import NewTopic
+    from odradek.client.connection.streams import Connector, TokenSource
     from odradek.client.consumer.consumer import Consumer
     from odradek.client.consumer.core.fetched_part import ConsumerRecord
     from odradek.client.consumer.core.group_membership import GroupMembership
@@ -28,9 +30,11 @@ if TYPE_CHECKING:
         UnknownBroker,
         UnsupportedByBroker,
     )
+    from odradek.client.producer.block_delivery import BlockDelivery
     from odradek.client.producer.core.partitioner import partition_of_key
     from odradek.client.producer.delivery import Delivery, RecordMetadata
     from odradek.client.producer.producer import Producer
+    from odradek.client.producer.record_size import record_size
     from odradek.client.runtime.client_tasks import ClientBroken
     from odradek.client.serialization import UnreadableRecord
     from odradek.client.share.consumer import ShareConsumer
@@ -46,13 +50,16 @@ else:
             "AcknowledgeType": "odradek.client.share.core.locks",
             "AcknowledgementFailed": "odradek.client.share.record",
             "Admin": "odradek.client.admin.admin",
+            "AdminClient": "odradek.client.admin.admin_client",
             "Assignment": "odradek.client.consumer.core.partition_assignor",
+            "BlockDelivery": "odradek.client.producer.block_delivery",
             "BrokerError": "odradek.client.errors",
             "BufferFull": "odradek.client.errors",
             "ClientBroken": "odradek.client.runtime.client_tasks",
             "ClientError": "odradek.client.errors",
             "CommitFailed": "odradek.client.consumer.errors",
             "ConnectionLost": "odradek.client.errors",
+            "Connector": "odradek.client.connection.streams",
             "Consumer": "odradek.client.consumer.consumer",
             "ConsumerClosed": "odradek.client.consumer.errors",
             "ConsumerRecord": "odradek.client.consumer.core.fetched_part",
@@ -80,12 +87,14 @@ else:
             "StreamsSubtopology": "odradek.client.streams_group.messages",
             "StreamsTopic": "odradek.client.streams_group.messages",
             "Subscriber": "odradek.client.consumer.core.partition_assignor",
+            "TokenSource": "odradek.client.connection.streams",
             "TopicPartition": "odradek.base.identifiers",
             "TransactionAborted": "odradek.client.errors",
             "UnknownBroker": "odradek.client.errors",
             "UnreadableRecord": "odradek.client.serialization",
             "UnsupportedByBroker": "odradek.client.errors",
             "partition_of_key": "odradek.client.producer.core.partitioner",
+            "record_size": "odradek.client.producer.record_size",
         },
     )
 
@@ -93,13 +102,16 @@ __all__ = [
     "AcknowledgeType",
     "AcknowledgementFailed",
     "Admin",
+    "AdminClient",
     "Assignment",
+    "BlockDelivery",
     "BrokerError",
     "BufferFull",
     "ClientBroken",
     "ClientError",
     "CommitFailed",
     "ConnectionLost",
+    "Connector",
     "Consumer",
     "ConsumerClosed",
     "ConsumerRecord",
@@ -127,10 +139,12 @@ __all__ = [
     "StreamsSubtopology",
     "StreamsTopic",
     "Subscriber",
+    "TokenSource",
     "TopicPartition",
     "TransactionAborted",
     "UnknownBroker",
     "UnreadableRecord",
     "UnsupportedByBroker",
     "partition_of_key",
+    "record_size",
 ]

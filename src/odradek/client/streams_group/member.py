@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import random
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from types import TracebackType
 from typing import Final, Self, final
@@ -16,6 +16,7 @@ from typing import Final, Self, final
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import Misuse
 from odradek.base.identifiers import TopicPartition, random_uuid, uuid_to_text
+from odradek.client.admin.core.current_offsets import FetchOffsetsAsMember
 from odradek.client.admin.core.offset_calls import CommitOffsets
 from odradek.client.connection.broker_connection import VERSION, ClientIdentity
 from odradek.client.connection.connector import Connector, TokenSource, connector_for
@@ -98,7 +99,8 @@ class StreamsGroupMember:
             user_endpoint=None if endpoint is None else StreamsGroupHeartbeatRequestEndpoint(*endpoint),
             client_tags=key_values(tags or {}),
         )
-        self._heartbeats = StreamsHeartbeats(GroupCoordinator(group_requester, group_id, self._timeout_s), joining, request_timeout_s)
+        self._coordinator = GroupCoordinator(group_requester, group_id, self._timeout_s)
+        self._heartbeats = StreamsHeartbeats(self._coordinator, joining, request_timeout_s)
         self._tasks = ClientTasks(lambda _: self._heartbeats.progress.set())
         self._commit_turn = asyncio.Lock()
         self._is_started = self._is_closed = False
@@ -183,6 +185,19 @@ class StreamsGroupMember:
                 raise CommitFailed(error.code)
             if error is not None:
                 raise error
+
+    async def committed_offsets(self, partitions: Collection[TopicPartition]) -> dict[TopicPartition, OffsetAndMetadata]:
+        """The offsets at which tasks start, from this member's coordinator. Waits for transactions that are committing them.
+
+        Raises:
+            ClientError: the request was rejected, or timed out.
+        """
+        self._check()
+        if not partitions:
+            return {}
+        call = FetchOffsetsAsMember(partitions, lambda: None if self.membership.is_lost else self._coordinator.node_id)
+        found = (await self._offset_requester.ask(call, [self._coordinator.group_id], Deadline.after(self._timeout_s))).single()
+        return {one: OffsetAndMetadata(found[one].offset, found[one].metadata, found[one].leader_epoch) for one in partitions if one in found}
 
     async def request_shutdown(self) -> None:
         """Request that all members stop, and return when the coordinator has confirmed it. The caller must have stopped its tasks.
