@@ -11,7 +11,7 @@ from odradek.streams.dsl.builder import StreamsBuilder
 from odradek.streams.testing.driver import TestDriver
 
 if TYPE_CHECKING:
-    from odradek.client.connection.connector import Connector, TokenSource
+    from odradek.client import Connector, TokenSource
     from odradek.streams.runtime.instance import Instance
 
 _IS_INTERCEPTING = ContextVar("is_intercepting", default=False)

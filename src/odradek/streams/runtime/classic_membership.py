@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from typing import Final, final
 
@@ -101,6 +101,9 @@ class ClassicMembership(PartitionAssignor):
 
     async def commit(self, offsets: Mapping[TopicPartition, OffsetAndMetadata]) -> None:
         await self.consumer.commit(offsets)
+
+    async def committed_offsets(self, partitions: Collection[TopicPartition]) -> dict[TopicPartition, OffsetAndMetadata]:
+        return await self.consumer.committed_offsets(partitions)
 
     async def request_shutdown(self) -> None:
         self._error_code = AssignorError.SHUTDOWN_REQUESTED

@@ -74,6 +74,9 @@ class Membership(Protocol):
     async def commit(self, offsets: Mapping[TopicPartition, OffsetAndMetadata]) -> None:
         """Commit without a transaction. Raises CommitFailed if the group is rebalancing or has evicted this member."""
 
+    async def committed_offsets(self, partitions: Collection[TopicPartition]) -> dict[TopicPartition, OffsetAndMetadata]:
+        """The group's stable offsets, from the coordinator of this member."""
+
     async def request_shutdown(self) -> None:
         """Tell all members to stop, and return when the group has received that. The worker has no tasks any more."""
 

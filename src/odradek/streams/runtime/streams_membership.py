@@ -16,7 +16,7 @@ from odradek.client import (
     StreamsTopic,
     TopicPartition,
 )
-from odradek.client.admin.admin_client import AdminClient
+from odradek.client import AdminClient
 from odradek.streams.assignment.partitions import AssignmentError, InternalTopic, MissingSourceTopics, SubtopologyTopics
 from odradek.streams.assignment.task_id import HostInfo, TaskId
 from odradek.streams.runtime.clients import Clients
@@ -86,6 +86,9 @@ class StreamsMembership:
 
     async def commit(self, offsets: Mapping[TopicPartition, OffsetAndMetadata]) -> None:
         await self._member.commit(offsets)
+
+    async def committed_offsets(self, partitions: Collection[TopicPartition]) -> dict[TopicPartition, OffsetAndMetadata]:
+        return await self._member.committed_offsets(partitions)
 
     async def request_shutdown(self) -> None:
         await self._member.request_shutdown()

@@ -14,7 +14,7 @@ from functools import partial
 from typing import final
 
 from odradek.base.identifiers import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP
-from odradek.client import Consumer, ConsumerRecord, NoOffset, OffsetAndMetadata, TopicPartition
+from odradek.client import ConsumerRecord, NoOffset, OffsetAndMetadata, TopicPartition
 from odradek.config.group.offset_reset import duration_ms
 from odradek.streams.assignment.partitions import AssignmentError
 from odradek.streams.assignment.task_id import TaskId
@@ -22,7 +22,7 @@ from odradek.streams.assignment.user_data import RUNNING
 from odradek.streams.runtime.changelog_reader import ChangelogReader, Replica
 from odradek.streams.runtime.clients import Clients
 from odradek.streams.runtime.input_queues import by_partition
-from odradek.streams.runtime.membership import TaskAssignment
+from odradek.streams.runtime.membership import Membership, TaskAssignment
 from odradek.streams.runtime.running_task import RunningTask
 from odradek.streams.runtime.state_directory import StateDirectory
 from odradek.streams.runtime.status import TaskStatus
@@ -36,7 +36,7 @@ class TaskSet:
     """Each task in `states` is running, restoring, a standby, or stopped until the next `reconcile`."""
 
     def __init__(
-        self, factory: TaskFactory, clients: Clients, directory: StateDirectory, reader: ChangelogReader, consumer: Consumer
+        self, factory: TaskFactory, clients: Clients, directory: StateDirectory, reader: ChangelogReader, membership: Membership
     ) -> None:
         self.assignment = TaskAssignment()
         self.states: dict[TaskId, TaskState] = {}
@@ -47,7 +47,8 @@ class TaskSet:
         self._clients = clients
         self._directory = directory
         self._reader = reader
-        self._consumer = consumer
+        self._membership = membership
+        self._consumer = membership.consumer
         self._buffered_max = clients.settings[BUFFERED_RECORDS]
         self._task_of: dict[TopicPartition, RunningTask] = {}
         # Where reading started in partitions without a committed offset, so that a recovery returns to the same record.
@@ -152,7 +153,7 @@ class TaskSet:
         self.states[task_id] = state
         limited = partitions.intersection(state.changelogs)
         read_committed = (
-            partial(self._consumer.committed_offsets, limited) if is_standby else partial(self._find_offsets, task_id, partitions)
+            partial(self._membership.committed_offsets, limited) if is_standby else partial(self._find_offsets, task_id, partitions)
         )
         replica = Replica(state=state, read_committed=read_committed, limited=limited, is_continuous=is_standby)
         self._reader.add(replica)
@@ -160,7 +161,7 @@ class TaskSet:
 
     async def _find_offsets(self, task_id: TaskId, partitions: frozenset[TopicPartition]) -> dict[TopicPartition, OffsetAndMetadata]:
         """Return the committed offsets, and find where to start in partitions that have none."""
-        committed = await self._consumer.committed_offsets(sorted(partitions))
+        committed = await self._membership.committed_offsets(sorted(partitions))
         by_time: dict[int, list[TopicPartition]] = {}
         for partition in sorted(partitions - committed.keys() - self._start_offsets.keys()):
             by_time.setdefault(self._reset_timestamp(task_id, partition), []).append(partition)

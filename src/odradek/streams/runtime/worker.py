@@ -135,7 +135,7 @@ class Worker:
         stack.push_async_callback(self._membership.close)
         stack.push_async_callback(self._writer.close)
         reader = await self._start_reader(stack, admin, "restore")
-        self._tasks = TaskSet(self._factory, self._clients, self._directory, reader, self._membership.consumer)
+        self._tasks = TaskSet(self._factory, self._clients, self._directory, reader, self._membership)
         stack.callback(self._tasks.close)
         stack.push_async_callback(self._cancel_revocation)
         if self._subtopologies:
