@@ -89,7 +89,7 @@ async def committed_sum(kafka, total):
 
 async def count_until(kafka, total):
     await kafka.write(["a"])
-    async with kafka.word_count(EXACTLY_ONCE).start() as instance:
+    async with kafka.word_count(EXACTLY_ONCE | {"max.poll.records": 1}).start() as instance:
         return (await kafka.values(total))[-1], await counter(instance, "state_wipes")
 
 
@@ -100,9 +100,9 @@ def report_low_changelog_ends(monkeypatch, times):
     def outdated(call, node_id, ask, response):
         result = read(call, node_id, ask, response)
         for partition, offset in result.done.items():
-            if partition.topic.endswith("-changelog") and offset > 2 and left[0] > 0:
+            if partition.topic.endswith("-changelog") and offset > 1 and left[0] > 0:
                 left[0] -= 1
-                result.done[partition] = 2
+                result.done[partition] = 1
         return result
 
     monkeypatch.setattr(ListOffsets, "read", outdated)

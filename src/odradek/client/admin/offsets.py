@@ -31,7 +31,12 @@ class OffsetOperations(TopicOperations):
         return await log_end_offsets(self._questions, partitions)
 
     async def offsets_at(
-        self, partitions: Collection[TopicPartition], timestamp_ms: int, *, timeout_s: float, at_least: Mapping[TopicPartition, int] | None = None
+        self,
+        partitions: Collection[TopicPartition],
+        timestamp_ms: int,
+        *,
+        timeout_s: float,
+        at_least: Mapping[TopicPartition, int] | None = None,
     ) -> Outcomes[TopicPartition, int]:
         """The offset of the first record of this time or later in each partition; UNKNOWN_OFFSET where there is none.
 

@@ -13,8 +13,8 @@ from typing import Final, final
 
 from odradek.base.error_codes import ErrorCode
 from odradek.base.identifiers import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP, ZERO_UUID, TopicPartition
-from odradek.client.admin.core.offset_calls import UNKNOWN_OFFSET, CommittedByPartition, ListOffsets
 from odradek.client.admin.core.current_offsets import FetchOffsetsAsMember
+from odradek.client.admin.core.offset_calls import UNKNOWN_OFFSET, CommittedByPartition, ListOffsets
 from odradek.client.connection.core.keyed_call import ApiResult, Ask
 from odradek.client.connection.requester import Deadline, Requester
 from odradek.client.consumer.core.positions import NO_EPOCH, PartitionState, Positions

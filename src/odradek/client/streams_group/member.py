@@ -197,7 +197,9 @@ class StreamsGroupMember:
             return {}
         call = FetchOffsetsAsMember(partitions, lambda: None if self.membership.is_lost else self._coordinator.node_id)
         found = (await self._offset_requester.ask(call, [self._coordinator.group_id], Deadline.after(self._timeout_s))).single()
-        return {one: OffsetAndMetadata(found[one].offset, found[one].metadata, found[one].leader_epoch) for one in partitions if one in found}
+        return {
+            one: OffsetAndMetadata(found[one].offset, found[one].metadata, found[one].leader_epoch) for one in partitions if one in found
+        }
 
     async def request_shutdown(self) -> None:
         """Request that all members stop, and return when the coordinator has confirmed it. The caller must have stopped its tasks.

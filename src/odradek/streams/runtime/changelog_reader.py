@@ -19,6 +19,7 @@ from typing import Final, final
 
 from odradek.base.identifiers import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP, ZERO_UUID
 from odradek.client import (
+    AdminClient,
     ClientError,
     Consumer,
     ConsumerRecord,
@@ -28,7 +29,6 @@ from odradek.client import (
     RecordsLost,
     TopicPartition,
 )
-from odradek.client import AdminClient
 from odradek.streams.errors import FatalError
 from odradek.streams.runtime.input_queues import by_partition
 from odradek.streams.runtime.offset_metadata import changelog_end_name, decode_offset_metadata

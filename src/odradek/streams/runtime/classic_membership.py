@@ -10,6 +10,7 @@ from typing import Final, final
 
 from odradek.base.errors import OdradekError
 from odradek.client import (
+    AdminClient,
     Assignment,
     ClientError,
     GroupMembership,
@@ -18,7 +19,6 @@ from odradek.client import (
     Subscriber,
     TopicPartition,
 )
-from odradek.client import AdminClient
 from odradek.streams.assignment.group_assignment import Member, MemberAssignment, assign_group, error_assignments
 from odradek.streams.assignment.partitions import AssignmentError, MissingSourceTopics, SubtopologyTopics, TaskLayout
 from odradek.streams.assignment.task_id import TaskId

@@ -9,8 +9,7 @@ from dataclasses import dataclass, field
 from typing import final
 from uuid import UUID
 
-from odradek.client import Admin, Consumer, PartitionAssignor, Producer
-from odradek.client import Connector, TokenSource
+from odradek.client import Admin, Connector, Consumer, PartitionAssignor, Producer, TokenSource
 from odradek.streams.settings import CLIENT_ID, StreamsSettings
 
 

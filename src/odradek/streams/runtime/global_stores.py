@@ -5,8 +5,7 @@ from __future__ import annotations
 import asyncio
 from typing import Final, final
 
-from odradek.client import OffsetAndMetadata, TopicPartition
-from odradek.client import AdminClient
+from odradek.client import AdminClient, OffsetAndMetadata, TopicPartition
 from odradek.streams.assignment.partitions import MissingSourceTopics
 from odradek.streams.runtime.changelog_reader import ChangelogReader, Replica
 from odradek.streams.runtime.task_factory import TaskFactory

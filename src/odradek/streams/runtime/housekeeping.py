@@ -6,8 +6,7 @@ import asyncio
 import logging
 from typing import Final
 
-from odradek.client import ClientError, TopicPartition
-from odradek.client import AdminClient
+from odradek.client import AdminClient, ClientError, TopicPartition
 from odradek.streams.runtime.clients import Clients
 from odradek.streams.runtime.state_directory import StateDirectory
 from odradek.streams.runtime.task_set import TaskSet

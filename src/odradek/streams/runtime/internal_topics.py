@@ -8,8 +8,7 @@ from collections.abc import Collection, Mapping, Sequence
 from typing import Final, final
 
 from odradek.base.error_codes import ErrorCode
-from odradek.client import BrokerError, NewTopic, OperationTimedOut
-from odradek.client import AdminClient
+from odradek.client import AdminClient, BrokerError, NewTopic, OperationTimedOut
 from odradek.streams.assignment.partitions import AssignmentError, InternalTopic, SubtopologyTopics, TaskLayout, lay_out_tasks
 from odradek.streams.assignment.topology_change import ExistingTopics, IncompatibleTopology, find_incompatibilities, unused_topics
 from odradek.streams.settings import REPLICATION_FACTOR, TOPOLOGY_CHANGE, StreamsSettings

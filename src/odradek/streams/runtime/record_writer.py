@@ -15,7 +15,18 @@ from typing import Final, TypeAlias, final
 
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import Misuse
-from odradek.client import BlockDelivery, record_size, BrokerError, BufferFull, ClientError, Delivery, GroupMembership, OffsetAndMetadata, Producer, TopicPartition
+from odradek.client import (
+    BlockDelivery,
+    BrokerError,
+    BufferFull,
+    ClientError,
+    Delivery,
+    GroupMembership,
+    OffsetAndMetadata,
+    Producer,
+    TopicPartition,
+    record_size,
+)
 from odradek.config.client.producer_settings import MAX_REQUEST_SIZE
 from odradek.streams.context import TaskContext
 from odradek.streams.errors import FatalError, fail

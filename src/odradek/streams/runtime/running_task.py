@@ -10,7 +10,13 @@ from odradek.streams.assignment.task_id import TaskId
 from odradek.streams.processors.async_calls import AsyncOperators
 from odradek.streams.records import OutputRecord
 from odradek.streams.runtime.input_queues import InputQueues
-from odradek.streams.runtime.offset_metadata import CHANGELOG_END_PREFIX, UNKNOWN_TIME, changelog_end_name, decode_offset_metadata, encode_offset_metadata
+from odradek.streams.runtime.offset_metadata import (
+    CHANGELOG_END_PREFIX,
+    UNKNOWN_TIME,
+    changelog_end_name,
+    decode_offset_metadata,
+    encode_offset_metadata,
+)
 from odradek.streams.runtime.task_state import TaskState
 
 # A task that holds back more changelog records than this requests a commit, which waits for its async calls.

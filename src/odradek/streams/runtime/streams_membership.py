@@ -7,6 +7,7 @@ from collections.abc import Collection, Mapping
 from typing import Final, final
 
 from odradek.client import (
+    AdminClient,
     GroupMembership,
     OffsetAndMetadata,
     StreamsAssignment,
@@ -16,7 +17,6 @@ from odradek.client import (
     StreamsTopic,
     TopicPartition,
 )
-from odradek.client import AdminClient
 from odradek.streams.assignment.partitions import AssignmentError, InternalTopic, MissingSourceTopics, SubtopologyTopics
 from odradek.streams.assignment.task_id import HostInfo, TaskId
 from odradek.streams.runtime.clients import Clients

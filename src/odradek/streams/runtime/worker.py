@@ -15,8 +15,7 @@ from functools import cache
 from typing import Any, Final, final
 
 from odradek.base.error_codes import ErrorCode
-from odradek.client import BrokerError, ClientError, CommitFailed, Fenced, OffsetAndMetadata, TopicPartition
-from odradek.client import AdminClient
+from odradek.client import AdminClient, BrokerError, ClientError, CommitFailed, Fenced, OffsetAndMetadata, TopicPartition
 from odradek.streams.assignment.task_id import TaskId
 from odradek.streams.errors import FatalError
 from odradek.streams.runtime.changelog_reader import UNCOMMITTED_BYTES_MAX, ChangelogReader
