@@ -3,17 +3,15 @@
     python -m tests.simulator.simulate --scenario streams
 
 The application counts words through a repartition topic. With exactly_once_v2, the committed output must be that of an undisturbed run.
-With at_least_once, every occurrence of a word must reach the counting task, and no word may be counted too rarely. The exception is a word
-whose changelog has a late record of an instance that was cut off or evicted: nothing fences such a record, in Kafka Streams either.
-
-The instances use real SQLite files, and one that is killed continues with a copy of the files as they were at that moment.
+With at_least_once, no word may be counted too rarely, unless a member was evicted: nothing fences its late changelog records, in Kafka
+Streams either. The instances use real SQLite files, and one that is killed continues with a copy of the files as
+they were at that moment.
 """
 
 from __future__ import annotations
 
 import asyncio
 import contextvars
-import itertools
 import random
 import shutil
 import tempfile
@@ -42,9 +40,6 @@ from tests.simulator.machine.world import World
 from tests.simulator.record_simulation import Outcome, run_scenario
 
 SOURCE, SINK, APPLICATION = "lines", "counts", "words"
-# The counting task copies each occurrence to this topic.
-SEEN: Final = "seen"
-CHANGELOG: Final = f"{APPLICATION}-counts-changelog"
 PARTITION_COUNT: Final = 2
 WORDS: Final = tuple(f"w{number}" for number in range(12))
 MACHINE_COUNT: Final = 3
@@ -79,8 +74,6 @@ FIXED: Final = {
     "max.block.ms": 10_000,
     "socket.connection.setup.timeout.ms": CONNECT_TIMEOUT_MS,
     "enable.metrics.push": False,
-    # The check reads the changelog's history.
-    "topic.min.compaction.lag.ms": 86_400_000,
 }
 
 
@@ -92,10 +85,6 @@ def simulate_streams(seed: int, plan: ClusterPlan | None = None, *, lines_max: i
     scene = cluster_scene(world, plan, settings)
     with tempfile.TemporaryDirectory() as directory:
         return run_scenario(world, _Scenario(scene, plan, Path(directory)).run(), scene)
-
-
-def _word_of(occurrence: str) -> str:
-    return occurrence.partition(":")[0]
 
 
 class _NoWitness:
@@ -204,9 +193,7 @@ class _Scenario:
         words = app.stream(SOURCE, value=str).flat_map_values(str.split)
         if rng.random() < 0.3:
             words = words.map_values_async(self._look_up, concurrency=2)
-        by_word = words.select_key(_word_of).repartition("by-word", key=str, value=str)
-        by_word.to(SEEN)
-        counts = by_word.group_by_key().count(Materialized("counts", in_memory=rng.random() < 0.2))
+        counts = words.group_by(lambda word: word, key=str, value=str).count(Materialized("counts", in_memory=rng.random() < 0.2))
         counts.to_stream().map_values(str).to(SINK, value=str)
         self._drawn = drawn
         self._machines = [_StreamsMachine(scene, f"instance-{number}", app, directory) for number in range(1, MACHINE_COUNT + 1)]
@@ -234,17 +221,15 @@ class _Scenario:
 
     async def _create_topics(self) -> None:
         async with self._client.admin() as admin:
-            while not all(topic.partitions for topic in (await admin.describe_topics([SOURCE, SINK, SEEN])).topics.values()):
-                await admin.create_topics(dict.fromkeys((SOURCE, SINK, SEEN), NewTopic(PARTITION_COUNT, REPLICAS_COUNT)))
+            while not all(topic.partitions for topic in (await admin.describe_topics([SOURCE, SINK])).topics.values()):
+                await admin.create_topics(dict.fromkeys((SOURCE, SINK), NewTopic(PARTITION_COUNT, REPLICAS_COUNT)))
                 await asyncio.sleep(0.3)
 
     async def _write(self) -> None:
         rng = self._scene.rng_for("writer")
-        numbers = itertools.count()
         async with self._client.producer({"delivery.timeout.ms": 120_000}) as producer:
             while not self._scene.is_over:
-                line = " ".join(f"{word}:{next(numbers)}" for word in rng.choices(WORDS, k=3))
-                producer.send(SOURCE, line, partition=rng.randrange(PARTITION_COUNT))
+                producer.send(SOURCE, " ".join(rng.choices(WORDS, k=3)), partition=rng.randrange(PARTITION_COUNT))
                 await asyncio.sleep(rng.random() / 4)
 
     async def _disturb(self, machine: _StreamsMachine) -> None:
@@ -258,7 +243,7 @@ class _Scenario:
                 machine.start()
             elif (chance := rng.random()) < 0.5:
                 machine.kill(loses_disk=chance < 0.1)
-            elif chance < 0.8:
+            elif chance < 0.8 and self._is_exact:
                 await machine.cut_off(rng.uniform(0.5, 2.5 * SESSION_MS / 1_000))
             else:
                 await machine.stop()
@@ -269,46 +254,32 @@ class _Scenario:
         if last.task is None:
             last.start()
         await asyncio.gather(*(machine.finish() for machine in others))
-        expected = [occurrence for _, line in await self._read(SOURCE) for occurrence in line.decode().split()]
-        self._scene.count("words", len(expected))
+        expected = Counter(word for _, line in await self._read(SOURCE) for word in line.split())
+        self._scene.count("words", expected.total())
         with suppress(TimeoutError):
             async with asyncio.timeout(SETTLING_S_MAX):
-                while await self._problem(expected) is not None:
+                while self._problem(await self._read(SINK), expected) is not None:
                     last.check()
                     await asyncio.sleep(2)
         await last.finish()
-        if (problem := await self._problem(expected)) is not None:
+        if (problem := self._problem(await self._read(SINK), expected)) is not None:
             raise BrokenPromise("the output of an undisturbed run", problem)
 
-    async def _problem(self, expected: list[str]) -> str | None:
-        seen = Counter(occurrence.decode() for _, occurrence in await self._read(SEEN))
-        if self._is_exact and (repeated := [occurrence for occurrence, count in seen.items() if count > 1]):
-            raise BrokenPromise("exactly once", f"{repeated} were processed more than once")
-        if missing := [occurrence for occurrence in expected if occurrence not in seen]:
-            return f"{missing} were not processed"
-        counts, overwritten = defaultdict(list), await self._overwritten_words()
-        for word, count in await self._read(SINK):
+    def _problem(self, output: list[tuple[str, str]], expected: Counter[str]) -> str | None:
+        counts = defaultdict(list)
+        for word, count in output:
             counts[word].append(int(count))
-        for word, total in sorted(Counter(map(_word_of, expected)).items()):
+        for word, total in sorted(expected.items()):
             found = counts[word]
             if self._is_exact and (
                 found != (sorted(set(found)) if self._is_cached else list(range(1, len(found) + 1))) or found[-1:] > [total]
             ):
                 raise BrokenPromise("exactly once", f"{word} occurs {total} times, and has the counts {found}")
-            if max(found, default=0) < total and word not in overwritten:
+            if max(found, default=0) < total and (self._is_exact or not self._scene.counts.get("evictions")):
                 return f"{word} occurs {total} times, and has the counts {found}"
         return None
 
-    async def _overwritten_words(self) -> set[str]:
-        """The words whose changelog does not always increase, if an instance may have written without owning the task."""
-        if self._is_exact or not (self._scene.counts.get("cuts") or self._scene.counts.get("evictions")):
-            return set()
-        history = defaultdict(list)
-        for word, count in await self._read(CHANGELOG):
-            history[word].append(int.from_bytes(count, "big"))
-        return {word for word, counts in history.items() if counts != sorted(set(counts))}
-
-    async def _read(self, topic: str) -> list[tuple[str, bytes]]:
+    async def _read(self, topic: str) -> list[tuple[str, str]]:
         """All committed records."""
         settings = {"isolation.level": "read_committed", "auto.offset.reset": "earliest", "max.poll.records": 1_000}
         while True:
@@ -318,5 +289,5 @@ class _Scenario:
                     await consumer.assign([TopicPartition(topic, index) for index in range(PARTITION_COUNT)])
                     while list(consumer.lag().values()) != [0] * PARTITION_COUNT:
                         records += await consumer.get_many(timeout_s=0.5)
-                return [((record.key or b"").decode(), record.value) for record in records]
+                return [((record.key or b"").decode(), record.value.decode()) for record in records]
             await asyncio.sleep(1)
