@@ -41,3 +41,17 @@ def test_outbox_defaults():
     assert routed("{}", table_field_event_timestamp="at").timestamp == 5
     assert routed(" ", route_tombstone_on_empty_payload="true").value is None
     assert routed("{}", table_fields_additional_placement="id:envelope").value_schema.name == "db.public.outbox.order.Value"
+
+
+def test_no_tombstone_is_written_if_tombstones_are_dropped():
+    delete = ConnectRecord("t", {"op": "d", "before": {"id": 1}, "after": None}, {"id": 1})
+    assert applied("ExtractNewRecordState", delete, drop_tombstones="true") is None
+    assert applied("ExtractNewRecordState", delete, drop_tombstones="false").value is None
+    assert applied("ExtractNewRecordState", delete, drop_tombstones="true", delete_tombstone_handling_mode="tombstone").value is None
+
+
+def test_the_added_key_field_can_be_a_part_of_the_topic():
+    settings = {"topic_regex": "(.*)_shard.*", "topic_replacement": "$1", "key_field_name": "shard"}
+    settings |= {"key_field_regex": r".*_shard(\d)", "key_field_replacement": "$1"}
+    records = [applied("ByLogicalTableRouter", ConnectRecord(topic, {}, {"id": 1}), **settings) for topic in ("t_shard2", "t_shardx")]
+    assert [(one.topic, one.key["shard"]) for one in records] == [("t", "2"), ("t", "t_shardx")]

@@ -2,7 +2,7 @@
 
 import asyncio
 import json
-from contextlib import ExitStack, closing, contextmanager
+from contextlib import ExitStack, closing, contextmanager, nullcontext
 from decimal import Decimal
 from functools import cache
 from itertools import count
@@ -182,6 +182,8 @@ def test_excluding_a_table_inside_a_transaction_loses_no_rows_of_other_tables(sh
         ("VARCHAR(5) CHARACTER SET ascii", "0x61", "a"), ("VARCHAR(5) CHARACTER SET latin5", "'ğ'", "ğ"),
         ("DECIMAL(65, 30)", "-1.000000000000000000000000000001", Decimal("-1.000000000000000000000000000001")),
         ("DECIMAL(14, 10)", "-0.0000000001", Decimal("-1e-10")), ("VARBINARY(15)", "0xAEE1BD", b"\xae\xe1\xbd"),
+        ("VARCHAR(5) CHARACTER SET ascii", "0x61E9", "a?"), ("ENUM('a', 'b') CHARACTER SET binary", "'b'", "b"),
+        (r"ENUM('é\n\\n', 'b') CHARACTER SET latin1", "1", "é\n\\n"),
     ],
 )  # fmt: skip
 def test_the_binlog_and_a_snapshot_agree(shop, kind, literal, expected):
@@ -211,6 +213,107 @@ def test_heartbeats_that_queued_up_do_not_delay_a_change(shop):
         poll()
         shop.sql("DO SLEEP(0.5)", "INSERT INTO t VALUES (1)")
         assert events([record for _ in range(10) for record in poll()]) == [("c", {"id": 1})]
+
+
+@contextmanager
+def other_database(shop, options=""):
+    """Point the connector at a new database, and yield a function that runs SQL in it."""
+    shop.sql(f"CREATE DATABASE {shop.name} TEMPLATE template0 {options}")
+    shop.configure(database_dbname=shop.name, table_include_list="public.*")
+    with closing(pg8000.dbapi.connect(shop.config["database.user"], "127.0.0.1", shop.name, int(shop.config["database.port"]))) as other:
+        other.autocommit = True
+        other.cursor().execute("SET client_encoding = 'UTF8'")
+        yield other.cursor().execute
+
+
+@only_postgres
+@pytest.mark.parametrize("encoding", ["LATIN1", "SQL_ASCII"])
+def test_a_database_may_have_any_encoding(shop, encoding):
+    with other_database(shop, f"ENCODING '{encoding}'") as sql:
+        sql("CREATE TABLE t (id INT PRIMARY KEY, é TEXT); INSERT INTO t VALUES (1, 'é')")
+        records = shop.read(1)
+        sql("INSERT INTO t VALUES (2, 'Ã©'), (3, 'é')")
+        assert [one.value["after"]["é"] for one in records + shop.read(2)] == ["é", "Ã©", "é"]
+
+
+@only_postgres
+@pytest.mark.parametrize(
+    ("creation", "message"),
+    [
+        ("logical_replication_slot('debezium', 'pgoutput')", "in the database postgres"),
+        ("logical_replication_slot('debezium', 'test_decoding')", "plugin test_decoding"),
+        ("physical_replication_slot('debezium')", "physical slot"),
+    ],
+)
+def test_a_slot_of_another_database_or_plugin_is_neither_used_nor_dropped(shop, creation, message):
+    shop.sql(f"SELECT pg_create_{creation}")
+    shop.configure(slot_drop_on_stop="true")
+    with other_database(shop) if "pgoutput" in creation else nullcontext(), pytest.raises(ConnectError, match=message):
+        shop.read(0)
+    assert shop.sql("SELECT slot_name FROM pg_replication_slots WHERE NOT temporary") == [["debezium"]]
+
+
+@only_postgres
+def test_a_table_that_cannot_be_published_does_not_stop_the_others(shop, caplog):
+    shop.sql("CREATE TABLE t (id INT PRIMARY KEY)", "INSERT INTO t VALUES (1)")
+    shop.configure(publication_name=shop.name, publication_autocreate_mode="filtered", table_include_list=rf"{shop.name}\..*")
+    shop.read(1)
+    shop.sql("CREATE UNLOGGED TABLE a (id INT)", "CREATE TABLE u (id INT PRIMARY KEY)", "INSERT INTO t VALUES (2)")
+    records = shop.read(1)
+    shop.sql("INSERT INTO u VALUES (3)")
+    assert [one.key["id"] for one in records + shop.read(1)] == [2, 3]
+    assert "captured tables are not in the publication" in caplog.messages
+
+
+@both
+@pytest.mark.parametrize("constraint", ["PRIMARY KEY", "UNIQUE"])
+def test_the_order_of_key_fields(shop, constraint):
+    """MySQL has Debezium's order, and PostgreSQL that of earlier releases."""
+    shop.sql(f"CREATE TABLE t (a INT NOT NULL, b INT NOT NULL, CONSTRAINT k {constraint} (b, a))", "INSERT INTO t VALUES (1, 1)")
+    if shop.is_postgres and constraint == "UNIQUE":
+        shop.sql("ALTER TABLE t REPLICA IDENTITY USING INDEX k")
+    records = shop.read(1)
+    shop.sql("INSERT INTO t VALUES (2, 2)")
+    assert ["".join(one.key) for one in records + shop.read(1)] == ["ab" if shop.is_postgres else "ba"] * 2
+
+
+@only_mariadb
+def test_a_change_of_a_key_with_a_prefix_is_noticed(shop):
+    shop.sql("CREATE TABLE t (a INT NOT NULL, b VARCHAR(50), PRIMARY KEY (b(5)))")
+    shop.read(1)
+    shop.sql("INSERT INTO t VALUES (1, 'x')", "ALTER TABLE t DROP PRIMARY KEY, ADD PRIMARY KEY (b(5), a)", "INSERT INTO t VALUES (2, 'x')")
+    assert [one.key for one in shop.read(2)] == [{"b": "x"}, {"b": "x", "a": 2}]
+
+
+@only_mariadb
+def test_labels_are_not_taken_from_a_reordered_enum(shop):
+    shop.sql("CREATE TABLE t (id INT PRIMARY KEY, a ENUM('é', 'b') CHARACTER SET latin1)")
+    shop.read(1)
+    shop.sql("INSERT INTO t VALUES (1, 'b')", "ALTER TABLE t MODIFY a ENUM('b', 'é') CHARACTER SET latin1")
+    with pytest.raises(ConnectError, match="has changed since"):
+        shop.read(1)
+
+
+@only_mariadb
+def test_invalid_text_fails_only_if_its_column_is_published(shop):
+    shop.sql("CREATE TABLE t (id INT PRIMARY KEY, a VARCHAR(5) CHARACTER SET cp1251)", "SET sql_mode = ''")
+    shop.read(1)
+    shop.sql("INSERT INTO t VALUES (1, 0x98)")
+    with pytest.raises(ConnectError, match=r"t\.a: the value is not valid"):
+        shop.read(1)
+    shop.configure(column_exclude_list=r".*\.a")
+    assert events(shop.read(1)) == [("c", {"id": 1})]
+
+
+@only_mariadb
+def test_a_snapshot_does_not_depend_on_the_defaults_of_the_server(shop):
+    shop.sql("CREATE TABLE t (id INT PRIMARY KEY)", f"INSERT INTO t VALUES {', '.join(f'({n})' for n in range(1, 301))}")
+    shop.sql("SET GLOBAL sql_select_limit = 200", "SET GLOBAL TRANSACTION ISOLATION LEVEL READ UNCOMMITTED")
+    try:
+        shop.sql("BEGIN", "INSERT INTO t VALUES (0)")
+        assert [one.key["id"] for one in shop.read(1)] == list(range(1, 301))
+    finally:
+        shop.sql("ROLLBACK", "SET GLOBAL sql_select_limit = DEFAULT", "SET GLOBAL TRANSACTION ISOLATION LEVEL REPEATABLE READ")
 
 
 def with_signals(shop, *statements, **config):

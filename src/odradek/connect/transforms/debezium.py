@@ -10,6 +10,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, ClassVar, Final, final
 
+from odradek.base.errors import SettingError
 from odradek.connect.data.record import ConnectHeader, ConnectRecord
 from odradek.connect.data.schema import OPTIONAL_STRING, STRING, Field, Schema, replace_schema
 from odradek.connect.plugin.settings import setting
@@ -26,9 +27,10 @@ _OLDER: Final = {"none": "tombstone", "drop": "drop", "rewrite": "rewrite"}
 class NewStateSettings:
     """An added field may be given as a path, such as `source.ts_ms`."""
 
-    delete_tombstone_handling_mode: str = setting(
-        "Whether a delete event becomes a tombstone, is dropped, or becomes the old row with __deleted=true.",
-        name="delete.tombstone.handling.mode", default="tombstone",
+    delete_tombstone_handling_mode: str | None = setting(
+        "Whether a delete event becomes a tombstone, is dropped, or becomes the old row with __deleted=true. "
+        "The default is tombstone, or drop with drop.tombstones=true.",
+        name="delete.tombstone.handling.mode", default=None,
         one_of=("drop", "tombstone", "rewrite", "rewrite-with-tombstone", "delete-to-tombstone"),
     )  # fmt: skip
     delete_handling_mode: str | None = setting(
@@ -51,7 +53,8 @@ class ExtractNewRecordState:
     def __init__(self, settings: NewStateSettings) -> None:
         self._settings = settings
         older = settings.delete_handling_mode
-        mode = settings.delete_tombstone_handling_mode.lower() if older is None else _OLDER[older.lower()]
+        newer = settings.delete_tombstone_handling_mode or ("drop" if settings.drop_tombstones else "tombstone")
+        mode = newer.lower() if older is None else _OLDER[older.lower()]
         self._mode = mode
         self._is_dropping_tombstones = mode != "rewrite-with-tombstone"
         # In the default mode the delete event becomes the tombstone, so the one that follows it would be a duplicate.
@@ -130,6 +133,8 @@ class LogicalTableSettings:
     topic_replacement: str = setting("The new topic name; $1 is the first group.")
     key_enforce_uniqueness: bool = setting("Whether to add the original topic to the key, to keep keys unique.", default=True)
     key_field_name: str = setting("The name of the added key field.", default="__dbz__physicalTableIdentifier")
+    key_field_regex: str = setting("If this matches the original topic, the added field gets key.field.replacement instead.", default="")
+    key_field_replacement: str = setting("The value of the added key field; $1 is the first group.", default="")
 
 
 @final
@@ -140,6 +145,11 @@ class ByLogicalTableRouter:
 
     def __init__(self, settings: LogicalTableSettings) -> None:
         self._router = RegexRouter(RegexRouterSettings(regex=settings.topic_regex, replacement=settings.topic_replacement))
+        self._identifier = None
+        if settings.key_field_regex.strip():
+            if not settings.key_field_replacement.strip():
+                raise SettingError("key.field.regex needs key.field.replacement")
+            self._identifier = RegexRouter(RegexRouterSettings(regex=settings.key_field_regex, replacement=settings.key_field_replacement))
         self._field = settings.key_field_name if settings.key_enforce_uniqueness else None
         self._schemas = BySchema(lambda schema: replace_schema(schema, fields=(*schema.fields, Field(self._field or "", STRING))))
 
@@ -148,4 +158,5 @@ class ByLogicalTableRouter:
         routed = self._router.apply(record)
         if routed is None or routed is record or self._field is None or not isinstance(record.key, dict):
             return routed
-        return routed.with_key({**record.key, self._field: record.topic}, record.key_schema and self._schemas[record.key_schema])
+        identified = (self._identifier and self._identifier.apply(record)) or record
+        return routed.with_key({**record.key, self._field: identified.topic}, record.key_schema and self._schemas[record.key_schema])

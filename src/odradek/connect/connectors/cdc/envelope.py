@@ -30,7 +30,10 @@ class Column(NamedTuple):
 
 
 class Layout(NamedTuple):
-    """`columns` is in the order of the values in a row, and `field_order` in that of the fields. For `lineage`, see `Selection`."""
+    """`columns` is in the order of the values in a row, `field_order` in that of the fields, and `primary_key` in that of the key.
+
+    For `lineage`, see `Selection`.
+    """
 
     target: Table
     lineage: Sequence[Table]
@@ -63,7 +66,7 @@ class ChangeEvents:
         self.topic = topic_name(settings.topic_delimiter.join(parts))
         rank = {name: index for index, name in enumerate(layout.field_order)}
         names = sorted(layout.columns, key=lambda name: rank.get(name, len(rank)))
-        keys = selection.key_columns(layout.lineage, names) or [name for name in names if name in layout.primary_key]
+        keys = selection.key_columns(layout.lineage, names) or [name for name in layout.primary_key if name in layout.columns]
         fields = {}
         for position, (name, kind) in enumerate(layout.columns.items()):
             if name not in keys and not selection.has_column(layout.lineage, name):

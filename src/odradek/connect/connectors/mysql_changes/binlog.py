@@ -11,7 +11,7 @@ from pymysqlreplication import BinLogStreamReader, row_event
 from pymysqlreplication import event as events
 
 from odradek.connect.connectors.cdc.selection import Table
-from odradek.connect.connectors.mysql_changes.binlog_table import BinlogTable, redeclare_columns
+from odradek.connect.connectors.mysql_changes.binlog_table import BinlogTable, primary_key_of, redeclare_columns
 from odradek.connect.connectors.mysql_changes.position import Position, with_mariadb_gtid, with_mysql_gtid
 from odradek.connect.connectors.mysql_changes.server import Server
 from odradek.connect.connectors.mysql_changes.settings import MySqlSettings
@@ -121,10 +121,11 @@ class Binlog:
         started_s = time.monotonic()
         try:
             event = self._reader.fetchone()
-        except (ValueError, IndexError) as error:
+        except (ValueError, IndexError, AssertionError) as error:
             raise ConnectError(
                 f"cannot decode the binlog after {self.position.file}:{self.position.pos}: {error}. "
-                "If a captured table has a COMPRESSED or VECTOR column, add it to table.exclude.list."
+                "Tagged GTIDs are not supported. If a captured table has a COMPRESSED or VECTOR column, or a column name or a label of "
+                "more than 127 bytes, add it to table.exclude.list."
             ) from error
         if event is None:
             raise ConnectionError("the server ended the binlog stream")
@@ -150,7 +151,7 @@ class Binlog:
             case _ if event.event_type not in _HARMLESS_EVENT_TYPES:
                 raise ConnectError(
                     f"the binlog has an event of the unsupported type {event.event_type} after {self.position.file}:{self.position.pos}. "
-                    "The server must use binlog_format=ROW, without log_bin_compress or binlog_transaction_compression."
+                    "The server must use binlog_format=ROW, without log_bin_compress, binlog_transaction_compression or tagged GTIDs."
                 )
         return None
 
@@ -180,7 +181,7 @@ class Binlog:
         table = Table(0, event.schema, event.table)
         if not self._is_captured(table):
             return
-        signature = [column.data for column in event.columns], event.null_bitmask
+        signature = [column.data for column in event.columns], event.null_bitmask, primary_key_of(event)
         if table not in self._tables or self._tables[table][0] != signature:
             self._tables[table] = signature, BinlogTable(event, self._server.definition(table))
         redeclare_columns(event)

@@ -1,6 +1,6 @@
 """Decodes the rows of one table from the binlog, using the column definitions that `binlog_row_metadata=FULL` writes before them.
 
-The library's own conversions lose data for some types: negative fractional times, UTF-16 text, the order of set members and JSON's null.
+The library's own conversions lose data for some types: negative fractional times, UTF-16 text, the order of set members and JSON.
 It also fails on an invalid date. For those, the column is redeclared as a bit field or as bytes, so that the library returns the stored
 value, which is decoded here.
 """
@@ -15,11 +15,10 @@ from decimal import Decimal
 from typing import Any, Final, final
 
 from pymysqlreplication.constants import FIELD_TYPE
-from pymysqlreplication.json_binary import parse_json
 
+from odradek.connect.connectors.mysql_changes.binary_json import document_text
 from odradek.connect.connectors.mysql_changes.columns import EPOCH, FIXED_BINARY_SIZES, ColumnType, zero_date
 from odradek.connect.connectors.mysql_changes.server import Definition
-from odradek.connect.converters.json_text import json_text
 from odradek.connect.plugin.errors import ConnectError
 
 Decode = Callable[[Any], Any]
@@ -37,6 +36,8 @@ _CODECS: Final = {
 }  # fmt: skip
 # MySQL's latin1 is cp1252, with the five undefined bytes mapped to control characters.
 _LATIN1: Final = "".join(bytes([byte]).decode("cp1252", "ignore") or chr(byte) for byte in range(256))
+# An ascii column accepts any byte, and the server returns a question mark for those above 127.
+_CHARACTER_MAPS: Final = {"latin1": _LATIN1, "cp1252": _LATIN1, "ascii": _LATIN1[:128] + "?" * 128}
 # MariaDB's hidden column for a unique index on a long value.
 _HIDDEN: Final = re.compile(r"DB_ROW_HASH_\d+")
 _ZERO_YEAR: Final = 1900
@@ -58,9 +59,7 @@ class BinlogTable:
                 is_nullable = bool(event.null_bitmask[index // 8] >> index % 8 & 1)
                 kinds[column.name], decode = self._described(column, catalog.columns.get(column.name), is_nullable=is_nullable)
                 self._decoders.append((column.name, kinds[column.name], decode))
-        metadata = event.optional_metadata
-        key = metadata.simple_primary_key_list or metadata.primary_keys_with_prefix
-        self.definition = Definition(kinds, [event.columns[index].name for index in key])
+        self.definition = Definition(kinds, primary_key_of(event))
 
     def row(self, values: Mapping[str, Any]) -> list[Any]:
         """The library's row with the values that a snapshot has."""
@@ -91,7 +90,7 @@ class BinlogTable:
             case "year":
                 return kind, lambda year: 0 if year == _ZERO_YEAR else year
             case "json":
-                return kind, lambda data: json_text(_json_value(parse_json(data[0], data[1:]))) if data else "null"
+                return kind, lambda data: document_text(data or b"")
             case "enum" | "set":
                 return self._labelled(kind, column, current)
             case "text":
@@ -103,8 +102,11 @@ class BinlogTable:
     def _labelled(self, kind: ColumnType, column: Any, current: ColumnType | None) -> tuple[ColumnType, Decode]:
         labels = tuple(column.enum_values[1:] if kind.name == "enum" else column.set_values)
         # The library decodes labels as UTF-8, and returns an empty label if that fails.
-        if not _charset(column, current).startswith("utf8") and not all(one and one.isascii() and one.isprintable() for one in labels):
-            if current is None or len(current.labels) < len(labels):
+        if not _charset(column, current).startswith("utf8") and not all(map(_is_plain, labels)):
+            # The plain labels show whether the catalog still has the order of the binlog.
+            if current is None or len(current.labels) < len(labels) or any(
+                _is_plain(logged) and logged != now for logged, now in zip(labels, current.labels, strict=False)
+            ):
                 raise ConnectError(f"the labels of {self._name}.{column.name} are not in UTF-8, and the column has changed since")
             labels = current.labels[: len(labels)]
         size, is_enum = column.size, kind.name == "enum"
@@ -125,13 +127,19 @@ class BinlogTable:
             name = current.name if current is not None and FIXED_BINARY_SIZES.get(current.name) == size else "bytes"
             return kind._replace(name=name), lambda data: data.ljust(size, b"\0")
         kind = kind._replace(length_max=None if current is None else current.length_max)
-        if charset in ("latin1", "cp1252"):
-            return kind, lambda data: codecs.charmap_decode(data, "strict", _LATIN1)[0]
+        if characters := _CHARACTER_MAPS.get(charset):
+            return kind, lambda data: codecs.charmap_decode(data, "strict", characters)[0]
         try:
             codec = codecs.lookup(_CODECS.get(charset, charset))
         except LookupError:
             raise ConnectError(f"{self._name}.{column.name} has the unsupported character set {charset}") from None
-        return kind, lambda data: codec.decode(data)[0]
+        return kind, lambda data: _text(codec, data)
+
+
+def primary_key_of(event: Any) -> list[str]:
+    """The key columns of a table map, in the order of the key."""
+    metadata = event.optional_metadata
+    return [event.columns[index].name for index in metadata.simple_primary_key_list or metadata.primary_keys_with_prefix]
 
 
 def redeclare_columns(event: Any) -> None:
@@ -152,6 +160,18 @@ def _charset(column: Any, current: ColumnType | None) -> str:
     if column.collation_name is None and current is not None and current.charset:
         return current.charset
     return str(column.character_set_name)
+
+
+def _is_plain(label: str) -> bool:
+    return bool(label) and label.isascii() and label.isprintable()
+
+
+def _text(codec: codecs.CodecInfo, data: bytes) -> str | bytes:
+    """Invalid text stays bytes, so that it only fails if its column is published."""
+    try:
+        return codec.decode(data)[0]
+    except UnicodeDecodeError:
+        return data
 
 
 def _date(bits: str) -> date | None:
@@ -176,14 +196,3 @@ def _time(bits: str) -> timedelta:
         hours=whole >> 12, minutes=whole >> 6 & 63, seconds=whole & 63, microseconds=fraction * 100 ** (3 - fraction_bits // 8)
     )
     return -span if number < 0 else span
-
-
-def _json_value(value: Any) -> Any:
-    match value:
-        case dict():
-            return {key.decode(): _json_value(one) for key, one in value.items()}
-        case list():
-            return [_json_value(one) for one in value]
-        case bytes():
-            return value.decode()
-    return value if value is None or isinstance(value, int | float | Decimal) else str(value)

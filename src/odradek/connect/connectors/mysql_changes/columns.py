@@ -94,7 +94,7 @@ def _column(kind: ColumnType, settings: MySqlSettings) -> Column:
             return Column(debezium.UUID, lambda data: str(UUID(bytes=data)))
         case "inet4" | "inet6":
             return Column(STRING, lambda data: str(ip_address(data)))
-    return Column(STRING, str, is_text=True, length_max=kind.length_max)
+    return Column(STRING, _text, is_text=True, length_max=kind.length_max)
 
 
 def _temporal(kind: ColumnType, *, is_connect: bool) -> Column:
@@ -107,6 +107,12 @@ def _temporal(kind: ColumnType, *, is_connect: bool) -> Column:
     if kind.scale <= _MILLISECOND_DIGITS:
         return Column(debezium.TIMESTAMP, logical.milliseconds_of)
     return Column(debezium.MICRO_TIMESTAMP, lambda value: (value - EPOCH) // _MICROSECOND)
+
+
+def _text(value: object) -> str:
+    if isinstance(value, bytes):
+        raise ValueError("the value is not valid in the column's character set")
+    return str(value)
 
 
 def _int64(number: int) -> int:

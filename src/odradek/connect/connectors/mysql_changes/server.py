@@ -28,6 +28,8 @@ FIRST_EVENT_POS: Final = 4
 RETRY_S: Final = 1.0
 # A paused task does not read, and the server must not close the connection of a snapshot because of that.
 _WRITE_TIMEOUT_S: Final = 86_400
+# A global sql_select_limit would end a snapshot early, without an error.
+_SESSION: Final = f"SET time_zone = '+00:00', net_write_timeout = {_WRITE_TIMEOUT_S}, sql_select_limit = {2**64 - 1}"
 _PARSE_ERROR: Final = 1064
 # Too many connections, shutdown, a killed query or connection, a lock timeout, and the client's errors for a lost connection.
 _TRANSIENT_ERRORS: Final = frozenset({0, 1040, 1053, 1152, 1160, 1161, 1205, 1317, 1412, 1927, 2003, 2006, 2013, 2055})
@@ -47,9 +49,12 @@ _COLUMNS: Final = """
     SELECT COLUMN_NAME, DATA_TYPE, COLUMN_TYPE, IS_NULLABLE, NUMERIC_PRECISION, COALESCE(NUMERIC_SCALE, DATETIME_PRECISION),
         CHARACTER_MAXIMUM_LENGTH, CHARACTER_SET_NAME, COLUMN_KEY
     FROM information_schema.COLUMNS WHERE TABLE_SCHEMA = %s AND TABLE_NAME = %s ORDER BY ORDINAL_POSITION"""
-_PRIMARY_KEY: Final = """
-    SELECT COLUMN_NAME FROM information_schema.STATISTICS WHERE TABLE_SCHEMA = %s AND TABLE_NAME = %s AND INDEX_NAME = 'PRIMARY'
+_UNIQUE_INDEXES: Final = """
+    SELECT INDEX_NAME, COLUMN_NAME FROM information_schema.STATISTICS WHERE TABLE_SCHEMA = %s AND TABLE_NAME = %s AND NON_UNIQUE = 0
     ORDER BY SEQ_IN_INDEX"""
+# The catalog escapes these characters in the labels of an enum or a set.
+_LABEL_ESCAPES: Final = {"''": "'", r"\\": "\\", r"\n": "\n", r"\r": "\r", r"\0": "\0"}
+_LABEL_ESCAPE: Final = re.compile("|".join(map(re.escape, _LABEL_ESCAPES)))
 _TABLES: Final = (
     "SELECT TABLE_SCHEMA, TABLE_NAME, TABLE_TYPE FROM information_schema.TABLES WHERE TABLE_TYPE IN ('BASE TABLE', 'SYSTEM VERSIONED')"
 )
@@ -90,7 +95,7 @@ class Server:
             "host": settings.database_hostname, "port": settings.database_port, "user": settings.database_user,
             "password": (settings.database_password or "").encode(), "connect_timeout": settings.connect_timeout_ms / 1_000,
             "charset": "utf8mb4", "autocommit": True, "sql_mode": "",
-            "init_command": f"SET time_zone = '+00:00', net_write_timeout = {_WRITE_TIMEOUT_S}", **options,
+            "init_command": _SESSION, **options,
         }  # fmt: skip
         for attempt in self._attempts[:-1]:
             try:
@@ -183,6 +188,8 @@ class Server:
         """
         with closing(self.connect()) as connection:
             name = f"{quoted(table.schema)}.{quoted(table.name)}"
+            # The server's default level could return uncommitted rows, or lock every row.
+            _query(connection, "SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ")
             # The transaction's metadata lock keeps the definition valid while the rows are read.
             _query(connection, "START TRANSACTION READ ONLY")
             _query(connection, f"SELECT 1 FROM {name} LIMIT 1", ())
@@ -222,13 +229,16 @@ def _definition(connection: Any, table: Table) -> Definition:
     for name, data_type, declared, nullable, precision, scale, length, charset, _ in rows:
         kind = _TYPE_NAMES.get(data_type, data_type)
         labels = re.findall(r"'((?:[^']|'')*)'", declared) if kind in ("enum", "set") else ()
-        unescaped = tuple(label.replace("''", "'").replace("\\\\", "\\") for label in labels)
+        unescaped = tuple(_LABEL_ESCAPE.sub(lambda found: _LABEL_ESCAPES[found[0]], label) for label in labels)
         columns[name] = ColumnType(
             kind, nullable == "YES", " unsigned" in declared, int(precision or 0), int(scale or 0), unescaped, length, charset
         )
-    key = [name for (name,) in _query(connection, _PRIMARY_KEY, (table.schema, table.name))]
+    indexes: dict[str, list[str]] = {}
+    for index, name in _query(connection, _UNIQUE_INDEXES, (table.schema, table.name)):
+        indexes.setdefault(index, []).append(name)
     # Without a primary key, the server promotes a unique index on non-null columns, in the binlog too.
-    return Definition(columns, key or [row[0] for row in rows if row[-1] == "PRI"])
+    promoted = [row[0] for row in rows if row[-1] == "PRI"]
+    return Definition(columns, indexes.get("PRIMARY") or next((one for one in indexes.values() if set(one) == set(promoted)), promoted))
 
 
 def quoted(name: str) -> str:
@@ -272,4 +282,6 @@ def _past(definition: Definition, key: Sequence[str], after: Sequence[str]) -> t
 def _snapshot_value(value: Any, kind: ColumnType) -> Any:
     if isinstance(value, str) and kind.name in ("date", "datetime", "timestamp"):
         return zero_date(kind)  # the driver returns an invalid date as text
+    if isinstance(value, bytes) and kind.name in ("enum", "set"):
+        return value.decode(errors="replace")  # the column has the binary character set
     return int.from_bytes(value) if kind.name == "bit" and value is not None else value

@@ -56,9 +56,9 @@ class TableRecords(ChangeEvents):
             # The WAL has only the key of a deleted row, so every other column is optional.
             schema = schema if name in layout.primary_key else schema.as_optional()
             columns[name] = Column(schema, read, kind.name in ("text", "varchar", "bpchar", "citext"), kind.length_max)
-        super().__init__(
-            settings, selection, Layout(layout.target, layout.lineage, columns, layout.field_order, layout.primary_key), _SOURCE
-        )
+        # The WAL does not have the order of a primary key, and the keys of earlier releases are in column order.
+        key = [name for name in dict.fromkeys((*layout.field_order, *columns)) if name in layout.primary_key]
+        super().__init__(settings, selection, Layout(layout.target, layout.lineage, columns, layout.field_order, key), _SOURCE)
 
     def source(self, origin: Origin) -> dict[str, Any]:
         """The `source` field of an event."""

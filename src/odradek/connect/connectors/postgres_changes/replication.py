@@ -19,7 +19,8 @@ from typing import TYPE_CHECKING, Any, Final, final
 from urllib.parse import quote
 from uuid import uuid4
 
-from odradek.connect.connectors.jdbc.database import Database
+from odradek.connect.connectors.jdbc.database import Database, is_passing, reason_of
+from odradek.connect.connectors.jdbc.library import sqlalchemy
 from odradek.connect.connectors.postgres.text_format import quoted
 from odradek.connect.connectors.postgres_changes.pgoutput import Message, read_message
 from odradek.connect.connectors.postgres_changes.settings import ChangesSettings
@@ -32,10 +33,13 @@ if TYPE_CHECKING:
 log = logging.getLogger("odradek.connect")
 
 # The text of a timestamptz range, for example, must not depend on the server's time zone.
-_UTC: Final = "SET timezone = 'UTC'"
+# pgoutput writes text in the session's encoding, which defaults to that of the database.
+_SESSION: Final = ("SET timezone = 'UTC'", "SET client_encoding = 'UTF8'")
 # The session of a previous task, or of a lost connection, may need this long to end.
 SLOT_WAIT_S: Final = 3.0
 _SLOT_RETRY_S: Final = 0.1
+# The condition for a slot that this connector can have created.
+_OWN: Final = "(database = current_database() AND plugin = 'pgoutput')"
 _FAILOVER_VERSION: Final = 170_000
 # How far all standbys that can be promoted have received the WAL; null if there are none. A missing slot has received nothing.
 _STANDBYS_LSN: Final = """
@@ -71,7 +75,7 @@ class Replication:
         if self._connection is None:
             connection = self._database.engine.connect().execution_options(isolation_level="AUTOCOMMIT")
             self._connection = connection
-            connection.exec_driver_sql(_UTC)
+            _set_up_session(connection)
             self._lock_slot()
         return self._connection
 
@@ -92,7 +96,7 @@ class Replication:
         """
         connection = self._database.engine.connect()
         try:
-            connection.exec_driver_sql(_UTC)
+            _set_up_session(connection)
             yield connection
         finally:
             connection.invalidate()
@@ -139,10 +143,22 @@ class Replication:
             one for one in tables if not all(any((table.schema, table.name) in published for table in lineage) for lineage in one.lineages)
         ]
         if missing and mode == "filtered" and not self._publication_has("puballtables"):
-            self._run(f"ALTER PUBLICATION {quoted(name)} ADD TABLE {_table_list(missing)}")
+            for table in missing:
+                self._add_to_publication(table)
         elif missing:
             names = ", ".join(str(one.table) for one in missing)
             log.warning("captured tables are not in the publication", extra={"publication": name, "tables": names})
+
+    def _add_to_publication(self, table: CapturedTable) -> None:
+        """A table that is unlogged, or that the user does not own, must not stop the changes of the others."""
+        name = self._settings.publication_name
+        try:
+            self._run(f"ALTER PUBLICATION {quoted(name)} ADD TABLE {_table_list([table])}")
+        except sqlalchemy.exc.DBAPIError as error:
+            if is_passing(error):
+                raise
+            fields = {"publication": name, "tables": str(table.table), "reason": reason_of(error)}
+            log.warning("captured tables are not in the publication", extra=fields)
 
     def _create_publication(self, name: str, mode: str, tables: Sequence[CapturedTable]) -> None:
         if mode == "disabled":
@@ -152,6 +168,16 @@ class Replication:
         scope = f"TABLE {_table_list(tables)}" if mode == "filtered" else "ALL TABLES"
         options = " WITH (publish_via_partition_root = true)" if self._settings.publish_via_partition_root else ""
         self._run(f"CREATE PUBLICATION {quoted(name)} FOR {scope}{options}")
+
+    def check_slot(self) -> None:
+        """Raises ConnectError if the slot belongs to another database or plugin. Slot names are shared by all databases of a server."""
+        name = self._settings.slot_name
+        for database, plugin in self._run(f"SELECT database, plugin FROM pg_replication_slots WHERE slot_name = %s AND {_OWN} IS NOT TRUE", name):
+            kind = f"uses the plugin {plugin} in the database {database}" if plugin else "is a physical slot"
+            raise ConnectError(
+                f"the replication slot {name} {kind}, but the connector needs pgoutput in {self._settings.database_dbname}: "
+                "choose another slot.name"
+            )
 
     def has_slot(self) -> bool:
         """Whether the slot exists and still has its WAL. The server invalidates a slot that exceeds `max_slot_wal_keep_size`."""
@@ -224,11 +250,16 @@ class Replication:
         return int(found[0][0]) if found else 0
 
     def _drop_slot(self, name: str) -> None:
-        self._run("SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_name = %s", name)
+        self._run(f"SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_name = %s AND {_OWN}", name)
 
     def _run(self, text: str, *values: object) -> list[Any]:
         result = self.connection.exec_driver_sql(text, values)
         return list(result) if result.returns_rows else []
+
+
+def _set_up_session(connection: Connection) -> None:
+    for statement in _SESSION:
+        connection.exec_driver_sql(statement)
 
 
 def _table_list(tables: Sequence[CapturedTable]) -> str:

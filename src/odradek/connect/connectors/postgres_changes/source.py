@@ -122,6 +122,7 @@ class PostgresChanges(SourceConnector[ChangesSettings]):
     def _prepare(self, stored: SourceOffset) -> bool:
         """Returns whether the stored offset must be discarded."""
         settings, replication = self.settings, self._replication
+        replication.check_slot()
         # The snapshot must use the topics that the changes will go to.
         self._tables.selection.prefers_root |= replication.publishes_via_root()
         captured = self._tables.captured(replication.connection)
