@@ -104,8 +104,10 @@ class BinlogTable:
         # The library decodes labels as UTF-8, and returns an empty label if that fails.
         if not _charset(column, current).startswith("utf8") and not all(map(_is_plain, labels)):
             # The plain labels show whether the catalog still has the order of the binlog.
-            if current is None or len(current.labels) < len(labels) or any(
-                _is_plain(logged) and logged != now for logged, now in zip(labels, current.labels, strict=False)
+            if (
+                current is None
+                or len(current.labels) < len(labels)
+                or any(_is_plain(logged) and logged != now for logged, now in zip(labels, current.labels, strict=False))
             ):
                 raise ConnectError(f"the labels of {self._name}.{column.name} are not in UTF-8, and the column has changed since")
             labels = current.labels[: len(labels)]

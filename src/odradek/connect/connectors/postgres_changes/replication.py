@@ -172,7 +172,9 @@ class Replication:
     def check_slot(self) -> None:
         """Raises ConnectError if the slot belongs to another database or plugin. Slot names are shared by all databases of a server."""
         name = self._settings.slot_name
-        for database, plugin in self._run(f"SELECT database, plugin FROM pg_replication_slots WHERE slot_name = %s AND {_OWN} IS NOT TRUE", name):
+        for database, plugin in self._run(
+            f"SELECT database, plugin FROM pg_replication_slots WHERE slot_name = %s AND {_OWN} IS NOT TRUE", name
+        ):
             kind = f"uses the plugin {plugin} in the database {database}" if plugin else "is a physical slot"
             raise ConnectError(
                 f"the replication slot {name} {kind}, but the connector needs pgoutput in {self._settings.database_dbname}: "
