@@ -86,6 +86,8 @@ class DatabaseServer:
             "mariadb-install-db",
             "--no-defaults",
             f"--datadir={data}",
+            # A starting server deletes the temporary tables of every other server in its directory.
+            f"--tmpdir={self._directory}",
             "--auth-root-authentication-method=normal",
             "--skip-name-resolve",
         ]
@@ -99,7 +101,7 @@ class DatabaseServer:
         return [
             "mariadbd", "--no-defaults", f"--datadir={data}", "--bind-address=127.0.0.1", f"--port={self.port}", "--skip-name-resolve",
             f"--socket={self._directory}/socket", "--innodb-flush-log-at-trx-commit=0", f"--pid-file={self._directory}/pid",
-            "--log-bin=binlog", "--server-id=1", "--binlog-format=ROW", "--binlog-row-metadata=FULL",
+            "--log-bin=binlog", "--server-id=1", "--binlog-format=ROW", "--binlog-row-metadata=FULL", f"--tmpdir={self._directory}",
         ]  # fmt: skip
 
     def _run(self, command: Sequence[str]) -> None:
