@@ -46,7 +46,7 @@ help:
 	@echo 'make churn            group members join, leave, die and stall for SECONDS=120 (PROTOCOL=, SEED=, AGAINST=kafka)'
 	@echo 'make exactly-once     copy 100,000 records in transactions while the clients and the node are killed, ROUNDS=5 times'
 	@echo 'make generations      test the client and the command line with Apache Kafka 2.1, 2.8, 3.9 and 4.3 (ten minutes)'
-	@echo 'make benchmark        rewrite docs/performance.md (under 30 minutes); ROWS=produce-16k,start only prints those rows'
+	@echo 'make benchmark        rewrite docs/performance.md (about half an hour); ROWS=produce-16k,start only prints those rows'
 	@echo 'make clean            remove build output; keeps data and $(VENV)'
 
 # The first start does not wait for the compiler. Existing compiled modules are rebuilt, because Python prefers them to their source.

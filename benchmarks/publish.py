@@ -2,7 +2,7 @@
 
     make benchmark
 
-This takes under 30 minutes on two cores. No measurement is repeated or discarded. Run it in a compiled checkout without local changes.
+This takes about half an hour on two cores. No measurement is repeated or discarded. Run it in a compiled checkout without local changes.
 """
 
 from __future__ import annotations

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Mapping, Sequence
 from typing import Final
 
@@ -26,10 +25,11 @@ def with_sections(page: str, sections: Mapping[str, str]) -> str:
         ValueError: the page does not have exactly one section of each name.
     """
     for name, text in sections.items():
-        parts = re.split(rf"(?<=<!-- {re.escape(name)} -->\n).*?(?=<!-- end -->)", page, flags=re.DOTALL)
-        if len(parts) != 2:
-            raise ValueError(f"the page has {len(parts) - 1} sections named {name!r} instead of one")
-        page = f"{parts[0]}\n{text.strip()}\n\n{parts[1]}"
+        marker = f"<!-- {name} -->\n"
+        if page.count(marker) != 1:
+            raise ValueError(f"the page has {page.count(marker)} sections named {name!r} instead of one")
+        before, _, rest = page.partition(marker)
+        page = f"{before}{marker}\n{text.strip()}\n\n{rest[rest.index('<!-- end -->') :]}"
     return page
 
 

@@ -87,6 +87,7 @@ def test_only_the_marked_section_of_a_page_is_replaced() -> None:
     page = "Intro\n<!-- a -->\nold\n<!-- end -->\nText\n<!-- b -->\nkept\n<!-- end -->\n"
 
     assert with_sections(page, {"a": "new"}) == page.replace("old\n", "\nnew\n\n")
+    assert with_sections(page.replace("old\n", ""), {"a": "new"}) == page.replace("old\n", "\nnew\n\n")
     with pytest.raises(ValueError, match="0 sections named 'c'"):
         with_sections(page, {"c": "new"})
 
