@@ -108,7 +108,11 @@ def test_report_for_people_names_node_listeners_and_directories(tmp_path: Path, 
         ("SASL_PLAINTEXT", ["sasl.enabled.mechanisms=PLAIN", "sasl.jaas.config=PlainLoginModule required user_a"], "sasl.jaas.config"),
         ("SASL_PLAINTEXT", ["sasl.enabled.mechanisms=OAUTHBEARER"], "cannot verify OAUTHBEARER tokens"),
         ("SASL_PLAINTEXT", ["sasl.enabled.mechanisms=SCRAM-SHA-256", "sasl.mechanism.inter.broker.protocol=PLAIN"], "needs a username"),
-        ("SASL_PLAINTEXT", ["sasl.enabled.mechanisms=SCRAM-SHA-256", "sasl.mechanism.inter.broker.protocol=OAUTHBEARER"], "with OAUTHBEARER"),
+        (
+            "SASL_PLAINTEXT",
+            ["sasl.enabled.mechanisms=SCRAM-SHA-256", "sasl.mechanism.inter.broker.protocol=OAUTHBEARER"],
+            "with OAUTHBEARER",
+        ),
     ],
 )
 def test_unusable_credentials_prevent_a_start(tmp_path, capsys, protocol, settings, expected):

@@ -91,5 +91,7 @@ def test_schema_has_one_text_when_it_is_laid_out_in_other_ways(text: str) -> Non
 
 
 def test_missing_import_is_named_with_its_place() -> None:
-    with pytest.raises(InvalidSchema, match=r'^line 11, column 65: .* shop.Money, .*"money.proto" is imported, but no reference has this name$'):
+    with pytest.raises(
+        InvalidSchema, match=r'^line 11, column 65: .* shop.Money, .*"money.proto" is imported, but no reference has this name$'
+    ):
         parse(ORDER, {})
