@@ -1,7 +1,7 @@
 """Write COMPATIBILITY.md from the API table: `generate_compatibility.py [--check]`.
 
 Whether an API is served is read off the sources: it has a handler module, or `compatibility.txt` names the path that serves
-it. That file also holds what no source says: what an unserved API waits for, and which tests prove a served one. An API that
+it. That file also holds what no source says: notes, and what an unserved API waits for. An API that
 is neither served nor explained, and a path that does not exist, are errors. With `--check` nothing is written, and a
 difference is an error.
 """
@@ -54,7 +54,6 @@ class Facts:
 
     hot: dict[str, str] = field(default_factory=dict)
     notes: dict[str, str] = field(default_factory=dict)
-    proofs: dict[str, list[str]] = field(default_factory=dict)
     waits_for: dict[str, str] = field(default_factory=dict)
 
 
@@ -79,8 +78,6 @@ def parse_facts(text: str) -> Facts:
                 facts.hot[subject] = value
             case "note":
                 facts.notes[subject] = value
-            case "proof":
-                facts.proofs[subject] = value.split()
             case "later":
                 facts.waits_for.update(dict.fromkeys(named, subject))
             case _:

@@ -1,5 +1,7 @@
 """`combine` against a model that stores every offset."""
 
+import itertools
+
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -22,7 +24,7 @@ def test_highest_count_and_state_win_for_each_offset(batches, start_offset):
     assert [(offset, (count, state)) for first, last, state, count in combined for offset in range(first, last + 1)] == sorted(
         model.items()
     )
-    assert all(a.last_offset + 1 < b.first_offset or a[2:] != b[2:] for a, b in zip(combined, combined[1:], strict=False))
+    assert all(a.last_offset + 1 < b.first_offset or a[2:] != b[2:] for a, b in itertools.pairwise(combined))
 
 
 def test_coordinator_keys():
