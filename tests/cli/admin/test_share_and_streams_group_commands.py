@@ -4,10 +4,13 @@ from __future__ import annotations
 
 import pytest
 
+from odradek.base.error_codes import ErrorCode
+from odradek.broker.handlers import describe_share_group_offsets
 from odradek.cli.group import any_type
 from odradek.cli.main import main
 from odradek.cli.problems import ExitCode
 from odradek.client.errors import OperationTimedOut
+from odradek.coordinator.shard import Refusal
 from tests.broker.groups.test_streams_group_requests import heartbeat
 from tests.broker.share_state.share_wire import ShareWire
 from tests.cli.conftest import SETTINGS, CommandResult
@@ -128,6 +131,53 @@ def test_kafka_streams_groups(node, work, shell, script):
     assert script("streams", "--delete-offsets --group app --all-input-topics").table[-1] == ["orders", "1", "Successful"]
     assert "'foreign-changelog' is not inferred as internal" in script("streams", "--delete --group app --delete-all-internal-topics").out
     assert changelogs() == ["foreign-changelog"]
+
+
+def test_all_groups_of_kafka_consumer_groups_excludes_share_and_streams_groups(node, work, script):
+    work.commit("plain", "orders", {0: 1})
+    join_share(node, "idle-queue").heartbeat("worker", -1)
+    join_streams(node, work, "idle-app")
+    heartbeat(node, streams_beat("idle-app", "thread", -1))
+
+    for action in ("--describe", "--reset-offsets --all-topics --to-latest --execute", "--delete"):
+        printed = script("consumer", f"{action} --all-groups").out
+        assert "plain" in printed
+        assert "idle-" not in printed
+    assert "idle-queue" in script("share", "--list").out.split()
+    assert "idle-app" in script("streams", "--list").out.split()
+
+
+def test_streams_group_that_is_not_in_the_reset_file_keeps_its_internal_topics(node, work, shell, script, tmp_path):
+    for group in ("listed", "unlisted"):
+        join_streams(node, work, group, f"{group}-store-changelog")
+        heartbeat(node, streams_beat(group, "thread", -1))
+    plan = tmp_path / "plan.csv"
+    plan.write_text("listed,orders,0,0\n")
+
+    result = script("streams", f"--reset-offsets --group listed --group unlisted --from-file {plan} --execute --delete-all-internal-topics")
+
+    assert [word for word in shell("topic", "list").out.split() if word.endswith("-store-changelog")] == ["unlisted-store-changelog"]
+    assert "No reset plan for group unlisted found" in result.out
+    work.delete_topic("unlisted-store-changelog")
+
+
+def test_share_group_is_not_reset_while_a_start_offset_is_unavailable(node, shell, script, monkeypatch):
+    join_share(node, "backlog").heartbeat("worker", -1)
+    reset = ("group", "reset-offsets", "backlog", "--topic", "orders", "--yes")
+    shell(*reset, "--to-offset", "1")
+
+    async def one_leader_missing(_, partitions):
+        return {one: Refusal(ErrorCode.LEADER_NOT_AVAILABLE) if one.partition == 0 else 4 for one in partitions}
+
+    with monkeypatch.context() as patch:
+        patch.setattr(describe_share_group_offsets, "_high_watermarks", one_leader_missing)
+        results = [
+            shell(*reset, "--to-current"),
+            script("share", "--reset-offsets --group backlog --all-topics --to-earliest --execute"),
+        ]
+        assert shell("group", "describe", "backlog").code == ExitCode.DONE
+    assert [row[2] for row in shell("group", "describe", "backlog").table[-2:]] == ["1", "1"]
+    assert all("leader" in (result.out + result.err).lower() for result in results)
 
 
 def test_missing_group_is_not_requested_with_apis_that_older_brokers_never_serve(shell, monkeypatch):

@@ -66,11 +66,11 @@ async def group_lags(cluster: ClusterView, groups: Collection[GroupDescription])
     return lags
 
 
-async def share_starts(admin: AdminClient, group_ids: Collection[str]) -> dict[str, CommittedByPartition]:
+async def share_starts(admin: AdminClient, group_ids: Collection[str], *, require_all: bool = False) -> dict[str, CommittedByPartition]:
     """Return the start offsets of share groups as committed offsets."""
     from odradek.client.admin.core.offset_calls import Committed
 
-    starts = (await admin.share_groups.starts(group_ids)).all() if group_ids else {}
+    starts = (await admin.share_groups.starts(group_ids, require_all=require_all)).all() if group_ids else {}
     return {
         group_id: {
             one: Committed(offset=start.offset, leader_epoch=start.leader_epoch, metadata="") for one, start in sorted(found.items())

@@ -140,7 +140,8 @@ async def _plans(
     described_groups = await describe_groups(admin, group_ids)
     shared = [group_id for group_id, group in described_groups.done.items() if group.type == SHARE]
     committed = (await admin.committed_offsets([group_id for group_id in group_ids if group_id not in shared])).all()
-    committed |= await share_starts(admin, shared)
+    # A partition whose start offset cannot be read must not look unused, because --to-current would move it to the end.
+    committed |= await share_starts(admin, shared, require_all=True)
     plans: list[_GroupPlan] = []
     failures: list[CommandFailed] = []
     for group_id in group_ids:

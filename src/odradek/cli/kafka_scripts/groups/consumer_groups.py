@@ -15,6 +15,7 @@ from odradek.cli.kafka_scripts.common.kafka_wording import exception, sentence
 from odradek.cli.kafka_scripts.common.script_options import OptionMistake, Options, OptionTable
 from odradek.cli.kafka_scripts.script import Script
 from odradek.client.admin.admin_client import AdminClient
+from odradek.client.admin.core.group_listing import GroupListing
 from odradek.client.errors import Refused
 
 OPTIONS: Final = OptionTable("""
@@ -35,7 +36,7 @@ OPTIONS: Final = OptionTable("""
 --delete-offsets  delete the committed offsets of --topic
 
 --group ID  the group; can be repeated
---all-groups  every group
+--all-groups  every consumer group
 --topic TOPIC[:0,1]  the topic, or some of its partitions; can be repeated
 --all-topics  every topic that the group has committed offsets for
 
@@ -73,7 +74,9 @@ def run(options: Options) -> int:
             if action == "list":
                 await _list(admin, options, states, types)
                 return 0
-            groups = [one.group_id for one in await admin.list_groups()] if options.has("all-groups") else list(options.values("group"))
+            groups = list(options.values("group"))
+            if options.has("all-groups"):
+                groups = [one.group_id for one in await _consumer_groups(admin)]
             if action == "delete":
                 await _delete(admin, groups)
             elif action == "describe":
@@ -155,9 +158,13 @@ def known(text: str | None, names: Sequence[str], what: str) -> list[str]:
     return [by_lower[part] for part in parts]
 
 
+async def _consumer_groups(admin: AdminClient, states: Sequence[str] = (), types: Sequence[str] = ()) -> list[GroupListing]:
+    # Groups that only commit offsets have no protocol type. Share, streams and Connect groups are not consumer groups.
+    return [one for one in await admin.list_groups(states=states, types=types) if one.protocol_type in ("", "consumer")]
+
+
 async def _list(admin: AdminClient, options: Options, states: Sequence[str], types: Sequence[str]) -> None:
-    # Groups that only commit offsets have no protocol type. Connect and other protocol types are not consumer groups.
-    groups = [one for one in await admin.list_groups(states=states, types=types) if one.protocol_type in ("", "consumer")]
+    groups = await _consumer_groups(admin, states, types)
     if not options.given(("state", "type")):
         for group in groups:
             print(group.group_id)

@@ -171,7 +171,7 @@ async def _reset(admin: AdminClient, group_id: str, options: Options) -> int:
         if missing:
             raise BrokerError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
     else:
-        partitions = sorted((await admin.share_groups.starts([group_id], include_unstarted=True)).single())
+        partitions = sorted((await admin.share_groups.starts([group_id], include_unstarted=True, require_all=True)).single())
     offsets = (await admin.plan_offsets(reset_target(options, group_id, [group_id]), partitions, {})).offsets
     if options.has("execute") and offsets:
         for failure in (await admin.share_groups.set_starts(group_id, offsets)).values():

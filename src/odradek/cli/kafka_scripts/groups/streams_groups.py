@@ -193,11 +193,15 @@ async def _reset(admin: AdminClient, group_ids: Sequence[str], options: Options)
 async def _planned(
     admin: AdminClient, group: StreamsGroupDescription, group_ids: Sequence[str], options: Options
 ) -> dict[TopicPartition, int] | None:
-    """Return the group's new offsets, or None if the options name partitions that the group does not read."""
+    """Return the group's new offsets, or None if the file omits the group or the options name partitions that it does not read."""
     committed = (await admin.committed_offsets([group.group_id])).single()
     target = reset_target(options, group.group_id, group_ids)
     if isinstance(target, ToGiven):
         partitions = list(target.offsets)
+        if not partitions:
+            # Apache Kafka's script still deletes the internal topics, so the group would resume from its old offsets without its state.
+            print(f"\nError: No reset plan for group {group.group_id} found")
+            return None
     elif options.has("all-input-topics"):
         sources = _source_topics(group)
         partitions = [one for one in committed if one.topic in sources]

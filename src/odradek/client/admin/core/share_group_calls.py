@@ -122,7 +122,8 @@ class DescribeShareGroups:
 class FetchShareStarts:
     """Fetches the start offsets of share groups in their initialized partitions."""
 
-    def __init__(self, *, include_unstarted: bool = False) -> None:
+    def __init__(self, *, include_unstarted: bool = False, require_all: bool = False) -> None:
+        self._require_all = require_all
         self._include_unstarted = include_unstarted
         self.lookup = CoordinatorLookup(CoordinatorKind.GROUP)
 
@@ -137,6 +138,10 @@ class FetchShareStarts:
         for group in response.groups:
             if group.error_code != ErrorCode.NONE:
                 api_result.add_error(group.group_id, group.error_code, group.error_message, AT_COORDINATOR)
+                continue
+            failed = next((one for topic in group.topics for one in topic.partitions if one.error_code != ErrorCode.NONE), None)
+            if failed is not None and self._require_all:
+                api_result.add_error(group.group_id, failed.error_code, failed.error_message, AT_COORDINATOR)
                 continue
             api_result.done[group.group_id] = {
                 TopicPartition(topic.topic_name, one.partition_index): ShareStart(
