@@ -282,6 +282,9 @@ class HttpSource(SourceConnector[HttpSourceSettings]):
         start = is_current.index(True) if direction != "IMPLICIT" and any(is_current) else 0
         delivered = set(self._offset.get(_DELIVERED, ())) if "timestamp" in self._pointers else set()
         if self._pointers.keys() != {"timestamp"}:
+            # The server can list a new record before the current one if both have the same timestamp.
+            while start and 0 < len(delivered) < DELIVERED_MAX and self._is_current({"timestamp": items[start - 1][1]["timestamp"]}):
+                start -= 1
             return [item for item in items[start:] if not self._is_current(item[1]) and _digest(item[1]) not in delivered]
         return [
             item

@@ -5,6 +5,7 @@ The client never retries automatically, because an interrupted XADD may have bee
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any, Final
@@ -19,6 +20,8 @@ from odradek.connect.plugin.settings import Password, setting
 DEFAULT_PORT: Final = 6379
 # This connector writes keys and values unchanged, to database 1 by default.
 CACHE_CLASS: Final = "com.github.jcustenborder.kafka.connect.redis.RedisSinkConnector"
+# The server temporarily rejects all writes: it cannot save to its disk, has too few replicas, or is running a script.
+_NO_WRITES: Final = re.compile(r"(?:^|caused error: )(?:MISCONF|NOREPLICAS|BUSY) ")
 
 INERT: Final[Mapping[str, str]] = {
     "redis.pool": "a task opens the connections that it needs, at most two",
@@ -156,4 +159,11 @@ def failure_of(error: Exception) -> OdradekError:
     )  # fmt: skip
     is_passing = isinstance(error, passing) and not isinstance(error, exceptions.AuthenticationError | exceptions.AuthorizationError)
     text = f"Redis: {str(error) or type(error).__name__}"
-    return RetriableError(text) if is_passing else ConnectError(text)
+    return RetriableError(text) if is_passing or _NO_WRITES.search(str(error)) else ConnectError(text)
+
+
+def rejects_command(error: Exception) -> bool:
+    """Whether the server lacks the command or the user lacks a permission, which is not the fault of a record."""
+    from redis import exceptions
+
+    return isinstance(error, exceptions.NoPermissionError) or str(error).lower().startswith("unknown command")

@@ -19,6 +19,7 @@ from odradek.connect.connectors.redis.server import (
     RedisServerSettings,
     failure_of,
     redis_client,
+    rejects_command,
     uses_cache_defaults,
 )
 from odradek.connect.data.errors import DataError
@@ -173,10 +174,10 @@ class RedisSink(SinkConnector[RedisSinkSettings]):
             return dict(zip(keys, await _answered(pipeline.execute()), strict=True))
 
     async def _report(self, rejected: Sequence[tuple[ConnectRecord, Exception]]) -> None:
-        """Report the records that Redis rejected. Raises RetriableError if the server is temporarily unable to write."""
+        """Report the records that Redis rejected. Raises RetriableError or ConnectError if the server is at fault, not the record."""
         for index, (record, error) in enumerate(rejected):
             try:
-                if isinstance(failure := failure_of(error), RetriableError):
+                if isinstance(failure := failure_of(error), RetriableError) or rejects_command(error):
                     raise failure
                 await self.context.report(record, failure)
             except Exception:

@@ -37,9 +37,10 @@ def assume_role_arguments(settings: BucketSettings) -> dict[str, str]:
 
 def credential_provider(settings: BucketSettings) -> Callable[[], Any] | None:
     """A function that the store calls for credentials, and again before they expire. Raises SettingError or Misuse."""
-    arguments = assume_role_arguments(settings)
-    if not arguments:
+    # Validation rejects other providers, but a connector that an earlier release stored keeps using the default credentials.
+    if settings.s3_credentials_provider_class.strip() != ASSUME_ROLE:
         return None
+    arguments = assume_role_arguments(settings)
     try:
         import boto3
     except ImportError as error:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable
 from datetime import UTC, datetime, time, timedelta
 from typing import Any, Final, final
@@ -16,6 +17,8 @@ from odradek.connect.data.record import ConnectRecord
 
 HOUR_MS: Final = 3_600_000
 _DAY: Final = timedelta(days=1)
+# The store rejects control characters in a path.
+_ESCAPED: Final = re.compile(r"[%/\x00-\x1f\x7f]")
 _DAILY: Final = "'year'=YYYY/'month'=MM/'day'=dd"
 
 
@@ -86,4 +89,4 @@ def _field(record: ConnectRecord, path: str) -> Any:
 def _safe(value: object) -> str:
     """Escape a field value so that it cannot traverse into another folder."""
     text = ("true" if value else "false") if isinstance(value, bool) else str(value)
-    return text.replace("%", "%25").replace("/", "%2F") if text not in (".", "..") else text.replace(".", "%2E")
+    return _ESCAPED.sub(lambda found: f"%{ord(found[0]):02X}", text) if text not in (".", "..") else text.replace(".", "%2E")

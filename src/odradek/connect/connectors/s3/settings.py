@@ -114,5 +114,5 @@ UNSUPPORTED: Final[Mapping[str, Unsupported]] = {
     "s3.schema.partition.affix.type": Unsupported("paths do not contain the schema name", ("NONE",)),
     "filename.offset.zero.pad.width": Unsupported("offsets in object names have 10 digits", ("10",)),
     "format.bytearray.extension": Unsupported("the extension is always .bin", (".bin",)),
-    "format.bytearray.separator": Unsupported("values are always separated by a newline"),
+    "format.bytearray.separator": Unsupported("values are always separated by a newline", verbatim="\n"),
 }

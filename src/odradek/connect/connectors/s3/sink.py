@@ -9,12 +9,13 @@ same object and cause no duplicates, unless objects are rotated by wall-clock ti
 
 With such rotation, two tasks can put different records under one name, and a stalled task could replace its successor's object with a
 shorter one. A task therefore overwrites an object only after it has consumed the records again, which a task that has lost the partition
-cannot do.
+cannot do. For an object above `s3.part.size`, the check precedes the upload and needs read permission.
 """
 
 from __future__ import annotations
 
 import asyncio
+import re
 import time
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -38,8 +39,8 @@ from odradek.connect.plugin.errors import ConnectError
 from odradek.tables.object_stores import OBJECT_SCHEMES
 
 OFFSET_DIGITS: Final = 10
-# The response of S3-compatible stores that lack conditional writes.
-_NO_CONDITIONS: Final = "501 Not Implemented"
+# The responses of S3-compatible stores that lack conditional writes.
+_NO_CONDITIONS: Final = re.compile("501 Not Implemented|<Code>NotImplemented</Code>")
 _HEADERS: Final = array_of(struct_of({"key": STRING, "value": OPTIONAL_STRING}))
 
 
@@ -181,7 +182,9 @@ class S3Sink(SinkConnector[S3Settings]):
         must_be_new = is_retry or (self._is_conditional and self._may_overwrite.get(place) != known.first_offset)
         for (topic, folder), rows in known.folders.items():
             parts = (place.topic if self._has_several_topics else topic, str(place.partition), str(rows[0][0].offset).zfill(OFFSET_DIGITS))
-            path = f"{self.settings.topics_dir}/{topic}/{folder}/{self.settings.file_delim.join(parts)}".lstrip("/")
+            path = f"{self.settings.topics_dir}/{topic}/{folder}/{self.settings.file_delim.join(parts)}"
+            # The store rejects empty segments, which result from a slash at either end of `topics.dir` or `path.format`.
+            path = "/".join(filter(None, path.split("/")))
             for (infix, object_format, _), records in zip(self._outputs, zip(*rows, strict=True), strict=True):
                 if await asyncio.to_thread(self._put, path + infix, object_format, records, must_be_new=must_be_new):
                     continue
@@ -208,17 +211,35 @@ class S3Sink(SinkConnector[S3Settings]):
             raise ConnectError(f"{path} cannot be written: {error}") from error
         part_size = self.settings.s3_part_size
         try:
-            if must_be_new:
+            if must_be_new and (len(content) <= part_size or self.context.is_dlq_retry):
                 obstore.put(self._store, path, content, mode="create")
+            elif must_be_new and self._exists(path):
+                # The library has no conditional multipart upload, and a single request for a large object would time out.
+                return False
             else:
                 obstore.put(self._store, path, content, use_multipart=len(content) > part_size, chunk_size=part_size)
         except AlreadyExistsError:
             return False
         except (BaseError, OSError, NotImplementedError) as error:
-            if must_be_new and not self.context.is_dlq_retry and (isinstance(error, NotImplementedError) or _NO_CONDITIONS in str(error)):
+            if (
+                must_be_new
+                and not self.context.is_dlq_retry
+                and (isinstance(error, NotImplementedError) or _NO_CONDITIONS.search(str(error)))
+            ):
                 self._is_conditional = False
                 return self._put(stem, object_format, records, must_be_new=False)
             raise ConnectError(f"{path} was not written: {str(error).strip().splitlines()[0]}") from error
+        return True
+
+    def _exists(self, path: str) -> bool:
+        import obstore
+        from obstore.exceptions import PermissionDeniedError
+
+        try:
+            obstore.head(self._store, path)
+        except (FileNotFoundError, PermissionDeniedError):
+            # S3 returns status 403 for a missing object if the user may not list the bucket.
+            return False
         return True
 
 

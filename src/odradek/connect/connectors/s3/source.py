@@ -139,7 +139,8 @@ class S3Source(SourceConnector[S3SourceSettings]):
         if settings.mode.upper() == "GENERIC":
             rules = _topic_rules(settings)
             topics = {path: next((topic for topic, pattern in rules if pattern.fullmatch(path)), None) for path in sorted(sizes)}
-            return [_Object(topic, None, 0, path, sizes[path], {}) for path, topic in topics.items() if topic]
+            # Empty objects include folder markers, which cannot be fetched under their listed paths.
+            return [_Object(topic, None, 0, path, sizes[path], {}) for path, topic in topics.items() if topic and sizes[path]]
         delimiter = re.escape(settings.file_delim)
         name = re.compile(rf"((?:.*/)?([^/]+){delimiter}(\d+){delimiter}(\d+))(?:\.(keys|headers))?(\.\w+)(?:\.gz)?")
         matches = [found for found in map(name.fullmatch, sizes) if found]
