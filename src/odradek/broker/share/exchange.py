@@ -145,6 +145,10 @@ class Exchange:
                 leaders[name] = self._leaders.get_or_load(session.group_id, topic, name)
             except RequestRefused as refused:
                 self._fetched[name] = PartitionOutcome(refused.code)
+                continue
+            if self._request_epoch == OPEN_EPOCH or session.partitions.get(name):
+                # The partition is new in this session, or its last fetch failed.
+                leaders[name].check_stored_state()
         if leaders:
             demand = Demand(session.member_id, request.max_records, request.batch_size, request.share_acquire_mode == RECORD_LIMIT_MODE)
             bytes_range = (min(request.min_bytes, bytes_max), bytes_max)

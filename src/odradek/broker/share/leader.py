@@ -1,7 +1,7 @@
 """Drives one share partition on the leader of its topic partition: loads its state, stores its transitions, and runs its timer.
 
-Waiting fetches are parked with this object as their key. It is closed for good when the leadership ends, when the share coordinator fences
-it, or when no member of the group has a session here and no work is left. The next fetch then loads the state again.
+Waiting fetches are parked with this object as their key. It is closed for good when the leadership ends, when its stored state has been
+replaced or fenced, or when the group has no session here and no work is left. The next fetch then loads the state again.
 
 Unlike Kafka, a new share partition stores its start offset before it delivers anything. Otherwise a group that starts at `latest` would
 skip the records that arrive between its first fetch and a leader change.
@@ -82,6 +82,7 @@ class SharePartitionLeader:
         self._reader: LogReader | None = LogReader(partition, parts.cold_reads, parts.remote_fetches, self._purgatory, self._wake)
         self._earlier_backoffs = backoffs
         self._state_epoch = 0
+        self._is_checking_state = False
         # The loads, state writes and dead letter writes in progress.
         self._work_count = 0
         self._timer: Parking | None = None
@@ -152,6 +153,25 @@ class SharePartitionLeader:
             if refusal := await written:
                 raise RequestRefused(_client_error(refusal.code))
         return SharePartition(start_offset, stored.batches)
+
+    def check_stored_state(self) -> None:
+        """Close, in the background, if the stored state has been reset or deleted since it was loaded.
+
+        A session can outlive its member, and keep this in memory while the group is empty. Fencing does not cover that case: an idle
+        share partition writes nothing, and a recreated group uses the same state epochs again.
+        """
+        if self.state is not None and not self._is_checking_state:
+            self._is_checking_state = True
+            self._parts.persister.spawn(self._check_stored_state())
+
+    async def _check_stored_state(self) -> None:
+        try:
+            stored = (await self._parts.persister.summarize([self.key]))[self.key]
+        finally:
+            self._is_checking_state = False
+        # Loading stores a start offset, so state without one has been replaced.
+        if not isinstance(stored, Refusal) and (stored.state_epoch != self._state_epoch or stored.start_offset == UNSET):
+            self.close()
 
     def check_leadership(self) -> None:
         """Close if this node has stopped leading the partition, or if another node may have led it in between."""

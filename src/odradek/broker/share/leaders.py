@@ -1,8 +1,7 @@
 """The share sessions and share partitions of one broker (`SharePartitionManager`).
 
-A share partition is in memory only while a member of its group has a session here or a write is in progress. Its offsets can be reset only
-while the group is empty, so the next member finds the new state. Memory is therefore bounded by the sessions, the partitions that this
-broker leads, and each group's in-flight limit.
+A share partition is in memory only while its group has a session here or a write is in progress. Memory is therefore bounded by the
+sessions, the partitions that this broker leads, and each group's in-flight limit.
 """
 
 from __future__ import annotations
