@@ -105,3 +105,13 @@ def test_unavailable_registry_is_retriable(registry, name):
     with pytest.raises(RetriableError):
         impatient.read("t", data, ())
     assert impatient.read("t", data, ())[0] == {"n": 1}
+
+
+@pytest.mark.parametrize("name", FORMATS)
+def test_decimal_is_written_with_the_scale_of_the_latest_version(registry, name):
+    converter(name, registry).write("t", {"price": Decimal("0.05")}, struct_of({"price": decimal_schema(2)}), [])
+    latest, schema = converter(name, registry, {"use.latest.version": "true"}), struct_of({"price": decimal_schema(4)})
+
+    assert latest.read("t", latest.write("t", {"price": Decimal("1.5000")}, schema, []), ())[0] == {"price": Decimal("1.5")}
+    with pytest.raises(DataError):
+        latest.write("t", {"price": Decimal("1.2345")}, schema, [])

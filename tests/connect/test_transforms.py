@@ -347,3 +347,16 @@ def test_one_field_can_become_two_headers():
 def test_timestamp_converter_passes_structs_without_the_field():
     found = changed(ConnectRecord("t", ROW, value_schema=ORDER), "TimestampConverter$Value", field="at", target_type="unix")
     assert (found.value, found.value_schema) == (ROW, ORDER)
+
+
+@pytest.mark.parametrize("type_", ["MaskField$Value", "ValueToKey"])
+def test_empty_list_of_fields_is_rejected(type_: str) -> None:
+    with pytest.raises(SettingError, match="fields"):
+        changed(ConnectRecord("t", ROW), type_, fields="")
+
+
+def test_infinite_date_is_not_converted_as_unix_time() -> None:
+    value, schema = {"day": logical.INFINITE_DATES["infinity"]}, struct_of({"day": logical.DATE})
+
+    with pytest.raises(DataError, match="infinite"):
+        value_after(value, schema, "TimestampConverter", field="day", target_type="string", format="yyyy-MM-dd")

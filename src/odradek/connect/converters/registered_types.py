@@ -12,7 +12,7 @@ from decimal import Decimal
 from typing import Any, Final, NamedTuple, final
 
 from odradek.connect.data.errors import DataError
-from odradek.connect.data.logical_types import DATE_NAME, DECIMAL_NAME, TIME_NAME, as_base, scale_of
+from odradek.connect.data.logical_types import DATE_NAME, DECIMAL_NAME, TIME_NAME, as_base, as_logical, scale_of
 from odradek.connect.data.schema import Field, Schema, replace_schema
 from odradek.serde import registered_schema
 from odradek.serde.bounded_cache import BoundedCache
@@ -108,6 +108,10 @@ def _present(schema: Schema, registered: Schema) -> Retyped | None:
         if schema.type == "array":
             return Retyped(container, lambda value: [item.change(one) for one in value])
         return Retyped(container, lambda value: {key: item.change(one) for key, one in value.items()})
+    if schema.name == registered.name == DECIMAL_NAME and scale_of(schema) != scale_of(registered):
+        # The bytes of a decimal omit its scale, so a reader applies the registered one.
+        rescaled = replace_schema(schema, parameters=registered.parameters, default=None)
+        return Retyped(rescaled, lambda value: as_logical(rescaled, as_base(rescaled, value)))
     change = None if registered.name is not None else _conversion(schema, registered.type)
     return None if change is None else Retyped(Schema(type=registered.type, is_optional=schema.is_optional), change)
 

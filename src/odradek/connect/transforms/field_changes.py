@@ -164,6 +164,8 @@ class MaskField(PartChange):
     settings_class: ClassVar = MaskFieldSettings
 
     def __init__(self, settings: MaskFieldSettings) -> None:
+        if not settings.fields:
+            raise SettingError("fields must name at least one field to mask")
         self.needs_defaults = settings.replace_null_with_default
         self._masked = frozenset(settings.fields)
         self._replacement = settings.replacement

@@ -6,6 +6,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any, ClassVar, final
 
+from odradek.base.errors import SettingError
 from odradek.connect.data.errors import DataError
 from odradek.connect.data.record import ConnectRecord
 from odradek.connect.data.schema import Field, Schema, replace_schema, struct_of
@@ -87,6 +88,8 @@ class ValueToKey:
     settings_class: ClassVar = ValueToKeySettings
 
     def __init__(self, settings: ValueToKeySettings) -> None:
+        if not settings.fields:
+            raise SettingError("fields must name at least one field, or all records would have the same key")
         self._names = settings.fields
         self._uses_defaults = settings.replace_null_with_default
         self._schemas = BySchema(lambda schema: struct_of({name: schema_of_field(schema, name) for name in self._names}))

@@ -66,15 +66,19 @@ class TimestampConverter(PartChange):
         if part.value is None:
             return Part(None, schema)
         if not self._name:
-            return Part(self._converted(part.value), schema)
+            return Part(self._converted(part.value, part.schema), schema)
         fields = fields_in(part, "TimestampConverter")
         if schema is not None and self._name not in schema.by_name:
             return Part(fields, schema)
-        return Part({**fields, self._name: self._converted(fields.get(self._name))}, schema)
+        return Part(
+            {**fields, self._name: self._converted(fields.get(self._name), part.schema and part.schema.by_name[self._name])}, schema
+        )
 
-    def _converted(self, value: Any) -> Any:
+    def _converted(self, value: Any, schema: Schema | None) -> Any:
         if value is None:
             return None
+        if isinstance(value, int) and schema is not None and schema.name in _KNOWN_NAMES:
+            raise DataError("TimestampConverter cannot convert an infinite date or timestamp")
         moment = self._moment(value)
         match self._target:
             case "string":

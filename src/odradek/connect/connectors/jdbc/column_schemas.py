@@ -21,6 +21,8 @@ UNCONSTRAINED_SCALE: Final = 127
 UNCONSTRAINED_PRECISION: Final = 1_000
 # Avro and Parquet provide for at least this precision unless the schema declares a larger one.
 _DEFAULT_PRECISION: Final = 38
+# A double rounds some integers beyond this one.
+_DOUBLE_INTEGER_MAX: Final = 1 << 53
 _EXACT: Final = Context(prec=150_000)
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 _BY_PYTHON_TYPE: Final[Mapping[type, Schema]] = {
@@ -48,7 +50,7 @@ def _present(column_type: Any, numeric_mapping: str, *, is_sqlite: bool) -> Sche
         return (INT16, INT32, INT64, INT64)[size + is_widened]
     if isinstance(column_type, sqlalchemy.Numeric):
         if is_sqlite and column_type.scale is None:
-            return FLOAT64  # which is what SQLite stores
+            return FLOAT64  # which is how SQLite stores fractions. For long integers, see `struct_value`.
         digits = None if column_type.precision is None else (column_type.precision, column_type.scale or 0)
         return numeric_schema(digits, numeric_mapping)
     if isinstance(column_type, mysql.TINYBLOB | mysql.MEDIUMBLOB | mysql.LONGBLOB):
@@ -76,7 +78,7 @@ def numeric_schema(digits: tuple[int, int] | None, numeric_mapping: str) -> Sche
 
 
 def struct_value(value: Any, schema: Schema, values: ColumnValues) -> Any:
-    """A driver's value as its schema requires. Some of MySQL's values need another schema, which `schema_of_value` returns.
+    """A driver's value as its schema requires. Some values need another schema, which `schema_of_value` returns.
 
     Raises:
         ValueError: the schema cannot hold the value.
@@ -94,6 +96,8 @@ def struct_value(value: Any, schema: Schema, values: ColumnValues) -> Any:
             return Decimal(found)
         case "int64" if isinstance(found, Decimal):
             return int(found)
+        case "float64" if type(found) is int and abs(found) > _DOUBLE_INTEGER_MAX:
+            return Decimal(found)
         case "float64":
             return float(found)
         case "boolean":
@@ -106,10 +110,16 @@ def struct_value(value: Any, schema: Schema, values: ColumnValues) -> Any:
 
 
 def schema_of_value(value: Any, schema: Schema) -> Schema:
-    """The column's schema, except for a BIGINT UNSIGNED beyond int64, and for the text of a zero date or of a TIME outside one day."""
-    if isinstance(value, Decimal) and schema.type == "int64":
+    """The column's schema, unless it cannot hold the value.
+
+    In MySQL, such values are a BIGINT UNSIGNED beyond int64, a zero date, and a TIME outside one day. In SQLite, they are a long integer
+    in a NUMERIC column, and a fraction or text in an INTEGER column.
+    """
+    if isinstance(value, Decimal) and schema.type in ("int64", "float64"):
         return decimal_schema(0, is_optional=schema.is_optional)
-    if isinstance(value, str) and schema.name in LOGICAL_NAMES:
+    if isinstance(value, float) and schema.type == "int64":
+        return Schema(type="float64", is_optional=schema.is_optional)
+    if isinstance(value, str) and (schema.name in LOGICAL_NAMES or schema.type in ("int64", "float64")):
         return Schema(type="string", is_optional=schema.is_optional)
     return schema
 

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Callable, Mapping
+from decimal import Decimal
+from functools import cache
 from typing import TYPE_CHECKING, Any, Final, final
 
 from odradek.connect.connectors.debezium_types import VARIABLE_SCALE_DECIMAL
@@ -86,6 +88,11 @@ class Database:
         if isinstance(column["type"], sqlalchemy.JSON):
             column["type"] = sqlalchemy.JSON(none_as_null=True)
 
+    def _adjust_written_column(self, inspector: object, table: object, column: dict[str, Any]) -> None:
+        self._adjust_column(inspector, table, column)
+        if self.kind == "sqlite" and isinstance(column["type"], sqlalchemy.Numeric) and not isinstance(column["type"], sqlalchemy.Float):
+            column["type"] = _sqlite_numeric()
+
     def table(self, connection: Connection, schema: str | None, name: str) -> Table | None:
         """The cached definition of a table; None if it does not exist."""
         found = self._tables.get((schema, name))
@@ -99,7 +106,7 @@ class Database:
 
     def _reflected(self, connection: Connection, schema: str | None, name: str) -> Table:
         if self.kind != "postgresql":
-            listeners = [("column_reflect", self._adjust_column)]
+            listeners = [("column_reflect", self._adjust_written_column)]
             return sqlalchemy.Table(name, sqlalchemy.MetaData(), schema=schema, autoload_with=connection, listeners=listeners)
         # PostgresWriter resolves the types, of which SQLAlchemy knows only some.
         qualified = ".".join(quoted(part) for part in (schema, name) if part)
@@ -200,6 +207,33 @@ class Database:
         if not is_passing(error):
             return error
         return RetriableError(f"the database {self.shown} cannot be used now: {reason_of(error)}")
+
+
+@cache
+def _sqlite_numeric() -> Any:
+    """A NUMERIC that keeps 64-bit integers exact, as SQLite can. SQLAlchemy's own type passes every number through a float."""
+
+    class SqliteNumeric(sqlalchemy.types.UserDefinedType[Decimal]):
+        cache_ok = True
+
+        @property
+        def python_type(self) -> type[Decimal]:
+            return Decimal
+
+        def get_col_spec(self, **_: Any) -> str:
+            return "NUMERIC"
+
+        def bind_processor(self, dialect: Any) -> Any:
+            return _sqlite_number
+
+    return SqliteNumeric()
+
+
+def _sqlite_number(number: Decimal | None) -> int | float | None:
+    if number is None:
+        return None
+    is_integer = number.is_finite() and -(1 << 63) <= number < 1 << 63 and number == int(number)
+    return int(number) if is_integer else float(number)
 
 
 def is_passing(error: Exception) -> bool:

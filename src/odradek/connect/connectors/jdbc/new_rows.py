@@ -90,7 +90,9 @@ class NewRows:
             self._moment = moments[0] if len(moments) == 1 else sqlalchemy.func.coalesce(*moments)
         if moments and is_sqlite:
             # SQLite stores timestamps as text in several formats, so SQLite itself must normalize and round them.
-            self._moment = sqlalchemy.func.strftime(_SQLITE_FORMAT, self._moment, type_=sqlalchemy.String())
+            stored = self._moment
+            self._moment = sqlalchemy.func.strftime(_SQLITE_FORMAT, stored, type_=sqlalchemy.String())
+            self._unreadable = everything.where(stored != sqlalchemy.literal_column("''"), self._moment.is_(None)).exists().select()
             self._everything = everything.add_columns(self._moment.label(_ROUNDED))
 
     def after(self, connection: Connection, position: Position) -> tuple[list[tuple[Row, Position]], bool]:
@@ -103,6 +105,12 @@ class NewRows:
         order = ([self._moment] if self._moments else []) + ([] if self._number is None else [self._number])
         # One more row shows whether the batch would separate rows with the same position.
         found = self._fetched(connection, statement.where(self._is_after(position)).order_by(*order).limit(self._count_max + 1))
+        # A column of Unix times matches no condition, so the task would run without ever reading a row.
+        if not found and self._is_sqlite and self._moments and position.timestamp is None and connection.scalar(self._unreadable):
+            raise ConnectError(
+                f"the timestamp column {self._moments[0].name} has a value that is not in ISO 8601: "
+                "convert it in a query or a view, for example with datetime(COLUMN, 'unixepoch')"
+            )
         has_more = len(found) > self._count_max
         if has_more:
             # Defer the rows of the last position to the next batch, or fetch all of them if there are no others.
@@ -152,13 +160,15 @@ class NewRows:
         found: list[tuple[Row, Position]] = []
         for raw in connection.execute(statement):
             row = self._decode(raw)
-            number = None if self._number is None else self._number_of(row)
+            number = None if self._number is None else self._number_of(row, connection.dialect.name)
             found.append((row, Position(number, self._moment_of(row, raw) if self._moments else None)))
         return found
 
-    def _number_of(self, row: Row) -> int:
+    def _number_of(self, row: Row, dialect: str) -> int:
         found = row[self._number.name]
-        if isinstance(found, float | Decimal) and found != int(found):
+        # Text sorts "10" before "9", which would skip rows. PostgreSQL rejects the comparison, except for types such as `oid`.
+        is_text = isinstance(found, str | bytes) and dialect != "postgresql"
+        if is_text or (isinstance(found, float | Decimal) and found != int(found)):
             raise ConnectError(f"the incrementing column {self._number.name} has a value that is not an integer")
         return int(found)
 

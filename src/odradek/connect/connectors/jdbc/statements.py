@@ -9,6 +9,7 @@ from odradek.connect.connectors.jdbc.library import mysql, sqlalchemy, sqlite
 from odradek.connect.connectors.jdbc.postgres_writer import PostgresWriter
 from odradek.connect.connectors.jdbc.rows import Row
 from odradek.connect.connectors.jdbc.values import ColumnValues
+from odradek.connect.data.errors import DataError
 from odradek.connect.plugin.errors import ConnectError
 
 if TYPE_CHECKING:
@@ -46,6 +47,8 @@ class Statements:
         self, connection: Connection, table: Table, names: Mapping[str, str], rows: Sequence[Row], mode: str, fields: Sequence[str]
     ) -> int:
         keys, rest = [names[field] for field in rows[0].keys], [names[field] for field in fields]
+        if len(set(rest)) < len(rest):
+            _check_shared_columns(names, rows, fields)
         content = [self._content(connection, table, names, row, fields) for row in rows]
         if mode != "insert":
             # Only the last record for a key matters, and one statement must not change a row twice. The last records keep their order,
@@ -84,6 +87,16 @@ class Statements:
             of_mysql = mysql.insert(table)
             return of_mysql.on_duplicate_key_update({name: _inserted(of_mysql, name) for name in rest or keys})
         raise ConnectError(f"insert.mode=upsert is not supported for {self._dialect.name}; use insert or update")
+
+
+def _check_shared_columns(names: Mapping[str, str], rows: Sequence[Row], fields: Sequence[str]) -> None:
+    """Raises DataError if one field would overwrite the value of another."""
+    for row in rows:
+        by_column: dict[str, Any] = {}
+        for field in fields:
+            value = (row.values or {})[field]
+            if by_column.setdefault(names[field], value) != value:
+                raise DataError(f"several fields differ only in case and map to the column {names[field]}: rename or omit one")
 
 
 def _inserted(statement: Any, name: str) -> Any:
