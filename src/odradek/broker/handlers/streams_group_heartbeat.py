@@ -12,6 +12,7 @@ from odradek.broker.handlers.streams_topics import create_internal_topics
 from odradek.broker.requests.context import RequestContext
 from odradek.controller.topic_names import GROUP_METADATA_TOPIC, abbreviated, is_internal_topic, topic_name_complaint
 from odradek.coordinator.group.streams.streams_groups import StreamsGroups, TopicsMissing
+from odradek.coordinator.shard import Payload
 from odradek.protocol.messages.streams_group_heartbeat import StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse, Topology
 from odradek.security.acl import AclOperation, ResourceKind
 
@@ -29,9 +30,10 @@ async def handle(node: Node, request: StreamsGroupHeartbeatRequest, context: Req
     result = await node.groups.ask(
         request.group_id, lambda shard, ticket, now: shard.of_type(StreamsGroups).heartbeat(ticket, request, caller, now)
     )
-    if isinstance(result, TopicsMissing):
-        await create_internal_topics(node, request.group_id, result, context)
-        return result.response
+    if isinstance(result, Payload):
+        missing = cast(TopicsMissing, result.value)
+        await create_internal_topics(node, request.group_id, missing, context)
+        return missing.response
     return cast(StreamsGroupHeartbeatResponse, result)
 
 

@@ -20,7 +20,6 @@ from odradek.cli.problems import CommandFailed
 LIBRARIES: Final = ("starlette", "uvicorn")
 PORT_DEFAULT: Final = 8081
 TOPIC_DEFAULT: Final = "_schemas"
-GROUP_SETTING: Final = "schema.registry.group.id"
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:

@@ -8,11 +8,11 @@ import gc
 import ssl
 from collections.abc import Callable
 from pathlib import Path
+from typing import Final
 
 from odradek.base.errors import StartRefused
 from odradek.cli.node.run import print_line
 from odradek.cli.problems import ExitCode
-from odradek.cli.registry.run import GROUP_SETTING
 from odradek.registry.leadership import GROUP_DEFAULT, ElectionSettings
 from odradek.registry.registry import Rules
 from odradek.registry.schemas_topic import TopicSettings
@@ -22,6 +22,8 @@ from odradek.schema.formats import parse
 from odradek.web.limits import Limits
 from odradek.web.login import UserFile
 from odradek.web.serving import ServerAddress, TlsFiles, stopped_by_signal
+
+GROUP_SETTING: Final = "schema.registry.group.id"
 
 
 def run_registry(options: argparse.Namespace, on_serving: Callable[[str], None] | None = None) -> int:

@@ -154,6 +154,7 @@ def test_repartition_topic_takes_the_count_of_its_copartition_group():
 
     result = scenario.join("a", topology)
 
+    result = result.value
     assert isinstance(result, TopicsMissing)
     assert {topic.name: topic.partitions for topic in result.topics} == {"first": 6, "second": 6, "joined": 6}
 

@@ -29,7 +29,7 @@ from odradek.coordinator.group.streams.request_checks import check_request
 from odradek.coordinator.group.streams.sessions import StreamsSessions
 from odradek.coordinator.group.streams.status import StatusCode
 from odradek.coordinator.group.streams.topology import InternalTopic, Topology
-from odradek.coordinator.shard import Moment, Outcome, Result, Ticket
+from odradek.coordinator.shard import Moment, Outcome, Payload, Ticket
 from odradek.metadata.delta import MetadataDelta
 from odradek.protocol.internal_records.group import StreamsGroupMetadataKey
 from odradek.protocol.message import Message
@@ -40,7 +40,7 @@ TOO_LARGE = "The group's topology or assignment exceeds max.message.bytes of __c
 
 
 @final
-class TopicsMissing(Result):
+class TopicsMissing:
     """A heartbeat response of a group whose internal `topics` the broker should create. `interval_ms` is the normal heartbeat interval."""
 
     __slots__ = ("creation", "interval_ms", "response", "topics")
@@ -67,7 +67,7 @@ class StreamsGroups:
     # Requests
 
     def heartbeat(self, ticket: Ticket, request: StreamsGroupHeartbeatRequest, caller: Caller, now: Moment) -> Outcome:
-        """Respond with a StreamsGroupHeartbeatResponse, or with `TopicsMissing`."""
+        """Respond with a StreamsGroupHeartbeatResponse, or with a `Payload` of `TopicsMissing`."""
         try:
             check_request(request)
             if request.member_epoch == LEAVE_EPOCH:
@@ -121,7 +121,7 @@ class StreamsGroups:
         missing = configured.missing_topics
         return Outcome(
             records + heartbeat.records,
-            [(ticket, TopicsMissing(response, missing, group.topic_creation, usual_ms) if missing else response)],
+            [(ticket, Payload(TopicsMissing(response, missing, group.topic_creation, usual_ms)) if missing else response)],
             if_too_large=lambda _: Outcome.refusal(ticket, ErrorCode.UNKNOWN_SERVER_ERROR, TOO_LARGE),
         )
 
