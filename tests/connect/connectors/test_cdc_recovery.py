@@ -12,8 +12,10 @@ import pymysql
 import pytest
 
 from odradek.client.producer.producer import Producer
+from odradek.connect.connectors.jdbc.rows import _PLACEHOLDERS
 from odradek.connect.connectors.mysql_changes.source import MySqlChanges
 from odradek.connect.connectors.postgres_changes.source import PostgresChanges
+from odradek.connect.converters.json_converter import JsonConverter, JsonSettings, LenientValues
 from odradek.connect.plugin.errors import ConnectError, RetriableError
 from odradek.connect.plugin.harness import SourceRun, try_source
 from odradek.connect.plugin.settings import settings_from
@@ -183,6 +185,10 @@ def test_excluding_a_table_inside_a_transaction_loses_no_rows_of_other_tables(sh
         ("DECIMAL(65, 30)", "-1.000000000000000000000000000001", Decimal("-1.000000000000000000000000000001")),
         ("DECIMAL(14, 10)", "-0.0000000001", Decimal("-1e-10")), ("VARBINARY(15)", "0xAEE1BD", b"\xae\xe1\xbd"),
         ("VARCHAR(5) CHARACTER SET ascii", "0x61E9", "a?"), ("ENUM('a', 'b') CHARACTER SET binary", "'b'", "b"),
+        ("VARCHAR(5) CHARACTER SET sjis", "0x815F5C", "\\\\"), ("VARCHAR(5) CHARACTER SET ujis", "0xA1C05C", "\\\\"),
+        ("CHAR(2) CHARACTER SET cp866", "0xFCFD", "\u207f\xb2"), ("CHAR(2) CHARACTER SET greek", "0xA1A2", "\u02bd\u02bc"),
+        ("CHAR(1) CHARACTER SET hebrew", "0xAF", "\u203e"), ("CHAR(1) CHARACTER SET koi8u", "0x95", "\u2022"),
+        ("SET('', 'a')", "3", "a"), ("SET('a', '', 'b')", "7", "a,,b"),
         (r"ENUM('é\n\\n', 'b') CHARACTER SET latin1", "1", "é\n\\n"),
     ],
 )  # fmt: skip
@@ -213,6 +219,49 @@ def test_heartbeats_that_queued_up_do_not_delay_a_change(shop):
         poll()
         shop.sql("DO SLEEP(0.5)", "INSERT INTO t VALUES (1)")
         assert events([record for _ in range(10) for record in poll()]) == [("c", {"id": 1})]
+
+
+def with_unread_partition(shop, *statements):
+    """The partition `t` of `p` has an unread row when the statements run."""
+    shop.sql("CREATE TABLE p (id INT PRIMARY KEY, secret TEXT, card TEXT) PARTITION BY RANGE (id)", "CREATE TABLE t PARTITION OF p DEFAULT")
+    shop.sql("CREATE TABLE u (LIKE p)", "INSERT INTO u VALUES (0)")
+    shop.read(1)
+    shop.sql("INSERT INTO p VALUES (1, 's', '4000')", *statements)
+
+
+@only_postgres
+@pytest.mark.parametrize("removal", ["DROP TABLE t", "DROP TABLE p", "ALTER TABLE p DETACH PARTITION t"])
+def test_a_former_partition_keeps_the_column_rules_of_its_parent(shop, removal, caplog):
+    shop.configure(column_exclude_list=f"{shop.name}.p.secret", column_mask_with_3_chars=rf"{shop.name}\.p\.card")
+    with_unread_partition(shop, "INSERT INTO u VALUES (2, 'a', 'b')", removal, "ALTER TABLE u ADD note TEXT", "TRUNCATE u")
+    assert events(shop.read(2)) == [("c", {"id": 1, "card": "***"}), ("c", {"id": 2, "secret": "a", "card": "b"})]
+    assert "columns of a former partition were hidden" in caplog.messages
+    if "DETACH" in removal:
+        shop.sql("INSERT INTO t VALUES (3, 'c', 'd')")
+        assert events(shop.read(1)) == [("c", {"id": 3, "secret": "c", "card": "d"})]
+
+
+@only_postgres
+def test_a_dropped_partition_of_an_excluded_table_is_published_only_on_request(shop):
+    shop.configure(table_exclude_list=f"{shop.name}.p")
+    with_unread_partition(shop, "DROP TABLE t")
+    with pytest.raises(ConnectError, match="partition of the excluded table"):
+        shop.read(1)
+    shop.configure(table_include_list=rf"{shop.name}\.t")
+    assert [one.key for one in shop.read(1)] == [{"id": 1}]
+
+
+@only_postgres
+@pytest.mark.parametrize("kind", ["NUMERIC", "NUMERIC(12, 2)", "BYTEA"])
+def test_the_jdbc_sink_recognizes_the_placeholder_of_a_toasted_array(shop, kind):
+    shop.sql(f"CREATE TABLE t (id INT PRIMARY KEY, a {kind}[])", "ALTER TABLE t ALTER a SET STORAGE EXTERNAL")
+    shop.sql(f"INSERT INTO t SELECT 1, array_agg(n::text::{kind}) FROM generate_series(1, 1000) n")
+    shop.read(1)
+    shop.sql("UPDATE t SET id = 1")
+    (update,) = shop.read(1)
+    for converter in (LenientValues(), JsonConverter(JsonSettings())):
+        value, _ = converter.read("t", converter.write("t", update.value, update.value_schema, []), [])
+        assert value["after"]["a"] in _PLACEHOLDERS
 
 
 @contextmanager
@@ -435,6 +484,18 @@ def test_conditions_surrogate_keys_and_bad_signals(shop, caplog):
         records = polled(poll, lambda found: len(rows(found)) >= 5 and is_finished(found))
     assert [(one.topic[-1], one.value["after"]["id"]) for one in rows(records)] == [("u", 1), ("u", 2), ("t", 1), ("t", 5), ("t", 9)]
     assert (caplog.messages.count("a signal was skipped"), caplog.messages.count("an incremental snapshot skipped a table")) == (3, 6)
+
+
+@only_postgres
+def test_a_surrogate_key_that_the_parent_table_excludes_is_rejected(shop, caplog):
+    parent = "CREATE TABLE p (id INT, secret TEXT) PARTITION BY RANGE (id)"
+    with_signals(
+        shop, parent, "CREATE TABLE t PARTITION OF p DEFAULT", "INSERT INTO p VALUES (1, 'x')", column_exclude_list=r".*\.p\.secret"
+    )
+    signal(shop, surrogate_key="secret")
+    with shop.running() as poll:
+        assert rows(polled(poll, is_finished)) == []
+    assert "an incremental snapshot skipped a table" in caplog.messages
 
 
 @both

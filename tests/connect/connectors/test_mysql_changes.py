@@ -103,7 +103,7 @@ def test_an_interrupted_snapshot_resumes_after_its_key(shop):
     shop.sql("CREATE TABLE t (n BIGINT, s VARCHAR(5), PRIMARY KEY (s, n))")
     rows = [(2**62 + n, s) for s in ("a", "B") for n in (-(2**62) + 9, -(2**62) + 10, 0, 1)]
     shop.sql(f"INSERT INTO t VALUES {', '.join(map(str, rows))}")
-    assert [tuple(shop.read(1, keep=1)[0].key.values()) for _ in rows] == rows
+    assert [shop.read(1, keep=1)[0].key for _ in rows] == [{"s": s, "n": n} for n, s in rows]
 
 
 @pytest.mark.parametrize("uses_gtids", [True, False])

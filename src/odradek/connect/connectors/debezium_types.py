@@ -60,6 +60,11 @@ def unavailable_uuid(placeholder: str) -> str:
     return str(uuid.UUID(bytes=md5(placeholder.encode(), usedforsecurity=False).digest(), version=3))
 
 
+def unavailable_decimals(placeholder: str) -> list[dict[str, Any]]:
+    """The placeholder for an array of `VariableScaleDecimal`: one number for each byte, as in an array of integers."""
+    return [variable_scale_struct(Decimal(byte)) for byte in placeholder.encode()]
+
+
 def microseconds_of(value: Any, schema: Schema | None) -> int | None:
     """A date, time, timestamp or duration of Debezium in microseconds; None for any other value."""
     unit_ns = None if schema is None else _UNITS_NS.get(schema.name)

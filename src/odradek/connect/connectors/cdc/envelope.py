@@ -32,7 +32,7 @@ class Column(NamedTuple):
 class Layout(NamedTuple):
     """`columns` is in the order of the values in a row, `field_order` in that of the fields, and `primary_key` in that of the key.
 
-    For `lineage`, see `Selection`.
+    For `lineage` and `former_parents`, see `Selection`.
     """
 
     target: Table
@@ -40,6 +40,7 @@ class Layout(NamedTuple):
     columns: Mapping[str, Column]
     field_order: Sequence[str]
     primary_key: Sequence[str]
+    former_parents: Sequence[Table] = ()
 
 
 class EventField(NamedTuple):
@@ -67,16 +68,17 @@ class ChangeEvents:
         rank = {name: index for index, name in enumerate(layout.field_order)}
         names = sorted(layout.columns, key=lambda name: rank.get(name, len(rank)))
         keys = selection.key_columns(layout.lineage, names) or [name for name in layout.primary_key if name in layout.columns]
+        published = {name for name in names if selection.has_column(layout.lineage, name, layout.former_parents)}
         fields = {}
         for position, (name, kind) in enumerate(layout.columns.items()):
-            if name not in keys and not selection.has_column(layout.lineage, name):
+            if name not in keys and name not in published:
                 continue
             field = EventField(_adjusted(name, settings.field_name_adjustment_mode), position, kind.schema, kind.read)
-            if (mask := selection.mask(layout.lineage, name)) is not None:
+            if (mask := selection.mask([*layout.lineage, *layout.former_parents], name)) is not None:
                 field = _masked(field, mask, kind, f"{self.table}.{name}", is_key=name in keys)
             fields[name] = field._replace(schema=field.schema.as_optional()) if kind.schema.is_optional else field
         self._keys = [fields[name] for name in keys]
-        self._fields = [fields[name] for name in names if selection.has_column(layout.lineage, name)]
+        self._fields = [fields[name] for name in names if name in published]
         if len({one.name for one in fields.values()}) < len(fields):
             raise ConnectError(f"field.name.adjustment.mode gives two columns of {self.table} the same name; use avro_unicode")
 

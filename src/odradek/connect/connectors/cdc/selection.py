@@ -16,6 +16,7 @@ from odradek.connect.connectors.cdc.settings import CdcSettings
 _ASTERISKS: Final = re.compile(r"column\.mask\.with\.(\d{1,6})\.chars")
 _TRUNCATE: Final = re.compile(r"column\.truncate\.to\.(\d{1,9})\.chars")
 _HASH: Final = re.compile(r"column\.mask\.hash\.(v2\.)?([^.]+)\.with\.salt\.(.+)")
+_PLAIN_TABLE: Final = re.compile(r"(?:\(\?i\))?\^?(\w+)\\?\.(\w+)\\?\.")
 _JAVA_STREAM_HEADER: Final = b"\xac\xed\x00\x05"
 _JAVA_SHORT_STRING_MAX: Final = 0xFFFF
 
@@ -67,15 +68,24 @@ class Selection:
         self._masks = [_mask(*one) for one in (*settings.column_masks.items(), *settings.column_hashes.items())]
         self._masks += [_mask(*one) for one in settings.column_truncations.items()]
         self._keys = [_key_rule(rule) for rule in settings.message_key_columns.split(";") if rule.strip()]
+        masked = (*settings.column_masks.values(), *settings.column_hashes.values(), *settings.column_truncations.values())
+        hidden = [*settings.column_exclude_list, *(one for patterns in masked for one in patterns.split(","))]
+        self.hides_data = bool(hidden or excluded or settings.table_exclude_list)
+        # The tables that column exclusions and masks name without a wildcard.
+        self.tables_with_rules = [Table(0, found[1], found[2]) for one in hidden if (found := _PLAIN_TABLE.match(one.strip()))]
 
     def target(self, lineage: Sequence[Table]) -> Table | None:
         """The table whose topic receives the rows of `lineage[0]`; None if they are not captured."""
         if self.is_signal_table(lineage[0]):
             return lineage[0]
-        if any(self._excluded_schemas.fullmatch(one.schema) or self._excluded_tables.fullmatch(str(one)) for one in lineage):
+        if any(map(self.excludes_table, lineage)):
             return None
         included = [one for one in lineage if self._schemas.fullmatch(one.schema) and self._tables.fullmatch(str(one))]
         return included[-1 if self.prefers_root else 0] if included else None
+
+    def excludes_table(self, table: Table) -> bool:
+        """Whether an exclude list matches the table or its schema."""
+        return bool(self._excluded_schemas.fullmatch(table.schema) or self._excluded_tables.fullmatch(str(table)))
 
     def is_signal_table(self, table: Table) -> bool:
         """Whether the table is `signal.data.collection`, which is captured whatever the patterns are."""
@@ -89,10 +99,13 @@ class Selection:
         """Whether a snapshot reads a table that is captured."""
         return not self.is_signal_table(lineage[0]) and any(self._snapshot_tables.fullmatch(str(one)) for one in lineage)
 
-    def has_column(self, lineage: Sequence[Table], column: str) -> bool:
-        """Whether record values contain the column. A rule for a partitioned table applies to its partitions."""
+    def has_column(self, lineage: Sequence[Table], column: str, former_parents: Sequence[Table] = ()) -> bool:
+        """Whether record values contain the column. A rule for a partitioned table applies to its partitions.
+
+        `former_parents` are tables that it may have been a partition of. They can only exclude a column.
+        """
         is_included = self.is_signal_table(lineage[0]) or _matches(self._columns, lineage, column)
-        return is_included and not _matches(self._excluded_columns, lineage, column)
+        return is_included and not _matches(self._excluded_columns, [*lineage, *former_parents], column)
 
     def mask(self, lineage: Sequence[Table], column: str) -> Mask | None:
         """The first mask that applies to the column."""

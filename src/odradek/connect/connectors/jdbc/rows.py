@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+from base64 import b64encode
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any, Final, final
 
-from odradek.connect.connectors.debezium_types import UNAVAILABLE_VALUE, unavailable_uuid
+from odradek.connect.connectors.debezium_types import UNAVAILABLE_VALUE, unavailable_decimals, unavailable_uuid
 from odradek.connect.connectors.jdbc.settings import JdbcSinkSettings
 from odradek.connect.converters.json_converter import LenientValues
 from odradek.connect.data.errors import DataError
@@ -16,10 +17,13 @@ from odradek.connect.data.record import ConnectRecord
 from odradek.connect.data.schema import INT32, INT64, STRING, Schema
 
 KAFKA_COLUMNS: Final = ("__connect_topic", "__connect_partition", "__connect_offset")
-# What Debezium sends for an unchanged TOASTed value, by the type of the column.
+_BASE64_PLACEHOLDER: Final = b64encode(UNAVAILABLE_VALUE.encode()).decode()
+# What Debezium sends for an unchanged TOASTed value, by the type of the column. Schemaless JSON has binary values as base64.
 _PLACEHOLDERS: Final = (
     UNAVAILABLE_VALUE, UNAVAILABLE_VALUE.encode(), [UNAVAILABLE_VALUE], [UNAVAILABLE_VALUE.encode()], list(UNAVAILABLE_VALUE.encode()),
-    {UNAVAILABLE_VALUE: UNAVAILABLE_VALUE}, [unavailable_uuid(UNAVAILABLE_VALUE)],
+    {UNAVAILABLE_VALUE: UNAVAILABLE_VALUE}, [unavailable_uuid(UNAVAILABLE_VALUE)], unavailable_decimals(UNAVAILABLE_VALUE),
+    _BASE64_PLACEHOLDER, [_BASE64_PLACEHOLDER],
+    [{**one, "value": b64encode(one["value"]).decode()} for one in unavailable_decimals(UNAVAILABLE_VALUE)],
 )  # fmt: skip
 
 

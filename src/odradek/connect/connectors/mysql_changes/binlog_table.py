@@ -38,6 +38,11 @@ _CODECS: Final = {
 _LATIN1: Final = "".join(bytes([byte]).decode("cp1252", "ignore") or chr(byte) for byte in range(256))
 # An ascii column accepts any byte, and the server returns a question mark for those above 127.
 _CHARACTER_MAPS: Final = {"latin1": _LATIN1, "cp1252": _LATIN1, "ascii": _LATIN1[:128] + "?" * 128}
+# By codec, the code points that Python decodes differently from the server, with those of the server. 0x5C is the backslash.
+_CORRECTIONS: Final = {
+    "shift_jis": {0xFF3C: 0x5C}, "euc_jp": {0xFF3C: 0x5C}, "iso8859-7": {0x2018: 0x2BD, 0x2019: 0x2BC}, "iso8859-8": {0xAF: 0x203E},
+    "koi8-u": {0x2219: 0x2022}, "cp866": {0x2116: 0x207F, 0xA4: 0xB2},
+}  # fmt: skip
 # MariaDB's hidden column for a unique index on a long value.
 _HIDDEN: Final = re.compile(r"DB_ROW_HASH_\d+")
 _ZERO_YEAR: Final = 1900
@@ -171,9 +176,10 @@ def _is_plain(label: str) -> bool:
 def _text(codec: codecs.CodecInfo, data: bytes) -> str | bytes:
     """Invalid text stays bytes, so that it only fails if its column is published."""
     try:
-        return codec.decode(data)[0]
+        text = codec.decode(data)[0]
     except UnicodeDecodeError:
         return data
+    return text.translate(_CORRECTIONS[codec.name]) if codec.name in _CORRECTIONS else text
 
 
 def _date(bits: str) -> date | None:

@@ -79,7 +79,9 @@ def _column(kind: ColumnType, settings: MySqlSettings) -> Column:
             return Column(BYTES, bytes) if encode is None else Column(STRING, encode)
         case "enum" | "set":
             schema = debezium.ENUM if kind.name == "enum" else debezium.ENUM_SET
-            return Column(replace_schema(schema, parameters={"allowed": ",".join(kind.labels)}), str)
+            schema = replace_schema(schema, parameters={"allowed": ",".join(kind.labels)})
+            # The server returns no separator after an empty first member of a set.
+            return Column(schema, str) if kind.name == "enum" else Column(schema, lambda members: members.lstrip(","))
         case "date" | "time" | "datetime":
             return _temporal(kind, is_connect=settings.time_precision_mode.lower() == "connect")
         case "timestamp":

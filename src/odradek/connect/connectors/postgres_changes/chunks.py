@@ -52,6 +52,11 @@ class PostgresChunks:
             layout = self._tables.snapshot_layout(connection, captured)
             if unknown := [name for name in keys.key if name not in layout.columns]:
                 raise UnreadableTable(f"the log has no column {', '.join(unknown)}")
+            selection, lineage = self._tables.selection, layout.lineage
+            # The rule can be that of a parent table or of a partition, which the signal does not name.
+            for name in keys.key:
+                if name not in layout.primary_key and (not selection.has_column(lineage, name) or selection.mask(lineage, name)):
+                    raise UnreadableTable(f"the offsets would reveal the surrogate key {name}, which is excluded or masked")
             indexes = [list(layout.columns).index(name) for name in keys.key]
             builder = self._tables.records(connection, layout)
             rows = [row for batch in self._tables.rows(connection, captured, layout, keys) for row in batch]

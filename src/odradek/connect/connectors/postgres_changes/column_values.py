@@ -37,6 +37,7 @@ _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 _MILLISECOND_DIGITS: Final = 3
 # A `money` value is a 64-bit integer.
 _MONEY_DIGITS: Final = 19
+_BYTE_DIGITS: Final = 3
 
 
 class ColumnReader(NamedTuple):
@@ -207,6 +208,12 @@ def unavailable_value(schema: Schema, placeholder: str) -> Any:
         return placeholder if schema.type == "string" else placeholder.encode() if schema.type == "bytes" and not schema.name else None
     if schema.items.name == debezium.UUID.name:
         return [debezium.unavailable_uuid(placeholder)]
+    if schema.items.name == debezium.VARIABLE_SCALE_DECIMAL.name:
+        return debezium.unavailable_decimals(placeholder)
+    if schema.items.name == logical.DECIMAL_NAME:
+        # Each byte becomes a number, as in an array of integers. A converter may reject one that exceeds the precision.
+        fits = int(schema.items.parameters[logical.PRECISION]) - logical.scale_of(schema.items) >= _BYTE_DIGITS
+        return [Decimal(byte) for byte in placeholder.encode()] if fits else None
     if schema.items.type.startswith(("int", "float")) and schema.items.name not in logical.LOGICAL_NAMES:
         return [float(byte) if schema.items.type.startswith("float") else byte for byte in placeholder.encode()]
     item = unavailable_value(schema.items, placeholder)

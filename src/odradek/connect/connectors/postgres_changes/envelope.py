@@ -40,6 +40,7 @@ class TableLayout(NamedTuple):
     columns: Mapping[str, ColumnType]
     field_order: Sequence[str]
     primary_key: Sequence[str]
+    former_parents: Sequence[Table] = ()
 
 
 @final
@@ -58,7 +59,8 @@ class TableRecords(ChangeEvents):
             columns[name] = Column(schema, read, kind.name in ("text", "varchar", "bpchar", "citext"), kind.length_max)
         # The WAL does not have the order of a primary key, and the keys of earlier releases are in column order.
         key = [name for name in dict.fromkeys((*layout.field_order, *columns)) if name in layout.primary_key]
-        super().__init__(settings, selection, Layout(layout.target, layout.lineage, columns, layout.field_order, key), _SOURCE)
+        shared = Layout(layout.target, layout.lineage, columns, layout.field_order, key, layout.former_parents)
+        super().__init__(settings, selection, shared, _SOURCE)
 
     def source(self, origin: Origin) -> dict[str, Any]:
         """The `source` field of an event."""

@@ -271,7 +271,7 @@ class PostgresChanges(SourceConnector[ChangesSettings]):
                     transaction, position = message, _Position(message.commit_lsn)
                 case Relation():
                     connection = self._replication.connection
-                    layout = self._tables.streaming_layout(connection, message)
+                    layout = self._tables.streaming_layout(connection, message, transaction.transaction_id)
                     self._builders[message.id] = None if layout is None else self._tables.records(connection, layout)
                 case Change() | Truncate():
                     previous = position

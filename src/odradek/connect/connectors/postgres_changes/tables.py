@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import logging
 import re
 from collections.abc import Generator
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, final
@@ -12,11 +13,15 @@ from odradek.connect.connectors.postgres.column_types import TypeCatalog, table_
 from odradek.connect.connectors.postgres.text_format import quoted
 from odradek.connect.connectors.postgres_changes.column_values import ColumnReaders
 from odradek.connect.connectors.postgres_changes.envelope import TableLayout, TableRecords
+from odradek.connect.connectors.postgres_changes.former_parents import possible_parents
 from odradek.connect.connectors.postgres_changes.pgoutput import Relation
 from odradek.connect.connectors.postgres_changes.settings import ChangesSettings
+from odradek.connect.plugin.errors import ConnectError
 
 if TYPE_CHECKING:
     from sqlalchemy import Connection
+
+log = logging.getLogger("odradek.connect")
 
 # Each table that stores rows, followed by its partitioned ancestors.
 _LINEAGES: Final = """
@@ -84,8 +89,8 @@ class Tables:
         lineage = list(dict.fromkeys(one for lineage in captured.lineages for one in lineage))
         return TableLayout(table, lineage, columns, list(columns), _primary_key(connection, table.id))
 
-    def streaming_layout(self, connection: Connection, relation: Relation) -> TableLayout | None:
-        """The columns at the time of a change; None if the table is not captured."""
+    def streaming_layout(self, connection: Connection, relation: Relation, transaction_id: int) -> TableLayout | None:
+        """The columns at the time of a change; None if the table is not captured. Raises ConnectError if that cannot be decided."""
         ancestors = connection.exec_driver_sql(_ANCESTORS, (str(relation.id),))
         lineage = [Table(relation.id, relation.schema, relation.name), *(Table(*row) for row in ancestors)]
         target = self.selection.target(lineage)
@@ -98,7 +103,34 @@ class Tables:
         is_partition = target.id != relation.id
         # The WAL has the key as it was at the time of the change; the table may have been altered or dropped since.
         key = _primary_key(connection, target.id) if is_partition or relation.primary_key is None else relation.primary_key
-        return TableLayout(target, lineage, columns, list(dimensions if is_partition else columns), key)
+        former_parents = self._former_parents(connection, lineage, list(columns), transaction_id)
+        return TableLayout(target, lineage, columns, list(dimensions if is_partition else columns), key, former_parents)
+
+    def _former_parents(self, connection: Connection, lineage: list[Table], columns: list[str], transaction_id: int) -> list[Table]:
+        """The tables whose column rules must also apply, because the change may be that of a partition that has left them since."""
+        selection, table = self.selection, lineage[0]
+        if not selection.hides_data or selection.is_signal_table(table):
+            return []
+        parents = possible_parents(connection, lineage[-1], columns, transaction_id, selection.tables_with_rules)
+        excluded = [str(one) for one in parents if one.id and selection.excludes_table(one)]
+        if excluded and str(table).lower() not in {one.strip().replace("\\", "").lower() for one in self._settings.table_include_list}:
+            raise ConnectError(
+                f"{table} was dropped or detached before its changes were read, and may have been a partition of the excluded table "
+                f"{excluded[0]}. Add it to table.exclude.list to skip the changes, or add its exact name to table.include.list to "
+                "publish them. If that list is empty, add .* too, so that the other tables stay captured."
+            )
+        hidden = [
+            name
+            for name in columns
+            if selection.has_column(lineage, name)
+            and (
+                not selection.has_column(lineage, name, parents)
+                or selection.mask(parents, name) not in (None, selection.mask(lineage, name))
+            )
+        ]
+        if hidden:
+            log.warning("columns of a former partition were hidden", extra={"table": str(table), "columns": ", ".join(hidden)})
+        return parents
 
     def records(self, connection: Connection, layout: TableLayout) -> TableRecords:
         """The builder of a table's records. Raises ConnectError if a mask cannot be applied."""
