@@ -71,6 +71,24 @@ async def test_task_moves_only_after_its_owner_acknowledges(member):
             assert (await assignment_with(second, 1)).active | smaller.active == {("0", 0), ("0", 1)}
 
 
+@pytest.mark.parametrize("is_acknowledged_late", [False, True])
+@in_loop
+async def test_polling_again_does_not_release_the_tasks_of_an_unacknowledged_assignment(member, is_acknowledged_late):
+    async with member() as first:
+        larger = await assignment_with(first, 2)
+        async with member() as second:
+            smaller = await assignment_with(first, 1)
+            await assignment_with(second, 0)
+            await asyncio.sleep(0.3)
+            if is_acknowledged_late:
+                first.acknowledge(larger)
+                await asyncio.sleep(0.2)
+            assert second.poll().active == frozenset()
+
+            first.acknowledge(smaller)
+            await assignment_with(second, 1)
+
+
 @in_loop
 async def test_member_that_stops_polling_loses_its_tasks_and_rejoins(member):
     async with member({"max.poll.interval.ms": 1_000}) as stalled:

@@ -1,7 +1,7 @@
 """The heartbeats of a streams group member, and the state that they maintain (`StreamsGroupHeartbeatRequestManager.java`).
 
 The coordinator reassigns a task as soon as a heartbeat omits it. Every heartbeat therefore lists the tasks that the application runs, and
-also those of the latest assignment, which the application may start while the request is in flight.
+also those that it may have started: the tasks of the latest assignment, and of every assignment that it has polled but not acknowledged.
 """
 
 from __future__ import annotations
@@ -60,8 +60,10 @@ class StreamsHeartbeats:
         self._interval_s = RETRY_S
         self._epoch = JOINING
         self._endpoints_epoch = NO_ENDPOINTS
-        # What the coordinator last sent, what the application last acknowledged, and what it is applying now.
-        self._target = self._applied = self._applying = _NOTHING
+        # What the coordinator last sent, what the application last acknowledged, and what it last polled.
+        self._target = self._applied = self._polled = _NOTHING
+        # The tasks of all assignments that the application has polled since it was last up to date.
+        self._applying = _NOTHING
         # The identity before the member was fenced. Commits keep it until the member has rejoined, so that they are rejected.
         self._fenced_as: GroupMembership | None = None
         self._may_be_member = False
@@ -83,16 +85,23 @@ class StreamsHeartbeats:
         self._polled_s = asyncio.get_running_loop().time()
         if self._target is self._applied:
             return None
-        self._applying = self._target
+        if self._target is not self._polled:
+            applying, target = self._applying, self._target
+            self._polled = target
+            self._applying = StreamsAssignment(
+                active=applying.active | target.active, standby=applying.standby | target.standby, warmup=applying.warmup | target.warmup
+            )
         return self._target
 
     def acknowledge(self, assignment: StreamsAssignment) -> None:
         """The application now runs exactly the tasks of `assignment`."""
         before = self._held()
         self._polled_s = asyncio.get_running_loop().time()
-        self._applied = self._applying = assignment
+        self._applied = assignment
+        if assignment == self._polled:
+            self._applying = assignment
         if assignment.is_lost and self._target.is_lost:
-            self._target = self._applied = self._applying = _NOTHING
+            self._target = self._applied = self._polled = self._applying = _NOTHING
         if assignment.is_lost or self._held() != before:
             self.hurry.set()
 
