@@ -90,6 +90,19 @@ def test_group_commands_on_a_share_group(node, shell):
     assert shell("group", "delete", "workers", "--yes").code == ExitCode.DONE
 
 
+def test_all_topics_includes_share_partitions_without_a_start_offset_unless_the_target_is_relative(node, shell):
+    join_share(node, "partial").heartbeat("worker", -1)
+
+    def reset(*arguments):
+        rows = shell("group", "reset-offsets", "partial", *arguments, "--yes", "-o", "json").rows
+        return {row["partition"]: row["new_offset"] for row in rows}
+
+    assert reset("--topic", "orders:0", "--to-offset", "2") == {0: 2}
+    assert reset("--all-topics", "--to-current") == {0: 2}
+    assert reset("--all-topics", "--shift-by", "1") == {0: 3}
+    assert reset("--all-topics", "--to-earliest") == {0: 0, 1: 0}
+
+
 def test_kafka_share_groups(node, script):
     wire = join_share(node, "queue")
     assert ["queue", "Stable"] in script("share", "--list --state stable").table

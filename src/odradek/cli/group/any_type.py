@@ -66,11 +66,15 @@ async def group_lags(cluster: ClusterView, groups: Collection[GroupDescription])
     return lags
 
 
-async def share_starts(admin: AdminClient, group_ids: Collection[str], *, require_all: bool = False) -> dict[str, CommittedByPartition]:
-    """Return the start offsets of share groups as committed offsets."""
+async def share_starts(
+    admin: AdminClient, group_ids: Collection[str], *, include_unstarted: bool = False, require_all: bool = False
+) -> dict[str, CommittedByPartition]:
+    """Return the start offsets of share groups as committed offsets. The options are those of `admin.share_groups.starts`."""
     from odradek.client.admin.core.offset_calls import Committed
 
-    starts = (await admin.share_groups.starts(group_ids, require_all=require_all)).all() if group_ids else {}
+    if not group_ids:
+        return {}
+    starts = (await admin.share_groups.starts(group_ids, include_unstarted=include_unstarted, require_all=require_all)).all()
     return {
         group_id: {
             one: Committed(offset=start.offset, leader_epoch=start.leader_epoch, metadata="") for one, start in sorted(found.items())

@@ -140,8 +140,10 @@ async def _plans(
     described_groups = await describe_groups(admin, group_ids)
     shared = [group_id for group_id, group in described_groups.done.items() if group.type == SHARE]
     committed = (await admin.committed_offsets([group_id for group_id in group_ids if group_id not in shared])).all()
+    # --all-topics includes a share group's partitions that have no start offset yet, unless the target is relative to that offset.
+    is_absolute = not isinstance(options.target, ToCurrent | ShiftBy)
     # A partition whose start offset cannot be read must not look unused, because --to-current would move it to the end.
-    committed |= await share_starts(admin, shared, require_all=True)
+    committed |= await share_starts(admin, shared, include_unstarted=is_absolute, require_all=True)
     plans: list[_GroupPlan] = []
     failures: list[CommandFailed] = []
     for group_id in group_ids:
@@ -156,7 +158,8 @@ async def _plans(
                 failures.append(await refused_for_members(admin, f'cannot reset group "{group_id}"', error, group))
                 continue
             plan = await _plan(admin, options, group_id, committed[group_id], given)
-            plans.append(_GroupPlan(group_id, committed[group_id], plan, is_share_group=group_id in shared))
+            current = {partition: one for partition, one in committed[group_id].items() if one.offset >= 0}
+            plans.append(_GroupPlan(group_id, current, plan, is_share_group=group_id in shared))
         except (DeadlinePassed, NoBrokerReached):
             raise
         except ClientError as error:
