@@ -15,9 +15,10 @@ from typing import Final, TypeVar, final
 
 from odradek.base.errors import SettingError
 from odradek.config.broker.unknown_names import meant_by
+from odradek.config.client import producer_settings
 from odradek.config.client.admin_settings import ADMIN_SETTINGS
 from odradek.config.client.consumer_settings import CONSUMER_SETTINGS
-from odradek.config.client.producer_settings import PRODUCER_SETTINGS, TRANSACTION_TIMEOUT_MS
+from odradek.config.client.producer_settings import PRODUCER_SETTINGS
 from odradek.config.declaration import INERT, REFUSED, boolean, integer, listing, long, optional_integer, optional_string, password, string
 from odradek.config.setting import Setting
 from odradek.config.settings import Settings
@@ -117,6 +118,7 @@ _UNSUPPORTED: Final = (
     string("built.in.metrics.version", "latest", "there is one version", effect=REFUSED),
     long("log.summary.interval.ms", 120_000, "No summary is logged.", effect=INERT),
 )
+# This collects every Setting in the module's namespace. A client setting that is imported by name would no longer reach its client.
 STREAMS_SETTINGS: Final[Mapping[str, Setting[object]]] = {
     setting.name: setting for setting in (*(one for one in tuple(globals().values()) if isinstance(one, Setting)), *_UNSUPPORTED)
 }
@@ -190,7 +192,7 @@ class StreamsSettings:
             raise SettingError(f"application.server={self[APPLICATION_SERVER]} is not of the form host:port")
         if missing := [name for name in self[RACK_AWARE_TAGS] if name not in self.tags]:
             raise SettingError(f"rack.aware.assignment.tags names {missing[0]}, but client.tag.{missing[0]} is not set")
-        timeout_ms = _checked(PRODUCER_SETTINGS, self.producer("", "id"))[TRANSACTION_TIMEOUT_MS]
+        timeout_ms = _checked(PRODUCER_SETTINGS, self.producer("", "id"))[producer_settings.TRANSACTION_TIMEOUT_MS]
         if self.is_exactly_once and timeout_ms <= self.commit_interval_ms:
             raise SettingError(f"transaction.timeout.ms={timeout_ms} must be greater than commit.interval.ms={self.commit_interval_ms}")
         for consumer in (self.main_consumer("", 1), self.changelog_consumer("restore", ""), self.changelog_consumer("global", "")):

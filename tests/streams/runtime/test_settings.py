@@ -53,6 +53,12 @@ def test_prefixes_select_clients():
     assert (settings.commit_interval_ms, settings[CACHE_BYTES]) == (100, 7)
 
 
+@pytest.mark.parametrize("name", ["transaction.timeout.ms", "producer.transaction.timeout.ms"])
+def test_the_transaction_timeout_reaches_the_producer(name):
+    settings = StreamsSettings("shop", EXACTLY_ONCE | {name: 90_000, "commit.interval.ms": 20_000})
+    assert settings.producer("c", "t")["transaction.timeout.ms"] == 90_000
+
+
 def test_instances_that_share_state_dir_get_separate_directories_and_find_them_again(tmp_path):
     settings, rng = StreamsSettings("shop", {"state.dir": tmp_path}), random.Random(1)
     first, second = StateDirectory(settings, rng), StateDirectory(settings, rng)
