@@ -1,5 +1,6 @@
 """`odradek streams`, with the word count of examples/streams."""
 
+import asyncio
 import json
 import re
 import shutil
@@ -16,6 +17,7 @@ import pytest
 from odradek.cli.problems import CommandFailed
 from odradek.cli.streams import COMMAND
 from odradek.cli.streams.reset_plan import Evidence, plan_topics
+from odradek.client import Admin, TopicPartition
 from odradek.testing import Kafka
 from tests.support.shell_line import run_line
 
@@ -108,6 +110,26 @@ def test_the_first_application_of_the_manual_runs():
     assert json.loads(ran.out)["value"] == 250
 
 
+@pytest.mark.parametrize("application", ["shop", "shop.py"])
+def test_reset_rewinds_an_input_that_is_named_like_a_changelog(application):
+    users = "shop-users-changelog"
+
+    async def commit(bootstrap):
+        async with Admin(bootstrap) as admin:
+            assert not any((await admin.commit_offsets("shop", {TopicPartition(users, 0): 1})).values())
+
+    lines = ["import re", "from odradek.streams import Streams", "app = Streams('shop', {'state.dir': 'state'})"]
+    Path("shop.py").write_text("\n".join([*lines, "app.stream(re.compile('shop-users-.*')).to('out')"]))
+    with Kafka() as kafka:
+        succeeds(f"odradek topic create {users} --partitions 1 -b {kafka.bootstrap}")
+        succeeds(f"odradek produce {users} -b {kafka.bootstrap}", b"ada\n")
+        if application == "shop":
+            asyncio.run(commit(kafka.bootstrap))
+        rows = map(json.loads, succeeds(f"odradek streams reset {application} --yes -o json -b {kafka.bootstrap}").splitlines())
+        assert [(row["action"], row["name"], row["offset"]) for row in rows] == [("rewind", users, 0)]
+        assert users in succeeds(f"odradek topic list -b {kafka.bootstrap}")
+
+
 def test_describe_prints_text_and_mermaid():
     text, chart = map(succeeds, COMMAND.verbs["describe"].examples)
     assert text.startswith("Topologies:")
@@ -146,8 +168,10 @@ def deleted(application_id="shop", group_ids=(), **evidence):
 
 
 def test_reset_deletes_only_topics_that_are_known_to_be_the_applications():
-    assert deleted(group_ids=["shop", "shop-eu"]) == deleted(used=()) == deleted(kept=[AMBIGUOUS]) == OWN
-    assert deleted(used=[AMBIGUOUS]) == deleted(confirmed=[AMBIGUOUS]) == [*OWN, AMBIGUOUS]
+    assert deleted(group_ids=["shop", "shop-eu"]) == deleted(used=OWN) == deleted(kept=[AMBIGUOUS]) == OWN
+    assert deleted(used=()) == OWN[:1]
+    assert deleted(used=(), confirmed=OWN[1:]) == OWN
+    assert deleted(used=[*OWN, AMBIGUOUS]) == deleted(confirmed=[AMBIGUOUS]) == [*OWN, AMBIGUOUS]
     assert deleted("shop-eu") == [AMBIGUOUS]
     assert deleted("shop-eu", ["shop"], used=()) == []
 

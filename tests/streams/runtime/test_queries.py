@@ -16,7 +16,7 @@ from odradek.cli.main import main
 from odradek.client.producer.core.partitioner import partition_of_key
 from odradek.net.http_client import HttpClient
 from odradek.streams import Materialized, Streams, Windowed, hours, session, tumbling
-from odradek.streams.query import InvalidQuery, LocalStore, StoreUnavailable, UnknownStore, model
+from odradek.streams.query import InvalidQuery, LocalStore, StoreUnavailable, UnknownStore, model, server
 from odradek.streams.runtime.status import State
 from tests.streams.runtime.harness import in_loop, roles, until
 
@@ -184,6 +184,17 @@ async def test_typed_keys_global_stores_and_invalid_queries(kafka):
             LocalStore(instance, "missing")
     with pytest.raises(StoreUnavailable, match="NOT_RUNNING"):
         await LocalStore(instance, "rates").get("eur")
+
+
+@in_loop
+async def test_a_public_listener_without_users_serves_no_state(kafka, monkeypatch):
+    monkeypatch.setattr(server, "_is_loopback", lambda host: False)
+    http = Http()
+    await kafka.create()
+    async with table(kafka, http.settings).start() as instance:
+        await instance.wait_until_running()
+        paths = ("/status", "/metrics", "/stores", "/stores/rows", "/stores/rows/partitions", "/local")
+        assert [(await http.get(path))[0] for path in paths] == [200, 200, 403, 403, 403, 403]
 
 
 @in_loop

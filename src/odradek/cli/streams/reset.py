@@ -130,6 +130,7 @@ def _locked_state(directory: Path | None, locks: ExitStack) -> list[LockedDirect
 async def _reset(admin: AdminClient, options: argparse.Namespace, app: _Application, state: list[LockedDirectory]) -> Report:
     counts = {name: len(topic.partitions) for name, topic in (await admin.describe_topics(None)).topics.items()}
     committed = (await admin.committed_offsets([app.id])).all()[app.id]
+    sources = _inputs(app, counts, {one.topic for one in committed})
     topics = plan_topics(
         Evidence(
             application_id=app.id,
@@ -137,12 +138,12 @@ async def _reset(admin: AdminClient, options: argparse.Namespace, app: _Applicat
             group_ids=[group.group_id for group in await admin.list_groups()],
             used=app.internal_topics,
             confirmed=options.internal_topic,
-            kept={*options.keep_topic, *options.input_topic, *app.other_topics},
+            kept={*options.keep_topic, *options.input_topic, *sources, *app.other_topics},
         )
     )
     if unknown := [name for name in (*options.input_topic, *options.keep_topic) if name not in counts]:
         raise CommandFailed(f"the topic {unknown[0]} does not exist")
-    inputs = options.input_topic or _inputs(app, counts, {one.topic for one in committed}) - set(topics.deleted)
+    inputs = options.input_topic or sources
     offsets = await _offsets(admin, options.to, [TopicPartition(name, index) for name in sorted(inputs) for index in range(counts[name])])
     rows = [{"action": "rewind", "name": one.topic, "partition": one.partition, "offset": offset} for one, offset in offsets.items()]
     rows += [{"action": "delete topic", "name": name, "partition": None, "offset": None} for name in topics.deleted]
@@ -155,7 +156,7 @@ async def _reset(admin: AdminClient, options: argparse.Namespace, app: _Applicat
         return report
     if not options.yes:
         print("\n".join([*lines_of(TABLE, _COLUMNS, rows), *report.notes]), file=sys.stderr)
-    if not is_wanted(options, f"Reset {app.id}? Its state cannot be recovered."):
+    if not is_wanted(options, f"Reset {app.id} on {options.bootstrap}? Its state cannot be recovered."):
         return not_wanted()
     # The prompt may have waited for a long time.
     if await _check_inactive(admin, app.id) == STREAMS:
@@ -175,7 +176,8 @@ async def _reset(admin: AdminClient, options: argparse.Namespace, app: _Applicat
 
 def _inputs(app: _Application, existing: Collection[str], committed: Collection[str]) -> set[str]:
     if app.internal_topics is None:
-        return {name for name in committed if name in existing and not looks_internal(app.id, name)}
+        # An application commits no offsets for its own changelogs, so such a topic is an input whatever its prefix.
+        return {name for name in committed if name in existing and (name.endswith("-changelog") or not looks_internal(app.id, name))}
     matching = {name for name in existing if not name.startswith("__") and any(pattern.fullmatch(name) for pattern in app.patterns)}
     return (matching | app.inputs.intersection(existing)) - app.internal_topics
 

@@ -17,6 +17,8 @@ _SUFFIX: Final = r"-(?:changelog|repartition|subscription-(?:registration|respon
 _INTERNAL: Final = re.compile(rf".+{_SUFFIX}|.+-SUBSCRIPTION-(?:REGISTRATION|RESPONSE)-[0-9]{{10}}-topic")
 # What follows the application id cannot be the rest of a longer id: it is a generated name, or a name without a hyphen.
 _UNAMBIGUOUS: Final = re.compile(rf"(?:KSTREAM|KTABLE|COGROUPKSTREAM)-.+|[^-]+{_SUFFIX}")
+# Users also give such names to their own topics. If the topology does not use one, the name alone is no reason to delete it.
+_NAMED_CHANGELOG: Final = re.compile(r"[^-]+-changelog")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -53,13 +55,15 @@ def plan_topics(evidence: Evidence) -> TopicPlan:
     for name in candidates:
         rival = max((one for one in evidence.group_ids if one != own and looks_internal(one, name)), key=len, default=None)
         is_rivals = rival is not None and len(rival) > len(own) and name not in used
+        rest = name[len(own) + 1 :]
+        is_own = name in used or (_UNAMBIGUOUS.fullmatch(rest) and (evidence.used is None or not _NAMED_CHANGELOG.fullmatch(rest)))
         if name in evidence.kept:
             plan.kept[name] = "it is an input or output, or --keep-topic names it"
         elif is_rivals and name in evidence.confirmed:
             raise CommandFailed(f"{name} belongs to the application {rival}", help_line=f"if not, use `odradek topic delete {name}`")
         elif is_rivals:
             plan.kept[name] = f"it belongs to the application {rival}"
-        elif name in evidence.confirmed or (rival is None and (name in used or _UNAMBIGUOUS.fullmatch(name[len(own) + 1 :]))):
+        elif name in evidence.confirmed or (rival is None and is_own):
             plan.deleted.append(name)
         elif evidence.used is not None and name not in used:
             plan.kept[name] = "the topology does not use it, and it may belong to another application; --internal-topic deletes it"

@@ -79,7 +79,7 @@ async def serving_queries(instance: Instance) -> AsyncIterator[None]:
         limits=Limits(body_bytes_max=_REQUEST_BYTES_MAX),
         login=None if users is None else UserFile.read(Path(users)),
         metrics=HttpMetrics(metrics.PREFIX, lambda: metrics.families(instance.state, routes.workers), refresh=routes.refresh),
-        guard=routes.check_host if is_local and users is None else None,
+        guard=None if users is not None else routes.check_host if is_local else _allow_only_status,
         is_reading=lambda method, path: True,
     )
     async with serving(application, ServerAddress(listener.host, listener.port), tls=tls) as served:
@@ -93,6 +93,12 @@ def _is_loopback(host: str) -> bool:
     with suppress(ValueError):
         return ip_address(host).is_loopback
     return host == "localhost"
+
+
+def _allow_only_status(request: Request) -> None:
+    """A listener that was opened for health checks and metrics must not expose the state. `/metrics` is served before this guard."""
+    if request.scope["path"] != "/status":
+        raise HttpRefusal(403, "query.listener is not a loopback address, so queries need authentication; set query.users.file")
 
 
 def _with_statuses(handler: Callable[[Request], Awaitable[object]]) -> Callable[[Request], Awaitable[object]]:
