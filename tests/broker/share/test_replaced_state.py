@@ -1,8 +1,11 @@
 """A share session can outlive its group membership, so the leader can still hold state that an administrator has since replaced."""
 
+import asyncio
+
 import pytest
 
 from odradek.broker.share.acknowledgements import ACCEPT
+from odradek.broker.share_state.persister import StatePersister
 from tests.broker.share.test_share_fetch import Member, make  # noqa: F401
 from tests.broker.share_state.share_wire import until
 
@@ -37,3 +40,53 @@ def test_new_session_does_not_end_the_locks_of_other_members(make):  # noqa: F81
     new = Member(queue, "second")
 
     assert new.poll() == new.poll() == old.poll((0, 0, ACCEPT)) == []
+
+
+def test_new_member_gets_no_records_that_a_reset_has_skipped(make):  # noqa: F811
+    queue = make()
+    assert Member(queue, "first").poll() == []
+    queue.wire.heartbeat("first", -1)
+    queue.produce(b"0", b"1")
+    assert queue.wire.alter({0: 2}) == {0: 0}
+    queue.produce(b"2")
+    queue.wire.join("second", 1)
+
+    assert until(Member(queue, "second").poll) == [(2, 2, 1)]
+
+
+def test_recreated_group_skips_no_records_while_the_share_coordinator_is_slow(make, monkeypatch):  # noqa: F811
+    """An acknowledgement would store the old start offset, because the recreated group has the same state epoch."""
+    queue = make()
+    queue.produce(b"0", b"1", b"2")
+    old = Member(queue, "first")
+    old.fetch()
+    old.poll((0, 2, ACCEPT), wait_ms=0)
+    queue.wire.heartbeat("first", -1)
+    assert queue.wire.delete_group() == 0
+    queue.produce(b"3")
+    queue.wire.join("second", 1)
+    summarize, is_slow = StatePersister.summarize, True
+
+    async def summarize_slowly(self, keys):
+        while is_slow:
+            await asyncio.sleep(0.01)
+        return await summarize(self, keys)
+
+    monkeypatch.setattr(StatePersister, "summarize", summarize_slowly)
+    new = Member(queue, "second")
+    for first, last, _ in new.poll() + new.poll():
+        new.poll((first, last, ACCEPT), wait_ms=0)
+    is_slow = False
+    queue.produce(b"4")
+
+    assert until(new.poll)[0][0] == 0
+
+
+def test_member_that_never_waits_gets_records_from_an_added_partition(make):  # noqa: F811
+    queue = make()
+    assert Member(queue, "first").poll() == []
+    queue.produce(b"0")
+    new = Member(queue, "second")
+    new.request(wait_ms=0, partitions=())
+
+    assert until(lambda: new.poll(wait_ms=0)) == [(0, 0, 1)]

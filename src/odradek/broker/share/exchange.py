@@ -137,10 +137,10 @@ class Exchange:
         topics = self._readable_partitions()
         if request.max_records <= 0 or bytes_max <= 0 or not topics:
             return
-        # Each request starts at another partition, so that all of them are served even if the first one always fills the response.
-        turn = self._request_epoch % len(topics)
+        # The session's order is fair. Kafka also rotates it by the session epoch, which starves a partition if a ShareAcknowledge follows
+        # every fetch.
         leaders: dict[TopicIdPartition, SharePartitionLeader] = {}
-        for name, topic in topics[turn:] + topics[:turn]:
+        for name, topic in topics:
             try:
                 leaders[name] = self._leaders.get_or_load(session.group_id, topic, name)
             except RequestRefused as refused:

@@ -142,6 +142,9 @@ class WaitingFetch:
             elif leader.load_error != NO_ERROR:
                 # This does not end the wait, so that clients do not retry a missing coordinator in a tight loop.
                 found[name] = PartitionOutcome(leader.load_error)
+            elif leader.is_checking_state:
+                # The partition is listed, so that the next request of a member that never waits does not start another check.
+                found[name] = PartitionOutcome()
             elif (offset := leader.fetch_offset(rules)) != NO_OFFSET:
                 ready.append((name, leader, offset))
         if ready and (is_final or is_complete or self._is_extended or self._has_enough(ready, rules)):

@@ -82,7 +82,7 @@ class SharePartitionLeader:
         self._reader: LogReader | None = LogReader(partition, parts.cold_reads, parts.remote_fetches, self._purgatory, self._wake)
         self._earlier_backoffs = backoffs
         self._state_epoch = 0
-        self._is_checking_state = False
+        self.is_checking_state = False
         # The loads, state writes and dead letter writes in progress.
         self._work_count = 0
         self._timer: Parking | None = None
@@ -158,20 +158,27 @@ class SharePartitionLeader:
         """Close, in the background, if the stored state has been reset or deleted since it was loaded.
 
         A session can outlive its member, and keep this in memory while the group is empty. Fencing does not cover that case: an idle
-        share partition writes nothing, and a recreated group uses the same state epochs again.
+        share partition writes nothing, and a recreated group uses the same state epochs again. Nothing is delivered during
+        the check, because an acknowledgement would store the old start offset in the new state.
         """
-        if self.state is not None and not self._is_checking_state:
-            self._is_checking_state = True
+        if self.state is not None and not self.is_checking_state:
+            self.is_checking_state = True
             self._parts.persister.spawn(self._check_stored_state())
 
     async def _check_stored_state(self) -> None:
         try:
-            stored = (await self._parts.persister.summarize([self.key]))[self.key]
+            while True:
+                # Each call retries with a backoff before it reports an unavailable coordinator.
+                stored = (await self._parts.persister.summarize([self.key]))[self.key]
+                if self.is_closed or not isinstance(stored, Refusal) or stored.code != ErrorCode.COORDINATOR_NOT_AVAILABLE:
+                    break
         finally:
-            self._is_checking_state = False
+            self.is_checking_state = False
         # Loading stores a start offset, so state without one has been replaced.
         if not isinstance(stored, Refusal) and (stored.state_epoch != self._state_epoch or stored.start_offset == UNSET):
             self.close()
+        else:
+            self._wake()
 
     def check_leadership(self) -> None:
         """Close if this node has stopped leading the partition, or if another node may have led it in between."""
@@ -208,7 +215,7 @@ class SharePartitionLeader:
     def fetch_offset(self, rules: DeliveryRules) -> int:
         """Return the offset of the next record to deliver, or NO_OFFSET if nothing can be acquired now."""
         state = self.state
-        if state is None:
+        if state is None or self.is_checking_state:
             return NO_OFFSET
         offset = state.fetch_offset(rules)
         log_start_offset = self.partition.log.log_start_offset
