@@ -24,8 +24,8 @@ class TaskContext:
     """
 
     __slots__ = (
-        "application_id", "commit_requested", "dropped", "headers", "next_stream_punctuation", "now_ms", "offset_metadata", "output",
-        "partition", "record", "stream_time", "task_id", "timestamp",
+        "application_id", "commit_requested", "dropped", "headers", "is_flushing", "next_stream_punctuation", "now_ms", "offset_metadata",
+        "output", "partition", "record", "stream_time", "task_id", "timestamp",
     )  # fmt: skip
 
     def __init__(self, application_id: str, task_id: str, partition: int, now_ms: Callable[[], int]) -> None:
@@ -39,6 +39,8 @@ class TaskContext:
         self.stream_time = -1
         self.next_stream_punctuation = TIME_MAX
         self.commit_requested = False
+        # True while a cache forwards its updates, which can be as old as the last commit.
+        self.is_flushing = False
         # Results and changelog records in the order of production. Operators hold its `append`, so it is cleared and never replaced.
         self.output: list[OutputRecord] = []
         # Committed with the offsets. Emit-on-close keeps its last close time here, by store name.

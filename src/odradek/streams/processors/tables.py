@@ -51,7 +51,7 @@ class TableOperator(ABC):
 
         def open_getter(node: NodeContext) -> Getter:
             store = node.store(name)
-            read: Getter = store.read
+            read: Getter = store.with_delayed_expiry(store.read) if isinstance(store, SegmentedStore) else store.read
             return store.cache.as_flushed(read) if node.reads_flushed and isinstance(store, KeyValueStore | SegmentedStore) else read
 
         return Lookup((name,), open_getter)

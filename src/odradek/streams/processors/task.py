@@ -237,6 +237,8 @@ class Task:
         # Flushing one store can update another one that was already flushed.
         while any([self._in_store(store, store.flush) for store in self.stores.values()]):  # noqa: C419
             pass
+        for store in self.stores.values():
+            store.expire()
         self.context.commit_requested = False
         self.limit_cache()
 
@@ -255,6 +257,7 @@ class Task:
 
     def _in_store(self, store: StateStore, action: Callable[[], object]) -> object:
         """Run a flush. An error that gets here interrupted it, so no handler may skip it."""
+        self.context.is_flushing = True
         try:
             result = action()
         except StreamsError:
@@ -266,6 +269,7 @@ class Task:
             node = self._failed_node(error, owner)
             raise ProcessingError(node.name, node.location, self.context.task_id, self.context.record, error) from error
         self._drain()
+        self.context.is_flushing = False
         return result
 
     def take_output(self) -> list[OutputRecord]:

@@ -21,9 +21,14 @@ class WindowAggregate(TableOperator):
 
     def outputs(self, node: NodeContext, length_ms: int) -> tuple[TableWriter, ClosedWindows | None]:
         """Return the function that updates a window, and the emitter of closed windows if there is one."""
-        if not self.emits_on_close:
-            return self.writer(node), None
         store = self.open_store(node)
+        if not self.emits_on_close:
+            update = self.writer(node)
+            if isinstance(store, SessionStore) or store.forward_on_flush(node.forward, self.sends_old):
+                return update, None
+            # An aggregate can contain the record's value, which the next window still needs after downstream operators have run.
+            copy = store.cache.copy
+            return (lambda key, new, old, timestamp: update(key, copy(new), old, timestamp)), None
         closed, is_session = ClosedWindows(node, store, length_ms), isinstance(store, SessionStore)
 
         def write(key: Any, new: Any, old: Any, timestamp: int) -> None:

@@ -92,6 +92,10 @@ class StoreCache:
         if self._context.serializes_each_write and value is not None:
             self._encode(value)
 
+    def copy(self, value: Any) -> Any:
+        """Return the value as a read would, so that it shares no mutable object with the original."""
+        return value if value is None or self._holds_objects else self._decode(self._encode(value))
+
     def serialized(self, key: bytes) -> bytes | None:
         """The value's bytes as they were written, which can differ from a new serialization if another program wrote them."""
         if key in self._dirty:

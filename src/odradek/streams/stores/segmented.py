@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import struct
 from abc import abstractmethod
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, replace
 from typing import Any, ClassVar, Generic, TypeVar
 
@@ -16,6 +16,7 @@ from odradek.streams.stores.store import FlushListener, StateStore, StoreContext
 
 K = TypeVar("K")
 V = TypeVar("V")
+T = TypeVar("T")
 
 TIME = struct.Struct(">q")
 _SEGMENT_MS_MIN = 60_000
@@ -83,6 +84,24 @@ class SegmentedStore(StateStore, Generic[K, V]):
     def _get(self, key: K, time: int, suffix: bytes) -> tuple[V, int] | None:
         return None if time < self._earliest_live_time() else self.cache.get(self.backend_key(self.encode_key(key), time, suffix))
 
+    def with_delayed_expiry(self, read: Callable[..., T]) -> Callable[..., T]:
+        """Wrap a function that reads this store for a join, so that a flush still sees the windows that expired since the last commit.
+
+        A cache forwards an update later than it happened. The matching window of this store may have expired in between.
+        """
+        task = self._context.task
+
+        def read_for_join(*arguments: Any) -> T:
+            if not task.is_flushing:
+                return read(*arguments)
+            observed_time, self.observed_time = self.observed_time, self._saved_time
+            try:
+                return read(*arguments)
+            finally:
+                self.observed_time = observed_time
+
+        return read_for_join
+
     def _put(self, key: K, time: int, suffix: bytes, value: V | None, timestamp: int) -> None:
         if time < 0:
             raise ValueError(f"a window's time must not be negative, but it is {time}")
@@ -138,14 +157,12 @@ class SegmentedStore(StateStore, Generic[K, V]):
                 entries.append((self.backend_key(key, time, suffix), stored_form(record.value, record.timestamp_ms)))
         self._context.backend.write(entries)
         self.cache.invalidate()
-        self._expire()
+        self.expire()
 
     def flush(self) -> bool:
-        had_updates = self.cache.flush()
-        self._expire()
-        return had_updates
+        return self.cache.flush()
 
-    def _expire(self) -> None:
+    def expire(self) -> None:
         backend, first_live = self._context.backend, self._earliest_live_time() // self.segment_ms
         if self.observed_time != self._saved_time:
             backend.put(_STREAM_TIME_KEY, TIME.pack(self.observed_time))

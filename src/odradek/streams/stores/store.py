@@ -55,6 +55,9 @@ class StateStore(ABC):
         """Write cached updates to the backend and the changelog, and forward them. Returns whether there were any."""
         return False
 
+    def expire(self) -> None:  # noqa: B027
+        """Delete what has left the retention period. The task calls this after all its stores are flushed."""
+
     def cache_bytes(self) -> int:
         """The approximate memory that `evict` can release."""
         return 0
