@@ -70,6 +70,17 @@ def test_operation_leaves_all_its_keys_when_one_completes_it() -> None:
     assert waiter.outcome == "completed"
 
 
+def test_operation_that_parks_while_it_expires_does_not_delay_the_others() -> None:
+    purgatory, clock, timer = purgatory_at_rest()
+    purgatory.park(Waiter(on_done=lambda: purgatory.park(Waiter(), (), clock.monotonic_ms() + 30_000)), (), clock.monotonic_ms() + 100)
+    purgatory.park(Waiter(), (), clock.monotonic_ms() + 500)
+
+    clock.advance(100)
+    timer.fire()
+
+    assert timer.delay_s <= 0.4
+
+
 def test_operation_expires_at_its_deadline_with_what_there_is() -> None:
     purgatory, clock, timer = purgatory_at_rest()
     waiter = Waiter(wanted=9)

@@ -188,10 +188,10 @@ class Purgatory:
                 operation.expire()
             except Exception as error:  # one broken operation must not keep the others from expiring
                 log.error("waiting request failed", exc_info=error)
-        if self._handle is None:
-            deadline_ms = self._wheel.deadline_ms()
-            if deadline_ms is not None:
-                self._arm(deadline_ms)
+        # An operation that parked while it expired has armed the timer for its own deadline, which need not be the earliest.
+        deadline_ms = self._wheel.deadline_ms()
+        if deadline_ms is not None:
+            self._arm(deadline_ms)
 
     def statistics(self) -> dict[str, int]:
         """Return the gauges `parked` and `watched_keys` and the counters `completed` and `expired`."""
