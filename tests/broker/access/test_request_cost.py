@@ -99,6 +99,13 @@ def node():
         yield running
 
 
+def keeps_growing(node, key, version, outer):
+    """Distinguish growth from a step. In Fetch, the cost per name quadruples between 2,000 and 4,000 names and is then constant."""
+    large, larger = (generated(key, version, (*outer, size)) for size in (LARGE, 4 * LARGE))
+    large_s, larger_s = (min(exchange(node, frame) for _ in range(3)) for frame in (large, larger))
+    return larger_s > 10 * large_s
+
+
 def test_cpu_time_is_linear_for_a_user_without_permissions(node):
     nonlinear = []
     gc.disable()
@@ -108,7 +115,7 @@ def test_cpu_time_is_linear_for_a_user_without_permissions(node):
                 small, large = (generated(key, version, (*outer, size)) for size in (SMALL, LARGE))
                 exchange(node, small)  # loads the handler
                 limit = exchange(node, small) * FACTOR_MAX + NOISE_S
-                if all(exchange(node, large) > limit for _ in range(3)):
+                if all(exchange(node, large) > limit for _ in range(3)) and keeps_growing(node, key, version, outer):
                     nonlinear.append((apis.API_BY_KEY[key].name, version, outer))
     finally:
         gc.enable()

@@ -32,4 +32,6 @@ if __name__ == "__main__":
     application_id, source, sink, settings = sys.argv[1:]
     app = Streams(application_id, json.loads(settings))
     app.stream(source, value=str).foreach(obey)
-    run(app.start(), [report])
+    instance = app.start()
+    instance.services.append(report)
+    run(instance)
