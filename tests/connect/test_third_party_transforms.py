@@ -40,3 +40,9 @@ def test_tombstones_missing_fields_and_the_current_time():
     record = ConnectRecord("t", {"n": 1}, value_schema=struct_of({"n": INT64}))
     stamped = transformation_of(COMMON + "TimestampNowField$Value", {"fields": "now"}, "").apply(record)
     assert (type(stamped.value["now"]), list(stamped.value_schema.by_name)) == (datetime, ["n", "now"])
+
+
+def test_debeziums_new_router_has_another_default_key_field():
+    router = transformation_of("io.debezium.transforms.ToLogicalTopicRouter", {"topic.regex": "(.*)_1", "topic.replacement": "$1"}, "")
+    routed = router.apply(ConnectRecord("users_1", {}, {"id": 1}))
+    assert (routed.topic, routed.key) == ("users", {"id": 1, "__dbz__sourceIdentifier": "users_1"})

@@ -260,9 +260,9 @@ def test_filter_drops_what_its_predicate_lets_in(predicate: dict[str, str], is_d
             "b is not a pattern letter",
         ),
         ({"transforms": "a,a"}, "duplicate name"),
-        ({"transforms": "a", "transforms.a.type": "io.confluent.connect.transforms.Filter$Value"}, "is not supported"),
+        ({"transforms": "a", "transforms.a.type": "io.confluent.connect.transforms.Filter$Value"}, "filter.condition"),
         ({"transforms": "a", "transforms.a.type": "io.debezium.transforms.Filter"}, "is not supported"),
-        ({"transforms": "a", "transforms.a.type": "io.confluent.connect.transforms.ReplaceField$Value"}, "is not supported"),
+        ({"transforms": "a", "transforms.a.type": "com.example.ReplaceField$Value"}, "is not supported"),
     ],
 )
 def test_chain_is_refused_with_the_setting_that_is_wrong(config: dict[str, str], told: str) -> None:

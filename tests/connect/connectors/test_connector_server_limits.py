@@ -8,7 +8,6 @@ from odradek.base.identifiers import TopicPartition
 from odradek.connect.connectors.http_source import HttpSource
 from odradek.connect.connectors.s3.sink import S3Sink
 from odradek.connect.connectors.s3.source import S3Source
-from odradek.connect.plugin.compatibility import classify
 from odradek.connect.plugin.errors import ConnectError, RetriableError
 from odradek.connect.plugin.harness import try_sink, try_source
 from tests.connect.connectors.test_connector_faults import objects_in, record, source_config, write_with_reporter
@@ -70,13 +69,6 @@ def test_a_stored_s3_sink_with_another_credentials_provider_keeps_running():
     with ScriptedServer(lambda _: STORED) as server:
         provider = {"s3.credentials.provider.class": "com.amazonaws.auth.EnvironmentVariableCredentialsProvider"}
         assert try_sink(S3Sink, scheduled_sink(server) | provider, [record(0)]).committed == {TopicPartition("t", 0): 1}
-
-
-@pytest.mark.parametrize("connector", [S3Sink, S3Source])
-@pytest.mark.parametrize("separator", ["", "\t", "\r\n", "\n"])
-def test_s3_accepts_only_a_newline_as_separator(connector, separator):
-    findings = classify({"format.bytearray.separator": separator}, (), {}, connector.unsupported_settings)
-    assert bool(findings.errors) == (separator != "\n")
 
 
 @pytest.mark.parametrize(

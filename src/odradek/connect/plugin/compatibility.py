@@ -30,13 +30,9 @@ class Unsupported:
 
     reason: str
     accepted: tuple[str, ...] = ()
-    # For a setting in which whitespace and the empty value are significant: the only value that passes.
-    verbatim: str | None = None
 
     def accepts(self, text: str) -> bool:
         """Whether the connector already behaves as this value requests."""
-        if self.verbatim is not None:
-            return text == self.verbatim
         return text.strip().lower() in ("", *(value.lower() for value in self.accepted))
 
 

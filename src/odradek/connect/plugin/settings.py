@@ -60,6 +60,8 @@ class Definition:
     is_required: bool = False
     # Whether a required string may be empty.
     may_be_empty: bool = False
+    # Whether a string keeps its leading and trailing whitespace.
+    is_verbatim: bool = False
     importance: Importance = Importance.MEDIUM
     validator: Validator | None = None
     choices: Sequence[str] = ()
@@ -86,7 +88,7 @@ class Definition:
         if self.is_required and self.type is SettingType.STRING and not self.may_be_empty and not text.strip():
             raise SettingError(invalid_value(self.name, text, "String must be non-empty"))
         try:
-            value = parse_value(self.name, self.type, text)
+            value = text if self.is_verbatim else parse_value(self.name, self.type, text)
         except SettingError:
             if self.type is SettingType.PASSWORD:
                 raise SettingError(invalid_value(self.name, "[hidden]", "not allowed")) from None
@@ -110,18 +112,19 @@ def setting(
     group: str = "",
     type_: SettingType | None = None,
     may_be_empty: bool = False,
+    is_verbatim: bool = False,
 ) -> Any:
     """Declare a field of a settings dataclass. Without a default it is required, and must be non-empty unless `may_be_empty` is set.
 
     `name` overrides the setting name derived from the field name. `one_of` lists the allowed values, ignoring case. `type_` overrides the
-    type that the definition reports, for example with LONG or SHORT.
+    type that the definition reports, for example with LONG or SHORT. `is_verbatim` keeps the whitespace around a string.
     """
     if validator is None and one_of:
         validator = OneOfAnyCase(tuple(one_of))
     if validator is None and (minimum is not None or maximum is not None):
         validator = Between(minimum, maximum)
     given = importance or (Importance.HIGH if default is MISSING else Importance.MEDIUM)
-    details = _Details(doc, name, validator, tuple(one_of), given, group, type_, may_be_empty)
+    details = _Details(doc, name, validator, tuple(one_of), given, group, type_, may_be_empty, is_verbatim)
     if default is MISSING:
         return field(metadata={_DETAILS: details})
     return field(default=default, metadata={_DETAILS: details})
@@ -145,6 +148,7 @@ class _Details:
     group: str
     type: SettingType | None
     may_be_empty: bool
+    is_verbatim: bool = False
 
 
 @final
@@ -173,6 +177,7 @@ def definitions_of(settings_class: type) -> tuple[Definition, ...]:
                 default=None if one.default is MISSING else one.default,
                 is_required=one.default is MISSING and "*" not in (details.name or ""),
                 may_be_empty=details.may_be_empty,
+                is_verbatim=details.is_verbatim,
                 importance=details.importance,
                 validator=details.validator,
                 choices=details.choices,

@@ -137,11 +137,10 @@ class LogicalTableSettings:
     key_field_replacement: str = setting("The value of the added key field; $1 is the first group.", default="")
 
 
-@final
 class ByLogicalTableRouter:
     """Routes tables to a shared topic while keeping their keys distinct."""
 
-    settings_class: ClassVar = LogicalTableSettings
+    settings_class: ClassVar[type] = LogicalTableSettings
 
     def __init__(self, settings: LogicalTableSettings) -> None:
         self._router = RegexRouter(RegexRouterSettings(regex=settings.topic_regex, replacement=settings.topic_replacement))
@@ -160,3 +159,17 @@ class ByLogicalTableRouter:
             return routed
         identified = (self._identifier and self._identifier.apply(record)) or record
         return routed.with_key({**record.key, self._field: identified.topic}, record.key_schema and self._schemas[record.key_schema])
+
+
+@dataclass(frozen=True, kw_only=True)
+class LogicalTopicSettings(LogicalTableSettings):
+    """Only the default name of the key field differs."""
+
+    key_field_name: str = setting("The name of the added key field.", default="__dbz__sourceIdentifier")
+
+
+@final
+class ToLogicalTopicRouter(ByLogicalTableRouter):
+    """The successor of `ByLogicalTableRouter`."""
+
+    settings_class: ClassVar[type] = LogicalTopicSettings

@@ -1,4 +1,4 @@
-"""Commonly used transformations of Confluent and of kafka-connect-transform-common, under their class names."""
+"""Commonly used transformations of Confluent and other projects, under their class names."""
 
 from __future__ import annotations
 
@@ -20,6 +20,11 @@ from odradek.connect.data.logical_types import TIMESTAMP, milliseconds_of, times
 from odradek.connect.data.record import ConnectRecord
 from odradek.connect.data.schema import Field, Schema, replace_schema
 from odradek.connect.plugin.settings import NoSettings, setting
+from odradek.connect.transforms.debezium import ToLogicalTopicRouter
+from odradek.connect.transforms.field_changes import ReplaceFieldSettings
+from odradek.connect.transforms.json_path import condition_of
+from odradek.connect.transforms.jsonata_transformation import JsonataTransformation
+from odradek.connect.transforms.nested_fields import NestedReplacement
 from odradek.connect.transforms.part import BySchema, Part, fields_in
 from odradek.connect.transforms.timestamps import parse_timestamp
 
@@ -100,6 +105,51 @@ class ExtractTopic(_OfPart):
         if not isinstance(topic, str | int) or topic == "":
             raise DataError(f"ExtractTopic found no topic name in {field or 'the record'}")
         return record.with_topic(str(topic))
+
+
+@dataclass(frozen=True, kw_only=True)
+class FilterSettings:
+    """The settings of Confluent's `Filter`."""
+
+    filter_condition: str = setting("The JSONPath condition, such as $[?(@.amount < 42)].")
+    filter_type: str = setting("Whether to keep or drop the records that match.", one_of=("include", "exclude"))
+    missing_or_null_behavior: str = setting(
+        "What happens to a record that is null or lacks a field of the condition.", default="fail", one_of=("fail", "include", "exclude")
+    )
+
+
+class Filter(_OfPart):
+    """Keeps or drops the records that match a JSONPath condition."""
+
+    settings_class: ClassVar[type] = FilterSettings
+
+    def __init__(self, settings: FilterSettings) -> None:
+        super().__init__(settings)
+        self._matches = condition_of(settings.filter_condition)
+
+    def apply(self, record: ConnectRecord) -> ConnectRecord | None:
+        """The record, unless it is dropped."""
+        matches = self._matches(self._part(record))
+        if matches is not None:
+            return record if matches == (self._settings.filter_type.lower() == "include") else None
+        behavior = self._settings.missing_or_null_behavior.lower()
+        if behavior == "fail":
+            raise DataError(f"the record is null or lacks a field of {self._settings.filter_condition}, and missing.or.null.behavior=fail")
+        return record if behavior == "include" else None
+
+
+class ReplaceField(_OfPart):
+    """Drops and renames fields. Unlike in Kafka's class, `a.b` is a nested field."""
+
+    settings_class: ClassVar[type] = ReplaceFieldSettings
+
+    def __init__(self, settings: ReplaceFieldSettings) -> None:
+        super().__init__(settings)
+        self._replacement = NestedReplacement(settings)
+
+    def apply(self, record: ConnectRecord) -> ConnectRecord | None:
+        """The record with the remaining fields; a tombstone stays as it is."""
+        return self._with(record, *self._replacement.change(self._part(record)))
 
 
 class GzipDecompress(_OfPart):
@@ -268,5 +318,8 @@ def _variants(package: str, *classes: type) -> dict[str, type]:
 # By full class name.
 THIRD_PARTY: Final[Mapping[str, type]] = {
     **_variants("io.confluent.connect.transforms", Drop, ExtractTopic, GzipDecompress, MessageTimestampRouter, TombstoneHandler),
+    **_variants("io.confluent.connect.transforms", Filter, ReplaceField),
+    **_variants("io.debezium.transforms", ToLogicalTopicRouter),
+    **_variants("io.yokota.kafka.connect.transform.jsonata", JsonataTransformation),
     **_variants("com.github.jcustenborder.kafka.connect.transform.common", ChangeTopicCase, ExtractTimestamp, TimestampNowField),
 }

@@ -5,6 +5,7 @@ from __future__ import annotations
 import gzip
 import io
 from collections.abc import Callable, Mapping, Sequence
+from functools import partial
 from typing import Final, NamedTuple
 
 from odradek.base.errors import SettingError
@@ -24,8 +25,8 @@ class ObjectFormat(NamedTuple):
     prepare: Callable[[ConnectRecord], ConnectRecord] = lambda record: record
 
 
-def _lines(records: Sequence[ConnectRecord]) -> bytes:
-    return b"".join([one.value + b"\n" for one in records])
+def _lines(records: Sequence[ConnectRecord], separator: bytes = b"\n") -> bytes:
+    return b"".join([one.value + separator for one in records])
 
 
 def _as_json(record: ConnectRecord) -> ConnectRecord:
@@ -95,12 +96,14 @@ _FORMATS: Final[Mapping[str, ObjectFormat]] = {
 }
 
 
-def format_named(name: str, *, is_compressed: bool) -> ObjectFormat:
-    """Look up a format by its Java class name. Raises SettingError."""
+def format_named(name: str, *, is_compressed: bool, extension: str = ".bin", separator: bytes = b"\n") -> ObjectFormat:
+    """Look up a format by its Java class name. `extension` and `separator` apply to ByteArrayFormat. Raises SettingError."""
     short = name.rpartition(".")[2].lower().removesuffix("format")
     found = _FORMATS.get(short)
     if found is None:
         raise SettingError(f"format.class={name} is not one of JsonFormat, ByteArrayFormat, AvroFormat and ParquetFormat")
+    if short == "bytearray":
+        found = found._replace(suffix=extension, encode=partial(_lines, separator=separator))
     if not is_compressed or short in ("avro", "parquet"):
         return found
     return ObjectFormat(f"{found.suffix}.gz", lambda records: gzip.compress(found.encode(records), mtime=0), found.prepare)

@@ -14,7 +14,9 @@ from odradek.connect.data.errors import DataError
 from odradek.connect.data.schema import BYTES, Schema
 
 
-def values_in(content: bytes, suffix: str, *, is_compressed: bool, bytes_max: int) -> list[tuple[Any, Schema | None]]:
+def values_in(
+    content: bytes, suffix: str, *, is_compressed: bool, bytes_max: int, separator: bytes = b"\n"
+) -> list[tuple[Any, Schema | None]]:
     """The values with their schemas; JSON and Parquet values have none. Raises DataError, or Misuse if a library is missing."""
     try:
         if is_compressed:
@@ -25,7 +27,8 @@ def values_in(content: bytes, suffix: str, *, is_compressed: bool, bytes_max: in
         if suffix == ".json":
             return [(parsed_json(line, has_decimals=True), None) for line in content.split(b"\n") if line.strip()]
         if suffix == ".bin":
-            return [(line, BYTES) for line in content.removesuffix(b"\n").split(b"\n")] if content else []
+            values = content.split(separator) if separator else [content]
+            return [(value, BYTES) for value in (values if values[-1] else values[:-1])]
         return _avro(content) if suffix == ".avro" else _parquet(content)
     except ImportError as error:
         raise Misuse(f"{suffix} objects need {error.name}: {install_command('serde' if suffix == '.avro' else 'tables')}") from error

@@ -49,7 +49,23 @@ class BucketSettings(TlsSettings):
 
 
 @dataclass(frozen=True, kw_only=True)
-class S3Settings(BucketSettings):
+class ByteArraySettings(BucketSettings):
+    """The layout of ByteArrayFormat objects, on which the sink and the source must agree."""
+
+    format_bytearray_extension: str = setting("The extension of ByteArrayFormat objects.", default=".bin", importance=LOW)
+    format_bytearray_separator: str | None = setting(
+        "The text after each value in ByteArrayFormat; a newline if unset. If it is empty, the source reads each object as one record.",
+        default=None, importance=LOW, is_verbatim=True,
+    )  # fmt: skip
+
+    @property
+    def separator(self) -> bytes:
+        """The bytes after each value."""
+        return b"\n" if self.format_bytearray_separator is None else self.format_bytearray_separator.encode()
+
+
+@dataclass(frozen=True, kw_only=True)
+class S3Settings(ByteArraySettings):
     """Classes may be given with their packages, as in Java."""
 
     flush_size: int = setting("The number of records per partition after which its objects are written.", minimum=1)
@@ -113,6 +129,4 @@ UNSUPPORTED: Final[Mapping[str, Unsupported]] = {
     "s3.object.tagging": Unsupported("objects are not tagged", ("false",)),
     "s3.schema.partition.affix.type": Unsupported("paths do not contain the schema name", ("NONE",)),
     "filename.offset.zero.pad.width": Unsupported("offsets in object names have 10 digits", ("10",)),
-    "format.bytearray.extension": Unsupported("the extension is always .bin", (".bin",)),
-    "format.bytearray.separator": Unsupported("values are always separated by a newline", verbatim="\n"),
 }

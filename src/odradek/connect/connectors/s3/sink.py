@@ -19,6 +19,7 @@ import re
 import time
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
+from functools import partial
 from typing import ClassVar, Final, final
 
 from odradek.base.errors import SettingError
@@ -92,14 +93,17 @@ class S3Sink(SinkConnector[S3Settings]):
         settings = self.settings
         self._store = store_of(settings)
         is_compressed = settings.s3_compression_type.lower() == "gzip"
+        output_format = partial(
+            format_named, is_compressed=is_compressed, extension=settings.format_bytearray_extension, separator=settings.separator
+        )
         # The objects for each group of records: the infix of their names, their format, and what they hold of a record.
         self._outputs: list[tuple[str, ObjectFormat, Callable[[ConnectRecord], ConnectRecord]]] = []
         if settings.store_kafka_keys:
-            self._outputs.append((".keys", format_named(settings.keys_format_class, is_compressed=is_compressed), _key_of))
+            self._outputs.append((".keys", output_format(settings.keys_format_class), _key_of))
         if settings.store_kafka_headers:
-            self._outputs.append((".headers", format_named(settings.headers_format_class, is_compressed=is_compressed), _headers_of))
+            self._outputs.append((".headers", output_format(settings.headers_format_class), _headers_of))
         # The values come last, so that a reader who finds them also finds their keys and headers.
-        self._outputs.append(("", format_named(settings.format_class, is_compressed=is_compressed), lambda record: record))
+        self._outputs.append(("", output_format(settings.format_class), lambda record: record))
         self._folders = Folders(self.settings, lambda: int(time.time() * 1_000))
         # Transformations can route several topics to one, and then only the original topic makes an object's name unique.
         config = self.context.config

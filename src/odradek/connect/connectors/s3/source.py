@@ -20,7 +20,7 @@ from odradek.base.errors import SettingError
 from odradek.connect.connectors.s3.assumed_role import assume_role_arguments
 from odradek.connect.connectors.s3.formats import format_named
 from odradek.connect.connectors.s3.object_reading import values_in
-from odradek.connect.connectors.s3.settings import UNSUPPORTED, BucketSettings
+from odradek.connect.connectors.s3.settings import UNSUPPORTED, ByteArraySettings
 from odradek.connect.connectors.s3.store import client_options, encryption_options, store_of
 from odradek.connect.data.errors import DataError
 from odradek.connect.data.record import ConnectHeader, ConnectRecord
@@ -34,7 +34,7 @@ IDLE_S_MAX: Final = 0.5
 
 
 @dataclass(frozen=True, kw_only=True)
-class S3SourceSettings(BucketSettings):
+class S3SourceSettings(ByteArraySettings):
     """The implemented settings."""
 
     format_class: str = setting("The format of the objects: JsonFormat, ByteArrayFormat, AvroFormat or ParquetFormat.")
@@ -80,7 +80,7 @@ class S3Source(SourceConnector[S3SourceSettings]):
         **each("behavior.on.error parse.error.topic.prefix", "an object that cannot be read always fails the task"),
     }
     unsupported_settings: ClassVar[Mapping[str, Unsupported]] = {
-        **{name: UNSUPPORTED[name] for name in ("s3.credentials.provider.*", "format.bytearray.extension", "format.bytearray.separator")},
+        "s3.credentials.provider.*": UNSUPPORTED["s3.credentials.provider.*"],
         "directory.delim": Unsupported("the delimiter is always /", ("/",)),
         "format.json.schema.enable": Unsupported("JSON objects are read without schemas", ("false",)),
         **each("folders file.discovery.starting.timestamp", Unsupported("all of topics.dir is read")),
@@ -142,7 +142,8 @@ class S3Source(SourceConnector[S3SourceSettings]):
             # Empty objects include folder markers, which cannot be fetched under their listed paths.
             return [_Object(topic, None, 0, path, sizes[path], {}) for path, topic in topics.items() if topic and sizes[path]]
         delimiter = re.escape(settings.file_delim)
-        name = re.compile(rf"((?:.*/)?([^/]+){delimiter}(\d+){delimiter}(\d+))(?:\.(keys|headers))?(\.\w+)(?:\.gz)?")
+        extensions = rf"{re.escape(settings.format_bytearray_extension)}|\.\w+"
+        name = re.compile(rf"((?:.*/)?([^/]+){delimiter}(\d+){delimiter}(\d+))(?:\.(keys|headers))?({extensions})(?:\.gz)?")
         matches = [found for found in map(name.fullmatch, sizes) if found]
         companions: dict[str, dict[str, str]] = {}
         for found in matches:
@@ -151,7 +152,7 @@ class S3Source(SourceConnector[S3SourceSettings]):
         objects = [
             _Object(found[2], int(found[3]), int(found[4]), found[0], sizes[found[0]], companions.get(found[1], {}))
             for found in matches
-            if not found[5] and found[6] == _suffix(settings)
+            if not found[5] and found[6] == _extension(settings)
         ]
         if matches and not objects and not companions:
             raise ConnectError(f"no object in {settings.topics_dir} has the format {settings.format_class}; one is {matches[0][0]}")
@@ -174,7 +175,8 @@ class S3Source(SourceConnector[S3SourceSettings]):
         values = self._values(found.path, _suffix(self.settings))
         records = [ConnectRecord(found.topic, value, partition=found.partition, value_schema=schema) for value, schema in values]
         for kind, path in found.companions.items():
-            parts = self._values(path, "." + path.removesuffix(".gz").rpartition(".")[2])
+            extension = path.rpartition(f".{kind}")[2].removesuffix(".gz")
+            parts = self._values(path, _companion_suffix(self.settings, extension))
             if len(parts) != len(records):
                 raise ConnectError(f"{path} has {len(parts)} entries, but {found.path} has {len(records)} records")
             for record, (part, schema) in zip(records, parts, strict=True):
@@ -191,13 +193,27 @@ class S3Source(SourceConnector[S3SourceSettings]):
         try:
             if response.meta["size"] > bytes_max:
                 raise DataError(f"it is larger than s3.object.max.bytes={bytes_max}")
-            return values_in(bytes(response.bytes()), suffix, is_compressed=path.endswith(".gz"), bytes_max=bytes_max)
+            # The extension of uncompressed byte arrays can itself end with .gz.
+            is_compressed = (path.removesuffix(self.settings.format_bytearray_extension) if suffix == ".bin" else path).endswith(".gz")
+            content = bytes(response.bytes())
+            return values_in(content, suffix, is_compressed=is_compressed, bytes_max=bytes_max, separator=self.settings.separator)
         except DataError as error:
             raise ConnectError(f"cannot read {path}: {error}") from error
 
 
 def _suffix(settings: S3SourceSettings) -> str:
     return format_named(settings.format_class.replace("CloudStorage", ""), is_compressed=False).suffix
+
+
+def _extension(settings: S3SourceSettings) -> str:
+    return settings.format_bytearray_extension if _suffix(settings) == ".bin" else _suffix(settings)
+
+
+def _companion_suffix(settings: S3SourceSettings, extension: str) -> str:
+    """The standard suffix of the format of a key or header object. An extension that two formats share counts as that of the values."""
+    if extension == _extension(settings):
+        return _suffix(settings)
+    return ".bin" if extension == settings.format_bytearray_extension.removesuffix(".gz") else extension
 
 
 def _topic_rules(settings: S3SourceSettings) -> list[tuple[str, re.Pattern[str]]]:
