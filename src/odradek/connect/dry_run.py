@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Sequence
 from dataclasses import dataclass
+from functools import partial
 from typing import Any, Final, final
 
 from odradek.base.error_codes import ErrorCode
@@ -22,6 +23,7 @@ from odradek.connect.plugin.harness import read_from
 from odradek.connect.plugin.settings import settings_from
 from odradek.connect.tasks.conversion import intake_of, outlet_of
 from odradek.connect.tasks.source_writing import Outgoing
+from odradek.connect.transforms.lookups import after_lookups
 
 # Limits the wait when the topics have no more records.
 WAIT_S: Final = 3.0
@@ -91,5 +93,6 @@ async def try_source_config(connector: type[SourceConnector[Any]], worker: Confi
         try:
             trials.append(SourceTrial(record, outlet.write(record)))
         except Exception as error:  # any converter or transformation error
-            trials.append(SourceTrial(record, None, error))
+            outcome = await after_lookups(partial(outlet.write, record), error)
+            trials.append(SourceTrial(record, None, outcome) if isinstance(outcome, Exception) else SourceTrial(record, outcome))
     return trials

@@ -151,7 +151,7 @@ class SourceOutlet:
 def intake_of(connector: Mapping[str, str], worker: Mapping[str, str]) -> SinkIntake:
     """Build a sink's converters and transformations from the connector and worker configurations. Raises SettingError."""
     key, value = converter_for("key", connector, worker), converter_for("value", connector, worker)
-    return SinkIntake(key, value, header_converter_for(connector, worker), chain_of(connector))
+    return SinkIntake(key, value, header_converter_for(connector, worker), chain_of(connector, is_sink=True))
 
 
 def outlet_of(connector: Mapping[str, str], worker: Mapping[str, str]) -> SourceOutlet:

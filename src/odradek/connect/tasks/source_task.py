@@ -17,6 +17,7 @@ from odradek.connect.tasks.host import Host, Signals, TaskPlan
 from odradek.connect.tasks.record_errors import RecordErrors
 from odradek.connect.tasks.source_writing import Outgoing, Places, SourceWriting, places_of
 from odradek.connect.tasks.topic_creation import TopicCreation
+from odradek.connect.transforms.lookups import after_lookups
 
 log = logging.getLogger("odradek.connect")
 
@@ -162,8 +163,11 @@ class SourceTask:
         await self._writing.write(outgoing, record.source_partition, record.source_offset)
 
     async def _write_again(self, record: ConnectRecord, error: Exception) -> Outgoing | None:
+        outcome = await after_lookups(lambda: self._outlet.write(record), error)
+        if not isinstance(outcome, Exception):
+            return outcome
         try:
-            return await self._errors.again(lambda: self._outlet.write(record), error)
+            return await self._errors.again(lambda: self._outlet.write(record), outcome)
         except Exception as final_error:
             stage, class_name = self._outlet.stage, self._outlet.class_name
             await self._errors.give_up(Failure(task=self._plan.id, stage=stage, class_name=class_name, error=final_error), None)

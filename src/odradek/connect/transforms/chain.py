@@ -109,6 +109,7 @@ class Step:
 
     def __init__(self, transformation: Transformation, class_name: str, predicate: Predicate | None, *, is_negated: bool) -> None:
         self.class_name = class_name
+        self.needs_lookups: bool = getattr(transformation, "needs_lookups", False)
         self._apply = transformation.apply
         self._predicate = predicate
         self._is_negated = is_negated
@@ -125,14 +126,17 @@ def class_name_of(name: str) -> str:
     return f"{_DEBEZIUM_PACKAGES.get(name, PACKAGE)}{name}"
 
 
-def chain_of(config: Mapping[str, str]) -> list[Step]:
+def chain_of(config: Mapping[str, str], *, is_sink: bool = False) -> list[Step]:
     """Build the chain from the `transforms` and `predicates` settings.
 
     Raises:
         SettingError: a setting is invalid. The message names it.
     """
     predicates = {name: _predicate(name, config) for name in _names(config, "predicates")}
-    return [_step(name, config, predicates) for name in _names(config, "transforms")]
+    steps = [_step(name, config, predicates) for name in _names(config, "transforms")]
+    if is_sink and (querying := [step.class_name for step in steps if step.needs_lookups]):
+        raise SettingError(f"{querying[0]} queries a database, which only the transformations of a source connector can do")
+    return steps
 
 
 def chain_settings(config: Mapping[str, str]) -> tuple[str, ...]:

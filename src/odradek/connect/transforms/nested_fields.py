@@ -42,7 +42,7 @@ class NestedReplacement:
         value, schema = with_defaults(part) if self._uses_defaults else part
         if isinstance(value, list):
             raise DataError(f"ReplaceField cannot change fields inside the array {prefix[:-1]}")
-        changed = {}
+        changed: dict[Any, Any] = {}
         for name, member in value.items():
             path, member_schema = f"{prefix}{name}", schema and (schema.items or schema.by_name.get(name))
             is_member_included = is_included or path in self._included

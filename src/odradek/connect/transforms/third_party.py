@@ -26,6 +26,7 @@ from odradek.connect.transforms.json_path import condition_of
 from odradek.connect.transforms.jsonata_transformation import JsonataTransformation
 from odradek.connect.transforms.nested_fields import NestedReplacement
 from odradek.connect.transforms.part import BySchema, Part, fields_in
+from odradek.connect.transforms.timescale import TimescaleDb
 from odradek.connect.transforms.timestamps import parse_timestamp
 
 log = logging.getLogger("odradek.connect")
@@ -320,6 +321,7 @@ THIRD_PARTY: Final[Mapping[str, type]] = {
     **_variants("io.confluent.connect.transforms", Drop, ExtractTopic, GzipDecompress, MessageTimestampRouter, TombstoneHandler),
     **_variants("io.confluent.connect.transforms", Filter, ReplaceField),
     **_variants("io.debezium.transforms", ToLogicalTopicRouter),
+    **_variants("io.debezium.connector.postgresql.transforms.timescaledb", TimescaleDb),
     **_variants("io.yokota.kafka.connect.transform.jsonata", JsonataTransformation),
     **_variants("com.github.jcustenborder.kafka.connect.transform.common", ChangeTopicCase, ExtractTimestamp, TimestampNowField),
 }

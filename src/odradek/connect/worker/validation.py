@@ -109,7 +109,7 @@ def _with_others(found: Mapping[str, list[str]], config: Config, worker: Config,
         ("value.converter", lambda: converter_for("value", config, worker)),
         ("key.converter", lambda: converter_for("key", config, worker)),
         ("header.converter", lambda: header_converter_for(config, worker)),
-        ("transforms", lambda: chain_of(config)),
+        ("transforms", lambda: chain_of(config, is_sink=is_sink)),
         ("producer.override.", lambda: load_client_settings(PRODUCER_SETTINGS, client.producer({}))),
         ("consumer.override.", lambda: load_client_settings(CONSUMER_SETTINGS, client.consumer({})) if is_sink else None),
     )
