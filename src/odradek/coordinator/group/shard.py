@@ -23,7 +23,7 @@ from odradek.coordinator.group.consumer.heartbeat import ConsumerHeartbeat
 from odradek.coordinator.group.consumer.sessions import ConsumerSessions
 from odradek.coordinator.group.consumer.steps import ConsumerSteps
 from odradek.coordinator.group.group import Group, Groups
-from odradek.coordinator.group.group_types import LOADER_BY_RECORD_TYPE, GroupType, GroupTypeClass, ShardParts
+from odradek.coordinator.group.group_types import LOADER_BY_RECORD_TYPE, GroupType, GroupTypeClass
 from odradek.coordinator.group.loading import GroupLoading
 from odradek.coordinator.group.migration.classic_members import ClassicInConsumer
 from odradek.coordinator.group.offsets.cleaning import TOMBSTONES_PER_PART_MAX, OffsetCleaning
@@ -35,6 +35,7 @@ from odradek.coordinator.group.offsets.plain_commits import PlainCommits
 from odradek.coordinator.group.offsets.requests import OffsetRequests
 from odradek.coordinator.group.offsets.store import OffsetStore
 from odradek.coordinator.group.settings import GroupSettings
+from odradek.coordinator.group.shard_parts import ShardParts
 from odradek.coordinator.record import CoordinatorRecord, MessageRecord
 from odradek.coordinator.shard import Moment, Outcome, Ticket
 from odradek.metadata.delta import MetadataDelta

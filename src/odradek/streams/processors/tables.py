@@ -51,7 +51,9 @@ class TableOperator(ABC):
 
         def open_getter(node: NodeContext) -> Getter:
             store = node.store(name)
-            read: Getter = store.with_delayed_expiry(store.read) if isinstance(store, SegmentedStore) else store.read
+            read: Getter = store.read
+            if isinstance(store, SegmentedStore):
+                read = store.with_delayed_expiry(read)
             return store.cache.as_flushed(read) if node.reads_flushed and isinstance(store, KeyValueStore | SegmentedStore) else read
 
         return Lookup((name,), open_getter)

@@ -16,7 +16,7 @@ from odradek.config.broker.share_group_settings import GROUP_SHARE_MAX_SIZE
 from odradek.config.group.settings import SHARE_ASSIGNMENT_INTERVAL_MS, SHARE_HEARTBEAT_INTERVAL_MS, SHARE_SESSION_TIMEOUT_MS
 from odradek.coordinator.group.caller import Caller
 from odradek.coordinator.group.consumer.subscription_hash import subscribed_ids, subscription_hash
-from odradek.coordinator.group.group_types import ShardParts
+from odradek.coordinator.group.shard_parts import ShardParts
 from odradek.coordinator.group.share import records as share_records
 from odradek.coordinator.group.share.assignor import Partitions, assign
 from odradek.coordinator.group.share.group import ShareGroup, ShareMember, difference

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from typing import cast, final
 
 from odradek.coordinator.group.group import Group
-from odradek.coordinator.group.group_types import ShardParts
+from odradek.coordinator.group.shard_parts import ShardParts
 from odradek.coordinator.group.share import assignor
 from odradek.coordinator.group.share.group import ShareGroup, ShareGroupKey, ShareMember
 from odradek.coordinator.group.share.heartbeat import ShareHeartbeat

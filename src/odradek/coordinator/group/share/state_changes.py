@@ -14,7 +14,7 @@ from typing import Final, final
 from odradek.base.error_codes import ErrorCode
 from odradek.base.identifiers import Uuid
 from odradek.config.broker.share_group_settings import GROUP_SHARE_INITIALIZE_RETRY_INTERVAL_MS
-from odradek.coordinator.group.group_types import ShardParts
+from odradek.coordinator.group.shard_parts import ShardParts
 from odradek.coordinator.group.share import records as share_records
 from odradek.coordinator.group.share.assignor import Partitions
 from odradek.coordinator.group.share.group import ShareGroup, StatePartitions, difference, union

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import final
 
-from odradek.coordinator.group.group_types import ShardParts
+from odradek.coordinator.group.shard_parts import ShardParts
 from odradek.coordinator.group.streams import records as streams_records
 from odradek.coordinator.group.streams.group import StreamsGroup
 from odradek.coordinator.group.streams.member import MemberState, StreamsMember

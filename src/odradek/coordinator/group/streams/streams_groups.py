@@ -18,7 +18,7 @@ from odradek.coordinator.group.classic.group import ClassicGroup
 from odradek.coordinator.group.consumer.heartbeat_interval import SETTLING_MEMBERS_PER_MS
 from odradek.coordinator.group.consumer.subscription_hash import subscription_hash
 from odradek.coordinator.group.group import Group
-from odradek.coordinator.group.group_types import ShardParts
+from odradek.coordinator.group.shard_parts import ShardParts
 from odradek.coordinator.group.streams.configured_topology import ConfiguredTopology, configure
 from odradek.coordinator.group.streams.describe import describe
 from odradek.coordinator.group.streams.group import StreamsGroup, TopicCreation

@@ -33,9 +33,7 @@ SCHEMA = struct_of({name: schema for name, (_, schema) in FIELDS.items()}, name=
 
 
 def apply(expr, record, **settings):
-    return transformation_of(JSONATA, {"expr": expr, **settings}, "").apply(
-        record
-    )
+    return transformation_of(JSONATA, {"expr": expr, **settings}, "").apply(record)
 
 
 def order(schema):
