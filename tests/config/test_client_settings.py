@@ -32,6 +32,8 @@ SHORT = {
 def test_setting_that_acts_is_read_and_no_other(table: dict[str, Setting[object]]) -> None:
     # A producer counts its attempts, an administrator has only a time limit.
     read = READ - {"retries"} if table is ADMIN_SETTINGS else READ
+    # The share consumer reads this name from its own table.
+    read = read - {"share_acquire_mode"}
     wrong = [name for name, row in table.items() if row.acts != (SHORT.get(name, name.replace(".", "_")) in read)]
 
     assert wrong == []

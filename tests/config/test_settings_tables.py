@@ -21,6 +21,8 @@ TABLES: Mapping[str, Mapping[str, Setting[object]]] = {
     "group": GROUP_SETTINGS,
     "client-metrics": CLIENT_METRICS_SETTINGS,
 }
+# Share group features that Kafka 4.3 lacks. They are internal, so that DescribeConfigs matches Kafka's.
+BEYOND_KAFKA = ("errors.deadletterqueue.", "share.redelivery.backoff.")
 
 
 def facts() -> list[list[str]]:
@@ -46,7 +48,10 @@ def row_of(table: str, setting: Setting[object]) -> list[str]:
 
 def test_every_row_says_what_kafka_says_and_none_is_missing_or_invented() -> None:
     ours = [
-        row_of(table, setting) for table, rows in TABLES.items() for setting in rows.values() if not setting.name.startswith(OWN_PREFIX)
+        row_of(table, setting)
+        for table, rows in TABLES.items()
+        for setting in rows.values()
+        if not setting.name.startswith(OWN_PREFIX) and not (setting.name.startswith(BEYOND_KAFKA) and setting.is_internal)
     ]
 
     assert sorted(ours) == sorted(facts())
