@@ -167,6 +167,8 @@ def share_sessions_follow_their_epochs(exchange: Exchange) -> None:
     b.epoch = 0
     b.poll("opens again")
     a.exchange.disconnect()
+    # Kafka sometimes returns nothing to a fetch that races with the disconnect, and no response shows when it has handled it.
+    time.sleep(0.5)
     b.fetch("gets the record after a has disconnected")
     a.poll("continues on a new connection")
     Member(exchange, "c", OTHER_ID).poll("fetches an unknown topic")
