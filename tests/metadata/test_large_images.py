@@ -13,7 +13,7 @@ from odradek.metadata.feature_levels import DIRECTORY_IDS_SINCE, METADATA_VERSIO
 from odradek.metadata.image import EMPTY_IMAGE
 from odradek.metadata.layered_map import LayeredMap, updated
 from odradek.metadata.record_codec import decode_metadata_record, encode_metadata_record
-from odradek.metadata.snapshot_replay import replay_snapshot
+from odradek.metadata.snapshot_replay import SnapshotReplay
 from odradek.protocol.internal_records.metadata import ConfigRecord, PartitionRecord, TopicRecord
 
 TOPIC = TopicRecord(name="orders", topic_id=Uuid(b"t" * 16))
@@ -61,7 +61,7 @@ def test_creating_a_topic_does_not_copy_all_topics():
 
 def loaded(values):
     delta = MetadataDelta(EMPTY_IMAGE)
-    replay_snapshot(delta, values)
+    SnapshotReplay(delta).feed(values)
     return delta.apply(0, 0)
 
 

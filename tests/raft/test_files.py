@@ -114,12 +114,19 @@ def test_snapshot_has_its_final_name_only_when_it_is_whole() -> None:
     assert filesystem.list_names("/log") == [snapshot_name(SnapshotId(7, 1))]
 
 
-def test_decisions_share_a_batch_but_none_is_split(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("odradek.raft.batches.BATCH_SIZE_MAX", 10)
+def test_decisions_share_a_batch_and_only_an_oversized_one_is_split(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("odradek.raft.batches.BATCH_SIZE_MAX", 1_000)
+    value = bytes(250)
 
-    batches = pack([[b"aaaa"], [b"bbbb"], [], [b"cccc", b"dddd", b"eeee"], [b"f"]], timestamp_ms=1)
+    batches = pack([[value], [value], [], [value] * 3, [value] * 4], timestamp_ms=1)
 
-    assert [batch.record_count for batch in batches] == [2, 3, 1]
+    assert [batch.record_count for batch in batches] == [2, 3, 3, 1]
+
+
+def test_size_limit_of_a_batch_includes_the_record_headers(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("odradek.raft.batches.BATCH_SIZE_MAX", 1_000)
+
+    assert max(len(batch.data) for batch in pack([[b"a"]] * 500, timestamp_ms=1)) <= 1_000
 
 
 def test_snapshot_is_due_by_bytes_or_by_time_but_not_for_nothing() -> None:

@@ -101,6 +101,12 @@ class BrokerSessions:
         session.last_contact_ms = now_ms
         return session
 
+    def extend(self, broker_id: int, epoch: int, now_ms: int) -> None:
+        """Like `touch`, for a request whose epoch has not been checked. It affects only an existing session of that epoch."""
+        session = self._sessions.get(broker_id)
+        if session is not None and session.epoch == epoch:
+            session.last_contact_ms = now_ms
+
     def look(self, now_ms: int) -> None:
         """Extend the sessions by any time for which this controller was stalled. Called every `look_interval_ms`.
 
@@ -215,7 +221,7 @@ class BrokerDecisions:
             # After a controlled shutdown, the next incarnation need not wait for the session to expire.
             self.sessions.forget(broker.node_id)
         response = BrokerHeartbeatResponse(is_caught_up=is_caught_up, is_fenced=is_fenced, should_shut_down=should_shut_down)
-        return Decision(records=records, response=response)
+        return Decision(records=records, response=response, is_atomic=False)
 
     def fence_stale(self) -> list[MetadataRecord]:
         """Return the records that fence one broker whose session has expired."""
@@ -234,7 +240,7 @@ class BrokerDecisions:
         records = self.leadership.on_unregistered(broker.node_id)
         records.append(UnregisterBrokerRecord(broker_id=broker.node_id, broker_epoch=broker.epoch))
         self.sessions.forget(broker.node_id)
-        return Decision(records=records, response=UnregisterBrokerResponse())
+        return Decision(records=records, response=UnregisterBrokerResponse(), is_atomic=False)
 
     def _next_state(
         self, broker: BrokerRegistration, session: BrokerSession, request: BrokerHeartbeatRequest, *, is_caught_up: bool
@@ -249,11 +255,12 @@ class BrokerDecisions:
                 return [], True, False
             return self.leadership.on_unfenced(broker), False, False
         if broker.in_controlled_shutdown:
-            if self.leadership.has_leaderships(broker.node_id):
-                return self.leadership.on_controlled_shutdown(broker), False, False
+            # The broker polls while it waits for the others, so this test precedes the scan of all partitions.
             lowest = self.sessions.lowest_active_offset(self.image)
             if lowest is not None and session.controlled_shutdown_offset > lowest:
                 return [], False, False
+            if self.leadership.has_leaderships(broker.node_id):
+                return self._controlled_shutdown(broker, session), False, False
             return self.leadership.on_fenced(broker), True, True
         if request.want_fence:
             return self.leadership.on_fenced(broker), True, request.want_shut_down
@@ -261,8 +268,13 @@ class BrokerDecisions:
             return [], False, False
         if not self.leadership.has_leaderships(broker.node_id):
             return self.leadership.on_fenced(broker), True, True
-        session.controlled_shutdown_offset = self.next_offset
-        return self.leadership.on_controlled_shutdown(broker), False, False
+        return self._controlled_shutdown(broker, session), False, False
+
+    def _controlled_shutdown(self, broker: BrokerRegistration, session: BrokerSession) -> list[MetadataRecord]:
+        records = self.leadership.on_controlled_shutdown(broker)
+        # The records may span several batches, and the other brokers must have applied the last one.
+        session.controlled_shutdown_offset = self.next_offset + len(records) - 1
+        return records
 
     def _directory_records(self, broker: BrokerRegistration, request: BrokerHeartbeatRequest) -> list[MetadataRecord]:
         records: list[MetadataRecord] = []

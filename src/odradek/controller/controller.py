@@ -12,7 +12,7 @@ rebuilds them.
 from __future__ import annotations
 
 import random
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import field, replace
 from typing import TYPE_CHECKING, Final, cast
 
@@ -49,7 +49,6 @@ from odradek.controller.unclean_recovery import TIMEOUT_MS_DEFAULT, UncleanRecov
 from odradek.metadata.delta import MetadataDelta
 from odradek.metadata.image import EMPTY_IMAGE, MetadataImage
 from odradek.metadata.record_codec import MetadataRecord
-from odradek.metadata.snapshot_replay import replay_snapshot
 from odradek.metadata.transactions import MetadataTransactions
 from odradek.protocol.internal_records.metadata import RegisterBrokerRecord
 from odradek.protocol.message import AnyMessage, Message
@@ -171,9 +170,15 @@ class Controller:
         """The metadata as of the last record given to `replay`."""
         return self._image
 
+    @property
+    def leadership(self) -> Leadership:
+        """Decides partition changes against the current image."""
+        return Leadership(self._image, self._settings.topic_defaults)
+
     def begin(self, kraft_version: int) -> None:
         """Reset to an empty image, in a quorum at `kraft_version`."""
         self._image = replace(EMPTY_IMAGE, kraft_version=kraft_version)
+        self._transactions = MetadataTransactions()
 
     @property
     def has_open_transaction(self) -> bool:
@@ -215,16 +220,23 @@ class Controller:
         # Elections must see the fencing, so they wait for the next call.
         if fencing:
             return fencing
-        elections = self._elections.due(self._image, Leadership(self._image, self._settings.topic_defaults), situation.now_ms)
+        elections = self._elections.due(self._image, self.leadership, situation.now_ms)
         return elections + self._end_tokens(situation)
+
+    def on_requests_waiting(self, requests: Iterable[Message | None], now_ms: int) -> None:
+        """Count the heartbeats among `requests` as contact. A broker sends no further heartbeat while one waits for its decision."""
+        for request in requests:
+            if request is not None and request.NAME == "BrokerHeartbeatRequest":
+                heartbeat = cast("BrokerHeartbeatRequest", request)
+                self._sessions.extend(heartbeat.broker_id, heartbeat.broker_epoch, now_ms)
 
     def track_leaderless(self) -> bool:
         """Update the set of partitions that `recovery` tracks. Return whether there are any."""
-        return self.recovery.track(Leadership(self._image, self._settings.topic_defaults))
+        return self.recovery.track(self.leadership)
 
     def recovery_elections(self, now_ms: int) -> Sequence[MetadataRecord]:
         """Return the elections that unclean recovery can decide now."""
-        return self.recovery.elections(self._image, Leadership(self._image, self._settings.topic_defaults), now_ms)
+        return self.recovery.elections(self._image, self.leadership, now_ms)
 
     def on_broker_ended(self, broker_id: int) -> None:
         """Expire the session of a broker whose process has ended. `on_time_passed` fences it unless it has registered again."""
@@ -258,18 +270,16 @@ class Controller:
     def go_back_to(self, image: MetadataImage) -> None:
         """Revert to `image`, because the records replayed after it did not reach the log. Broker sessions are kept."""
         self._image = image
+        self._elections.on_decision_interrupted()
         self._collisions = TopicNameCollisions(image.topics.by_name)
         self._registration_offset_by_broker = {
             broker_id: offset for broker_id, offset in self._registration_offset_by_broker.items() if offset <= image.offset
         }
 
-    def load_snapshot(self, values: Sequence[bytes], *, end_offset: int, epoch: int, append_time_ms: int) -> MetadataUpdate:
-        """Replace the state with the encoded records of a snapshot."""
-        delta = MetadataDelta(replace(EMPTY_IMAGE, kraft_version=self._image.kraft_version))
-        replay_snapshot(delta, values)
-        self._image = delta.apply(end_offset - 1, epoch, append_time_ms)
-        self._collisions = TopicNameCollisions(self._image.topics.by_name)
-        return MetadataUpdate(self._image, delta)
+    def load_snapshot(self, image: MetadataImage) -> None:
+        """Replace the state with the image of a snapshot."""
+        self._image = replace(image, kraft_version=self._image.kraft_version)
+        self._collisions = TopicNameCollisions(image.topics.by_name)
 
     def _create_topics(self, request: Message, situation: Situation) -> ControllerDecision:
         creation = CreateTopics(
@@ -322,8 +332,7 @@ class Controller:
         return _widened(decide_register_controller(self._image, cast("ControllerRegistrationRequest", request)))
 
     def _elect_leaders(self, request: Message, situation: Situation) -> ControllerDecision:
-        leadership = Leadership(self._image, self._settings.topic_defaults)
-        return _widened(elections.decide_elect_leaders(self._image, leadership, self.recovery, cast("ElectLeadersRequest", request)))
+        return _widened(elections.decide_elect_leaders(self._image, self.leadership, self.recovery, cast("ElectLeadersRequest", request)))
 
     def _incremental_alter_configs(self, request: Message, situation: Situation) -> ControllerDecision:
         asked = cast("IncrementalAlterConfigsRequest", request)
@@ -357,17 +366,14 @@ class Controller:
         return _widened(configs.decide_alter_configs(self._image, cast("AlterConfigsRequest", request), self._configs))
 
     def _assign_replicas_to_dirs(self, request: Message, situation: Situation) -> ControllerDecision:
-        leadership = Leadership(self._image, self._settings.topic_defaults)
-        return _widened(decide_assign_replicas_to_dirs(self._image, leadership, cast("AssignReplicasToDirsRequest", request)))
+        return _widened(decide_assign_replicas_to_dirs(self._image, self.leadership, cast("AssignReplicasToDirsRequest", request)))
 
     def _alter_partition(self, request: Message, situation: Situation) -> ControllerDecision:
-        leadership = Leadership(self._image, self._settings.topic_defaults)
-        return _widened(decide_alter_partition(self._image, leadership, cast("AlterPartitionRequest", request)))
+        return _widened(decide_alter_partition(self._image, self.leadership, cast("AlterPartitionRequest", request)))
 
     def _alter_partition_reassignments(self, request: Message, situation: Situation) -> ControllerDecision:
-        leadership = Leadership(self._image, self._settings.topic_defaults)
         asked = cast("AlterPartitionReassignmentsRequest", request)
-        return _widened(reassignment.decide_alter_partition_reassignments(self._image, leadership, asked))
+        return _widened(reassignment.decide_alter_partition_reassignments(self._image, self.leadership, asked))
 
     def _create_acls(self, request: Message, situation: Situation) -> ControllerDecision:
         self._check_authorizer()
@@ -387,7 +393,7 @@ class Controller:
     def _brokers(self, situation: Situation) -> BrokerDecisions:
         return BrokerDecisions(
             image=self._image,
-            leadership=Leadership(self._image, self._settings.topic_defaults),
+            leadership=self.leadership,
             sessions=self._sessions,
             cluster_id=self._settings.cluster_id,
             kraft_version=situation.kraft_version,

@@ -13,6 +13,7 @@ from odradek.controller.refusal import Refusal
 from odradek.controller.topic_names import abbreviated
 from odradek.controller.unclean_recovery import UncleanRecovery
 from odradek.metadata.image import MetadataImage
+from odradek.metadata.partition_registration import PartitionRegistration
 from odradek.metadata.record_codec import MetadataRecord
 from odradek.protocol.internal_records.metadata import PartitionChangeRecord
 from odradek.protocol.messages.elect_leaders import ElectLeadersRequest, ElectLeadersResponse, PartitionResult, ReplicaElectionResult
@@ -37,7 +38,10 @@ def decide_elect_leaders(
     if election is None:
         raise RequestRefused(ErrorCode.INVALID_REQUEST, f"Unknown election type {request.election_type}")
     if request.topic_partitions is None:
-        asked: Sequence[tuple[str, Sequence[int]]] = [(topic.name, list(topic.partitions)) for topic in image.topics.by_id.values()]
+        asked: Sequence[tuple[str, Sequence[int]]] = [
+            (topic.name, [index for index, state in topic.partitions.items() if not _is_content(state, election)])
+            for topic in image.topics.by_id.values()
+        ]
     else:
         asked = [(topic.topic, topic.partitions) for topic in request.topic_partitions]
     records: list[MetadataRecord] = []
@@ -50,9 +54,13 @@ def decide_elect_leaders(
             if isinstance(outcome, PartitionChangeRecord):
                 records.append(outcome)
                 result.partition_result.append(PartitionResult(partition_id=index, error_message=None))
-            elif request.topic_partitions is not None or outcome.code is not ErrorCode.ELECTION_NOT_NEEDED:
+            else:
                 result.partition_result.append(PartitionResult(partition_id=index, error_code=outcome.code, error_message=outcome.message))
     return Decision(records=records, response=response, is_atomic=False)
+
+
+def _is_content(registration: PartitionRegistration, election: Election) -> bool:
+    return registration.has_preferred_leader if election is Election.PREFERRED else registration.has_leader
 
 
 def _elect(
@@ -64,8 +72,7 @@ def _elect(
     registration = topic.partitions.get(index)
     if registration is None:
         return Refusal(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, f"No such partition as {name}-{index}")
-    is_content = registration.has_preferred_leader if election is Election.PREFERRED else registration.has_leader
-    if is_content:
+    if _is_content(registration, election):
         return Refusal(ErrorCode.ELECTION_NOT_NEEDED, "Leader election not needed for topic partition.")
     leader = (
         recovery.best_available(image, leadership, PlacedPartition(topic, index, registration)) if election is Election.UNCLEAN else None

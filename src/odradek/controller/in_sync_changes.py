@@ -40,7 +40,7 @@ def decide_alter_partition(
         response.topics.append(result)
         for proposal in topic.partitions:
             result.partitions.append(_decide(image, leadership, request.broker_id, topic.topic_id, proposal, records))
-    return Decision(records=records, response=response)
+    return Decision(records=records, response=response, is_atomic=False)
 
 
 def _decide(

@@ -7,7 +7,8 @@ the image. Brokers change rarely, and an index would have to be maintained on ev
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterator
-from typing import Any
+from operator import attrgetter
+from typing import Any, Final
 
 from odradek.base.identifiers import MIGRATING_DIRECTORY, UNASSIGNED_DIRECTORY, Uuid
 from odradek.base.quick_tuple import NamedTuple
@@ -22,6 +23,12 @@ from odradek.metadata.record_codec import MetadataRecord
 from odradek.metadata.topics import TopicImage
 from odradek.protocol.internal_records.metadata import BrokerRegistrationChangeRecord, PartitionChangeRecord
 from odradek.replication.high_watermark import effective_min_in_sync
+
+# The fields of a registration that a change depends on: all but the epochs.
+_state_of: Final = attrgetter(
+    *("replicas", "directories", "isr", "leader", "leader_recovery_state"),
+    *("removing_replicas", "adding_replicas", "eligible_leader_replicas", "last_known_elr"),
+)
 
 
 class PlacedPartition(NamedTuple):
@@ -170,42 +177,48 @@ class Leadership:
     ) -> list[MetadataRecord]:
         assert len({added, removed, unclean} - {None}) == 1, "a change concerns one broker"
         rules = self._rules(removed=removed, added=added, unclean=unclean)
-        # Cache each topic's settings: a starting node is elected for thousands of its partitions.
-        settings_of: dict[Uuid, tuple[int, Election]] = {}
 
-        def worked_out(topic: TopicImage, index: int, registration: PartitionRegistration) -> tuple[Any, ...] | None:
-            """Return the fields of the partition's change record other than its index, or None if it needs no record."""
+        def worked_out(partition: PlacedPartition) -> tuple[Any, ...]:
+            """Return the fields of the partition's change record after its index and topic id, or () if it needs no record."""
+            topic, index, registration = partition
             lost_replica = removed if is_lost is not None and is_lost(registration) else None
             if lost_replica is None and not _is_affected(registration, removed, added, unclean):
-                return None
-            if topic.id not in settings_of:
-                settings_of[topic.id] = (self._min_in_sync(topic), self.election_of(topic))
-            min_in_sync, election = settings_of[topic.id]
+                return ()
+            min_in_sync, election = self._min_in_sync(topic), self.election_of(topic)
             change = PartitionChange(topic.id, index, registration, rules, min_insync_replicas=min_in_sync, election=election)
             change.target_isr = tuple(broker for broker in registration.isr if broker not in (removed, unclean))
             change.lost_replica = lost_replica
             record = change.build()
-            return None if record is None else change_of(record)
+            return () if record is None else change_of(record)[1:]
 
         records: list[MetadataRecord] = []
-        for topic in self._image.topics.by_id.values():
-            # Most partitions have the same state as the previous one, so its result is reused.
-            known: PartitionRegistration | None = None
-            said: tuple[Any, ...] | None = None
-            for index, registration in topic.partitions.items():
-                # In a large cluster most partitions do not involve the broker, so this test decides the cost of the scan.
-                if added is not None:
-                    if registration.leader != NO_LEADER:
-                        continue
-                elif removed not in registration.replicas and removed not in registration.isr and not registration.eligible_leader_replicas:
-                    continue
-                if only is not None and not only(PlacedPartition(topic, index, registration)):
-                    continue
-                if registration is not known and registration != known:
-                    known, said = registration, worked_out(topic, index, registration)
-                if said is not None:
-                    records.append(PartitionChangeRecord(index, *said))
+        # A broker's partitions have far fewer states than there are partitions, so each change is computed once.
+        changes_by_settings: dict[object, dict[object, tuple[Any, ...]]] = {}
+        settings_topic: TopicImage | None = None
+        for partition in self.leaderless_partitions() if removed is None else self._partitions_of(removed):
+            topic, index, registration = partition
+            if only is not None and not only(partition):
+                continue
+            if topic is not settings_topic:
+                settings_topic = topic
+                settings = (len(topic.partitions[0].replicas), *self._image.configs.of_topic(topic.name).items())
+                changes = changes_by_settings.setdefault(settings, {})
+            key = _state_of(registration)
+            fields = changes.get(key)
+            if fields is None:
+                fields = changes[key] = worked_out(partition)
+            if fields:
+                records.append(PartitionChangeRecord(index, topic.id, *fields))
         return records
+
+    def _partitions_of(self, broker_id: int) -> list[PlacedPartition]:
+        """Return the partitions that have the broker as a replica, an ISR member or an ELR member."""
+        return [
+            PlacedPartition(topic, index, state)
+            for topic in self._image.topics.by_id.values()
+            for index, state in topic.partitions.items()
+            if broker_id in state.replicas or broker_id in state.isr or broker_id in state.eligible_leader_replicas
+        ]
 
     def _rules(self, *, removed: int | None = None, added: int | None = None, unclean: int | None = None) -> PartitionChangeRules:
         return PartitionChangeRules(

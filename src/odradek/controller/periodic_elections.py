@@ -1,23 +1,30 @@
 """The controller's periodic leader elections.
 
 Leadership moves back to preferred replicas, and leaderless partitions that allow it get an unclean election
-(`QuorumController#registerElectPreferred`, `#registerElectUnclean`).
+(`QuorumController#registerElectPreferred`, `#registerElectUnclean`). Each pass scans the partitions once, and then elects its candidates
+in rounds.
+
+A decision with several batches can be interrupted, for example after it has unfenced a broker but before it has elected that broker
+everywhere. A further pass therefore elects clean leaders for leaderless partitions after a failover or a failed write.
 """
 
 from __future__ import annotations
 
-from collections import Counter
-from collections.abc import Iterator
+from collections import Counter, deque
 from typing import Final
 
+from odradek.base.identifiers import Uuid
 from odradek.base.quick_dataclass import dataclass
-from odradek.controller.leadership import Leadership, PlacedPartition
+from odradek.controller.leadership import Leadership
 from odradek.controller.partition_change import Election
 from odradek.metadata.image import MetadataImage
+from odradek.metadata.partition_registration import NO_LEADER
 from odradek.metadata.record_codec import MetadataRecord
 
 # Kafka's limit per round, which keeps other requests from waiting long. The remaining elections follow shortly.
 ELECTIONS_AT_ONCE_MAX: Final = 1_000
+# Limits a round in which most candidates cannot be elected.
+CANDIDATES_AT_ONCE_MAX: Final = 5_000
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -35,64 +42,87 @@ class ElectionTimes:
 class PeriodicElections:
     """Schedules the periodic elections. As in Kafka, the intervals start when the controller becomes active."""
 
-    __slots__ = ("_next_preferred_ms", "_next_unclean_ms", "_times")
+    __slots__ = ("_candidates", "_election", "_is_repair_due", "_next_preferred_ms", "_next_unclean_ms", "_times")
 
     def __init__(self, times: ElectionTimes) -> None:
         self._times = times
         self._next_preferred_ms = self._next_unclean_ms = 0
+        self._is_repair_due = False
+        # The pass in progress: its type, and the topic id and index of its remaining partitions.
+        self._election = Election.ONLINE
+        self._candidates: deque[tuple[Uuid, int]] = deque()
 
     def start(self, now_ms: int) -> None:
         """Start the intervals."""
         self._next_preferred_ms = now_ms + (self._times.preferred_interval_ms or 0)
         self._next_unclean_ms = now_ms + self._times.unclean_interval_ms
+        self._candidates.clear()
+        self._is_repair_due = True
+
+    def on_decision_interrupted(self) -> None:
+        """Schedule clean elections for the partitions that a partly written decision may have left without a leader."""
+        self._is_repair_due = True
 
     def due(self, image: MetadataImage, leadership: Leadership, now_ms: int) -> list[MetadataRecord]:
-        """Return the records of the due elections. Only one type runs per call, because both may affect the same partition."""
-        if now_ms >= self._next_unclean_ms:
-            records = _elected(leadership, self._without_leader(leadership), Election.UNCLEAN)
-            if len(records) < ELECTIONS_AT_ONCE_MAX:
-                self._next_unclean_ms = now_ms + self._times.unclean_interval_ms
-            if records:
+        """Return the records of the next round. Only one type runs per call, because several may affect the same partition."""
+        while self._candidates or self._start_pass(image, leadership, now_ms):
+            records = self._round(image, leadership)
+            if records or self._candidates:
                 return records
-        interval_ms = self._times.preferred_interval_ms
-        if interval_ms is None or now_ms < self._next_preferred_ms:
-            return []
-        records = _elected(leadership, self._out_of_balance(image), Election.PREFERRED)
-        if len(records) < ELECTIONS_AT_ONCE_MAX:
-            self._next_preferred_ms = now_ms + interval_ms
-        return records
+        return []
 
-    def _without_leader(self, leadership: Leadership) -> Iterator[PlacedPartition]:
-        for partition in leadership.leaderless_partitions():
-            if leadership.election_of(partition.topic) is Election.UNCLEAN:
-                yield partition
+    def _start_pass(self, image: MetadataImage, leadership: Leadership, now_ms: int) -> bool:
+        """Start the next pass that is due, and return whether there is one."""
+        if self._is_repair_due:
+            self._is_repair_due = False
+            self._election = Election.ONLINE
+            leaderless = leadership.leaderless_partitions()
+            self._candidates = deque((topic.id, index) for topic, index, state in leaderless if leadership.acceptable_leaders(state))
+        elif now_ms >= self._next_unclean_ms:
+            self._next_unclean_ms = now_ms + max(self._times.unclean_interval_ms, 1)
+            self._election = Election.UNCLEAN
+            leaderless = leadership.leaderless_partitions()
+            self._candidates = deque(
+                (topic.id, index) for topic, index, _ in leaderless if leadership.election_of(topic) is Election.UNCLEAN
+            )
+        elif self._times.preferred_interval_ms is not None and now_ms >= self._next_preferred_ms:
+            self._next_preferred_ms = now_ms + max(self._times.preferred_interval_ms, 1)
+            self._election = Election.PREFERRED
+            self._candidates = self._out_of_balance(image)
+        else:
+            return False
+        return True
 
-    def _out_of_balance(self, image: MetadataImage) -> Iterator[PlacedPartition]:
+    def _out_of_balance(self, image: MetadataImage) -> deque[tuple[Uuid, int]]:
         topics = image.topics.by_id.values()
-        lost = [
-            PlacedPartition(topic, index, registration)
+        due = {broker.node_id for broker in image.cluster.brokers.values() if broker.is_active}
+        if percentage_max := self._times.imbalance_percentage_max:
+            states = [state for topic in topics for state in topic.partitions.values()]
+            preferred = Counter(state.replicas[0] for state in states)
+            lost = Counter(state.replicas[0] for state in states if state.leader != state.replicas[0])
+            due = {broker_id for broker_id in due if 100 * lost[broker_id] > percentage_max * preferred[broker_id]}
+        return deque(
+            (topic.id, index)
             for topic in topics
-            for index, registration in topic.partitions.items()
-            if registration.leader != registration.replicas[0]
-        ]
-        if not lost:
-            return
-        all_by_broker = Counter(registration.replicas[0] for topic in topics for registration in topic.partitions.values())
-        lost_by_broker = Counter(partition.registration.replicas[0] for partition in lost)
-        for partition in lost:
-            preferred = partition.registration.replicas[0]
-            broker = image.cluster.brokers.get(preferred)
-            is_due = 100 * lost_by_broker[preferred] > self._times.imbalance_percentage_max * all_by_broker[preferred]
-            if is_due and broker is not None and broker.is_active:
-                yield partition
+            for index, state in topic.partitions.items()
+            if state.leader != (first := state.replicas[0]) and first in due and (first in state.isr or state.leader == NO_LEADER)
+        )
 
-
-def _elected(leadership: Leadership, partitions: Iterator[PlacedPartition], election: Election) -> list[MetadataRecord]:
-    records: list[MetadataRecord] = []
-    for partition in partitions:
-        record = leadership.elected(partition.topic, partition.partition_index, election)
-        if record is not None:
-            records.append(record)
-        if len(records) == ELECTIONS_AT_ONCE_MAX:
-            break
-    return records
+    def _round(self, image: MetadataImage, leadership: Leadership) -> list[MetadataRecord]:
+        """Elect the next candidates. They were found in an earlier image, so each one is checked again."""
+        records: list[MetadataRecord] = []
+        election = self._election
+        for _ in range(min(len(self._candidates), CANDIDATES_AT_ONCE_MAX)):
+            topic_id, index = self._candidates.popleft()
+            topic = image.topics.by_id.get(topic_id)
+            state = None if topic is None else topic.partitions.get(index)
+            if topic is None or state is None or (state.has_preferred_leader if election is Election.PREFERRED else state.has_leader):
+                continue
+            if election is Election.UNCLEAN and leadership.election_of(topic) is not Election.UNCLEAN:
+                continue
+            record = leadership.elected(topic, index, election)
+            if record is not None and (election is not Election.ONLINE or record.leader >= 0):
+                records.append(record)
+                if len(records) == ELECTIONS_AT_ONCE_MAX:
+                    break
+        return records

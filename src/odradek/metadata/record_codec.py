@@ -52,18 +52,20 @@ RECORD_TYPES: tuple[type[Message], ...] = (
     records.ClearElrRecord,
 )
 _TYPE_BY_KEY: dict[int, type[Message]] = {record_type.API_KEY: record_type for record_type in RECORD_TYPES}
-# The record types that occur by the thousand and differ only in the partition id, with getters for their other fields.
+# The record types that occur by the thousand and differ only in their partition, with getters for the fields after the partition id.
 _REST_OF: Final[dict[type[Message], Callable[[Message], tuple[object, ...]]]] = {
     records.PartitionRecord: state_of,
     records.PartitionChangeRecord: change_of,
 }
-# Their encoded prefixes in each version. The first field after the prefix is the four-byte partition id.
+# Their encoded prefixes in each version. The prefix is followed by the partition id and the topic id.
 _PARTITION_PREFIXES: Final = tuple(
     bytes([FRAME_VERSION, kind.API_KEY, version]) for kind in _REST_OF for version in range(kind.VERSION_MAX + 1)
 )
 _PARTITION_ID_BEGIN: Final = 3
-_PARTITION_ID_END: Final = 7
-_PARTITION_ID: Final = Struct(">i")
+_TOPIC_ID_END: Final = 23
+_IDS: Final = Struct(">i16s")
+# The most encodings that are kept for reuse.
+_KNOWN_MAX: Final = 10_000
 
 
 def encode_metadata_record(record: MetadataRecord, metadata_version: int) -> bytes:
@@ -82,25 +84,28 @@ def encode_metadata_record(record: MetadataRecord, metadata_version: int) -> byt
 
 
 def encode_metadata_records(written: Iterable[MetadataRecord], metadata_version: int) -> Iterator[bytes]:
-    """Encode several records. A record that differs from the previous one only in its partition id reuses its encoding."""
-    last_said: tuple[type[Message], tuple[object, ...]] | None = None
-    front = rest = b""
+    """Encode several records. Records that differ only in the partition id and the topic id are encoded once."""
+    known: dict[tuple[object, ...], tuple[bytes, bytes]] = {}
     for record in written:
         if not isinstance(record, (records.PartitionRecord, records.PartitionChangeRecord)):
             yield encode_metadata_record(record, metadata_version)
             continue
-        said = (type(record), _REST_OF[type(record)](record))
-        if said != last_said:
+        # The two record types have different numbers of fields, so their keys never collide.
+        key = tuple([tuple(field) if isinstance(field, list) else field for field in _REST_OF[type(record)](record)[1:]])
+        parts = known.get(key)
+        if parts is None:
+            if len(known) >= _KNOWN_MAX:
+                known.clear()
             value = encode_metadata_record(record, metadata_version)
-            last_said, front, rest = said, value[:_PARTITION_ID_BEGIN], value[_PARTITION_ID_END:]
-        yield front + _PARTITION_ID.pack(record.partition_id) + rest
+            parts = known[key] = (value[:_PARTITION_ID_BEGIN], value[_TOPIC_ID_END:])
+        yield parts[0] + _IDS.pack(record.partition_id, record.topic_id) + parts[1]
 
 
 def decode_metadata_records(values: Iterable[bytes]) -> list[MetadataRecord]:
     """Decode several records. The records may share lists, so callers must not modify them.
 
     A topic's thousands of partitions have few distinct states, and a broker that stops or starts changes them in few distinct ways. Records
-    that differ only in the partition id are therefore decoded once.
+    that differ only in the partition id and the topic id are therefore decoded once.
     """
     decoded: list[MetadataRecord] = []
     known: dict[bytes, tuple[Callable[..., MetadataRecord], tuple[object, ...]]] = {}
@@ -108,13 +113,13 @@ def decode_metadata_records(values: Iterable[bytes]) -> list[MetadataRecord]:
         if not value.startswith(_PARTITION_PREFIXES):
             decoded.append(decode_metadata_record(value))
             continue
-        rest = value[:_PARTITION_ID_BEGIN] + value[_PARTITION_ID_END:]
+        rest = value[:_PARTITION_ID_BEGIN] + value[_TOPIC_ID_END:]
         alike = known.get(rest)
         if alike is None:
             record = decode_metadata_record(value)
-            known[rest] = (type(record), _REST_OF[type(record)](record))
+            known[rest] = (type(record), _REST_OF[type(record)](record)[1:])
         else:
-            record = alike[0](*_PARTITION_ID.unpack_from(value, _PARTITION_ID_BEGIN) + alike[1])
+            record = alike[0](*_IDS.unpack_from(value, _PARTITION_ID_BEGIN) + alike[1])
         decoded.append(record)
     return decoded
 

@@ -31,22 +31,31 @@ _ONE_BYTE_VARINT_MAX: Final = 127
 _UUID_SIZE: Final = 16
 
 
-def replay_snapshot(delta: MetadataDelta, values: Iterable[bytes]) -> None:
-    """Replay a snapshot into `delta`, one record at a time.
+@final
+class SnapshotReplay:
+    """Replays one snapshot into `delta`, in any number of steps."""
 
-    Raises:
-        CorruptRecords: a record is malformed.
-        Misuse: a record refers to something that does not exist.
-    """
-    reader = _PartitionReader()
-    topics = delta.topics.changed_topics
-    for value in values:
-        if value.startswith(_PREFIXES):
-            topic = topics.get(Uuid(value[_TOPIC_ID_AT:_REPLICAS_AT]))
-            if topic is not None and (registration := reader.read(value)) is not None:
-                topic.changed_partitions[_INDEX.unpack_from(value, _INDEX_AT)[0]] = registration
-                continue
-        delta.replay(decode_metadata_record(value))
+    __slots__ = ("_reader", "delta")
+
+    def __init__(self, delta: MetadataDelta) -> None:
+        self.delta = delta
+        self._reader = _PartitionReader()
+
+    def feed(self, values: Iterable[bytes]) -> None:
+        """Replay the next records.
+
+        Raises:
+            CorruptRecords: a record is malformed.
+            Misuse: a record refers to something that does not exist.
+        """
+        read, topics = self._reader.read, self.delta.topics.changed_topics
+        for value in values:
+            if value.startswith(_PREFIXES):
+                topic = topics.get(Uuid(value[_TOPIC_ID_AT:_REPLICAS_AT]))
+                if topic is not None and (registration := read(value)) is not None:
+                    topic.changed_partitions[_INDEX.unpack_from(value, _INDEX_AT)[0]] = registration
+                    continue
+            self.delta.replay(decode_metadata_record(value))
 
 
 @final

@@ -167,7 +167,12 @@ class TopicsDelta:
                 raise Misuse(f"the metadata log clears the eligible leaders of topic {record.topic_name}, which it never created")
             self._topic(topic_id).replay_clear_elr()
             return
-        for topic_id in [*self.before.by_id, *self._changed]:
+        affected = [
+            topic.id
+            for topic in self.before.by_id.values()
+            if any(state.eligible_leader_replicas or state.last_known_elr for state in topic.partitions.values())
+        ]
+        for topic_id in [*affected, *self._changed]:
             if topic_id not in self._deleted:
                 self._topic(topic_id).replay_clear_elr()
 

@@ -1,7 +1,7 @@
 """Batches of the metadata log and its snapshots. A batch holds either state machine values or quorum control records.
 
-A batch is atomic, so the values of one decision are never split across batches. Values are opaque bytes here; the `metadata` package
-interprets them.
+A batch is atomic, so a group of values is split across batches only if it does not fit into one. Values are opaque bytes here; the
+`metadata` package interprets them.
 """
 
 from __future__ import annotations
@@ -22,6 +22,9 @@ from odradek.records.record import Record
 
 # Kafka's batch size limit for the metadata log, which is also the followers' fetch size (`KafkaRaftClient.MAX_BATCH_SIZE_BYTES`).
 BATCH_SIZE_MAX = 8 << 20
+# Upper bounds for the batch header, and for the fields of a record other than its value.
+_HEADER_SIZE = 61
+_RECORD_OVERHEAD = 16
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,21 +40,31 @@ class ReadBatch:
     control_records: Sequence[ControlRecord]
 
 
+def fits_into_batch(values: Sequence[bytes]) -> bool:
+    """Whether one batch can hold all of `values`."""
+    return _HEADER_SIZE + _records_size(values) <= BATCH_SIZE_MAX
+
+
 def pack(groups: Iterable[Sequence[bytes]], *, timestamp_ms: int) -> list[ProposedBatch]:
-    """Pack `groups` into as few batches as possible without splitting a group. Empty groups are ignored."""
+    """Pack `groups` into as few batches as possible. A group is split only if it does not fit into a batch. Empty groups are ignored."""
     batches: list[ProposedBatch] = []
     gathered: list[bytes] = []
-    size = 0
+    size = _HEADER_SIZE
     for group in groups:
-        group_size = sum(map(len, group))
-        if gathered and size + group_size > BATCH_SIZE_MAX:
-            batches.append(_batch(gathered, timestamp_ms))
-            gathered, size = [], 0
-        gathered.extend(group)
-        size += group_size
+        for part in [group] if fits_into_batch(group) else [[value] for value in group]:
+            part_size = _records_size(part)
+            if gathered and size + part_size > BATCH_SIZE_MAX:
+                batches.append(_batch(gathered, timestamp_ms))
+                gathered, size = [], _HEADER_SIZE
+            gathered.extend(part)
+            size += part_size
     if gathered:
         batches.append(_batch(gathered, timestamp_ms))
     return batches
+
+
+def _records_size(values: Sequence[bytes]) -> int:
+    return sum(map(len, values)) + _RECORD_OVERHEAD * len(values)
 
 
 def read_batches(data: bytes, *, is_control_only: bool = False) -> Iterator[ReadBatch]:

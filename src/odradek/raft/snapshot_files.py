@@ -10,22 +10,24 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
+from itertools import islice
+from struct import Struct
 
 from odradek.base.errors import CorruptRecords
 from odradek.base.quick_dataclass import dataclass
 from odradek.base.quick_tuple import NamedTuple
 from odradek.protocol.internal_records.raft import SnapshotHeaderRecord
-from odradek.raft.batches import BATCH_SIZE_MAX, read_batches
+from odradek.raft.batches import pack, read_batches
 from odradek.raft.control_records import QuorumHistory, quorum_records, snapshot_footer, snapshot_header
-from odradek.records.builder import encode_batch
 from odradek.records.control import ControlRecord, ControlType, encode_control_batch
-from odradek.records.record import Record
 from odradek.storage.files.filesystem import File, FileSystem
 
 CHECKPOINT_SUFFIX = ".checkpoint"
 PARTIAL_SUFFIX = ".checkpoint.part"
 # Enough values per batch to amortize the header, and few enough to decode in one step.
 VALUES_PER_BATCH = 1024
+# The start of a batch, which its checksum does not cover: base offset, length and leader epoch.
+_BATCH_START = Struct(">q4si")
 _NAME = re.compile(r"(\d{20})-(\d{10})\.checkpoint", re.ASCII)
 
 
@@ -77,10 +79,12 @@ def encode_snapshot(
         opening += quorum_records(quorum.kraft_version, quorum.voters)
     yield encode_control_batch(opening, timestamp=now_ms, leader_epoch=epoch)
     offset = len(opening)
-    for gathered in _gather(values):
-        records = [Record(0, now_ms, None, value) for value in gathered]
-        yield encode_batch(records, base_offset=offset, leader_epoch=epoch)
-        offset += len(gathered)
+    remaining = iter(values)
+    while gathered := list(islice(remaining, VALUES_PER_BATCH)):
+        for batch in pack([gathered], timestamp_ms=now_ms):
+            _, length, _ = _BATCH_START.unpack_from(batch.data)
+            yield _BATCH_START.pack(offset, length, epoch) + batch.data[_BATCH_START.size :]
+            offset += batch.record_count
     yield encode_control_batch([snapshot_footer()], timestamp=now_ms, base_offset=offset, leader_epoch=epoch)
 
 
@@ -142,16 +146,3 @@ def read_snapshot(data: bytes) -> Snapshot:
         # A snapshot holds committed records only.
         quorum.commit(0)
     return Snapshot(timestamp_ms, quorum, values)
-
-
-def _gather(values: Iterable[bytes]) -> Iterator[list[bytes]]:
-    gathered: list[bytes] = []
-    size = 0
-    for value in values:
-        if len(gathered) == VALUES_PER_BATCH or size + len(value) > BATCH_SIZE_MAX:
-            yield gathered
-            gathered, size = [], 0
-        gathered.append(value)
-        size += len(value)
-    if gathered:
-        yield gathered

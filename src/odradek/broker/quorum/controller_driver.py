@@ -5,6 +5,9 @@ A request is decided in the event loop turn in which it arrives, against metadat
 decision order, each image is published and then its response is sent. A decision without records may depend on uncommitted ones, so it also
 waits for everything staged before it.
 
+A decision that need not be atomic, such as fencing a broker, may have any number of records. It is staged and committed in slices of one
+batch each, and other decisions wait until its last slice is staged. As in Apache Kafka, a failover can leave only the first slices.
+
 A standby controller decides nothing: it replays committed records from the log and publishes them. A new quorum leader becomes active once
 all earlier records are committed, and a deposed one reverts to its last published image.
 
@@ -29,6 +32,7 @@ from odradek.base.clock import Clock
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import RequestRefused
 from odradek.base.quick_dataclass import dataclass
+from odradek.broker.quorum.decision_gate import DecisionGate
 from odradek.broker.quorum.metadata_flush import SHORTAGE_RETRY_S
 from odradek.broker.quorum.metadata_publisher import MetadataPublisher
 from odradek.broker.quorum.raft_driver import RaftDriver
@@ -40,12 +44,14 @@ from odradek.controller import elections, features
 from odradek.controller.brokers import look_interval_ms
 from odradek.controller.controller import Controller, MetadataUpdate, Situation
 from odradek.metadata.delta import MetadataDelta
+from odradek.metadata.image import EMPTY_IMAGE
 from odradek.metadata.record_codec import MetadataRecord, decode_metadata_records, encode_metadata_records
+from odradek.metadata.snapshot_replay import SnapshotReplay
 from odradek.protocol import api_keys
 from odradek.protocol.internal_records.metadata import NoOpRecord
 from odradek.protocol.message import Message
 from odradek.raft import describe
-from odradek.raft.batches import ReadBatch, pack
+from odradek.raft.batches import BATCH_SIZE_MAX, ReadBatch, fits_into_batch, pack
 from odradek.raft.snapshot_schedule import SnapshotSettings
 from odradek.storage.errors import NoDescriptors, NoRoom
 
@@ -65,6 +71,8 @@ OTHERS_SIGNAL_S = 0.1
 STAGED_MAX = 10_000
 # Periodic work fences one broker or elects 1,000 leaders at a time. As in Kafka, it continues after this pause while it finds work.
 MORE_WORK_PAUSE_MS = 10
+# The most records that are written or replayed before the event loop runs again. Kafka's batches have the same limit.
+SLICE_RECORDS_MAX = 10_000
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -109,6 +117,7 @@ class ControllerDriver:
         self._followed_offset = 0
         self._followed_snapshots = 0
         self._committing: list[StagedDecision] = []
+        self._gate = DecisionGate()
         self._work = asyncio.Event()
         self._is_running = False
         self._is_starting = True
@@ -146,7 +155,7 @@ class ControllerDriver:
         while not self._raft.node.knows_committed_end:
             await self._wait_for_work()
             self._raft.check()
-        self._load()
+        await self._load()
         self._is_running = True
         while not await self._follow_quorum():
             await self._wait_for_work()
@@ -165,9 +174,8 @@ class ControllerDriver:
                     self._act_on_time()
                 except Exception as error:  # a bug in periodic work must not affect requests
                     log.error("periodic controller task failed; retrying", exc_info=error)
-                # If a commit fails because leadership was lost, decisions staged meanwhile fail along with it.
-                while self._staged and self.is_active:
-                    await self._commit_staged()
+                # Only one commit per iteration, so that a steady stream of requests cannot postpone fencing.
+                await self._commit_staged()
         except BaseException as error:
             self._fail(error)
             raise
@@ -180,6 +188,8 @@ class ControllerDriver:
         """
         if self.before_unclean_election is not None and _is_unclean_election(message):
             await self.before_unclean_election()
+        if message.API_KEY != api_keys.DESCRIBE_QUORUM:
+            await self._gate.wait(message)
         if not self._is_running or not self.is_active:
             raise RequestRefused(ErrorCode.NOT_CONTROLLER, "The controller of this node is not active.")
         if message.API_KEY == api_keys.DESCRIBE_QUORUM:
@@ -188,18 +198,27 @@ class ControllerDriver:
             return await respond(self._raft, message, api_version)
         if len(self._staged) >= STAGED_MAX:
             raise RequestRefused(ErrorCode.REQUEST_TIMED_OUT, "The controller has more requests than it can write.")
+        started_ms = self._clock.monotonic_ms()
         decision = self._controller.decide(message, self._situation(api_version, principal))
         if self._raises_kraft_version(message, decision.response):
             await self._raft.upgrade()
             self._publish(MetadataUpdate(self._publisher.image, None))
-        # The log and snapshots hold a decision atomically. No decision is larger than one batch (10,000 records).
-        staged = self._stage(decision.records)
+            if not await self.wait_until_writable():
+                raise RequestRefused(ErrorCode.NOT_CONTROLLER, "The controller of this node is not active.")
+            started_ms = self._clock.monotonic_ms()
+        staged = self._stage(decision.records, is_atomic=decision.is_atomic)
+        self._gate.on_decided(self._clock.monotonic_ms() - started_ms)
         if staged is not None:
             await staged.outcome()
         return decision.response
 
+    async def wait_until_writable(self) -> bool:
+        """Wait until the controller's image includes all earlier decisions. Return whether this controller is active."""
+        await self._gate.wait()
+        return self.is_active
+
     def write(self, records: Sequence[MetadataRecord]) -> None:
-        """Commit records that the active controller has just decided without a request."""
+        """Commit records that the active controller has decided without a request, in the turn in which `wait_until_writable` returned."""
         assert self.is_active
         self._stage(records)
 
@@ -249,7 +268,7 @@ class ControllerDriver:
             self._step_down()
         if self._active_epoch is None:
             try:
-                self._apply_committed()
+                await self._apply_committed()
             except NoDescriptors as error:
                 # The records read so far stay applied. The rest is replayed once file descriptors are available.
                 log.warning("metadata log is waiting for a free file descriptor", extra={"reason": str(error)})
@@ -287,19 +306,35 @@ class ControllerDriver:
         self._followed_offset = max(self._publisher.image.offset + 1, self._raft.log.start_offset)
         self._refuse_waiting(RequestRefused(ErrorCode.NOT_CONTROLLER, "Another node has become the active controller."))
 
-    def _apply_committed(self) -> None:
-        if self._raft.installed_count != self._followed_snapshots:
-            self._load()
-            return
+    async def _apply_committed(self) -> None:
+        while True:
+            if self._raft.installed_count != self._followed_snapshots:
+                await self._load()
+                return
+            if self._replay_slice(publishes=True):
+                break
+            await asyncio.sleep(0)
+        self._write_snapshot_when_due()
+
+    def _replay_slice(self, *, publishes: bool) -> bool:
+        """Replay about `SLICE_RECORDS_MAX` committed records, and return whether there are no more.
+
+        Each call reads the log again, because its uncommitted tail may have been replaced since the previous one.
+        """
+        count = 0
         for batch in self._raft.log.read(self._followed_offset):
             if batch.next_offset > self._raft.high_watermark:
                 break
+            if count >= SLICE_RECORDS_MAX:
+                return False
+            count += len(batch.values)
             self._followed_offset = batch.next_offset
             self._snapshots.on_records(batch.size)
             if batch.values:
                 update = self._replay(batch)
-                self._publish(update)
-        self._write_snapshot_when_due()
+                if publishes:
+                    self._publish(update)
+        return True
 
     def _write_snapshot_when_due(self) -> None:
         if not self._controller.has_open_transaction:
@@ -332,10 +367,16 @@ class ControllerDriver:
             principal=principal,
         )
 
-    def _stage(self, records: Sequence[MetadataRecord]) -> StagedDecision | None:
-        """Apply a decision's records to the controller and queue them. Returns the decision that the response must wait for, if any."""
+    def _stage(self, records: Sequence[MetadataRecord], *, is_atomic: bool = True) -> StagedDecision | None:
+        """Apply a decision's records, or their first slice, to the controller and queue them. Returns what the response must wait for.
+
+        Raises:
+            RequestRefused: POLICY_VIOLATION; the decision is atomic and does not fit into a batch.
+        """
+        assert not self._gate.is_partly_staged, "a decision was made against an incomplete image"
         if not records:
             return self._staged[-1] if self._staged else self._committing[-1] if self._committing else None
+        records, rest = (records, ()) if is_atomic else (records[:SLICE_RECORDS_MAX], records[SLICE_RECORDS_MAX:])
         before = self._controller.image
         try:
             update = self._controller.replay(
@@ -344,12 +385,18 @@ class ControllerDriver:
             # A metadata version that these records raise applies to them too, because readers apply the version first.
             metadata_version = update.image.features.metadata_version_or_minimum
             values = list(encode_metadata_records(records, metadata_version))
+            if is_atomic and not fits_into_batch(values):
+                raise RequestRefused(
+                    ErrorCode.POLICY_VIOLATION,
+                    f"The request changes more metadata than one batch holds ({BATCH_SIZE_MAX >> 20} MiB). Split it into smaller requests.",
+                )
         except Exception:
             # Roll back records that cannot be written, or the controller's next offset would differ from the log's.
             self._controller.go_back_to(before)
             raise
         self._next_offset += len(records)
-        staged = StagedDecision(records, values, update)
+        staged = StagedDecision(records, values, update, rest)
+        self._gate.set_partly_staged(bool(rest))
         self._staged.append(staged)
         self._work.set()
         return staged
@@ -379,9 +426,18 @@ class ControllerDriver:
         for staged in self._committing:
             assert staged.update.image.offset < high_watermark, "published before it was committed"
             self._publish(staged.update)
-            staged.complete()
+            if not staged.rest:
+                staged.complete()
+        self._stage_next_slice(self._committing[-1])
         self._committing = []
         self._write_snapshot_when_due()
+
+    def _stage_next_slice(self, committed: StagedDecision) -> None:
+        if committed.rest:
+            self._gate.set_partly_staged(False)
+            following = self._stage(committed.rest, is_atomic=False)
+            assert following is not None
+            following.waiting = committed.waiting
 
     def _make_way_for_quorum(self) -> None:
         """Replay the decisions at later offsets if Raft control records were appended since the last commit."""
@@ -411,6 +467,7 @@ class ControllerDriver:
             staged.refuse(refusal)
         self._committing = []
         self._staged.clear()
+        self._gate.set_partly_staged(False)
 
     async def _wait_for_work(self) -> None:
         if self._staged and self.is_active:
@@ -439,11 +496,14 @@ class ControllerDriver:
         return look_interval_ms(self._times.broker_session_timeout_ms)
 
     def _act_on_time(self) -> None:
+        if self._gate.is_partly_staged:
+            return
         now_ms = self._clock.monotonic_ms()
         if now_ms - self._last_session_check_ms >= self._session_check_interval_ms:
             self._last_session_check_ms = now_ms
+            self._controller.on_requests_waiting(self._gate.waiting.values(), now_ms)
             records = self._controller.on_time_passed(self._situation(0))
-            self._stage(records)
+            self._stage(records, is_atomic=False)
             if records and self._has_room:
                 self._last_session_check_ms -= max(self._session_check_interval_ms - MORE_WORK_PAUSE_MS, 0)
         is_idle = not self._staged and now_ms - self._last_append_ms >= self._times.idle_interval_ms_max
@@ -460,33 +520,40 @@ class ControllerDriver:
         """
         return self._times.idle_interval_ms_max > 0 and self._raft.node.is_followed(now_ms)
 
-    def _load(self) -> None:
-        """Load the newest snapshot and replay the log up to the high watermark."""
-        metadata_log = self._raft.log
-        self._controller.begin(self._raft.node.kraft_version)
-        loaded = snapshot_to_load(metadata_log)
-        from_offset = metadata_log.start_offset
-        if loaded is not None:
-            snapshot_id, snapshot = loaded
-            from_offset = snapshot_id.end_offset
-            self._controller.load_snapshot(
-                snapshot.values,
-                end_offset=snapshot_id.end_offset,
-                epoch=snapshot_id.epoch,
-                append_time_ms=snapshot.last_contained_log_timestamp_ms,
-            )
-        self._followed_offset = from_offset
+    async def _load(self) -> None:
+        """Load the newest snapshot, replay the log up to the high watermark, and publish the result."""
+        while not await self._try_to_load():
+            pass
         self._followed_snapshots = self._raft.installed_count
-        for batch in metadata_log.read(from_offset):
-            if batch.next_offset > self._raft.high_watermark:
-                break
-            self._followed_offset = batch.next_offset
-            self._snapshots.on_records(batch.size)
-            if batch.values:
-                self._replay(batch)
         self._snapshots.on_start()
         image = self._controller.image
         self._publisher.publish(MetadataDelta.of_everything(image, known=self._publisher.image), image)
+
+    async def _try_to_load(self) -> bool:
+        """Load in slices, between which the node serves the quorum. Returns False if the log's start has changed meanwhile."""
+        metadata_log = self._raft.log
+        start = (self._raft.installed_count, metadata_log.start_offset)
+        self._controller.begin(self._raft.node.kraft_version)
+        self._followed_offset = await self._load_snapshot()
+        while start == (self._raft.installed_count, metadata_log.start_offset):
+            if self._replay_slice(publishes=False):
+                return True
+            await asyncio.sleep(0)
+        return False
+
+    async def _load_snapshot(self) -> int:
+        """Load the newest snapshot, if there is one, and return the offset at which the log continues."""
+        loaded = snapshot_to_load(self._raft.log)
+        if loaded is None:
+            return self._raft.log.start_offset
+        (end_offset, epoch), snapshot = loaded
+        replay = SnapshotReplay(MetadataDelta(EMPTY_IMAGE))
+        for first in range(0, len(snapshot.values), SLICE_RECORDS_MAX):
+            if first > 0:
+                await asyncio.sleep(0)
+            replay.feed(snapshot.values[first : first + SLICE_RECORDS_MAX])
+        self._controller.load_snapshot(replay.delta.apply(end_offset - 1, epoch, snapshot.last_contained_log_timestamp_ms))
+        return end_offset
 
     def _fail(self, error: BaseException) -> None:
         """After a fatal error, fail the waiting requests and reject new ones."""

@@ -65,7 +65,7 @@ class RecoveryDriver:
         while True:
             self._wake.clear()
             await self.collect_log_ends()
-            if self._has_leaderless and self._driver.is_active:
+            if self._has_leaderless and await self._driver.wait_until_writable():
                 self._elect()
             # Partitions often lose their leaders in a burst, and each round scans all partitions.
             await asyncio.sleep(RETRY_S_MIN)

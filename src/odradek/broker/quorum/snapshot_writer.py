@@ -16,7 +16,7 @@ from odradek.base.clock import Clock
 from odradek.base.errors import StorageFailure
 from odradek.broker.quorum.raft_driver import RaftDriver
 from odradek.metadata.image import MetadataImage
-from odradek.metadata.record_codec import encode_metadata_records
+from odradek.metadata.snapshot_encoding import encode_image
 from odradek.raft.control_records import QuorumHistory
 from odradek.raft.snapshot_files import SnapshotId, encode_snapshot
 from odradek.raft.snapshot_schedule import SnapshotSchedule, SnapshotSettings, snapshots_to_delete
@@ -67,9 +67,8 @@ class SnapshotWriter:
             await asyncio.wait([self._task])
 
     def _write(self, image: MetadataImage, quorum: QuorumHistory) -> int:
-        metadata_version = image.features.metadata_version_or_minimum
         batches = encode_snapshot(
-            encode_metadata_records(image.records(), metadata_version),
+            encode_image(image),
             epoch=image.epoch,
             last_contained_log_timestamp_ms=image.last_append_time_ms,
             now_ms=self._clock.now_ms(),

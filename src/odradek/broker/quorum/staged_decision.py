@@ -14,7 +14,7 @@ from odradek.metadata.record_codec import MetadataRecord
 
 @dataclass(slots=True)
 class StagedDecision:
-    """A staged decision. `values` are its encoded `records`.
+    """A staged decision, or one slice of a large one. `values` are its encoded `records`, and `rest` the records of the later slices.
 
     Each waiter gets its own future. A request may be driven manually until it suspends and then continue as a task
     (`broker.requests.same_turn`), and asyncio rejects a future that a second coroutine has started to await in between.
@@ -23,6 +23,7 @@ class StagedDecision:
     records: Sequence[MetadataRecord]
     values: Sequence[bytes]
     update: MetadataUpdate
+    rest: Sequence[MetadataRecord] = ()
     waiting: list[asyncio.Future[None]] = field(default_factory=list)
 
     def outcome(self) -> asyncio.Future[None]:
