@@ -100,9 +100,12 @@ def _rows(options: argparse.Namespace) -> Sequence[Row]:
     )
     failover = Row(
         name="failover",
-        title=f"Three controllers with {options.failover_partitions:,} partitions: kill -9 of the active one",
-        load=f"{ONE_CONNECTION}, until another controller accepts a heartbeat and has committed a new topic",
-        metrics=(less("failover", "s"),),
+        title=f"Three controllers with {options.failover_partitions:,} partitions: fencing, and kill -9 of the active one",
+        load=(
+            f"{ONE_CONNECTION}; {FENCED_COUNT} fenced brokers, with the active controller's CPU time; a failover lasts until another "
+            "controller accepts a heartbeat and has committed a new topic"
+        ),
+        metrics=(less("fence", "ms"), less("fence CPU", "ms"), less("failover", "s")),
         measure=partial(_measure_failover, size=Size(options.failover_partitions, options.brokers)),
         starts=True,
     )
@@ -229,6 +232,14 @@ def _fence_ms(client: WireClient, broker_id: int) -> float:
     return (time.perf_counter() - started) * 1000
 
 
+def _measure_fencing(node: ClusterNode) -> dict[str, float]:
+    assert node.process is not None
+    with closing(node.as_broker().client()) as client:
+        cpu_s = processes.cpu_s(node.process.pid)
+        fence_ms = statistics.median(_fence_ms(client, FIRST_BROKER_ID + 1 + number) for number in range(FENCED_COUNT))
+        return {"fence": fence_ms, "fence CPU": (processes.cpu_s(node.process.pid) - cpu_s) * 1000 / FENCED_COUNT}
+
+
 def _measure_snapshot(session: Session, *, size: Size) -> Mapping[str, float]:
     with _controllers(session, size, 1) as (node,):
         started = time.perf_counter()
@@ -242,11 +253,8 @@ def _measure_snapshot(session: Session, *, size: Size) -> Mapping[str, float]:
         }
         with closing(node.as_broker().client()) as client:
             figures["create a topic"] = statistics.median(_create_ms(client, f"new-{number}") for number in range(CREATED_COUNT))
-            created_cpu_s = processes.cpu_s(node.process.pid)
-            figures["create CPU"] = (created_cpu_s - figures["start CPU"]) * 1000 / CREATED_COUNT
-            figures["fence"] = statistics.median(_fence_ms(client, FIRST_BROKER_ID + 1 + number) for number in range(FENCED_COUNT))
-            figures["fence CPU"] = (processes.cpu_s(node.process.pid) - created_cpu_s) * 1000 / FENCED_COUNT
-        return figures
+            figures["create CPU"] = (processes.cpu_s(node.process.pid) - figures["start CPU"]) * 1000 / CREATED_COUNT
+        return figures | _measure_fencing(node)
 
 
 def _measure_failover(session: Session, *, size: Size) -> Mapping[str, float]:
@@ -258,6 +266,9 @@ def _measure_failover(session: Session, *, size: Size) -> Mapping[str, float]:
         for node in nodes:
             node.as_broker().await_response()
         time.sleep(session.effort.seconds(4))
+        fencing = _measure_fencing(_await_active(nodes))
+        # The standby controllers are still replaying the fencing.
+        time.sleep(session.effort.seconds(2))
         active = _await_active(nodes)
         started = time.perf_counter()
         active.end(signal.SIGKILL)
@@ -266,7 +277,7 @@ def _measure_failover(session: Session, *, size: Size) -> Mapping[str, float]:
             # On a busy machine the successor can lose its leadership before it has committed anything.
             with suppress(NotMeasurable), closing(successor.as_broker().client()) as client:
                 _create_ms(client, f"after-failover-{attempt}")
-                return {"failover": time.perf_counter() - started}
+                return fencing | {"failover": time.perf_counter() - started}
         raise NotMeasurable("no controller created a topic after the failover")
 
 

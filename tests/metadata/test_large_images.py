@@ -9,12 +9,20 @@ from odradek.base.errors import CorruptRecords
 from odradek.base.identifiers import Uuid
 from odradek.config.resource_type import ResourceType
 from odradek.metadata.delta import MetadataDelta
-from odradek.metadata.feature_levels import DIRECTORY_IDS_SINCE, METADATA_VERSION_LATEST
+from odradek.metadata.feature_levels import DIRECTORY_IDS_SINCE, METADATA_VERSION_LATEST, record_version
 from odradek.metadata.image import EMPTY_IMAGE
 from odradek.metadata.layered_map import LayeredMap, updated
-from odradek.metadata.record_codec import decode_metadata_record, encode_metadata_record
+from odradek.metadata.record_codec import decode_metadata_record, decode_metadata_records, encode_metadata_record, encode_metadata_records
+from odradek.metadata.snapshot_encoding import encode_image
 from odradek.metadata.snapshot_replay import SnapshotReplay
-from odradek.protocol.internal_records.metadata import ConfigRecord, PartitionRecord, TopicRecord
+from odradek.protocol.internal_records.metadata import (
+    ConfigRecord,
+    FeatureLevelRecord,
+    PartitionChangeRecord,
+    PartitionRecord,
+    RegisterBrokerRecord,
+    TopicRecord,
+)
 
 TOPIC = TopicRecord(name="orders", topic_id=Uuid(b"t" * 16))
 
@@ -126,3 +134,28 @@ def test_partition_is_written_without_directories_before_the_metadata_version_ha
     old = decode_metadata_record(encode_metadata_record(record, DIRECTORY_IDS_SINCE - 1))
     assert (old.replicas, old.directories) == ([1, 2], [])
     assert len(record.directories) == 2
+
+
+@pytest.mark.parametrize("metadata_version", [DIRECTORY_IDS_SINCE - 1, DIRECTORY_IDS_SINCE, METADATA_VERSION_LATEST])
+def test_snapshot_is_written_as_the_generated_codec_writes_it(metadata_version):
+    rng = random.Random(1)
+    version = record_version(PartitionRecord.NAME, metadata_version)
+    records = [
+        FeatureLevelRecord("metadata.version", metadata_version),
+        RegisterBrokerRecord(broker_id=1),
+        TOPIC,
+        ConfigRecord(resource_type=ResourceType.TOPIC, resource_name=TOPIC.name, name="retention.ms", value="1"),
+    ]
+    values = [encode_metadata_record(record, metadata_version) for record in records]
+    image = loaded([*values, *(random_partition(rng, version) for _ in range(300))])
+    expected = [encode_metadata_record(record, metadata_version) for record in image.records()]
+
+    assert list(encode_image(image)) == expected
+    assert list(encode_metadata_records(image.records(), metadata_version)) == expected
+
+
+def test_equal_changes_of_different_topics_keep_their_ids():
+    records = [PartitionChangeRecord(index, Uuid(bytes([index]) * 16), isr=[[1], [], None][index % 3]) for index in range(6)]
+    values = list(encode_metadata_records(records, METADATA_VERSION_LATEST))
+
+    assert [decode_metadata_record(value) for value in values] == decode_metadata_records(values) == records

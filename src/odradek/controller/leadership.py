@@ -1,7 +1,7 @@
 """Updates leaders and ISRs when a broker's state changes (`ReplicationControlManager#generateLeaderAndIsrUpdates`).
 
 Each change produces one list of records: the broker's own record and one record per affected partition. Partitions are found by scanning
-the image. Brokers change rarely, and an index would have to be maintained on every other change.
+the image. Brokers change rarely, and an index would have to be held in memory and maintained on every other change.
 """
 
 from __future__ import annotations
@@ -195,7 +195,11 @@ class Leadership:
         # A broker's partitions have far fewer states than there are partitions, so each change is computed once.
         changes_by_settings: dict[object, dict[object, tuple[Any, ...]]] = {}
         settings_topic: TopicImage | None = None
-        for partition in self.leaderless_partitions() if removed is None else self._partitions_of(removed):
+        if removed is None:
+            candidates = list(self.leaderless_partitions())
+        else:
+            candidates = self._in_sync_on(removed) if unclean is None and is_lost is None else self._partitions_of(removed)
+        for partition in candidates:
             topic, index, registration = partition
             if only is not None and not only(partition):
                 continue
@@ -210,6 +214,15 @@ class Leadership:
             if fields:
                 records.append(PartitionChangeRecord(index, topic.id, *fields))
         return records
+
+    def _in_sync_on(self, broker_id: int) -> list[PlacedPartition]:
+        """Return the partitions that have the broker in their ISR."""
+        return [
+            PlacedPartition(topic, index, state)
+            for topic in self._image.topics.by_id.values()
+            for index, state in topic.partitions.items()
+            if broker_id in state.isr
+        ]
 
     def _partitions_of(self, broker_id: int) -> list[PlacedPartition]:
         """Return the partitions that have the broker as a replica, an ISR member or an ELR member."""

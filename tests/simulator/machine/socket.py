@@ -58,7 +58,7 @@ def _would_block() -> BlockingIOError:
 class Wire:
     """What all sockets of a simulation share: the loop, the random numbers, the links and the counters."""
 
-    __slots__ = ("_next_number", "context", "links", "loop", "rng")
+    __slots__ = ("_next_number", "context", "links", "loop", "on_sent", "rng")
 
     def __init__(self, loop: VirtualLoop, rng: random.Random) -> None:
         self.loop = loop
@@ -67,6 +67,8 @@ class Wire:
         # What is under way belongs to no machine: it arrives although its sender is no more.
         self.context = Context()
         self._next_number = FIRST_DESCRIPTOR
+        # Called with the bytes that a socket has accepted for sending.
+        self.on_sent: Callable[[SimulatedSocket, bytes], None] | None = None
 
     def number(self) -> int:
         self._next_number += 1
@@ -243,7 +245,10 @@ class SimulatedSocket:
         if room <= 0:
             raise _would_block()
         size = some_of(room, self._wire.rng)
-        self._outgoing.put(bytes(data[:size]))
+        sent = bytes(data[:size])
+        self._outgoing.put(sent)
+        if self._wire.on_sent is not None:
+            self._wire.on_sent(self, sent)
         return size
 
     def shutdown(self, how: int, /) -> None:

@@ -1,0 +1,155 @@
+"""Decisions and snapshots that are too large for one batch, or for one turn of the event loop."""
+
+import asyncio
+import contextvars
+
+import pytest
+
+from odradek.base.error_codes import ErrorCode
+from odradek.base.errors import RequestRefused
+from odradek.broker.quorum import controller_driver
+from odradek.controller.controller import Controller
+from odradek.protocol.messages.broker_heartbeat import BrokerHeartbeatRequest
+from odradek.protocol.messages.create_topics import CreatableTopic, CreateTopicsRequest, CreateTopicsResponse
+from odradek.protocol.messages.elect_leaders import ElectLeadersRequest
+from tests.broker.quorum.test_controller_driver import formatted, in_a_loop, running
+from tests.simulator.machine.cluster import form_cluster
+from tests.simulator.machine.disk import CrashKind
+from tests.simulator.machine.world import World
+
+SLICE = 4
+
+
+@pytest.fixture(autouse=True)
+def small_slices(monkeypatch):
+    monkeypatch.setattr(controller_driver, "SLICE_RECORDS_MAX", SLICE)
+
+
+def creation(name, partitions_count):
+    return CreateTopicsRequest(topics=[CreatableTopic(name, partitions_count, 1)], timeout_ms=5_000)
+
+
+def heartbeat(node, **wanted):
+    request = BrokerHeartbeatRequest(1, node.lifecycle.epoch, node.publisher.image.offset, **wanted)
+    return node.driver.decide(request, 0)
+
+
+def leaders(image):
+    return [state.leader for topic in image.topics.by_id.values() for state in topic.partitions.values()]
+
+
+@in_a_loop
+async def test_fencing_is_written_in_slices_and_the_response_waits_for_the_last():
+    async with running(formatted()) as node:
+        start = node.publisher.image.offset + 1
+        await node.driver.decide(creation("orders", 10), 7)
+
+        await heartbeat(node, want_fence=True)
+
+        assert node.publisher.image.cluster.brokers[1].is_fenced
+        # The creation is atomic, so it is not sliced.
+        assert [len(batch.values) for batch in node.driver.raft.log.read(start)] == [11, 4, 4, 3]
+
+
+@in_a_loop
+async def test_next_decision_sees_all_slices():
+    async with running(formatted()) as node:
+        await node.driver.decide(creation("orders", 10), 7)
+
+        await asyncio.gather(heartbeat(node, want_fence=True), heartbeat(node))
+
+        assert not node.publisher.image.cluster.brokers[1].is_fenced
+        assert leaders(node.publisher.image) == [1] * 10
+
+
+@in_a_loop
+async def test_atomic_decision_that_exceeds_a_batch_is_rejected(monkeypatch):
+    async with running(formatted()) as node:
+        monkeypatch.setattr("odradek.raft.batches.BATCH_SIZE_MAX", 1_000)
+
+        with pytest.raises(RequestRefused, match="Split it") as refusal:
+            await node.driver.decide(creation("orders", 50), 7)
+        await node.driver.decide(creation("orders", 2), 7)
+
+        assert refusal.value.code is ErrorCode.POLICY_VIOLATION
+        assert leaders(node.publisher.image) == [1, 1]
+
+
+@in_a_loop
+async def test_event_loop_runs_between_slow_decisions_and_a_waiting_heartbeat_keeps_its_session(monkeypatch):
+    async with running(formatted()) as node:
+        events, decide, loop = [], Controller.decide, asyncio.get_running_loop()
+
+        def slowly(controller, request, situation):
+            if isinstance(request, ElectLeadersRequest):
+                node.clock.advance(1_500)
+                events.append("decision")
+                loop.call_soon(events.append, "turn")
+                # The session check is due, and its timer does not follow this clock.
+                node.driver.on_node_ended(2)
+            return decide(controller, request, situation)
+
+        monkeypatch.setattr(Controller, "decide", slowly)
+        offset = node.publisher.image.offset
+
+        await asyncio.gather(*(node.driver.decide(ElectLeadersRequest(), 2) for _ in range(8)), heartbeat(node))
+
+        assert events == ["decision", "turn"] * 8
+        assert node.publisher.image.offset == offset
+
+
+@pytest.mark.parametrize("snapshot_bytes", [1, 1 << 30], ids=["snapshot", "log"])
+def test_event_loop_runs_while_the_metadata_is_loaded(snapshot_bytes):
+    async def scenario():
+        filesystem = formatted()
+        async with running(filesystem, snapshot_bytes=snapshot_bytes) as node:
+            for number in range(10):
+                await node.driver.decide(creation(f"topic-{number}", SLICE), 7)
+        async with running(filesystem) as node:
+            before = node.publisher.image
+            loading, turns_count = asyncio.ensure_future(node.driver._load()), 0
+            while not loading.done():
+                turns_count += 1
+                await asyncio.sleep(0)
+            assert turns_count >= 10
+            assert node.publisher.image.topics == before.topics
+
+    asyncio.run(scenario())
+
+
+def test_successor_elects_the_leaders_that_an_interrupted_unfencing_left_out():
+    world = World(seed=1)
+    broker, *controllers = form_cluster(world, 1, controllers_count=3)
+    interrupted = []
+
+    class KillAfterFirstSlice:
+        def __init__(self, node):
+            self.node = node
+
+        def on_metadata_update(self, delta, image):
+            # The active controller is the first to publish.
+            if broker.lives_count == 2 and not interrupted and 1 in delta.cluster.changed_brokers and 1 in leaders(image):
+                interrupted.append(leaders(image).count(1))
+                self.node.die()
+                asyncio.get_running_loop().call_soon(crashes.put_nowait, self.node, context=outside)
+
+    async def scenario():
+        await asyncio.gather(*(node.start() for node in (broker, *controllers)))
+        await world.client("admin", broker).request(creation("orders", 10), CreateTopicsResponse, 7)
+        await broker.stop()
+        await asyncio.gather(broker.start(), crash())
+        await asyncio.sleep(5)
+
+        assert interrupted == [SLICE - 1]
+        assert leaders(broker.image) == [1] * 10
+
+    async def crash():
+        await (await crashes.get()).crash(CrashKind.PROCESS)
+
+    crashes, outside = asyncio.Queue(), contextvars.copy_context()
+    for controller in controllers:
+        controller.metadata_subscriber = KillAfterFirstSlice(controller)
+
+    world.run(scenario())
+
+    assert world.mistakes == []
