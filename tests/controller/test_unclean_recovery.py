@@ -47,11 +47,13 @@ def assign_new_disk(cluster, broker_id):
 def recover(cluster, ends):
     """Run one round in which the brokers in `ends` respond, and return the leader."""
     controller = cluster.controller
-    controller.track_leaderless()
-    for broker_id, queries in controller.recovery.queries(cluster.image).items():
-        if broker_id in ends:
-            controller.recovery.note_log_ends(broker_id, dict.fromkeys(queries, ends[broker_id]))
-    cluster.write(controller.recovery_elections(cluster.now_ms))
+    recovery = controller.recovery
+    list(recovery.track(cluster.image, controller.leadership))
+    for keys in recovery.slices():
+        for broker_id, queries in recovery.queries(cluster.image, keys).items():
+            if broker_id in ends:
+                recovery.note_log_ends(broker_id, dict.fromkeys(queries, ends[broker_id]))
+        cluster.write(recovery.elections(cluster.image, controller.leadership, keys, cluster.now_ms))
     return partition(cluster).leader
 
 
@@ -192,7 +194,8 @@ def test_unclean_election_of_an_operator_takes_the_longest_live_log():
     come_back_wiped(cluster, 1)
     come_back(cluster, 2)
     assert recover_after_timeout(cluster, {1: EMPTY, 2: SHORT}) == NO_LEADER
-    assert cluster.controller.recovery.overdue(cluster.image, cluster.now_ms) == {"orders-0": [3]}
+    (keys,) = cluster.controller.recovery.slices()
+    assert cluster.controller.recovery.overdue(cluster.image, keys, cluster.now_ms) == {"orders-0": [3]}
 
     response, _ = cluster.decide(ElectLeadersRequest(election_type=1, topic_partitions=[TopicPartitions(topic="orders", partitions=[0])]))
 

@@ -230,14 +230,6 @@ class Controller:
                 heartbeat = cast("BrokerHeartbeatRequest", request)
                 self._sessions.extend(heartbeat.broker_id, heartbeat.broker_epoch, now_ms)
 
-    def track_leaderless(self) -> bool:
-        """Update the set of partitions that `recovery` tracks. Return whether there are any."""
-        return self.recovery.track(self.leadership)
-
-    def recovery_elections(self, now_ms: int) -> Sequence[MetadataRecord]:
-        """Return the elections that unclean recovery can decide now."""
-        return self.recovery.elections(self._image, self.leadership, now_ms)
-
     def on_broker_ended(self, broker_id: int) -> None:
         """Expire the session of a broker whose process has ended. `on_time_passed` fences it unless it has registered again."""
         if self._settings.fences_ended_brokers:

@@ -37,16 +37,9 @@ def decide_elect_leaders(
     election = ELECTION_BY_CODE.get(request.election_type)
     if election is None:
         raise RequestRefused(ErrorCode.INVALID_REQUEST, f"Unknown election type {request.election_type}")
-    if request.topic_partitions is None:
-        asked: Sequence[tuple[str, Sequence[int]]] = [
-            (topic.name, [index for index, state in topic.partitions.items() if not _is_content(state, election)])
-            for topic in image.topics.by_id.values()
-        ]
-    else:
-        asked = [(topic.topic, topic.partitions) for topic in request.topic_partitions]
     records: list[MetadataRecord] = []
     response = ElectLeadersResponse()
-    for name, indexes in asked:
+    for name, indexes in requested_partitions(image, request):
         result = ReplicaElectionResult(topic=name)
         response.replica_election_results.append(result)
         for index in indexes:
@@ -57,6 +50,17 @@ def decide_elect_leaders(
             else:
                 result.partition_result.append(PartitionResult(partition_id=index, error_code=outcome.code, error_message=outcome.message))
     return Decision(records=records, response=response, is_atomic=False)
+
+
+def requested_partitions(image: MetadataImage, request: ElectLeadersRequest) -> list[tuple[str, Sequence[int]]]:
+    """Return the topics and partition indexes to decide. The election type must be valid."""
+    if request.topic_partitions is not None:
+        return [(topic.topic, topic.partitions) for topic in request.topic_partitions]
+    election = ELECTION_BY_CODE[request.election_type]
+    return [
+        (topic.name, [index for index, state in topic.partitions.items() if not _is_content(state, election)])
+        for topic in image.topics.by_id.values()
+    ]
 
 
 def _is_content(registration: PartitionRegistration, election: Election) -> bool:

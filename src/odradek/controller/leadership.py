@@ -196,7 +196,7 @@ class Leadership:
         changes_by_settings: dict[object, dict[object, tuple[Any, ...]]] = {}
         settings_topic: TopicImage | None = None
         if removed is None:
-            candidates = list(self.leaderless_partitions())
+            candidates = self._leaderless_on(added)
         else:
             candidates = self._in_sync_on(removed) if unclean is None and is_lost is None else self._partitions_of(removed)
         for partition in candidates:
@@ -214,6 +214,15 @@ class Leadership:
             if fields:
                 records.append(PartitionChangeRecord(index, topic.id, *fields))
         return records
+
+    def _leaderless_on(self, broker_id: int | None) -> list[PlacedPartition]:
+        """Return the leaderless partitions that have the broker as a replica."""
+        return [
+            PlacedPartition(topic, index, state)
+            for topic in self._image.topics.by_id.values()
+            for index, state in topic.partitions.items()
+            if state.leader == NO_LEADER and broker_id in state.replicas
+        ]
 
     def _in_sync_on(self, broker_id: int) -> list[PlacedPartition]:
         """Return the partitions that have the broker in their ISR."""

@@ -76,15 +76,11 @@ class PeriodicElections:
         if self._is_repair_due:
             self._is_repair_due = False
             self._election = Election.ONLINE
-            leaderless = leadership.leaderless_partitions()
-            self._candidates = deque((topic.id, index) for topic, index, state in leaderless if leadership.acceptable_leaders(state))
+            self._candidates = _leaderless(image)
         elif now_ms >= self._next_unclean_ms:
             self._next_unclean_ms = now_ms + max(self._times.unclean_interval_ms, 1)
             self._election = Election.UNCLEAN
-            leaderless = leadership.leaderless_partitions()
-            self._candidates = deque(
-                (topic.id, index) for topic, index, _ in leaderless if leadership.election_of(topic) is Election.UNCLEAN
-            )
+            self._candidates = _leaderless(image)
         elif self._times.preferred_interval_ms is not None and now_ms >= self._next_preferred_ms:
             self._next_preferred_ms = now_ms + max(self._times.preferred_interval_ms, 1)
             self._election = Election.PREFERRED
@@ -95,7 +91,7 @@ class PeriodicElections:
 
     def _out_of_balance(self, image: MetadataImage) -> deque[tuple[Uuid, int]]:
         topics = image.topics.by_id.values()
-        due = {broker.node_id for broker in image.cluster.brokers.values() if broker.is_active}
+        due = _active_brokers(image)
         if percentage_max := self._times.imbalance_percentage_max:
             states = [state for topic in topics for state in topic.partitions.values()]
             preferred = Counter(state.replicas[0] for state in states)
@@ -126,3 +122,18 @@ class PeriodicElections:
                 if len(records) == ELECTIONS_AT_ONCE_MAX:
                     break
         return records
+
+
+def _leaderless(image: MetadataImage) -> deque[tuple[Uuid, int]]:
+    """Return the leaderless partitions that have a replica on an active broker."""
+    active = _active_brokers(image)
+    return deque(
+        (topic.id, index)
+        for topic in image.topics.by_id.values()
+        for index, state in topic.partitions.items()
+        if state.leader == NO_LEADER and not active.isdisjoint(state.replicas)
+    )
+
+
+def _active_brokers(image: MetadataImage) -> set[int]:
+    return {broker.node_id for broker in image.cluster.brokers.values() if broker.is_active}

@@ -9,11 +9,13 @@ leader is back with its log directory. `PartitionChange` erases the last known l
 for every replica or for an operator's unclean election.
 
 Only the reports and the timers are kept in memory. A new active controller finds the same partitions in the metadata and starts again.
+
+When a whole cluster restarts, every partition is leaderless. All work is therefore done in slices, between which the driver can yield.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import field
 from typing import Final
 
@@ -27,8 +29,11 @@ from odradek.metadata.partition_registration import PartitionRegistration
 from odradek.protocol.internal_records.metadata import PartitionChangeRecord
 
 TIMEOUT_MS_DEFAULT: Final = 30_000
-# Limits the size of one metadata batch. The remaining partitions are elected in the next round.
-ELECTIONS_PER_ROUND_MAX: Final = 1_000
+# Limits the duration of one step, and the size of one metadata batch.
+SLICE_PARTITIONS_MAX: Final = 1_000
+
+# A topic id and a partition index.
+PartitionKey = tuple[Uuid, int]
 
 
 class LogEnd(NamedTuple):
@@ -79,33 +84,48 @@ class _Round:
 class UncleanRecovery:
     """The active controller's state for all leaderless partitions."""
 
-    __slots__ = ("_rounds", "_timeout_ms")
+    __slots__ = ("_rounds", "_timeout_ms", "has_leaderless")
 
     def __init__(self, timeout_ms: int) -> None:
         self._timeout_ms = timeout_ms
-        self._rounds: dict[tuple[Uuid, int], _Round] = {}
+        self._rounds: dict[PartitionKey, _Round] = {}
+        # Whether the last `track` found a leaderless partition with several replicas, even one that it does not track.
+        self.has_leaderless = False
 
     def reset(self) -> None:
         """Forget all reports and timers, because this controller has just become active."""
-        self._rounds.clear()
+        self._rounds = {}
 
-    def track(self, leadership: Leadership) -> bool:
-        """Start tracking the leaderless partitions and stop tracking all others. Return whether there are any.
+    def track(self, image: MetadataImage, leadership: Leadership) -> Iterator[None]:
+        """Track exactly the leaderless partitions that have a replica on an active broker. Yields between slices; calls must not overlap.
 
         Partitions that wait for an ISR or ELR member are tracked too, so that an operator's unclean election can use their reports.
         """
-        before, self._rounds = self._rounds, {}
-        for topic, index, registration in leadership.leaderless_partitions():
+        before, rounds, has_leaderless = self._rounds, {}, False
+        active = {broker.node_id for broker in image.cluster.brokers.values() if broker.is_active}
+        for count, (topic, index, registration) in enumerate(leadership.leaderless_partitions(), start=1):
             if len(registration.replicas) > 1:
-                known = before.get((topic.id, index))
-                is_current = known is not None and known.leader_epoch == registration.leader_epoch
-                self._rounds[topic.id, index] = known if known is not None and is_current else _Round(registration.leader_epoch)
-        return bool(self._rounds)
+                has_leaderless = self.has_leaderless = True
+                if not active.isdisjoint(registration.replicas):
+                    known = before.get((topic.id, index))
+                    is_current = known is not None and known.leader_epoch == registration.leader_epoch
+                    rounds[topic.id, index] = known if known is not None and is_current else _Round(registration.leader_epoch)
+            if count % SLICE_PARTITIONS_MAX == 0:
+                yield
+        self.has_leaderless = has_leaderless
+        # A `reset` in between has discarded these timers.
+        if self._rounds is before:
+            self._rounds = rounds
 
-    def queries(self, image: MetadataImage) -> dict[int, list[LogQuery]]:
+    def slices(self) -> list[Sequence[PartitionKey]]:
+        """Return the tracked partitions, as arguments for `queries`, `elections` and `overdue`."""
+        keys = list(self._rounds)
+        return [keys[first : first + SLICE_PARTITIONS_MAX] for first in range(0, len(keys), SLICE_PARTITIONS_MAX)]
+
+    def queries(self, image: MetadataImage, keys: Sequence[PartitionKey]) -> dict[int, list[LogQuery]]:
         """Return the log ends that active brokers have not reported yet, by broker id."""
         queries: dict[int, list[LogQuery]] = {}
-        for (topic, index, registration), _ in self._tracked(image):
+        for (topic, index, registration), _ in self._tracked(image, keys):
             ends = self._log_ends(image, topic.id, index, registration)
             for broker_id in registration.replicas:
                 broker = image.cluster.brokers.get(broker_id)
@@ -121,10 +141,12 @@ class UncleanRecovery:
             if current is not None and current.leader_epoch == query.leader_epoch:
                 current.reports[broker_id] = (query.broker_epoch, end)
 
-    def elections(self, image: MetadataImage, leadership: Leadership, now_ms: int) -> list[PartitionChangeRecord]:
+    def elections(
+        self, image: MetadataImage, leadership: Leadership, keys: Sequence[PartitionKey], now_ms: int
+    ) -> list[PartitionChangeRecord]:
         """Return the elections that can be decided now."""
         records = []
-        for partition, current in self._tracked(image):
+        for partition, current in self._tracked(image, keys):
             topic, index, registration = partition
             is_unclean_allowed = leadership.election_of(topic) is Election.UNCLEAN
             candidates = leadership.acceptable_leaders(registration)
@@ -138,8 +160,6 @@ class UncleanRecovery:
             record = None if leader is None else leadership.recovered(topic, index, leader)
             if record is not None:
                 records.append(record)
-            if len(records) == ELECTIONS_PER_ROUND_MAX:
-                break
         return records
 
     def best_available(self, image: MetadataImage, leadership: Leadership, partition: PlacedPartition) -> int | None:
@@ -148,22 +168,22 @@ class UncleanRecovery:
         candidates = leadership.acceptable_leaders(registration)
         return _best_of(registration, candidates, self._log_ends(image, topic.id, index, registration)) if candidates else None
 
-    def overdue(self, image: MetadataImage, now_ms: int) -> dict[str, list[int]]:
+    def overdue(self, image: MetadataImage, keys: Sequence[PartitionKey], now_ms: int) -> dict[str, list[int]]:
         """Return the partitions that are still leaderless after the timeout, each with the replicas that have not reported."""
         overdue = {}
-        for (topic, index, registration), current in self._tracked(image):
+        for (topic, index, registration), current in self._tracked(image, keys):
             if current.started_ms is not None and now_ms - current.started_ms >= self._timeout_ms:
                 ends = self._log_ends(image, topic.id, index, registration)
                 overdue[f"{topic.name}-{index}"] = [broker for broker in registration.replicas if broker not in ends]
         return overdue
 
-    def _tracked(self, image: MetadataImage) -> list[tuple[PlacedPartition, _Round]]:
+    def _tracked(self, image: MetadataImage, keys: Sequence[PartitionKey]) -> list[tuple[PlacedPartition, _Round]]:
         """Return the tracked partitions that are still in the leader epoch in which they were leaderless."""
         tracked = []
-        for (topic_id, index), current in self._rounds.items():
-            topic = image.topics.by_id.get(topic_id)
+        for topic_id, index in keys:
+            current, topic = self._rounds.get((topic_id, index)), image.topics.by_id.get(topic_id)
             registration = None if topic is None else topic.partitions.get(index)
-            if topic is not None and registration is not None and registration.leader_epoch == current.leader_epoch:
+            if current is not None and topic is not None and registration is not None and registration.leader_epoch == current.leader_epoch:
                 tracked.append((PlacedPartition(topic, index, registration), current))
         return tracked
 

@@ -7,11 +7,11 @@ import pytest
 
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import RequestRefused
-from odradek.broker.quorum import controller_driver
+from odradek.broker.quorum import controller_driver, election_slices
 from odradek.controller.controller import Controller
 from odradek.protocol.messages.broker_heartbeat import BrokerHeartbeatRequest
 from odradek.protocol.messages.create_topics import CreatableTopic, CreateTopicsRequest, CreateTopicsResponse
-from odradek.protocol.messages.elect_leaders import ElectLeadersRequest
+from odradek.protocol.messages.elect_leaders import ElectLeadersRequest, TopicPartitions
 from tests.broker.quorum.test_controller_driver import formatted, in_a_loop, running
 from tests.simulator.machine.cluster import form_cluster
 from tests.simulator.machine.disk import CrashKind
@@ -96,6 +96,30 @@ async def test_event_loop_runs_between_slow_decisions_and_a_waiting_heartbeat_ke
 
         assert events == ["decision", "turn"] * 8
         assert node.publisher.image.offset == offset
+
+
+@pytest.mark.parametrize("topics", [None, [("orders", [9, 0, 99, 1, 2]), ("unknown", [0]), ("orders", [])]], ids=["all", "listed"])
+def test_sliced_election_has_the_response_of_a_whole_one(topics, monkeypatch):
+    request = ElectLeadersRequest(topic_partitions=topics and [TopicPartitions(*topic) for topic in topics])
+    sizes, decide = [], Controller.decide
+
+    def counting(controller, request, situation):
+        if isinstance(request, ElectLeadersRequest):
+            sizes.append(sum(len(topic.partitions) for topic in request.topic_partitions))
+        return decide(controller, request, situation)
+
+    async def scenario():
+        async with running(formatted()) as node:
+            await node.driver.decide(creation("orders", 10), 7)
+            await heartbeat(node, want_fence=True)
+            whole = await node.driver.decide(request, 2)
+            monkeypatch.setattr(election_slices, "SLICE_PARTITIONS_MAX", SLICE)
+            monkeypatch.setattr(Controller, "decide", counting)
+
+            assert await node.driver.decide(request, 2) == whole
+            assert sizes == ([4, 2] if topics else [4, 4, 2])
+
+    asyncio.run(scenario())
 
 
 @pytest.mark.parametrize("snapshot_bytes", [1, 1 << 30], ids=["snapshot", "log"])

@@ -26,6 +26,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from concurrent.futures import Executor
 from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 from typing import TYPE_CHECKING, cast
 
 from odradek.base.clock import Clock
@@ -33,6 +34,7 @@ from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import RequestRefused
 from odradek.base.quick_dataclass import dataclass
 from odradek.broker.quorum.decision_gate import DecisionGate
+from odradek.broker.quorum.election_slices import elect_in_slices
 from odradek.broker.quorum.metadata_flush import SHORTAGE_RETRY_S
 from odradek.broker.quorum.metadata_publisher import MetadataPublisher
 from odradek.broker.quorum.raft_driver import RaftDriver
@@ -188,6 +190,12 @@ class ControllerDriver:
         """
         if self.before_unclean_election is not None and _is_unclean_election(message):
             await self.before_unclean_election()
+        if message.API_KEY == api_keys.ELECT_LEADERS and self.is_active:
+            decide_slice = partial(self._decide, api_version=api_version, principal=principal)
+            return await elect_in_slices(self._controller.image, cast("ElectLeadersRequest", message), decide_slice)
+        return await self._decide(message, api_version, principal)
+
+    async def _decide(self, message: Message, api_version: int, principal: str) -> Message:
         if message.API_KEY != api_keys.DESCRIBE_QUORUM:
             await self._gate.wait(message)
         if not self._is_running or not self.is_active:

@@ -20,7 +20,7 @@ from odradek.metadata.image import MetadataImage
 from odradek.metadata.partition_registration import NO_LEADER
 
 if TYPE_CHECKING:
-    from odradek.controller.unclean_recovery import LogQuery
+    from odradek.controller.unclean_recovery import LogQuery, PartitionKey
 
 log = logging.getLogger("odradek.broker.unclean_recovery")
 
@@ -29,13 +29,16 @@ RETRY_S_MIN: Final = 0.05
 RETRY_S_MAX: Final = 1.0
 # Queries that fail for this long are logged as a warning. By then a broker that has died is fenced and no longer queried.
 FAILING_MS_MAX: Final = 15_000
+# A round is followed by a pause of this many times its scan of all partitions.
+REST_FACTOR: Final = 4
+REST_S_MAX: Final = 5.0
 
 
 @final
 class RecoveryDriver:
     """A subscriber of the metadata on every controller. Only the active controller sends requests."""
 
-    __slots__ = ("_brokers", "_clock", "_driver", "_failing_since_ms", "_has_leaderless", "_logged_overdue", "_retry_s", "_wake")
+    __slots__ = ("_brokers", "_clock", "_driver", "_failing_since_ms", "_logged_overdue", "_retry_s", "_scan_s", "_tracking", "_wake")
 
     def __init__(self, driver: ControllerDriver, brokers: BrokerPeers, clock: Clock) -> None:
         self._driver = driver
@@ -43,7 +46,9 @@ class RecoveryDriver:
         self._clock = clock
         self._wake = asyncio.Event()
         self._retry_s = RETRY_S_MIN
-        self._has_leaderless = False
+        self._tracking = asyncio.Lock()
+        # The duration of the last scan of all partitions.
+        self._scan_s = 0.0
         self._logged_overdue: dict[str, list[int]] = {}
         # By broker id. None once the failure has been logged.
         self._failing_since_ms: dict[int, int | None] = {}
@@ -51,7 +56,9 @@ class RecoveryDriver:
     def on_metadata_update(self, delta: MetadataDelta, image: MetadataImage) -> None:
         """Start a round when a partition loses its leader, or when a change may let a waiting partition recover."""
         changed = delta.topics.changed_topics.values()
-        has_progress = self._has_leaderless and bool(changed or delta.cluster.changed_brokers)
+        # A scan in progress reads an older image, and may yet find leaderless partitions.
+        has_leaderless = self._tracking.locked() or self._driver.controller.recovery.has_leaderless
+        has_progress = has_leaderless and bool(changed or delta.cluster.changed_brokers)
         if has_progress or any(state.leader == NO_LEADER for topic in changed for state in topic.changed_partitions.values()):
             self.wake()
 
@@ -65,23 +72,37 @@ class RecoveryDriver:
         while True:
             self._wake.clear()
             await self.collect_log_ends()
-            if self._has_leaderless and await self._driver.wait_until_writable():
-                self._elect()
+            slices = self._driver.controller.recovery.slices() if self._driver.is_active else []
+            if slices:
+                await self._elect(slices)
             # Partitions often lose their leaders in a burst, and each round scans all partitions.
-            await asyncio.sleep(RETRY_S_MIN)
+            await asyncio.sleep(max(RETRY_S_MIN, min(REST_FACTOR * self._scan_s, REST_S_MAX)))
             with suppress(TimeoutError):
-                async with asyncio.timeout(self._retry_s if self._has_leaderless else None):
+                async with asyncio.timeout(self._retry_s if slices else None):
                     self._retry_s = min(2 * self._retry_s, RETRY_S_MAX)
                     await self._wake.wait()
 
     async def collect_log_ends(self) -> None:
         """Query every active broker once for the log ends that are still missing."""
-        controller = self._driver.controller
-        self._has_leaderless = self._driver.is_active and controller.track_leaderless()
-        queries = controller.recovery.queries(controller.image) if self._has_leaderless else {}
+        queries = await self._missing_log_ends() if self._driver.is_active else {}
         self._failing_since_ms = {broker_id: since for broker_id, since in self._failing_since_ms.items() if broker_id in queries}
         if queries:
             await asyncio.gather(*(self._query(broker_id, of_broker) for broker_id, of_broker in queries.items()))
+
+    async def _missing_log_ends(self) -> dict[int, list[LogQuery]]:
+        controller = self._driver.controller
+        async with self._tracking:
+            started_ms = self._clock.monotonic_ms()
+            for _ in controller.recovery.track(controller.image, controller.leadership):
+                await asyncio.sleep(0)
+            self._scan_s = (self._clock.monotonic_ms() - started_ms) / 1000
+        queries: dict[int, list[LogQuery]] = {}
+        for number, keys in enumerate(controller.recovery.slices()):
+            if number > 0:
+                await asyncio.sleep(0)
+            for broker_id, of_broker in controller.recovery.queries(controller.image, keys).items():
+                queries.setdefault(broker_id, []).extend(of_broker)
+        return queries
 
     async def _query(self, broker_id: int, queries: Sequence[LogQuery]) -> None:
         from odradek.broker.quorum.log_end_queries import query_log_ends
@@ -105,14 +126,23 @@ class RecoveryDriver:
             self._failing_since_ms[broker_id] = None
             log.warning("unclean recovery cannot query a broker for its log ends", extra={"broker": broker_id, "reason": reason})
 
-    def _elect(self) -> None:
-        controller, now_ms = self._driver.controller, self._clock.monotonic_ms()
-        records = controller.recovery_elections(now_ms)
-        self._driver.write(records)
-        if records:
-            log.warning("unclean recovery elected the replicas with the longest logs", extra={"partitions": len(records)})
+    async def _elect(self, slices: Sequence[Sequence[PartitionKey]]) -> None:
+        controller = self._driver.controller
+        elected_count = 0
+        overdue: dict[str, list[int]] = {}
+        for number, keys in enumerate(slices):
+            if number > 0:
+                await asyncio.sleep(0)
+            if not await self._driver.wait_until_writable():
+                return
+            now_ms = self._clock.monotonic_ms()
+            records = controller.recovery.elections(controller.image, controller.leadership, keys, now_ms)
+            self._driver.write(records)
+            elected_count += len(records)
+            overdue |= controller.recovery.overdue(controller.image, keys, now_ms)
+        if elected_count:
+            log.warning("unclean recovery elected the replicas with the longest logs", extra={"partitions": elected_count})
             return
-        overdue = controller.recovery.overdue(controller.image, now_ms)
         if overdue and overdue != self._logged_overdue:
             missing = sorted({broker for brokers in overdue.values() for broker in brokers})
             log.warning(
