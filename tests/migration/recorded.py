@@ -58,6 +58,7 @@ def old_broker(filesystem, tree, node_id=1, root=""):
         "listeners": "PLAINTEXT://127.0.0.1:0",
         "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,INSIDE:PLAINTEXT",
         "password.encoder.secret": f"encoder-{node_id}",
+        "authorizer.class.name": "",
     }
 
 

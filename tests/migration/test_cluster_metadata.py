@@ -122,6 +122,7 @@ def test_a_partition_that_never_had_a_leader_has_all_replicas_in_sync():
         ("/admin/delete_topics/orders", {}, "being deleted: orders"),
         ("/admin/reassign_partitions", {}, "being reassigned"),
         ("/brokers/topics/new", {"partitions": {"0": [1, 2]}, "adding_replicas": {"0": [2]}}, "being reassigned: new-0"),
+        ("/brokers/topics/__cluster_metadata", {"partitions": {"0": [1]}}, "reserves the topic name"),
         ("/migration", {}, "own KRaft migration"),
         (STATE, {"isr": [], "leader_epoch": 3}, "ISR is empty"),
         (STATE, {"isr": [9], "leader_epoch": 3}, "not a replica: orders-0"),

@@ -31,6 +31,11 @@ def writes(path, data):
     return lambda filesystem: filesystem.write_bytes(path, data, sync=False)
 
 
+def leftover_metadata_log(filesystem):
+    filesystem.make_directories("/1/a/__cluster_metadata-0")
+    filesystem.write_bytes(f"/1/a/__cluster_metadata-0/{SEGMENT}", b"records", sync=False)
+
+
 @pytest.mark.parametrize(
     ("damage", "expected"),
     [
@@ -43,6 +48,7 @@ def writes(path, data):
         (writes(f"{LOG}/leader-epoch-checkpoint", b"0\n1\n999 0\n"), "newer leader epoch"),
         (writes(f"/1/a/__consumer_offsets-0/{SEGMENT}", OLD_MESSAGE), "cannot serve: __consumer_offsets-0"),
         (writes("/1/b/meta.properties", b"version=0\nbroker.id=1\ncluster.id=other\n"), "belongs to cluster other"),
+        (leftover_metadata_log, "if that was reverted, move __cluster_metadata-0 away"),
         (writes("/1/b/meta.properties", b"version=1\nnode.id=1\ncluster.id=other\n"), "already formatted for KRaft"),
     ],
 )
@@ -126,6 +132,7 @@ def test_a_dedicated_controller_gets_the_same_snapshot():
         "log.dirs": "/9",
         "listeners": "CONTROLLER://127.0.0.1:9093",
         "controller.listener.names": "CONTROLLER",
+        "authorizer.class.name": "",
     }
     for file in (old_broker(filesystem, tree), controller):
         migrate(filesystem, tree, file, controllers="9@127.0.0.1:9093")
@@ -146,6 +153,27 @@ def test_a_node_that_joined_a_quorum_is_neither_rolled_back_nor_overwritten():
     for assignments in (separate, {}):
         with pytest.raises(MigrationFailed, match="blocked"):
             migrate(filesystem, tree, file, assignments=assignments)
+
+
+@pytest.mark.parametrize("metadata_directory", ["/1/a", "/1/metadata"])
+@pytest.mark.parametrize("is_unmounted", [True, False])
+def test_a_missing_metadata_log_is_no_proof_that_the_node_has_not_run(metadata_directory, is_unmounted):
+    filesystem, tree = MemoryFileSystem(), recorded()
+    file, assignments = old_broker(filesystem, tree), {"metadata.log.dir": metadata_directory}
+    migrate(filesystem, tree, file, assignments=assignments)
+    filesystem.remove_tree(metadata_directory if is_unmounted else f"{metadata_directory}/__cluster_metadata-0")
+    filesystem.make_directories(metadata_directory)
+
+    with pytest.raises(MigrationFailed, match=r"has no zookeeper-migration\.json" if is_unmounted else "metadata log of /1/a is missing"):
+        roll_back(filesystem)
+    assert "its metadata log is missing" in str(plan_of(filesystem, tree, [file], assignments=assignments).findings.blockers)
+
+
+def test_a_partition_that_never_had_a_leader_needs_no_log():
+    filesystem = MemoryFileSystem()
+    files = [old_broker(filesystem, recorded())]
+
+    assert plan_of(filesystem, recorded(changes={"/brokers/topics/new": {"partitions": {"0": [1]}}}), files).findings.blockers == []
 
 
 def version_of(filesystem, path):
@@ -187,12 +215,3 @@ def test_a_power_loss_at_any_step_leaves_directories_that_can_go_either_way(inte
 
 def without_journal(files, path):
     return {name: data for name, data in files.items() if name.startswith(f"{path}/") and not name.endswith("zookeeper-migration.json")}
-
-
-def test_acls_without_an_authorizer_are_reported():
-    filesystem, tree = MemoryFileSystem(), recorded()
-    files = [old_broker(filesystem, tree)]
-    authorizer = {"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer"}
-
-    assert "ZooKeeper has ACLs" in str(plan_of(filesystem, tree, files).findings.notices)
-    assert "ZooKeeper has ACLs" not in str(plan_of(filesystem, tree, files, assignments=authorizer).findings.notices)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import socket
 
 import pytest
 from confluent_kafka import Consumer, Producer, TopicPartition
@@ -24,7 +25,7 @@ def command(tmp_path, monkeypatch):
     """The command line that migrates broker 1. It is the only replica of `orders`, which therefore does not wait for other brokers."""
     orders = {"partitions": {"0": [1], "1": [1], "2": [1]}}
     tree = recorded(WITHOUT_IDS, {"/config/brokers/1": None, "/config/topics/orders": None, "/brokers/topics/orders": orders})
-    monkeypatch.setattr(zookeeper_reader, "read_tree", lambda _: tree)
+    monkeypatch.setattr(zookeeper_reader, "read_tree", lambda *_: tree)
     monkeypatch.chdir(tmp_path)
     settings = old_broker(FILESYSTEM, tree, root=str(tmp_path)) | {"delegation.token.master.key": "a:b=c\\=d"}
     (tmp_path / "server.properties").write_text(format_properties(settings))
@@ -90,3 +91,35 @@ def test_a_node_serves_the_old_records_and_can_then_not_be_rolled_back(command, 
 def test_an_unreachable_zookeeper_is_reported_with_the_reason():
     with pytest.raises(MigrationFailed, match=r"cannot read from ZooKeeper.*refused"):
         zookeeper_reader.read_tree(zookeeper_reader.Ensemble(connect=f"127.0.0.1:{free_port()}", timeout_s=0.5))
+
+
+@pytest.mark.parametrize("mark", ["", "\ufeff"])
+def test_the_old_file_is_read_as_the_broker_read_it(command, tmp_path, mark):
+    file = tmp_path / "server.properties"
+    file.write_text(f"{mark}{file.read_text()}delegation.token.master.key=clé\n", encoding="utf-8")
+
+    assert run_line(f"{command} --dry-run").code == 0
+    new = parse_properties((tmp_path / "kraft-1.properties").read_text())
+    assert new["delegation.token.secret.key"] == "clé".encode().decode("iso-8859-1")
+
+
+def test_a_dry_run_opens_the_keystores_and_jaas_entries(command, tmp_path):
+    (tmp_path / "keystore.jks").write_bytes(bytes.fromhex("feedfeed00000002") + bytes(24))
+    secured = {
+        "listeners": "PLAINTEXT://127.0.0.1:0,INSIDE://127.0.0.1:0",
+        "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,INSIDE:SASL_SSL",
+        "sasl.enabled.mechanisms": "PLAIN",
+        "ssl.keystore.location": str(tmp_path / "keystore.jks"),
+    }
+    with (tmp_path / "server.properties").open("a") as file:
+        file.write(format_properties(secured))
+    ran = run_line(f"{command} --dry-run")
+
+    assert ran.code == 1
+    assert "keytool" in ran.out
+    assert "PLAIN has no users on listener INSIDE" in ran.out
+
+
+def test_a_dry_run_tries_the_controller_port(command):
+    with socket.create_server(("127.0.0.1", int(command.rpartition(":")[2]))):
+        assert "blocker: node 1: cannot listen on port" in run_line(f"{command} --dry-run").out

@@ -87,7 +87,9 @@ def test_the_options_of_the_page_unblock_a_cluster_that_uses_scram_between_broke
     ("old", "expected"),
     [
         (SECURED | {"super.users": "User:other"}, "super.users must contain User:admin"),
-        ({"authorizer.class.name": "kafka.security.authorizer.AclAuthorizer"}, "must contain User:ANONYMOUS"),
+        ({"authorizer.class.name": "kafka.security.authorizer.AclAuthorizer"}, "does not authenticate them"),
+        (SECURED | {"listener.security.protocol.map": "INSIDE:SSL"}, "does not authenticate them"),
+        ({"zookeeper.connect": "zk:2181/kafka", "authorizer.zookeeper.url": "zk:2181/acls"}, "the ACLs are stored at"),
         (SECURED | {"authorizer.class.name": "com.example.Ranger"}, "com.example.Ranger"),
         ({name: value for name, value in SECURED.items() if value != PLAIN}, "JAAS file"),
         ({"create.topic.policy.class.name": "com.example.Policy"}, "create.topic.policy.class.name"),
@@ -99,7 +101,7 @@ def test_blockers_in_the_settings(old, expected):
     assert expected in "\n".join(convert(old)[1].blockers)
 
 
-@pytest.mark.parametrize("name", ["log.dirs", "node.id", "controller.quorum.voters"])
+@pytest.mark.parametrize("name", ["log.dirs", "node.id", "broker.id", "controller.quorum.voters"])
 def test_set_cannot_change_what_was_checked(name):
     assert "cannot change" in convert({}, assignments={name: "7"})[1].blockers[0]
 
@@ -126,3 +128,54 @@ def test_passwords_that_use_gcm():
     assert decode_password(value, ["wrong", "secret"]) == "word"
     with pytest.raises(UndecodablePassword, match="DESede"):
         decode_password(value.replace("AES/GCM", "DESede/CBC"), ["secret"])
+
+
+@pytest.mark.parametrize("node_id", [1, 4])
+def test_settings_from_override_options_are_converted_like_those_in_the_file(node_id):
+    assert convert({}, node_id=node_id, assignments=SECURED) == convert(SECURED, node_id=node_id)
+
+
+def test_the_controller_listener_follows_an_assigned_inter_broker_protocol():
+    new, _ = convert({"listeners": "PLAINTEXT://:9092,SSL://:9094"}, assignments={"security.inter.broker.protocol": "SSL"})
+    assert new["listener.security.protocol.map"].endswith(",CONTROLLER:SSL")
+
+
+def test_the_operator_can_define_the_controller_listener():
+    chosen = {"listeners": "PLAINTEXT://:9092,CONTROLLER://:9093", "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,CONTROLLER:SSL"}
+    new, findings = convert({}, assignments=chosen)
+
+    assert (findings.blockers, new | chosen) == ([], new)
+
+
+def test_a_control_plane_listener_keeps_its_name():
+    old = {
+        "listeners": "PLAINTEXT://:9092,CONTROLLER://:9090",
+        "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT",
+    }
+    for new, findings in (convert(old), convert({}, assignments=old)):
+        assert (findings.blockers, new["controller.listener.names"]) == ([], "KRAFT_CONTROLLER")
+
+
+def test_an_authorizer_that_uses_the_brokers_zookeeper_does_not_block():
+    assert convert({"zookeeper.connect": "a:1,b:1/kafka", "authorizer.zookeeper.url": "b:1, a:1/kafka"})[1].blockers == []
+
+
+def test_variables_are_resolved_for_decisions_and_stay_in_the_file(monkeypatch):
+    for name, value in {"SECRET": "encoder-1", "ADMIN": "admin", "DISKS": "/x,/y"}.items():
+        monkeypatch.setenv(name, value)
+    old = SECURED | {
+        "config.providers": "env",
+        "config.providers.env.class": "org.apache.kafka.common.config.provider.EnvVarConfigProvider",
+        "password.encoder.secret": "${env:SECRET}",
+        "super.users": "User:${env:ADMIN}",
+        "log.dirs": "${env:DISKS}",
+    }
+    new, findings = convert(old, recorded().config("/config/brokers/1"))
+
+    assert findings.blockers == []
+    assert (new["super.users"], new["metadata.log.dir"], new[PASSWORD]) == ("User:${env:ADMIN}", "/x", "dynamic-pässword")
+
+
+def test_an_unlimited_timestamp_bound_yields_to_the_removed_setting():
+    new, _ = convert({"log.message.timestamp.difference.max.ms": "5", "log.message.timestamp.after.max.ms": str(2**63 - 1)})
+    assert new["log.message.timestamp.after.max.ms"] == "5"

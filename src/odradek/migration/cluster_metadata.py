@@ -8,11 +8,11 @@ migrated ISRs as brokers start, and each election increments the leader epoch pa
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from odradek.base.identifiers import MIGRATING_DIRECTORY, NO_NODE, TopicPartition, Uuid, uuid_from_text
+from odradek.base.identifiers import METADATA_TOPIC_NAME, MIGRATING_DIRECTORY, NO_NODE, TopicPartition, Uuid, uuid_from_text
 from odradek.controller.activation import bootstrap_records
 from odradek.metadata.feature_levels import ELIGIBLE_LEADER_REPLICAS_VERSION, METADATA_VERSION_LATEST
 from odradek.metadata.record_codec import MetadataRecord
@@ -20,21 +20,24 @@ from odradek.migration.config_conversion import broker_config_records, topic_con
 from odradek.migration.derived_ids import derived_id
 from odradek.migration.findings import Findings, MigrationFailed, examples
 from odradek.migration.security_records import acl_records, token_records, user_and_quota_records
-from odradek.migration.znodes import BROKER_IDS, Tree, parsing
+from odradek.migration.znodes import BROKER_IDS, CONSUMERS, TOPICS, Tree, parsing, state_path
 from odradek.protocol.internal_records.metadata import PartitionRecord, ProducerIdsRecord, TopicRecord
 
-_TOPICS: Final = "/brokers/topics"
 _PRODUCER_IDS: Final = "/latest_producer_id_block"
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ClusterMetadata:
-    """A converted cluster. `running_brokers` are those that are registered in ZooKeeper."""
+    """A converted cluster. `running_brokers` are those that are registered in ZooKeeper.
+
+    The partitions in `never_led` have never had a leader, so their brokers have not created their logs.
+    """
 
     cluster_id: str
     records: Sequence[MetadataRecord]
     partitions: Mapping[TopicPartition, PartitionRecord]
     running_brokers: Sequence[str]
+    never_led: Collection[TopicPartition]
 
     @property
     def broker_ids(self) -> set[int]:
@@ -56,7 +59,7 @@ def convert_cluster(tree: Tree, findings: Findings) -> ClusterMetadata:
     cluster_id = tree.document("/cluster/id").get("id")
     if not isinstance(cluster_id, str):
         raise MigrationFailed("ZooKeeper has no Kafka cluster at this path", "use the brokers' zookeeper.connect, including its chroot")
-    topics = list(tree.children(_TOPICS))
+    topics = list(tree.children(TOPICS))
     records = feature_records()
     partitions: dict[TopicPartition, PartitionRecord] = {}
     for topic in topics:
@@ -72,11 +75,17 @@ def convert_cluster(tree: Tree, findings: Findings) -> ClusterMetadata:
     records += token_records(tree)
     _check_pending_work(tree, partitions, findings)
     _check_partitions(tree, partitions, findings)
-    return ClusterMetadata(cluster_id=cluster_id, records=records, partitions=partitions, running_brokers=tree.children(BROKER_IDS))
+    return ClusterMetadata(
+        cluster_id=cluster_id,
+        records=records,
+        partitions=partitions,
+        running_brokers=tree.children(BROKER_IDS),
+        never_led={partition for partition in partitions if state_path(*partition) not in tree.znodes},
+    )
 
 
 def _topic_id(tree: Tree, cluster_id: str, topic: str) -> Uuid:
-    path = f"{_TOPICS}/{topic}"
+    path = f"{TOPICS}/{topic}"
     text = tree.document(path).get("topic_id")
     if text is None:
         return derived_id(cluster_id, path, tree.znodes[path].created_zxid)
@@ -85,7 +94,7 @@ def _topic_id(tree: Tree, cluster_id: str, topic: str) -> Uuid:
 
 
 def _partition_records(tree: Tree, topic: str, topic_id: Uuid) -> list[PartitionRecord]:
-    path = f"{_TOPICS}/{topic}"
+    path = f"{TOPICS}/{topic}"
     assignment = tree.document(path)
     with parsing(path):
         records = [
@@ -102,7 +111,7 @@ def _partition_records(tree: Tree, topic: str, topic_id: Uuid) -> list[Partition
     for record in records:
         # Each broker reports the directories of its replicas when it starts.
         record.directories = [MIGRATING_DIRECTORY] * len(record.replicas)
-        _add_state(tree, f"{path}/partitions/{record.partition_id}/state", record)
+        _add_state(tree, state_path(topic, record.partition_id), record)
     return records
 
 
@@ -142,7 +151,7 @@ def _check_pending_work(tree: Tree, partitions: Mapping[TopicPartition, Partitio
             f"partitions are being reassigned: {examples(moving) or 'see /admin/reassign_partitions'}; "
             "let the reassignments finish, or cancel them with kafka-reassign-partitions"
         )
-    if groups := tree.children("/consumers"):
+    if groups := tree.children(CONSUMERS):
         findings.notices.append(f"offsets that consumers of Kafka 0.8 stored in ZooKeeper are not migrated: groups {examples(groups)}")
 
 
@@ -151,7 +160,9 @@ def _check_partitions(tree: Tree, partitions: Mapping[TopicPartition, PartitionR
         findings.blockers.append(
             f"the ISR is empty or contains a broker that is not a replica: {examples(broken)}; elect a leader on the old cluster"
         )
-    if without_id := [topic for topic in tree.children(_TOPICS) if "topic_id" not in tree.document(f"{_TOPICS}/{topic}")]:
+    if METADATA_TOPIC_NAME in tree.children(TOPICS):
+        findings.blockers.append(f"KRaft reserves the topic name {METADATA_TOPIC_NAME}; delete that topic on the old cluster")
+    if without_id := [topic for topic in tree.children(TOPICS) if "topic_id" not in tree.document(f"{TOPICS}/{topic}")]:
         findings.notices.append(f"topics without a topic id get one: {examples(without_id)}")
     shrunk = [partition for partition, record in partitions.items() if len(record.isr) < len(record.replicas)]
     if shrunk and tree.children(BROKER_IDS):

@@ -7,6 +7,7 @@ from collections.abc import Iterator, Mapping
 from typing import Final
 
 from odradek.base.errors import SettingError
+from odradek.config.bounds import LONG_MAX
 from odradek.config.broker.dynamic import applicable, is_fixed_while_running
 from odradek.config.broker.security_support import is_security_name
 from odradek.config.resource_type import CLUSTER_DEFAULT, ResourceType
@@ -23,6 +24,11 @@ _TIMESTAMP_DIFFERENCE: Final = "message.timestamp.difference.max.ms"
 _FORMAT_VERSION: Final = "message.format.version"
 _REMOVED: Final = (_TIMESTAMP_DIFFERENCE, _FORMAT_VERSION, "message.downconversion.enable")
 BROKER_PREFIX: Final = "log."
+_BROKERS: Final = "/config/brokers"
+# The old authorizer reads these from the dynamic configs when it starts. A KRaft node's authorizer reads only the file.
+_AUTHORIZER_SETTINGS: Final = ("super.users", "allow.everyone.if.no.acl.found")
+# Kafka ignores dynamic key material without a listener prefix.
+_IGNORED_PREFIXES: Final = ("ssl.keystore.", "ssl.truststore.", "ssl.key.password")
 
 
 def without_removed(config: Mapping[str, str], prefix: str, owner: str, findings: Findings) -> dict[str, str]:
@@ -34,27 +40,35 @@ def without_removed(config: Mapping[str, str], prefix: str, owner: str, findings
             "remove the setting, and wait until retention has deleted the old records"
         )
     if (difference := config.get(prefix + _TIMESTAMP_DIFFERENCE)) is not None:
-        kept.setdefault(f"{prefix}message.timestamp.before.max.ms", difference)
-        kept.setdefault(f"{prefix}message.timestamp.after.max.ms", difference)
+        for name in (f"{prefix}message.timestamp.before.max.ms", f"{prefix}message.timestamp.after.max.ms"):
+            # Kafka 3.6 to 3.9 treat the unlimited default as unset.
+            if kept.get(name, str(LONG_MAX)).strip() == str(LONG_MAX):
+                kept[name] = difference
     return kept
 
 
 def topic_config_records(tree: Tree, topics: list[str], findings: Findings) -> Iterator[ConfigRecord]:
     """Yield the config overrides of `topics`."""
     topics_by_removed: dict[str, list[str]] = {}
+    topics_by_problem: dict[str, list[str]] = {}
     for topic in topics:
         stored = tree.config(f"/config/topics/{topic}")
         config = without_removed(stored, "", f"topic {topic}", findings)
         for name in sorted(stored.keys() - config.keys()):
             topics_by_removed.setdefault(name, []).append(topic)
         problems = [problem for name, value in config.items() if (problem := _topic_problem(name, value)) is not None]
-        findings.blockers += [f"topic {topic}: {problem}; change or delete the setting with kafka-configs" for problem in problems]
+        for problem in problems:
+            topics_by_problem.setdefault(problem, []).append(topic)
         if not problems and has_remote_storage(config):
             findings.blockers.append(
                 f"topic {topic} uses tiered storage, and the segments of a Java plugin are not migrated; mirror this cluster instead"
             )
         for name, value in config.items():
             yield ConfigRecord(resource_type=int(ResourceType.TOPIC), resource_name=topic, name=name, value=value)
+    findings.blockers += [
+        f"topics {examples(names)}: {problem}; change or delete the setting with kafka-configs"
+        for problem, names in topics_by_problem.items()
+    ]
     findings.notices += [f"{removal(name)}: topics {examples(names)}" for name, names in topics_by_removed.items()]
 
 
@@ -83,16 +97,26 @@ def belongs_in_file(name: str, value: str) -> bool:
     return is_security_name(name) or is_fixed_while_running(name) or name == "advertised.listeners" or is_encrypted(value)
 
 
+def dynamic_config_of(tree: Tree, broker_id: int) -> dict[str, str]:
+    """The dynamic configs that may move to a broker's server.properties."""
+    defaults = {name: value for name, value in tree.config(f"{_BROKERS}/{DEFAULT_ENTITY}").items() if name in _AUTHORIZER_SETTINGS}
+    return defaults | {
+        name: value for name, value in tree.config(f"{_BROKERS}/{broker_id}").items() if not name.startswith(_IGNORED_PREFIXES)
+    }
+
+
 def broker_config_records(tree: Tree, findings: Findings) -> Iterator[ConfigRecord]:
     """Yield the dynamic broker configs that stay dynamic."""
-    for entity in tree.children("/config/brokers"):
+    for entity in tree.children(_BROKERS):
         is_default = entity == DEFAULT_ENTITY
         owner = "the dynamic default broker config" if is_default else f"the dynamic config of broker {entity}"
-        stored = tree.config(f"/config/brokers/{entity}")
+        stored = tree.config(f"{_BROKERS}/{entity}")
         config = without_removed(stored, BROKER_PREFIX, owner, findings)
         findings.notices += [f"{removal(name)}: {owner}" for name in sorted(stored.keys() - config.keys())]
-        if not is_default:
-            config = {name: value for name, value in config.items() if not belongs_in_file(name, value)}
+        if ignored := [name for name in config if name.startswith(_IGNORED_PREFIXES)]:
+            findings.notices.append(f"{owner}: settings that Kafka ignores without a listener prefix are dropped: {', '.join(ignored)}")
+        moved = _AUTHORIZER_SETTINGS if is_default else [name for name, value in config.items() if belongs_in_file(name, value)]
+        config = {name: value for name, value in config.items() if name not in (*ignored, *moved)}
         config, problems = applicable(config, is_per_broker=not is_default)
         findings.blockers += [f"{owner}: {problem}; change or delete the setting with kafka-configs" for problem in problems]
         for name, value in config.items():

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Sequence
 
+from odradek.base.identifiers import METADATA_TOPIC_NAME
 from odradek.migration.cluster_metadata import ClusterMetadata
 from odradek.migration.directory_survey import FoundDirectory
 from odradek.migration.findings import Findings, examples
@@ -14,8 +15,12 @@ def check_identity(directory: FoundDirectory, node_id: int, cluster_id: str, fin
     """Check that the directory belongs to this broker of the ZooKeeper cluster or, with `may_be_new`, that it is unused."""
     identity, path = directory.identity, directory.path
     problem = None
-    if directory.has_run_kraft:
+    if directory.has_run_kraft and directory.journal is None and "broker.id" in identity:
+        problem = f"has a metadata log from Apache Kafka's own migration; if that was reverted, move {METADATA_TOPIC_NAME}-0 away"
+    elif directory.has_run_kraft:
         problem = "has already been used by a KRaft node, so ZooKeeper is out of date; start the node with its new file"
+    elif directory.has_lost_metadata_log:
+        problem = "was migrated, but its metadata log is missing, so the node may have run and ZooKeeper may be out of date; mount its disk"
     elif directory.meta_properties is None:
         if not may_be_new or directory.logs:
             problem = "has no meta.properties; check log.dirs and that the disk is mounted, or start the old broker once"
@@ -47,7 +52,7 @@ def check_logs(directories: Sequence[FoundDirectory], node_id: int, cluster: Clu
     found = [log for directory in directories for log in directory.logs]
     copies = Counter(log.partition for log in found)
     own = [log for log in found if log.partition in assigned]
-    missing = [partition for partition in assigned if partition not in copies]
+    missing = [partition for partition in assigned if partition not in copies and partition not in cluster.never_led]
     # On a running cluster, an election may have happened since ZooKeeper was read.
     settled = [] if cluster.running_brokers else own
     blockers: dict[str, Sequence[object]] = {

@@ -45,6 +45,7 @@ class FoundDirectory:
     journal: Journal | None = None
     was_clean: bool = False
     has_run_kraft: bool = False
+    has_lost_metadata_log: bool = False
     logs: Sequence[FoundLog] = ()
     future_logs: Sequence[str] = ()
 
@@ -78,6 +79,7 @@ def survey_directory(filesystem: FileSystem, path: str) -> FoundDirectory:
         journal=journal,
         was_clean=has_clean_shutdown(filesystem, path),
         has_run_kraft=has_run_kraft(filesystem, path),
+        has_lost_metadata_log=has_lost_metadata_log(filesystem, path),
         logs=logs,
         future_logs=[name for name in names if name.endswith(FUTURE_DIRECTORY_SUFFIX)],
     )
@@ -91,6 +93,21 @@ def has_run_kraft(filesystem: FileSystem, path: str) -> bool:
     segments = [name for name in filesystem.list_names(directory) if name.endswith(LOG_SUFFIX)]
     has_records = any(filesystem.size(f"{directory}/{name}") for name in segments)
     return has_records or any(snapshot != MIGRATED_SNAPSHOT for snapshot in list_snapshots(filesystem, directory))
+
+
+def is_converted(filesystem: FileSystem, path: str) -> bool:
+    """Whether a migration has made the directory ready for a KRaft node."""
+    identity = parse_properties(_text_of(filesystem, f"{path}/{META_PROPERTIES}") or "")
+    return identity.get("version") == "1" and read_journal(filesystem, path) is not None
+
+
+def has_lost_metadata_log(filesystem: FileSystem, path: str) -> bool:
+    """Whether the directory is converted but its node has no snapshot, so that nothing shows whether the node has joined a quorum."""
+    journal = read_journal(filesystem, path)
+    if journal is None or not is_converted(filesystem, path):
+        return False
+    directory = metadata_log_directory(journal.metadata_directory)
+    return not filesystem.is_directory(directory) or not list_snapshots(filesystem, directory)
 
 
 def _text_of(filesystem: FileSystem, path: str) -> str | None:

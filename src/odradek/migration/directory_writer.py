@@ -6,6 +6,7 @@ an old broker nor a KRaft node can start on a half-converted directory.
 
 from __future__ import annotations
 
+import posixpath
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from typing import Final
@@ -14,7 +15,14 @@ from odradek.broker.quorum.bootstrap_checkpoint import BOOTSTRAP_CHECKPOINT, wri
 from odradek.metadata.feature_levels import METADATA_VERSION_LATEST
 from odradek.migration.cluster_metadata import feature_records
 from odradek.migration.derived_ids import derived_id
-from odradek.migration.directory_survey import MIGRATED_SNAPSHOT, FoundDirectory, FoundLog, has_run_kraft
+from odradek.migration.directory_survey import (
+    MIGRATED_SNAPSHOT,
+    FoundDirectory,
+    FoundLog,
+    has_lost_metadata_log,
+    has_run_kraft,
+    is_converted,
+)
 from odradek.migration.findings import MigrationFailed
 from odradek.migration.journal import JOURNAL, Journal, read_journal, write_journal
 from odradek.migration.plan import NodePlan, Plan
@@ -50,7 +58,7 @@ def migrate_node(filesystem: FileSystem, plan: Plan, node: NodePlan, now_ms: int
     """Convert the node's directories, which the caller has locked."""
     for directory in reversed(node.directories):
         filesystem.make_directories(directory.path)
-        filesystem.fsync_directory(directory.path.rpartition("/")[0] or "/")
+        filesystem.fsync_directory(posixpath.dirname(directory.path) or ".")
         names = {str(log.partition) for log in _logs_without_id(plan, node, directory)}
         names.update(directory.journal.logs_given_ids if directory.journal else ())
         journal = Journal(
@@ -103,7 +111,7 @@ def check_reversible(filesystem: FileSystem, paths: Sequence[str]) -> None:
     """Verify that a node with these directories has never joined a KRaft quorum.
 
     Raises:
-        MigrationFailed: it has, or a directory is missing.
+        MigrationFailed: it has, or a directory or the metadata log is missing.
     """
     for path in paths:
         if not filesystem.is_directory(path):
@@ -113,6 +121,13 @@ def check_reversible(filesystem: FileSystem, paths: Sequence[str]) -> None:
                 f"the node of {path} has joined a KRaft quorum, so ZooKeeper is out of date and old brokers could lose records",
                 "run Apache Kafka 4.3 on these directories, or mirror the topics to another cluster",
             )
+    if converted := [path for path in paths if is_converted(filesystem, path)]:
+        advice = "mount every disk of the node, and run the command again"
+        # All journals are written before the first directory is converted.
+        if unknown := [path for path in paths if read_journal(filesystem, path) is None]:
+            raise MigrationFailed(f"{converted[0]} was migrated, but {unknown[0]} has no {JOURNAL}", advice)
+        if any(has_lost_metadata_log(filesystem, path) for path in converted):
+            raise MigrationFailed(f"the metadata log of {converted[0]} is missing, so the node may have joined a KRaft quorum", advice)
 
 
 def roll_back_node(filesystem: FileSystem, paths: Sequence[str]) -> list[str]:

@@ -15,13 +15,14 @@ from typing import Final
 
 from odradek.metadata.feature_levels import METADATA_VERSION_LATEST
 from odradek.metadata.record_codec import encode_metadata_records
+from odradek.migration.behavior_checks import check_behavior, check_unclean_election
 from odradek.migration.cluster_metadata import ClusterMetadata, convert_cluster
+from odradek.migration.config_conversion import dynamic_config_of
 from odradek.migration.directory_checks import check_identity, check_logs, check_shutdown
 from odradek.migration.directory_survey import FoundDirectory
 from odradek.migration.findings import Findings, MigrationFailed, examples
-from odradek.migration.server_properties import Choices, convert_properties, is_dedicated_controller, log_directories_of
+from odradek.migration.server_properties import Choices, convert_properties, is_dedicated_controller, log_directories_of, resolved
 from odradek.migration.znodes import CONTROLLER_EPOCH, Tree, Znode
-from odradek.protocol.internal_records.metadata import AccessControlEntryRecord
 
 _FINGERPRINT_DIGITS: Final = 16
 
@@ -68,13 +69,9 @@ def plan_migration(
         if not cluster.running_brokers:
             check_shutdown(node.directories, node.node_id, findings, allow_unclean=allow_unclean)
         nodes.append(node)
-    if any(isinstance(record, AccessControlEntryRecord) for record in cluster.records):
-        findings.notices += [
-            f"node {node.node_id}: ZooKeeper has ACLs, but the new file has no authorizer.class.name, so every client may do everything; "
-            "if the old broker gets settings from --override, pass them with --set"
-            for node in nodes
-            if not node.properties.get("authorizer.class.name", "").strip()
-        ]
+    for node in nodes:
+        check_behavior(tree, cluster, node.node_id, node.properties, choices, findings)
+    check_unclean_election(cluster, [node.properties for node in nodes], findings)
     ids = Counter(node.node_id for node in nodes)
     findings.blockers += [f"node {node_id} is given {count} times; check --config" for node_id, count in ids.items() if count > 1]
     if new_controllers := sorted(choices.controllers.keys() - cluster.broker_ids - ids.keys()):
@@ -85,7 +82,7 @@ def plan_migration(
         values=values,
         fingerprint=_fingerprint(tree, cluster.cluster_id, values, choices),
         nodes=nodes,
-        other_nodes=sorted({*cluster.broker_ids, *choices.controllers} - ids.keys()),
+        other_nodes=sorted({*cluster.broker_ids, *map(int, cluster.running_brokers), *choices.controllers} - ids.keys()),
         findings=findings,
     )
 
@@ -124,17 +121,17 @@ def _plan_node(
     findings: Findings,
 ) -> NodePlan:
     directories = {path: survey(path) for path in log_directories_of(old)}
-    node_id = _node_id(old, list(directories.values()))
+    node_id = _node_id(resolved(old), list(directories.values()))
     is_controller_only = is_dedicated_controller(old)
-    if "process.roles" in old and not is_controller_only:
+    if old.get("process.roles", "").strip() and not is_controller_only:
         raise MigrationFailed(f"the file of node {node_id} is already a KRaft broker's", "pass the server.properties of the old broker")
     if is_controller_only and node_id in cluster.broker_ids:
         findings.blockers.append(f"node {node_id}: a dedicated controller cannot have the id of a broker")
-    properties = convert_properties(old, node_id, tree.config(f"/config/brokers/{node_id}"), choices, findings)
+    properties = convert_properties(old, node_id, dynamic_config_of(tree, node_id), choices, findings)
     for directory in directories.values():
         check_identity(directory, node_id, cluster.cluster_id, findings, may_be_new=is_controller_only)
     check_logs(list(directories.values()), node_id, cluster, findings)
-    metadata_path = properties["metadata.log.dir"].strip().rstrip("/")
+    metadata_path = resolved(properties)["metadata.log.dir"].rstrip("/") or "/"
     if earlier := {found.journal.metadata_directory for found in directories.values() if found.journal} - {metadata_path}:
         findings.blockers.append(f"node {node_id}: an earlier run used metadata.log.dir={min(earlier)}; use it again, or roll back first")
     metadata_directory = directories.pop(metadata_path, None)

@@ -1,7 +1,7 @@
-"""Converts the server.properties of a ZooKeeper-based broker to that of a KRaft node. Pure.
+"""Converts the server.properties of a ZooKeeper-based broker to that of a KRaft node.
 
 The controller listener copies the security settings of the inter-broker listener, so the migration never adds an unprotected port to a
-protected cluster.
+protected cluster. Config provider variables are resolved for every decision, but stay variables in the new file.
 """
 
 from __future__ import annotations
@@ -12,7 +12,9 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from odradek.base.identifiers import NodeId
+from odradek.base.secret_sources import system_sources
 from odradek.config.bounds import LONG_MAX
+from odradek.config.broker.provided_values import resolve_variables
 from odradek.config.broker.quorum_addresses import HostAndPort
 from odradek.config.broker.settings_file import SettingProblems, load_broker_settings, without_effect
 from odradek.config.broker.unknown_names import was_dropped
@@ -26,6 +28,12 @@ _DEFAULT_PROTOCOLS: Final = "PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLA
 _AUTHORIZER: Final = "authorizer.class.name"
 _ZOOKEEPER_AUTHORIZERS: Final = ("kafka.security.authorizer.AclAuthorizer", "kafka.security.auth.SimpleAclAuthorizer")
 _STANDARD_AUTHORIZER: Final = "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
+_ACL_ENSEMBLE: Final = "authorizer.zookeeper.url"
+# The conversion starts from the operator's value of these settings, and extends or replaces it.
+_CONVERTED: Final = ("listeners", _PROTOCOL_MAP, _AUTHORIZER)
+_ANONYMOUS: Final = "User:ANONYMOUS"
+# Java trims only these characters from a setting.
+_JAVA_WHITESPACE: Final = "".join(map(chr, range(0x21)))
 _USERNAME: Final = re.compile(r'\busername\s*=\s*"?([^"\s;]+)')
 
 
@@ -48,8 +56,14 @@ def is_dedicated_controller(properties: Mapping[str, str]) -> bool:
     return properties.get("process.roles", "").strip() == "controller"
 
 
+def resolved(properties: Mapping[str, str]) -> dict[str, str]:
+    """The values that a broker would use. A variable that cannot be resolved is kept, and the validation of the new file reports it."""
+    return {name: text.strip(_JAVA_WHITESPACE) for name, text in resolve_variables(properties, system_sources()).properties.items()}
+
+
 def log_directories_of(properties: Mapping[str, str]) -> list[str]:
     """The log directories that a file names, or Kafka's default."""
+    properties = resolved(properties)
     text = properties.get("log.dirs") or properties.get("log.dir") or "/tmp/kafka-logs"
     return [path.rstrip("/") or "/" for path in _items(text)]
 
@@ -59,25 +73,42 @@ def convert_properties(
 ) -> dict[str, str]:
     """Return the node's new settings. `dynamic` is the broker's dynamic config in ZooKeeper."""
     owner = f"node {node_id}"
-    new = {name: value for name, value in old.items() if name not in choices.removals}
+    kept = {name: value for name, value in old.items() if name not in choices.removals}
+    new = kept | dict(choices.assignments)
     if not is_dedicated_controller(old):
-        new = _modernized(new | _from_dynamic(old, dynamic, choices, owner, findings), owner, findings)
-        _add_roles(new, node_id, choices, owner, findings)
+        _check_acl_location(resolved(new), owner, findings)
+        kept |= _from_dynamic(resolved({**old, **choices.assignments}), dynamic, choices, owner, findings)
+        # Assignments may stand for the old broker's --override options, so they are converted too.
+        new = _modernized(kept | dict(choices.assignments), owner, findings)
+        _add_roles(new, _controller_listener_name(kept, node_id, choices), node_id, choices, owner, findings)
     new["controller.quorum.voters"] = choices.voters
-    new |= choices.assignments
+    new |= {name: value for name, value in choices.assignments.items() if name in new and name not in _CONVERTED}
     # The default is the first log directory, so reordering log.dirs would otherwise lose the metadata log.
-    new.setdefault("metadata.log.dir", log_directories_of(new)[0])
-    if log_directories_of(new) != log_directories_of(old) or new.get("node.id", "").strip() != str(node_id):
-        findings.blockers.append(f"{owner}: --set and --unset cannot change log.dirs or node.id")
+    new["metadata.log.dir"] = new.get("metadata.log.dir", "").strip() or log_directories_of(new)[0]
+    ids = (resolved(new).get("node.id"), choices.assignments.get("broker.id", str(node_id)))
+    if log_directories_of(new) != log_directories_of(old) or set(ids) != {str(node_id)}:
+        findings.blockers.append(f"{owner}: --set and --unset cannot change log.dirs, broker.id or node.id; put them in the file")
     if new["controller.quorum.voters"] != choices.voters:
         findings.blockers.append(f"{owner}: --set cannot change controller.quorum.voters; use --controllers")
-    _check_controller_access(new, owner, findings)
+    _check_controller_access(resolved(new), owner, findings)
     _validate(new, owner, findings)
     return new
 
 
+def _check_acl_location(old: Mapping[str, str], owner: str, findings: Findings) -> None:
+    def location(connect: str) -> tuple[set[str], str]:
+        servers, _, chroot = connect.partition("/")
+        return set(_items(servers)), chroot.strip("/")
+
+    if old.get(_ACL_ENSEMBLE) and location(old[_ACL_ENSEMBLE]) != location(old.get("zookeeper.connect", "")):
+        findings.blockers.append(
+            f"{owner}: the ACLs are stored at {_ACL_ENSEMBLE}={old[_ACL_ENSEMBLE]}, which is not migrated; copy them to the cluster's "
+            f"ZooKeeper with kafka-acls --authorizer-properties, and use --unset {_ACL_ENSEMBLE}"
+        )
+
+
 def _from_dynamic(old: Mapping[str, str], dynamic: Mapping[str, str], choices: Choices, owner: str, findings: Findings) -> dict[str, str]:
-    secrets = [old[name].strip() for name in ("password.encoder.secret", "password.encoder.old.secret") if name in old]
+    secrets = [old[name] for name in ("password.encoder.secret", "password.encoder.old.secret") if name in old]
     moved = {}
     for name, value in dynamic.items():
         if not belongs_in_file(name, value) or name in choices.assignments or name in choices.removals:
@@ -116,11 +147,21 @@ def _modernized(old: Mapping[str, str], owner: str, findings: Findings) -> dict[
     return new
 
 
-def _add_roles(new: dict[str, str], node_id: int, choices: Choices, owner: str, findings: Findings) -> None:
-    protocols = _protocols(new)
-    inter_broker = (new.get("inter.broker.listener.name") or new.get("security.inter.broker.protocol") or "PLAINTEXT").strip().upper()
-    name = _CONTROLLER if _CONTROLLER not in protocols else f"KRAFT_{_CONTROLLER}"
-    protocols[name] = protocols.get(inter_broker, inter_broker)
+def _controller_listener_name(old: Mapping[str, str], node_id: int, choices: Choices) -> str:
+    """CONTROLLER, unless the operator chose a name or the old broker uses that one, as many do for their control plane."""
+    if chosen := _items(choices.assignments.get("controller.listener.names", "")):
+        return chosen[0].upper()
+    address = choices.controllers.get(NodeId(node_id))
+    port = _ports(resolved({**old, **choices.assignments})).get(_CONTROLLER)
+    is_taken = _CONTROLLER in _protocols(resolved(old)) or port not in (None, address and str(address[1]))
+    return f"KRAFT_{_CONTROLLER}" if is_taken else _CONTROLLER
+
+
+def _add_roles(new: dict[str, str], name: str, node_id: int, choices: Choices, owner: str, findings: Findings) -> None:
+    values = resolved(new)
+    protocols = _protocols(values)
+    inter_broker = (values.get("inter.broker.listener.name") or values.get("security.inter.broker.protocol") or "PLAINTEXT").upper()
+    protocols.setdefault(name, protocols.get(inter_broker, inter_broker))
     address = choices.controllers.get(NodeId(node_id))
     new["node.id"] = str(node_id)
     new["process.roles"] = "broker" if address is None else "broker,controller"
@@ -130,10 +171,11 @@ def _add_roles(new: dict[str, str], node_id: int, choices: Choices, owner: str, 
     new |= {f"listener.name.{name.lower()}.{key.removeprefix(prefix)}": value for key, value in new.items() if key.startswith(prefix)}
     if protocols[name].startswith("SASL"):
         new["sasl.mechanism.controller.protocol"] = new.get("sasl.mechanism.inter.broker.protocol", "GSSAPI")
-    if address is not None:
+    if address is not None and name not in _ports(values):
         new["listeners"] = f"{new['listeners'].strip()},{name}://{_address(*address)}"
+    if address is not None:
         findings.notices.append(
-            f"{owner}: the new listener {name} at {_address(*address)} copies the security settings of {inter_broker} ({protocols[name]})"
+            f"{owner}: the new listener {name} at {_address(*address)} uses {protocols[name]}, with the settings of {inter_broker}"
         )
 
 
@@ -157,11 +199,18 @@ def _check_controller_access(new: Mapping[str, str], owner: str, findings: Findi
         return
     super_users = _items(new.get("super.users", ""), ";")
     username = _USERNAME.search(jaas or "") if mechanism == "PLAIN" else None
-    principal = "User:ANONYMOUS" if protocol == "PLAINTEXT" else username and f"User:{username[1]}"
-    if not super_users or (principal and principal not in super_users):
+    client_auth = new.get(f"listener.name.{listener.lower()}.ssl.client.auth", new.get("ssl.client.auth", "none")).lower()
+    is_anonymous = protocol == "PLAINTEXT" or (protocol == "SSL" and client_auth == "none")
+    principal = _ANONYMOUS if is_anonymous else username and f"User:{username[1]}"
+    if is_anonymous and principal not in super_users:
+        findings.blockers.append(
+            f"{owner}: controllers connect to each other before they load ACLs, but the listener {listener} does not authenticate them; "
+            f"configure PLAIN or mTLS for it with --set. With {_ANONYMOUS} in super.users, any unauthenticated client could do everything"
+        )
+    elif not super_users or (principal and principal not in super_users):
         findings.blockers.append(
             f"{owner}: super.users must contain {principal or 'the principal of the brokers'}, because controllers connect to each other "
-            f"before they load ACLs; add it with --set, and first protect the listener {listener} if it is PLAINTEXT"
+            f"before they load ACLs; add it with --set"
         )
     elif not principal:
         findings.notices.append(f"{owner}: check that super.users contains the principal of every broker and controller")
@@ -180,6 +229,10 @@ def _validate(new: Mapping[str, str], owner: str, findings: Findings) -> None:
 def _protocols(properties: Mapping[str, str]) -> dict[str, str]:
     pairs = (item.upper().partition(":") for item in _items(properties.get(_PROTOCOL_MAP, _DEFAULT_PROTOCOLS)))
     return {listener.strip(): protocol.strip() for listener, _, protocol in pairs}
+
+
+def _ports(properties: Mapping[str, str]) -> dict[str, str]:
+    return {item.partition(":")[0].upper(): item.rpartition(":")[2] for item in _items(properties.get("listeners", ""))}
 
 
 def _items(text: str, separator: str = ",") -> list[str]:

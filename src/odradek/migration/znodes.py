@@ -11,21 +11,21 @@ from odradek.migration.findings import MigrationFailed
 
 BROKER_IDS: Final = "/brokers/ids"
 CONTROLLER_EPOCH: Final = "/controller_epoch"
+CONSUMERS: Final = "/consumers"
+TOPICS: Final = "/brokers/topics"
 # The znode name of a default entity. Other entity names are URL-encoded, so they cannot collide with it.
 DEFAULT_ENTITY: Final = "<default>"
-# These are copied with all their descendants.
+# These are copied with all their descendants. TOPICS and CONSUMERS are large, so they are copied only in part.
 SUBTREES: Final = (
     "/admin/delete_topics",
     "/admin/reassign_partitions",
     BROKER_IDS,
-    "/brokers/topics",
     "/cluster/id",
     "/config/brokers",
     "/config/clients",
     "/config/ips",
     "/config/topics",
     "/config/users",
-    "/consumers",
     CONTROLLER_EPOCH,
     "/delegation_token/tokens",
     "/kafka-acl",
@@ -33,6 +33,11 @@ SUBTREES: Final = (
     "/latest_producer_id_block",
     "/migration",
 )
+
+
+def state_path(topic: str, partition: int | str) -> str:
+    """The znode with a partition's leader, leader epoch and ISR."""
+    return f"{TOPICS}/{topic}/partitions/{partition}/state"
 
 
 class Znode(NamedTuple):

@@ -13,10 +13,11 @@ from kazoo.exceptions import AuthFailedError, KazooException, NoAuthError, NoNod
 from kazoo.handlers.threading import KazooTimeoutError
 
 from odradek.migration.findings import MigrationFailed
-from odradek.migration.znodes import BROKER_IDS, CONTROLLER_EPOCH, SUBTREES, Tree, Znode
+from odradek.migration.znodes import BROKER_IDS, CONSUMERS, CONTROLLER_EPOCH, SUBTREES, TOPICS, Tree, Znode, state_path
 
 # ZooKeeper throttles all of its clients above 1,000 outstanding requests, and a dry run shares it with live brokers.
 _IN_FLIGHT_MAX: Final = 200
+_PROGRESS_EVERY: Final = 1_000
 _CREDENTIALS_ADVICE: Final = "pass the brokers' ZooKeeper credentials with --sasl-user, --digest-user or --tls-certificate"
 
 
@@ -45,8 +46,8 @@ class _Warnings(logging.Handler):
         self.messages[record.getMessage()] = None
 
 
-def read_tree(ensemble: Ensemble) -> Tree:
-    """Copy the znodes.
+def read_tree(ensemble: Ensemble, progress: Callable[[str], None] = lambda _: None) -> Tree:
+    """Copy the znodes, and report the progress of a long read.
 
     Raises:
         MigrationFailed: ZooKeeper is unreachable or denies access, or a broker started during the read.
@@ -57,9 +58,10 @@ def read_tree(ensemble: Ensemble) -> Tree:
         client.start(timeout=ensemble.timeout_s)
         # The connected server may lag behind the ensemble's leader.
         client.sync_async("/").get(timeout=ensemble.timeout_s)
-        before = _copy(client, (BROKER_IDS, CONTROLLER_EPOCH), ensemble.timeout_s)
-        tree = _copy(client, SUBTREES, ensemble.timeout_s)
-        after = _copy(client, (BROKER_IDS, CONTROLLER_EPOCH), ensemble.timeout_s)
+        reader = _Reader(client, ensemble.timeout_s, progress)
+        before = reader.subtrees((BROKER_IDS, CONTROLLER_EPOCH))
+        tree = Tree(reader.subtrees(SUBTREES) | reader.topics() | reader.with_children(CONSUMERS))
+        after = reader.subtrees((BROKER_IDS, CONTROLLER_EPOCH))
     except AuthFailedError as error:
         raise MigrationFailed(f"ZooKeeper at {ensemble.connect} rejected the credentials", _CREDENTIALS_ADVICE) from error
     except (KazooException, KazooTimeoutError, OSError) as error:
@@ -71,7 +73,7 @@ def read_tree(ensemble: Ensemble) -> Tree:
         client.stop()
         client.close()
     # The first broker to start becomes the controller, which increments the controller epoch.
-    if not tree.children(BROKER_IDS) and before.znodes != after.znodes:
+    if not tree.children(BROKER_IDS) and before != after:
         raise MigrationFailed("a broker started or stopped while ZooKeeper was being read", "run the command again")
     return tree
 
@@ -84,9 +86,11 @@ def _client(ensemble: Ensemble, warning: logging.Handler) -> KazooClient:
         if importlib.util.find_spec("puresasl") is None:
             raise MigrationFailed("--sasl-user needs the pure-sasl library", "install the `zookeeper` extra; see docs/install.md")
         sasl = {"mechanism": "DIGEST-MD5", "username": ensemble.sasl_user, "password": ensemble.password}
+    servers, slash, chroot = ensemble.connect.partition("/")
     try:
         return KazooClient(
-            hosts=ensemble.connect,
+            # Kafka allows spaces between the servers, but kazoo does not.
+            hosts="".join(servers.split()) + slash + chroot,
             timeout=ensemble.timeout_s,
             auth_data=None if ensemble.digest_user is None else [("digest", f"{ensemble.digest_user}:{ensemble.password}")],
             sasl_options=sasl,
@@ -102,26 +106,54 @@ def _client(ensemble: Ensemble, warning: logging.Handler) -> KazooClient:
         raise MigrationFailed(f"invalid ZooKeeper address {ensemble.connect}", "use HOST:PORT[,HOST:PORT...][/chroot]") from error
 
 
-def _copy(client: KazooClient, roots: Sequence[str], timeout_s: float) -> Tree:
-    znodes: dict[str, Znode] = {}
-    level = list(roots)
-    while level:
-        parents = []
-        for path, (data, stat) in _responses(client.get_async, level, timeout_s):
+class _Reader:
+    """Reads znodes with pipelined requests. A missing znode is skipped, but an unreadable one is an error."""
+
+    def __init__(self, client: KazooClient, timeout_s: float, progress: Callable[[str], None]) -> None:
+        self._client = client
+        self._timeout_s = timeout_s
+        self._progress = progress
+
+    def subtrees(self, roots: Sequence[str]) -> dict[str, Znode]:
+        """The znodes at `roots` and all their descendants."""
+        znodes: dict[str, Znode] = {}
+        level = list(roots)
+        while level:
+            found, parents = self._znodes(level)
+            znodes |= found
+            level = [f"{path}/{name}" for path, name in self._children(parents)]
+        return znodes
+
+    def with_children(self, root: str) -> dict[str, Znode]:
+        """The znode at `root` and its children."""
+        return self._znodes([root, *(f"{root}/{name}" for _, name in self._children([root]))])[0]
+
+    def topics(self) -> dict[str, Znode]:
+        """The topics and their partition states. The empty znodes between them would triple the number of requests."""
+        znodes = self.with_children(TOPICS)
+        topics = {f"{path}/partitions": path.rpartition("/")[2] for path in znodes if path != TOPICS}
+        return znodes | self._znodes([state_path(topics[path], index) for path, index in self._children(list(topics))])[0]
+
+    def _znodes(self, paths: Sequence[str]) -> tuple[dict[str, Znode], list[str]]:
+        """Return the znodes, and the paths of those that have children."""
+        znodes, parents = {}, []
+        for path, (data, stat) in self._responses(self._client.get_async, paths):
             znodes[path] = Znode(data or b"", stat.version, stat.czxid)
             if stat.numChildren:
                 parents.append(path)
-        level = [f"{path}/{name}" for path, names in _responses(client.get_children_async, parents, timeout_s) for name in names]
-    return Tree(znodes)
+        return znodes, parents
 
+    def _children(self, paths: Sequence[str]) -> list[tuple[str, str]]:
+        return [(path, name) for path, names in self._responses(self._client.get_children_async, paths) for name in names]
 
-def _responses(request: Callable[[str], Any], paths: Sequence[str], timeout_s: float) -> Iterator[tuple[str, Any]]:
-    """Pipeline one request per path. A missing znode is skipped, but an unreadable one is an error."""
-    for start in range(0, len(paths), _IN_FLIGHT_MAX):
-        for path, pending in [(path, request(path)) for path in paths[start : start + _IN_FLIGHT_MAX]]:
-            try:
-                yield path, pending.get(timeout=timeout_s)
-            except NoNodeError:
-                continue
-            except NoAuthError as error:
-                raise MigrationFailed(f"ZooKeeper denied access to {path}", _CREDENTIALS_ADVICE) from error
+    def _responses(self, request: Callable[[str], Any], paths: Sequence[str]) -> Iterator[tuple[str, Any]]:
+        for start in range(0, len(paths), _IN_FLIGHT_MAX):
+            if start and start % _PROGRESS_EVERY == 0:
+                self._progress(f"reading ZooKeeper: {start:,} of {len(paths):,} znodes, at {paths[start]}")
+            for path, pending in [(path, request(path)) for path in paths[start : start + _IN_FLIGHT_MAX]]:
+                try:
+                    yield path, pending.get(timeout=self._timeout_s)
+                except NoNodeError:
+                    continue
+                except NoAuthError as error:
+                    raise MigrationFailed(f"ZooKeeper denied access to {path}", _CREDENTIALS_ADVICE) from error

@@ -39,6 +39,9 @@ public class ClusterState {
             quota("consumer_byte_rate", 60000000, "user", null),
             quota("request_percentage", 250.5, "user", "bob+1@example.com", "client-id", "night job"),
             quota("producer_byte_rate", 70000000, "client-id", null),
+            quota("consumer_byte_rate", 80000000, "user", "CN=app/1, O=Example", "client-id", null),
+            quota("consumer_byte_rate", 90000000, "user", null, "client-id", "50% *"),
+            quota("connection_creation_rate", 2000, "ip", null),
             quota("connection_creation_rate", 1000, "ip", "127.0.0.9"))).all().get();
         set(admin, "", "log.retention.ms", "1209600000");
         set(admin, "2", "log.cleaner.threads", "2");

@@ -16,6 +16,7 @@ import sys
 import tempfile
 from pathlib import Path
 from typing import Final
+from urllib.parse import unquote
 
 from kazoo.client import KazooClient
 from kazoo.security import make_digest_acl
@@ -85,10 +86,21 @@ def check_zookeeper_access(cluster: ZooKeeperCluster) -> None:
     assert "cluster other" in (output := dry_run(f"{plain}/other", "--digest-user", "operator", *password)), output
 
 
+def check_overrides_are_detected(cluster: ZooKeeperCluster) -> None:
+    """A file that does not describe the running broker is a blocker."""
+    other = cluster.directory / "other.properties"
+    other.write_text((cluster.home(1) / "server.properties").read_text() + "advertised.listeners=INSIDE://127.0.0.1:1\n")
+    credentials = ("--sasl-user", "kafka", "--password-file", str(cluster.directory / "zookeeper-password"))
+    done = odradek("migrate", "zookeeper", "--dry-run", "--config", str(other), "--controllers", cluster.controllers, *credentials)
+    assert "but its file has INSIDE://127.0.0.1:1 " in done.stdout, done.stdout + done.stderr
+
+
 def check_same(cluster: ZooKeeperCluster, state: list[str], records: dict, *, is_kraft: bool) -> None:
     clients.wait_until_in_sync(cluster)
     expected, found = set(state), set(cluster.admin("print"))
     if is_kraft:
+        # Kafka 2.8 describes a SCRAM user by the URL-encoded name of its znode, although clients authenticate with the real name.
+        expected = {unquote(line) if line.startswith("user ") else line for line in expected}
         difference = "config orders message.timestamp.difference.max.ms=86400000"
         expected = expected - {difference} | {difference.replace("difference", side) for side in ("before", "after")}
         if any(line.endswith(NO_TOPIC_ID) for line in state):
@@ -112,6 +124,7 @@ def prove(cluster: ZooKeeperCluster, record_to: Path | None) -> None:
     print(documented(cluster, 1, "--dry-run"), flush=True)
     assert "in use by a running broker" in documented(cluster, 1, "--fingerprint", "0", code=1)
     check_zookeeper_access(cluster)
+    check_overrides_are_detected(cluster)
 
     cluster.stop_together()
     stale = migrate(cluster)

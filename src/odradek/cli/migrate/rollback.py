@@ -5,8 +5,8 @@ from __future__ import annotations
 import argparse
 from pathlib import Path
 
+from odradek.cli.migrate.broker_file import read_broker_file
 from odradek.cli.migrate.failures import reported
-from odradek.cli.node.properties import read_properties_file
 from odradek.cli.problems import ExitCode
 from odradek.migration.directory_writer import check_reversible, locked, roll_back_node, with_metadata_directory
 from odradek.migration.server_properties import log_directories_of
@@ -22,10 +22,11 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 def run(options: argparse.Namespace) -> int:
     filesystem = RealFileSystem()
     with reported():
-        nodes = [with_metadata_directory(filesystem, log_directories_of(read_properties_file(path).properties)) for path in options.config]
+        nodes = [with_metadata_directory(filesystem, log_directories_of(read_broker_file(path))) for path in options.config]
         paths = [path for node in nodes for path in node]
         with locked(filesystem, paths):
-            check_reversible(filesystem, paths)
+            for node in nodes:
+                check_reversible(filesystem, node)
             restored = [path for node in nodes for path in roll_back_node(filesystem, node)]
     for path in paths:
         print(f"restored {path}" if path in restored else f"{path} was not migrated")

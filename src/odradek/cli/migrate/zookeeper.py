@@ -16,16 +16,18 @@ from odradek.base.clock import SystemClock
 from odradek.base.errors import SettingError
 from odradek.cli.common.assignments import parse_assignments
 from odradek.cli.common.password_input import add_password_arguments, given_password
+from odradek.cli.migrate.broker_file import read_broker_file
 from odradek.cli.migrate.failures import reported
-from odradek.cli.node.properties import read_properties_file
+from odradek.cli.migrate.start_checks import check_start
 from odradek.cli.output.report import add_output_argument
+from odradek.cli.output.status_line import status_line
 from odradek.cli.problems import CommandFailed, ExitCode
 from odradek.config.broker.quorum_addresses import parse_voters
 from odradek.config.properties import format_properties
 from odradek.migration.directory_survey import survey_directory
 from odradek.migration.directory_writer import locked, migrate_node
 from odradek.migration.plan import Plan, check_ready, plan_migration
-from odradek.migration.server_properties import Choices, log_directories_of
+from odradek.migration.server_properties import Choices, log_directories_of, resolved
 from odradek.migration.znodes import Tree
 from odradek.storage.files.filesystem import RealFileSystem
 
@@ -65,16 +67,18 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def run(options: argparse.Namespace) -> int:
-    files = [read_properties_file(path).properties for path in options.config]
     choices = _choices(options)
     filesystem = RealFileSystem()
-    paths = [path for properties in files for path in log_directories_of(properties)]
     with reported():
+        files = [read_broker_file(path) for path in options.config]
+        paths = [path for properties in files for path in log_directories_of(properties)]
         _check_user(paths)
         # Lock before reading, so that no local broker can change ZooKeeper or its logs afterwards.
         with locked(filesystem, [] if options.dry_run else paths):
             survey = partial(survey_directory, filesystem)
             plan = plan_migration(_read(options, files), files, choices, survey, allow_unclean=options.allow_unclean_shutdown)
+            for node in plan.nodes:
+                check_start(node, plan.findings)
             if options.output != "json":
                 print("\n".join(_report(plan)), flush=True)
             written: list[Path] = []
@@ -119,7 +123,7 @@ def _read(options: argparse.Namespace, files: Sequence[Mapping[str, str]]) -> Tr
         from odradek.migration.zookeeper_reader import Ensemble, read_tree
     except ImportError as error:
         raise CommandFailed("the kazoo library is not installed", help_line="install the `zookeeper` extra; see docs/install.md") from error
-    connect = options.zookeeper or next((file["zookeeper.connect"] for file in files if "zookeeper.connect" in file), None)
+    connect = options.zookeeper or next((resolved(file)["zookeeper.connect"] for file in files if "zookeeper.connect" in file), None)
     if connect is None:
         raise _wrong("--zookeeper is required, because no --config has zookeeper.connect")
     if (options.tls_certificate and not options.tls_ca) or (options.tls_key and not options.tls_certificate):
@@ -135,7 +139,11 @@ def _read(options: argparse.Namespace, files: Sequence[Mapping[str, str]]) -> Tr
         tls_certificate=certificate,
         tls_key=key,
     )
-    return read_tree(ensemble)
+    status = status_line()
+    try:
+        return read_tree(ensemble, status.show)
+    finally:
+        status.clear()
 
 
 def _write_files(options: argparse.Namespace, plan: Plan) -> list[Path]:
@@ -148,6 +156,8 @@ def _write_files(options: argparse.Namespace, plan: Plan) -> list[Path]:
         if path.exists() and not path.read_bytes().startswith(_HEADER.encode()):
             raise CommandFailed(f"{path} exists and was not written by this command", help_line="move it away, or pass --output-dir")
         path.parent.mkdir(parents=True, exist_ok=True)
+        if not os.access(path.parent, os.W_OK):
+            raise CommandFailed(f"cannot write {path}: permission denied", help_line="choose another directory with --output-dir")
         # Colons and equals signs need no escape in a value, and addresses are easier to read without it.
         lines = [format_properties({name: value}) for name, value in node.properties.items()]
         text = "".join(line if "\\\\" in line else _unescaped(line) for line in lines)
