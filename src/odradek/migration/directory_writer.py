@@ -7,7 +7,7 @@ an old broker nor a KRaft node can start on a half-converted directory.
 from __future__ import annotations
 
 import posixpath
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from typing import Final
 
@@ -54,7 +54,7 @@ def locked(filesystem: FileSystem, paths: Sequence[str]) -> Iterator[None]:
         yield
 
 
-def migrate_node(filesystem: FileSystem, plan: Plan, node: NodePlan, now_ms: int) -> None:
+def migrate_node(filesystem: FileSystem, plan: Plan, node: NodePlan, now_ms: int, progress: Callable[[str], None] = lambda _: None) -> None:
     """Convert the node's directories, which the caller has locked."""
     for directory in reversed(node.directories):
         filesystem.make_directories(directory.path)
@@ -69,9 +69,12 @@ def migrate_node(filesystem: FileSystem, plan: Plan, node: NodePlan, now_ms: int
         filesystem.replace(f"{directory.path}/{META_PROPERTIES}", _IN_PROGRESS, sync=True)
     for directory in node.directories:
         # Apache Kafka 4 treats a log without a topic id as a stray.
-        for log in _logs_without_id(plan, node, directory):
-            path = f"{directory.path}/{log.partition}"
+        logs = {f"{directory.path}/{log.partition}": log for log in _logs_without_id(plan, node, directory)}
+        for path, log in logs.items():
             write_partition_metadata(filesystem, path, plan.cluster.partitions[log.partition].topic_id)
+        # Flushing afterwards lets the file system commit many files together.
+        for count, path in enumerate(logs):
+            progress(f"writing topic ids in {directory.path}: {count:,} of {len(logs):,} logs")
             filesystem.fsync(f"{path}/{PARTITION_METADATA}")
             filesystem.fsync_directory(path)
         # An earlier run may have read another state.

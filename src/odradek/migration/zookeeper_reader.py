@@ -79,7 +79,8 @@ def read_tree(ensemble: Ensemble, progress: Callable[[str], None] = lambda _: No
 
 
 def _client(ensemble: Ensemble, warning: logging.Handler) -> KazooClient:
-    logger = logging.Logger("kazoo")
+    # Without a level, kazoo would create several log records for each request.
+    logger = logging.Logger("kazoo", logging.WARNING)
     logger.addHandler(warning)
     sasl = None
     if ensemble.sasl_user is not None:

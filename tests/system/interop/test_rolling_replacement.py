@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 import subprocess
 import threading
@@ -37,13 +38,19 @@ class ReplaceableNode(NodeProcess):
         return super()._start_command(properties)
 
     def replace(self):
+        if self.is_kafka:
+            self._check_while_running()
         process = self._running()
         process.terminate()
         process.wait(PATIENCE_S)
         self.is_kafka = not self.is_kafka
-        if not self.is_kafka:
-            subprocess.run(self._command("start", "--check", str(self.properties)), check=True, env=self._environment)
         self.start()
+
+    def _check_while_running(self):
+        command = self._command("start", "--check", "-o", "json", str(self.properties))
+        report = json.loads(subprocess.run(command, check=False, capture_output=True, env=self._environment).stdout)
+        assert report["problems"]
+        assert [problem for problem in report["problems"] if "cannot listen on port" not in problem] == []
 
 
 class Transactions(threading.Thread):

@@ -68,7 +68,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def run(options: argparse.Namespace) -> int:
     choices = _choices(options)
-    filesystem = RealFileSystem()
+    filesystem, status = RealFileSystem(), status_line()
     with reported():
         files = [read_broker_file(path) for path in options.config]
         paths = [path for properties in files for path in log_directories_of(properties)]
@@ -89,9 +89,10 @@ def run(options: argparse.Namespace) -> int:
                 written = _write_files(options, plan)
                 if not options.dry_run:
                     for node in plan.nodes:
-                        migrate_node(filesystem, plan, node, SystemClock().now_ms())
+                        migrate_node(filesystem, plan, node, SystemClock().now_ms(), status.show)
                     is_migrated = True
             finally:
+                status.clear()
                 if options.output == "json":
                     print(json.dumps(_as_data(plan, written, is_migrated=is_migrated)))
     if options.output != "json":
