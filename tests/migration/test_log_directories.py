@@ -169,6 +169,17 @@ def test_a_missing_metadata_log_is_no_proof_that_the_node_has_not_run(metadata_d
     assert "its metadata log is missing" in str(plan_of(filesystem, tree, [file], assignments=assignments).findings.blockers)
 
 
+def test_a_torn_topic_id_from_an_interrupted_run_is_written_again():
+    filesystem, tree = MemoryFileSystem(), recorded(WITHOUT_IDS)
+    file = old_broker(filesystem, tree)
+    migrate(filesystem, tree, file)
+    whole = filesystem.read_bytes(f"{LOG}/partition.metadata")
+    filesystem.write_bytes(f"{LOG}/partition.metadata", whole[:15], sync=False)
+    migrate(filesystem, tree, file)
+
+    assert filesystem.read_bytes(f"{LOG}/partition.metadata") == whole
+
+
 def test_a_partition_that_never_had_a_leader_needs_no_log():
     filesystem = MemoryFileSystem()
     files = [old_broker(filesystem, recorded())]

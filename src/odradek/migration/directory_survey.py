@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final
 
 from odradek.base.identifiers import METADATA_TOPIC_NAME, NO_LEADER_EPOCH, TopicPartition, Uuid
@@ -19,7 +19,7 @@ from odradek.storage.errors import CorruptCheckpoint
 from odradek.storage.files.checkpoint_file import read_epoch_checkpoint
 from odradek.storage.files.filesystem import FileSystem
 from odradek.storage.files.names import FUTURE_DIRECTORY_SUFFIX, LEADER_EPOCH_CHECKPOINT, LOG_SUFFIX, parse_log_directory_name
-from odradek.storage.recovery.found_logs import topic_id_in
+from odradek.storage.recovery.found_logs import UNREADABLE_ID, topic_id_in
 
 # The id of the migrated snapshot. Kafka reserves offset 0 and epoch 0 for the bootstrap snapshot, whose metadata is not loaded.
 MIGRATED_SNAPSHOT: Final = SnapshotId(end_offset=1, epoch=1)
@@ -73,6 +73,9 @@ def survey_directory(filesystem: FileSystem, path: str) -> FoundDirectory:
             # A running broker may delete the log at any time.
             with suppress(FileNotFoundError):
                 logs.append(_survey_log(filesystem, f"{path}/{name}", partition))
+    # A power loss can tear the partition.metadata that an earlier run was writing.
+    given_ids = set(journal.logs_given_ids if journal else ())
+    logs = [replace(log, topic_id=None) if log.topic_id == UNREADABLE_ID and str(log.partition) in given_ids else log for log in logs]
     return FoundDirectory(
         path=path,
         meta_properties=_text_of(filesystem, f"{path}/{META_PROPERTIES}") if journal is None else journal.meta_properties,
