@@ -2,8 +2,11 @@
 
     python -m benchmarks.moving_data [--gigabytes 5] [--runs 3] [--json FILE]
 
-The time runs from the start of the tool until the controller lists no reassignment and the old broker holds no replica. There is no
-throttle and no other load. Kafka's tool gets a ready plan, and its result is polled, so its `--generate` and `--verify` steps cost nothing.
+The time runs from the start of the tool until it has exited, the controller lists no reassignment and no partition is assigned to the old
+broker. The same observer polls both clusters. There is no throttle and no other load, and both use the default fetch settings.
+
+Kafka's tool gets a ready plan and its result is polled, so its `--generate` and `--verify` steps cost nothing. `drain` has to plan, and
+checks the result before it exits. Each cluster first makes one unmeasured move of up to 1 GB, so that the JVM has compiled the copy path.
 """
 
 from __future__ import annotations
@@ -22,9 +25,9 @@ from typing import Final
 
 from benchmarks import command, topics
 from benchmarks.brokers.candidates import KAFKA_NAME
-from benchmarks.brokers.clusters import Cluster
+from benchmarks.brokers.clusters import Cluster, ClusterNode
 from benchmarks.brokers.odradek_install import NotMeasurable
-from benchmarks.brokers.session import Session
+from benchmarks.brokers.session import Session, settle
 from benchmarks.clusters import CLUSTERS
 from benchmarks.report.comparison import less
 from benchmarks.rows.row import GIGABYTE, Row
@@ -36,7 +39,8 @@ from tests.support.reference_kafka import java_command
 PARTITIONS: Final = 16
 VALUE_BYTES: Final = 500_000
 SECONDS_MAX: Final = 900
-POLL_S: Final = 0.02
+POLL_S: Final = 0.05
+WARM_UP_RECORDS_MAX: Final = GIGABYTE // VALUE_BYTES
 
 
 def main() -> int:
@@ -54,9 +58,15 @@ def _rows(options: argparse.Namespace) -> Sequence[Row]:
             title=f"Moving {options.gigabytes:g} GB off a broker",
             load=f"none: {PARTITIONS} partitions with one replica move to two other brokers, with each product's own tool",
             metrics=(less("duration", "s"),),
-            measure=lambda session: _moved(session, round(options.gigabytes * GIGABYTE / VALUE_BYTES)),
+            measure=lambda session: _measured(session, round(options.gigabytes * GIGABYTE / VALUE_BYTES)),
         )
     ]
+
+
+def _measured(session: Session, record_count: int) -> Mapping[str, float]:
+    session.cold_broker()
+    session.prepared("warm-up move", lambda: _moved(session, min(record_count, WARM_UP_RECORDS_MAX)))
+    return _moved(session, record_count)
 
 
 def _moved(session: Session, record_count: int) -> Mapping[str, float]:
@@ -67,8 +77,8 @@ def _moved(session: Session, record_count: int) -> Mapping[str, float]:
     topics.create_topic(source.as_broker([source.node_id]), topic, PARTITIONS)
     try:
         asyncio.run(_fill(cluster.address, topic, record_count))
-        # Writing the filled logs back must not compete with the move.
-        os.sync()
+        # Writing the filled logs back, and deleting those of the previous run, must not compete with the move.
+        settle([cluster])
         with tempfile.TemporaryDirectory() as directory:
             if session.name == KAFKA_NAME:
                 plan = Path(directory) / "plan.json"
@@ -79,11 +89,7 @@ def _moved(session: Session, record_count: int) -> Mapping[str, float]:
             else:
                 program = source.command[source.command.index("start") - 1]
                 tool = [program, "broker", "drain", str(source.node_id), "--yes", "-b", cluster.address]
-            started_s = time.perf_counter()
-            done = subprocess.run(tool, capture_output=True, text=True, check=False, timeout=SECONDS_MAX, env=source.environment)
-        if done.returncode != 0:
-            raise NotMeasurable(f"the tool of {session.name} failed: {done.stdout[-500:]}{done.stderr[-500:]}")
-        return {"duration": asyncio.run(_finished_at(cluster.address, topic, source.node_id, record_count)) - started_s}
+            return {"duration": asyncio.run(_duration_s(tool, cluster.address, topic, source, record_count))}
     finally:
         topics.delete_topics(cluster, [topic])
 
@@ -97,19 +103,32 @@ async def _fill(address: str, topic: str, record_count: int) -> None:
             await producer.flush()
 
 
-async def _finished_at(address: str, topic: str, source_id: int, record_count: int) -> float:
-    """Wait for the end of the move, check that every record has arrived, and return the time of the end."""
+async def _duration_s(tool: Sequence[str], address: str, topic: str, source: ClusterNode, record_count: int) -> float:
+    """Run the tool, wait for the end of the move, and check that every record has arrived."""
     async with Admin(address) as admin, asyncio.timeout(SECONDS_MAX):
-        while True:
-            partitions = (await admin.describe_topics([topic])).topics[topic].partitions
-            if not any(source_id in one.replica_ids for one in partitions.values()) and not await admin.reassignments():
-                break
-            await asyncio.sleep(POLL_S)
-        finished_s = time.perf_counter()
-        found = sum((await admin.log_end_offsets([TopicPartition(topic, index) for index in partitions])).values())
+
+        async def has_moved() -> bool:
+            partitions = (await admin.describe_topics([topic])).topics[topic].partitions.values()
+            return not any(source.node_id in one.replica_ids for one in partitions) and not await admin.reassignments()
+
+        await has_moved()
+        started_s = time.perf_counter()
+        process = await asyncio.create_subprocess_exec(*tool, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, env=source.environment)
+        exited = asyncio.create_task(process.communicate())
+        try:
+            while not process.returncode and not await has_moved():
+                await asyncio.sleep(POLL_S)
+            output, _ = await exited
+        finally:
+            if process.returncode is None:
+                process.kill()
+        duration_s = time.perf_counter() - started_s
+        if process.returncode:
+            raise NotMeasurable(f"the tool failed: {output.decode(errors='replace')[-1000:]}")
+        found = sum((await admin.log_end_offsets([TopicPartition(topic, index) for index in range(PARTITIONS)])).values())
     if found != record_count:
         raise NotMeasurable(f"{found} of {record_count} records arrived")
-    return finished_s
+    return duration_s
 
 
 if __name__ == "__main__":

@@ -121,7 +121,16 @@ def test_cordoned_broker_gets_no_replica():
 
     assert {one for move in plan_drain(replicas, brokers, leaving={3}) for one in move.added_ids} == {1, 2}
     assert not any(4 in move.after for move in plan_balance(replicas, brokers))
-    assert list(unplaceable(replicas_of((1, 2, 3), (1, 4, 3)), brokers, leaving={3})) == [FIRST]
+    assert list(unplaceable(replicas_of((1, 2, 3), (4, 3), (1, 2, 4)), brokers, leaving={3})) == [FIRST]
+
+
+def test_partition_that_is_drained_leaves_its_cordoned_brokers_too():
+    brokers = Brokers(dict.fromkeys((1, 2, 3, 4)), cordoned=frozenset({3, 4}))
+
+    (move,) = plan_drain(replicas_of((3, 4), (4, 1)), brokers, leaving={3})
+
+    assert (move.partition, set(move.after), move.reason) == (FIRST, {1, 2}, "broker 3 is being drained, and broker 4 is cordoned")
+    assert list(unplaceable(replicas_of((1, 4, 3)), brokers, leaving={3})) == [FIRST]
 
 
 def test_drain_redirects_an_ongoing_move_and_keeps_the_replication_factor():

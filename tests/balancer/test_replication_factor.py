@@ -60,8 +60,9 @@ def test_replica_on_a_broker_that_is_gone_is_kept_where_none_has_to_go() -> None
     assert list(place_replicas(partitions((1, 9)), ONE_RACK, 2).values()) == [(1, 9)]
 
 
-def test_cordoned_broker_keeps_its_replicas_and_gets_no_new_ones():
+def test_partition_on_a_cordoned_broker_stays_as_it_is_or_leaves_it():
     brokers = Brokers(ONE_RACK.racks, cordoned=frozenset({2}))
 
-    assert [set(found) for found in place_replicas(partitions((1,), (2,)), brokers, 2).values()] == [{1, 3}, {1, 2}]
-    assert (highest_replication_factor(partitions((1,)), brokers), highest_replication_factor(partitions((2,)), brokers)) == (2, 3)
+    assert [set(found) for found in place_replicas(partitions((1,), (2,)), brokers, 2).values()] == [{1, 3}, {1, 3}]
+    assert list(place_replicas(partitions((2, 1), (2, 1), (2, 3, 1)), brokers, 2).values()) == [(2, 1), (2, 1), (3, 1)]
+    assert [highest_replication_factor(partitions(row), brokers) for row in ((1,), (2,), (1, 2, 3))] == [2, 2, 3]

@@ -25,12 +25,16 @@ from tests.cli.conftest import Shell
 from tests.support.cluster_work import ClusterWork
 
 HELP_LINES_MAX = 40
-VERBS = {
-    f"{noun} {verb}": entry
-    for noun in ("broker", "cluster", "group", "quorum", "topic", "transaction")
-    for verb, entry in (COMMANDS[noun].verbs or {}).items()
-    if not entry.verbs
-}
+
+
+def verbs_of(name: str, entry: Entry) -> dict[str, Entry]:
+    if not entry.verbs:
+        return {name: entry}
+    return {full: found for verb, inner in entry.verbs.items() for full, found in verbs_of(f"{name} {verb}", inner).items()}
+
+
+NOUNS = ("broker", "cluster", "group", "quorum", "topic", "transaction")
+VERBS = {name: entry for noun in NOUNS for name, entry in verbs_of(noun, COMMANDS[noun]).items()}
 
 
 @pytest.fixture
@@ -236,7 +240,8 @@ def prepared(work: ClusterWork) -> ClusterWork:
     return work
 
 
-# These need further nodes: `test_quorum_commands`, `test_brokers_come_and_go` and `test_elasticity_commands` run these commands.
+# These need further nodes: `test_elasticity_commands` runs the examples of cordon, uncordon, drain and replace, and
+# `test_quorum_commands` and `test_brokers_come_and_go` run the other commands.
 # Compaction waits for the log cleaner. `test_examples` has those that would leave other topics to the tests here.
 _ELSEWHERE = ("-voter", " drain", "cordon", " replace", " remove", " compact", " grow", " copy", " truncate")
 EXAMPLES = {name: entry for name, entry in VERBS.items() if not name.endswith(_ELSEWHERE)}
@@ -248,6 +253,11 @@ def test_examples_in_the_help_run(
 ) -> None:
     if name == "topic export":
         pytest.importorskip("pyarrow")
+
+    async def interrupt(pause_s: float) -> None:
+        raise KeyboardInterrupt
+
+    monkeypatch.setattr("odradek.cli.common.cluster_command.sleep", interrupt)
     # Some write files.
     monkeypatch.chdir(tmp_path)
     prepared.commit("readers", "orders", {0: 1})
@@ -256,7 +266,7 @@ def test_examples_in_the_help_run(
 
     for example in entry.examples:
         words = shlex.split(example)
-        assert words[:3] == ["odradek", *name.split()]
+        assert example.startswith(f"odradek {name}")
         result = shell(*words[1:])
-        assert result.code == ExitCode.DONE, example
+        assert result.code == (ExitCode.INTERRUPTED if "--watch" in words else ExitCode.DONE), example
         assert result.err == "" or result.err.startswith("none: "), example

@@ -17,7 +17,8 @@ from odradek.protocol.messages.alter_partition_reassignments import (
     ReassignablePartition,
     ReassignableTopic,
 )
-from odradek.protocol.messages.create_partitions import CreatePartitionsRequest, CreatePartitionsTopic
+from odradek.protocol.messages.broker_heartbeat import BrokerHeartbeatRequest
+from odradek.protocol.messages.create_partitions import CreatePartitionsAssignment, CreatePartitionsRequest, CreatePartitionsTopic
 from odradek.protocol.messages.create_topics import CreatableReplicaAssignment, CreatableTopic, CreateTopicsRequest
 from tests.controller.a_cluster import Cluster, directory_of
 
@@ -158,3 +159,23 @@ def test_partition_that_is_added_during_a_move_gets_the_replication_factor_of_th
     cluster.decide(CreatePartitionsRequest(topics=[CreatePartitionsTopic("orders", 2, None)]))
 
     assert len(cluster.image.topics.by_name["orders"].partitions[1].replicas) == 2
+
+
+def test_no_manual_assignment_may_list_a_cordoned_broker():
+    cluster = cluster_with_orders(1, 2)
+    assert move(cluster, [2, 3]) == (ErrorCode.NONE, None)
+    epoch = cluster.image.cluster.brokers[2].epoch
+    cluster.decide(BrokerHeartbeatRequest(2, epoch, cluster.next_offset, cordoned_log_dirs=[directory_of(2)]))
+    topic = CreatableTopic("other", -1, -1, [CreatableReplicaAssignment(0, [1, 2])])
+    grown = CreatePartitionsTopic("orders", 2, [CreatePartitionsAssignment([1, 2])])
+
+    results = [
+        *cluster.decide(CreateTopicsRequest(topics=[topic]))[0].topics,
+        *cluster.decide(CreatePartitionsRequest(topics=[grown]))[0].results,
+    ]
+
+    message = "The manual partition assignment includes broker 2, but all its log directories are cordoned."
+    rejected = (ErrorCode.INVALID_REPLICA_ASSIGNMENT, message)
+    assert [(one.error_code, one.error_message) for one in results] == [rejected, rejected]
+    assert move(cluster, [2, 4]) == rejected
+    assert move(cluster, None) == move(cluster, [1, 4]) == (ErrorCode.NONE, None)

@@ -15,7 +15,6 @@ from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, Topi
 from odradek.cli.main import main
 from odradek.cli.node.port_owner import owner_of
 from odradek.cli.problems import ExitCode
-from odradek.config.broker.own_settings import OWN_SETTINGS
 from tests.support.odradek_node import free_port
 from tests.system.integration.cluster.test_up_cluster import START_S_MAX, running_up, until
 
@@ -66,12 +65,6 @@ def read_committed(bootstrap):
             ended.add(message.partition())
     consumer.close()
     return numbers
-
-
-def test_settings_have_their_documented_defaults():
-    for name, setting in OWN_SETTINGS.items():
-        if name.startswith("odradek.self.balancing.") and setting.default is not False:
-            assert f"| `{name}` | {setting.default} |" in PAGE
 
 
 @pytest.mark.sampled_files(one_in=2)

@@ -1,7 +1,8 @@
 """Plans the reassignments that empty brokers, either before they are shut down or after they were lost.
 
-Only the replicas of those brokers move, so no plan copies less. The largest partitions are placed first, each on the least loaded broker
-that racks and disk space allow. A replacement takes the same position in the replica list, so it inherits a preferred leadership.
+The largest partitions are placed first, each on the least loaded broker that racks and disk space allow. A replacement takes the same
+position in the replica list, so it inherits a preferred leadership. No other replica moves, with one exception: the controller rejects a
+reassignment that lists a cordoned broker, so a partition that moves leaves its cordoned brokers too.
 """
 
 from __future__ import annotations
@@ -29,7 +30,7 @@ def plan_drain(
 
     `replicas` has the target replicas of ongoing moves. If one of these moves, or one of a `stalled` partition, copies to a broker that is
     down, another broker replaces that one where possible. `replacement` receives every replica that it can hold without crowding a rack.
-    A replica for which no broker is available or has space stays in `Move.after`; the caller must check for that.
+    A replica for which no broker is available or has space stays in `Move.after`, even on a cordoned one; the caller must check for that.
     """
     origins = {move.partition: move.before for move in ongoing}
     placement = Placement(replicas, brokers, load, ongoing, leaving=leaving)
@@ -44,12 +45,15 @@ def plan_drain(
         partition, row = placement.partitions[index], placement.rows[index]
         before = origins.get(partition, placement.original[index])
         replaced = [one for one in row if one in gone] + [one for one in row if one not in gone and one not in before and one not in live]
-        reason = "the reassignment is already in progress"
+        reasons = [f"broker {one} is {'being drained' if one in live else 'down'}" for one in replaced[:1]]
+        if replaced and (cordoned := [one for one in row if one in brokers.cordoned and one not in replaced]):
+            replaced += cordoned
+            reasons += [f"broker {one} is cordoned" for one in cordoned]
+        reason = ", and ".join(reasons) or "the reassignment is already in progress"
         for source in replaced:
             # A broker that the ongoing move would remove still has the data.
             preferred = [one for one in before if one not in row and one in live and one not in gone]
             target = placement.best_target(index, [one for one in row if one not in replaced], preferred or _listed(replacement))
-            reason = f"broker {source} is {'being drained' if source in live else 'down'}"
             if target is not None:
                 placement.replace(index, source, target, reason)
         moves.append(Move(partition, before, tuple(row), reason))
@@ -61,10 +65,11 @@ def _listed(broker_id: int | None) -> list[int]:
 
 
 def unplaceable(replicas: ReplicaIds, brokers: Brokers, leaving: Collection[int]) -> ReplicaIds:
-    """The partitions for which too few brokers can replace those in `leaving`."""
-    candidates = brokers.targets.difference(leaving)
+    """The partitions for which too few brokers can replace those in `leaving`, and the cordoned ones that they then leave too."""
+    candidates, gone = brokers.targets.difference(leaving), frozenset(leaving)
+    replaced = gone | brokers.cordoned
     return {
         partition: broker_ids
         for partition, broker_ids in replicas.items()
-        if sum(broker_id in leaving for broker_id in broker_ids) > len(candidates.difference(broker_ids))
+        if not gone.isdisjoint(broker_ids) and len(replaced.intersection(broker_ids)) > len(candidates.difference(broker_ids))
     }

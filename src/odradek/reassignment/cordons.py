@@ -6,7 +6,10 @@ import asyncio
 from collections.abc import Collection
 from typing import Final
 
+from odradek.base.error_codes import ErrorCode
 from odradek.client.admin.admin_client import AdminClient
+from odradek.client.admin.core.topic_calls import NewTopic
+from odradek.client.errors import BrokerError
 from odradek.config.broker.log_settings import ALL_LOG_DIRS, CORDONED_LOG_DIRS
 from odradek.reassignment.checks import check_known
 from odradek.reassignment.errors import OperationFailed
@@ -14,6 +17,8 @@ from odradek.reassignment.errors import OperationFailed
 # A broker applies the setting within milliseconds.
 CHECKS_MAX: Final = 50
 PAUSE_S: Final = 0.1
+# This topic is only validated, never created.
+PROBE_TOPIC: Final = "odradek-uncordon-check"
 
 
 async def check_running(admin: AdminClient, broker_ids: Collection[int]) -> None:
@@ -46,6 +51,8 @@ async def set_cordon(admin: AdminClient, broker_ids: Collection[int], *, is_cord
             if any(one.is_cordoned != is_cordoned for one in directories.values() if one.error is None)
         ]
         if not waiting:
+            if not is_cordoned:
+                await _await_controller(admin, broker_ids)
             return
         await asyncio.sleep(PAUSE_S)
     if is_cordoned:
@@ -53,3 +60,16 @@ async def set_cordon(admin: AdminClient, broker_ids: Collection[int], *, is_cord
         await admin.alter_broker_settings(waiting, {CORDONED_LOG_DIRS.name: None})
         raise OperationFailed(f"broker {waiting[0]} does not support cordons", why="they need Apache Kafka 4.3 or later, or Odradek")
     raise OperationFailed(f"broker {waiting[0]} is still cordoned", help_line=f"remove {CORDONED_LOG_DIRS.name} from its properties file")
+
+
+async def _await_controller(admin: AdminClient, broker_ids: Collection[int]) -> None:
+    """Wait until the controller accepts these brokers in assignments. It learns of the change from their next heartbeats.
+
+    No request describes what the controller knows. A user who may not create topics gets another error, and does not wait.
+    """
+    for _ in range(CHECKS_MAX):
+        probed = await admin.create_topics({PROBE_TOPIC: NewTopic(assignments=[list(broker_ids)])}, is_dry_run=True)
+        error = probed.refused.get(PROBE_TOPIC)
+        if not (isinstance(error, BrokerError) and error.code == ErrorCode.INVALID_REPLICA_ASSIGNMENT):
+            return
+        await asyncio.sleep(PAUSE_S)

@@ -17,16 +17,18 @@ from odradek.balancer.replication_factor import highest_replication_factor, plac
 from odradek.base.identifiers import TopicPartition
 from odradek.client.admin.admin_client import AdminClient
 from odradek.client.admin.core.config_calls import Resource
-from odradek.client.admin.replica_layout import ReplicaLayout, replica_layout
+from odradek.client.admin.replica_layout import ReplicaLayout
 from odradek.client.connection.core.cluster import NO_LEADER
 from odradek.config.broker.automatic_replication import MIN_ISR_NAME
 from odradek.config.resource_type import ResourceType
 from odradek.reassignment.checks import check_enough_brokers, check_known, check_no_hidden_topics
 from odradek.reassignment.cluster_load import read_load
 from odradek.reassignment.errors import OperationFailed
+from odradek.reassignment.joining import layout_after_joins
 
 SAMPLE_MS_DEFAULT: Final = 2_000
 NO_SPACE: Final = "no broker that could take it has enough free disk space"
+CORDONED: Final = "it would have to leave a cordoned broker, and no other broker can take that replica; uncordon the broker or add one"
 
 
 class Operation(Protocol):
@@ -54,7 +56,7 @@ class Balance:
     repeats: ClassVar[bool] = False
 
     async def plan(self, admin: AdminClient, stalled: Collection[TopicPartition] = ()) -> Plan:
-        layout = await replica_layout(admin)
+        layout = await layout_after_joins(admin)
         load = await read_load(admin, layout.brokers.live, sample_ms=self.sample_ms)
         # The plan includes the ongoing moves, so that repeating an interrupted command waits for them.
         ongoing = {move.partition: replace(move, reason="the reassignment is already in progress") for move in layout.ongoing}
@@ -87,7 +89,7 @@ class Drain:
     repeats: ClassVar[bool] = True
 
     async def plan(self, admin: AdminClient, stalled: Collection[TopicPartition] = ()) -> Plan:
-        layout = await replica_layout(admin)
+        layout = await layout_after_joins(admin)
         brokers, leaving = layout.brokers, frozenset(self.leaving)
         check_known(self.leaving, {*brokers.racks, *(one for broker_ids in layout.replicas.values() for one in broker_ids)})
         if self.replacement is not None:
@@ -108,6 +110,8 @@ class Drain:
         check_enough_brokers(self.leaving, movable, brokers)
         load = await read_load(admin, brokers.live)
         moves = plan_drain(movable, brokers, leaving, layout.ongoing, load, replacement=self.replacement, stalled=stalled)
+        changed = [move for move in moves if move.after != movable[move.partition]]
+        blocked |= {move.partition: CORDONED for move in changed if not brokers.cordoned.isdisjoint(move.after)}
         blocked |= {move.partition: NO_SPACE for move in moves if not leaving.isdisjoint(move.after)}
         return await _plan(admin, layout, load, [move for move in moves if move.partition not in blocked], blocked)
 
@@ -122,7 +126,7 @@ class ChangeReplicationFactor:
     repeats: ClassVar[bool] = False
 
     async def plan(self, admin: AdminClient, stalled: Collection[TopicPartition] = ()) -> Plan:
-        layout = await replica_layout(admin)
+        layout = await layout_after_joins(admin)
         brokers, factor = layout.brokers, self.replication_factor
         origins = {move.partition: move.before for move in layout.ongoing}
         partitions = {}
@@ -144,7 +148,8 @@ class ChangeReplicationFactor:
             for partition, after in placed.items()
             if len(after) == factor and (partition in origins or after != layout.replicas[partition])
         ]
-        return await _plan(admin, layout, load, moves, {partition: NO_SPACE for partition, after in placed.items() if len(after) < factor})
+        reason = NO_SPACE if factor <= len(brokers.targets) else CORDONED
+        return await _plan(admin, layout, load, moves, {partition: reason for partition, after in placed.items() if len(after) < factor})
 
 
 def _leaderless(layout: ReplicaLayout) -> list[TopicPartition]:

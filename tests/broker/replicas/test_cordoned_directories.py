@@ -4,6 +4,12 @@ from __future__ import annotations
 
 from odradek.base.error_codes import ErrorCode
 from odradek.config.resource_type import ResourceType
+from odradek.protocol.messages.alter_replica_log_dirs import (
+    AlterReplicaLogDir,
+    AlterReplicaLogDirsRequest,
+    AlterReplicaLogDirsResponse,
+    AlterReplicaLogDirTopic,
+)
 from odradek.protocol.messages.create_topics import CreatableTopic, CreateTopicsRequest, CreateTopicsResponse
 from odradek.protocol.messages.incremental_alter_configs import (
     AlterableConfig,
@@ -13,6 +19,9 @@ from odradek.protocol.messages.incremental_alter_configs import (
 )
 from tests.broker.replicas.test_failed_directory import TWO, partitions_by_directory
 from tests.broker.sick_node import SickNode, run_scenario
+from tests.support.node_in_process import NodeInProcess
+from tests.support.odradek_node import free_port
+from tests.support.wire_client import WireClient
 
 CORDONED = "cordoned.log.dirs"
 SET, DELETE = 0, 1
@@ -86,3 +95,33 @@ def test_cordon_holds_from_the_start_and_a_directory_that_is_none_is_refused() -
         assert await cordoned(node) == {"/data": True, "/other": False}
 
     run_scenario(scenario, log_dirs=TWO, cordoned_log_dirs="/data")
+
+
+def test_replica_moves_out_of_a_cordoned_directory_but_not_into_one():
+    async def scenario(node):
+        await node.create("orders", partitions=2)
+        held = await partitions_by_directory(node, "orders")
+        assert await cordon(node, "/other") == 0
+
+        for source, target, code in (("/data", "/other", ErrorCode.INVALID_REPLICA_ASSIGNMENT), ("/other", "/data", ErrorCode.NONE)):
+            request = AlterReplicaLogDirsRequest([AlterReplicaLogDir(target, [AlterReplicaLogDirTopic("orders", held[source])])])
+            assert (await node.ask(request, AlterReplicaLogDirsResponse, 2)).results[0].partitions[0].error_code == code
+
+    run_scenario(scenario, log_dirs=TWO)
+
+
+def test_request_to_the_controller_can_only_uncordon():
+    def change(client, value):
+        config = AlterableConfig(CORDONED, DELETE if value is None else SET, value)
+        request = IncrementalAlterConfigsRequest([AlterConfigsResource(ResourceType.BROKER, "1", [config])])
+        return client.request(request, IncrementalAlterConfigsResponse, 1).responses[0].error_code
+
+    port = free_port()
+    with NodeInProcess({"listeners": f"PLAINTEXT://127.0.0.1:0,CONTROLLER://127.0.0.1:{port}"}) as node:
+        broker, controller = node.client(), WireClient("127.0.0.1", port)
+
+        codes = [change(controller, "*"), change(broker, "*"), change(controller, "*"), change(controller, None), change(controller, "*")]
+
+        broker.close()
+        controller.close()
+    assert codes == [ErrorCode.INVALID_CONFIG, 0, 0, 0, ErrorCode.INVALID_CONFIG]

@@ -202,10 +202,8 @@ def test_drain_fails_rather_than_use_a_cordoned_broker(operator, capsys):
         time.sleep(0.1)
 
     assert operator.drain() == ExitCode.REFUSED
-    assert "cordoned brokers take no new replicas: 2" in capsys.readouterr().err
+    assert "cannot have a replica on a cordoned broker: 2" in capsys.readouterr().err
     assert operator.replicas("kept") == [{1, 3}]
 
-    operator(lambda admin: admin.alter_broker_settings([2], {"cordoned.log.dirs": None})).all()
-    while operator(replica_layout).brokers.cordoned:
-        time.sleep(0.1)
+    assert main(["broker", "uncordon", "2", "--yes", "-b", operator.bootstrap]) == ExitCode.DONE
     assert operator.drain() == ExitCode.DONE

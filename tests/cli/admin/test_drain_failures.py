@@ -151,6 +151,8 @@ class Moving:
 def test_new_target_does_not_discard_the_only_current_copy(in_sync_ids, after, is_cancelled, is_rejected):
     admin = Moving(in_sync_ids)
 
-    rejected = asyncio.run(replica_mover._cancel_superseded(admin, {admin.partition: Move(admin.partition, (1, 2), after)}))
+    moves = {admin.partition: Move(admin.partition, (1, 2), after)}
+
+    rejected = asyncio.run(replica_mover._cancel_superseded(admin, moves, asyncio.run(admin.reassignments())))
 
     assert (bool(admin.cancelled), bool(rejected)) == (is_cancelled, is_rejected)

@@ -3,14 +3,18 @@
 import asyncio
 import json
 import os
+import shlex
+from dataclasses import replace
 
 import pytest
 
 from odradek.balancer.moves import Move
 from odradek.base.identifiers import TopicPartition
+from odradek.cli.commands import COMMANDS
 from odradek.cli.main import main
 from odradek.cli.problems import ExitCode
 from odradek.client.admin import replica_mover
+from odradek.client.admin.admin_client import AdminClient
 from odradek.client.admin.core.replica_calls import ReassignReplicas
 from odradek.client.admin.replica_layout import replica_layout
 from odradek.client.producer.producer import Producer
@@ -93,6 +97,86 @@ def test_cordoned_broker_is_no_replacement_until_it_is_uncordoned(operator, run)
     assert operator(replica_layout).brokers.cordoned == {3}
     run("broker", "uncordon", "3", "--yes")
     assert "broker 7 does not exist" in run("broker", "cordon", "7", "--yes", code=ExitCode.REFUSED).err
+
+
+def test_commands_work_with_several_cordoned_brokers(operator, run):
+    operator.create("orders", [2], [3], [3], [3], [1])
+    run("topic", "alter", "orders", "--replication-factor", "2", "--wait", "--yes")
+    run("broker", "cordon", "2", "3", "--yes")
+    try:
+        assert "cordoned broker: 2" in run("broker", "drain", "3", "--yes", code=ExitCode.REFUSED).err
+        assert "already balanced" in run("cluster", "balance", "--yes").err
+        run("topic", "alter", "orders", "--replication-factor", "1", "--wait", "--yes")
+        assert operator.replicas("orders") == [{1}] * 5
+    finally:
+        run("broker", "uncordon", "2", "3", "--yes")
+
+
+def test_drain_also_moves_a_partition_off_its_other_cordoned_broker(operator, run):
+    with KafkaCluster(4) as cluster:
+        operator.bootstrap, shared = cluster.nodes[1].inner_address, operator.bootstrap
+        operator.create("orders", [3, 4], [4, 1])
+        run("broker", "cordon", "3", "4", "--yes")
+
+        run("broker", "replace", "3", "2", "--yes")
+
+        assert operator.replicas("orders") == [{1, 2}, {1, 4}]
+    operator.bootstrap = shared
+
+
+def test_help_examples_run(tmp_path, monkeypatch, capsys):
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path))
+    with KafkaCluster(5) as cluster:
+        operator = Operator(cluster.nodes[1].inner_address)
+        operator.create("orders", [3, 1], [4, 5])
+        for verb in ("cordon", "uncordon", "replace", "drain"):
+            for example in COMMANDS["broker"].verbs[verb].examples:
+                assert main([*shlex.split(example)[1:], "-b", operator.bootstrap]) == ExitCode.DONE, (example, capsys.readouterr().err)
+        assert operator.replicas("orders") == [{4, 1}, {4, 5}]
+
+
+@pytest.mark.parametrize("is_registered", [False, True])
+def test_plan_waits_for_a_broker_that_is_joining(operator, run, monkeypatch, is_registered):
+    operator.create("orders", [1], [2])
+    describe = AdminClient.describe_cluster
+    lagging_responses = iter(range(2))
+
+    async def lagging(admin):
+        listing = await describe(admin)
+        if next(lagging_responses, None) is None:
+            return listing
+        brokers = {one: replace(broker, is_fenced=one == 3) for one, broker in listing.brokers.items() if is_registered or one != 3}
+        return replace(listing, brokers=brokers)
+
+    async def as_observer(admin, describe_quorum=AdminClient.describe_quorum):
+        quorum = await describe_quorum(admin)
+        return replace(quorum, observers={3: quorum.replica(3)})
+
+    monkeypatch.setattr(AdminClient, "describe_cluster", lagging)
+    monkeypatch.setattr(AdminClient, "describe_quorum", as_observer)
+
+    run("topic", "alter", "orders", "--replication-factor", "3", "--wait", "--yes")
+
+    assert operator.replicas("orders") == [{1, 2, 3}] * 2
+
+
+def test_move_that_has_just_finished_is_not_taken_for_a_new_replication_factor(operator, monkeypatch):
+    operator.create("orders", [2])
+    describe = AdminClient.describe_topics
+    lagging_responses = iter(range(2))
+
+    async def lagging(admin, topics):
+        described = await describe(admin, topics)
+        if next(lagging_responses, None) is not None:
+            partitions = described.topics["orders"].partitions
+            partitions[0] = replace(partitions[0], replica_ids=(2, 1))
+        return described
+
+    until(lambda: operator.replicas("orders"))
+    monkeypatch.setattr(AdminClient, "describe_topics", lagging)
+    finished = Move(TopicPartition("orders", 0), (1,), (2,))
+
+    assert operator(lambda admin: replica_mover.move_replicas(admin, [finished], {}, lambda _: None)) == {}
 
 
 def test_replication_factor_changes_with_throttle_and_concurrency(operator, run, monkeypatch):

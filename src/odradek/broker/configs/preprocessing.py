@@ -15,6 +15,7 @@ from odradek.base.errors import RequestRefused, SettingError
 from odradek.broker.configs.dynamic import DynamicConfiguration
 from odradek.broker.configs.log_levels import change_levels
 from odradek.config.broker.dynamic import applicable, check_broker_change
+from odradek.config.broker.log_settings import CORDONED_LOG_DIRS
 from odradek.config.broker.table import BROKER_SETTINGS
 from odradek.config.resource_type import CLUSTER_DEFAULT, AlterOperation, ResourceType
 from odradek.config.value_text import SettingType
@@ -55,9 +56,12 @@ class Preprocessing:
     The controller does not revalidate the configs of another broker, which has checked them against its own properties file.
     """
 
-    __slots__ = ("_configuration", "_image", "_is_at_controller", "_node_id")
+    __slots__ = ("_configuration", "_image", "_is_at_controller", "_is_forwarded", "_node_id")
 
-    def __init__(self, node_id: int, configuration: DynamicConfiguration, image: MetadataImage, *, is_at_controller: bool) -> None:
+    def __init__(
+        self, node_id: int, configuration: DynamicConfiguration, image: MetadataImage, *, is_at_controller: bool, is_forwarded: bool
+    ) -> None:
+        self._is_forwarded = is_forwarded
         self._is_at_controller = is_at_controller
         self._node_id = node_id
         self._configuration = configuration
@@ -72,8 +76,11 @@ class Preprocessing:
             if resource.resource_type == ResourceType.BROKER_LOGGER:
                 change_levels(self._node_id, resource.resource_name, resource.configs, is_validation=request.validate_only)
                 return True
-            if resource.resource_type == ResourceType.BROKER and not self._is_of_another(resource):
-                self._check_broker(resource.resource_name, self._after(resource))
+            if resource.resource_type == ResourceType.BROKER:
+                if self._is_direct_cordon_change(resource):
+                    self._check_no_new_cordon(resource.resource_name, self._after(resource))
+                if not self._is_of_another(resource):
+                    self._check_broker(resource.resource_name, self._after(resource))
             return False
 
         return _outcomes(request.resources, settle)
@@ -87,6 +94,8 @@ class Preprocessing:
                 raise RequestRefused(ErrorCode.INVALID_REQUEST, f"Unknown resource type {resource.resource_type}")
             if resource.resource_type == ResourceType.BROKER:
                 after = {config.name: config.value for config in resource.configs if config.value is not None}
+                if self._is_direct_cordon_change(resource):
+                    self._check_no_new_cordon(resource.resource_name, after)
                 if not self._is_of_another(resource):
                     self._check_broker(resource.resource_name, after)
             return False
@@ -105,6 +114,21 @@ class Preprocessing:
             message = f"Unexpected broker id, expected {self._node_id}, but received {name}"
             raise RequestRefused(ErrorCode.INVALID_REQUEST, message)
         return node_id != self._node_id
+
+    def _is_direct_cordon_change(self, resource: Resource) -> bool:
+        return self._is_at_controller and not self._is_forwarded and any(one.name == CORDONED_LOG_DIRS.name for one in resource.configs)
+
+    def _check_no_new_cordon(self, name: str, after: dict[str, str]) -> None:
+        """Only the broker can validate its paths, so a request that bypasses it may only uncordon directories (KIP-1066)."""
+        stored, wanted = (
+            {path.strip() for path in configs.get(CORDONED_LOG_DIRS.name, "").split(",")} - {""}
+            for configs in (self._image.configs.of(ResourceType.BROKER, name), after)
+        )
+        if not wanted <= stored:
+            raise RequestRefused(
+                ErrorCode.INVALID_CONFIG,
+                f"A controller can only remove entries from {CORDONED_LOG_DIRS.name}. To add one, send the request to the broker.",
+            )
 
     def _check_broker(self, name: str, after: dict[str, str]) -> None:
         is_per_broker = name != CLUSTER_DEFAULT

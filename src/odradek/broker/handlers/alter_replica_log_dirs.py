@@ -1,7 +1,7 @@
 """AlterReplicaLogDirs (key 34): starts moving replicas between this broker's log directories (KIP-113).
 
 A replica that the broker does not host yet will be created in the requested directory. Its result is REPLICA_NOT_AVAILABLE, which
-`kafka-reassign-partitions` expects.
+`kafka-reassign-partitions` expects. A cordoned directory is rejected as a destination (KIP-1066).
 
 Version 2: flexible (KIP-482).
 """
@@ -53,6 +53,8 @@ def _begin(node: Node, path: str, topic: str, index: int) -> ErrorCode:
     directory = next((each for each in node.logs.directories if os.path.abspath(each.path) == path and each.is_online), None)
     if directory is None:
         return ErrorCode.KAFKA_STORAGE_ERROR
+    if directory.path in node.logs.directories.cordoned_paths:
+        return ErrorCode.INVALID_REPLICA_ASSIGNMENT
     partition = node.partitions.get(topic, index)
     if partition is None:
         code = node.partitions.why_absent(topic, index, node.image)

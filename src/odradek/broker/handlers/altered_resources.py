@@ -29,7 +29,7 @@ AnyResult = TypeVar("AnyResult", bound=ResourceResult)
 def preprocessing_of(node: Node, context: RequestContext) -> Preprocessing:
     """Return the preprocessing for a request: the controller's on a controller listener, otherwise the broker's."""
     is_at_controller = context.listener_name in node.configuration.static[CONTROLLER_LISTENER_NAMES]
-    return Preprocessing(node.node_id, node.configuration, node.image, is_at_controller=is_at_controller)
+    return Preprocessing(node.node_id, node.configuration, node.image, is_at_controller=is_at_controller, is_forwarded=context.is_forwarded)
 
 
 def results_of(

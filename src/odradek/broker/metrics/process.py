@@ -24,6 +24,7 @@ DISK_READ: Final = Metric("kafka_server_kafkaserver_linux_disk_read_bytes", (), 
 DISK_WRITTEN: Final = Metric("kafka_server_kafkaserver_linux_disk_write_bytes", (), "Bytes that the node has written to disk.")
 CONNECTIONS: Final = Metric("kafka_server_socket_server_metrics_connection_count", ("listener",), "Open connections, by listener.")
 OFFLINE_DIRECTORIES: Final = Metric("kafka_log_logmanager_offlinelogdirectorycount", (), "Number of offline log directories.")
+CORDONED_DIRECTORIES: Final = Metric("kafka_log_logmanager_cordonedlogdirectorycount", (), "Number of cordoned log directories.")
 # One event loop replaces both of Apache Kafka's thread pools, and dashboards have a panel for each.
 IDLE: Final = (
     Metric(
@@ -67,6 +68,7 @@ class ProcessMetrics:
             pass
         yield CONNECTIONS, [((escaped(listener),), count) for listener, count in self._connections().items()]
         yield OFFLINE_DIRECTORIES, _single(len(self._directories) - len(self._directories.online()))
+        yield CORDONED_DIRECTORIES, _single(len(self._directories.cordoned_paths))
         idle_part = self._measured_idle_part()
         for metric in IDLE:
             yield metric, _single(idle_part)

@@ -36,6 +36,10 @@ log = logging.getLogger("odradek.broker.in_sync_proposals")
 
 # How often partitions with an incomplete ISR are checked. A follower that has caught up joins within this time.
 INTERVAL_S: Final = 0.5
+# A reassignment ends when its new replicas have joined the ISR, so the check is more frequent while one is in progress. The interval grows
+# with the number of partitions that are checked, which bounds the cost.
+REASSIGNING_INTERVAL_S_MIN: Final = 0.05
+REASSIGNING_INTERVAL_S_PER_PARTITION: Final = 0.001
 # How often all other partitions are checked for lagging followers, per `replica.lag.time.max.ms`. Kafka checks twice.
 SCANS_PER_LAG_TIME: Final = 8
 # The interval while this node leads no replicated partition. A topic change ends it early.
@@ -79,7 +83,7 @@ class InSyncProposals:
                     async with asyncio.timeout(ALONE_INTERVAL_S):
                         await self._wake.wait()
             standstill = Standstill(round(INTERVAL_S * 1000), self._clock.monotonic_ms())
-            await asyncio.sleep(INTERVAL_S)
+            await asyncio.sleep(_interval_s(incomplete))
             now_ms = self._clock.monotonic_ms()
             deaf_ms = standstill.look(now_ms)
             if deaf_ms:
@@ -168,3 +172,9 @@ class InSyncProposals:
             self.shrinks_count += 1
         else:
             self.expansions_count += 1
+
+
+def _interval_s(incomplete: list[Partition]) -> float:
+    if any(partition.registration is not None and partition.registration.adding_replicas for partition in incomplete):
+        return min(max(len(incomplete) * REASSIGNING_INTERVAL_S_PER_PARTITION, REASSIGNING_INTERVAL_S_MIN), INTERVAL_S)
+    return INTERVAL_S

@@ -32,6 +32,7 @@ class RequestContext:
         "dialled_host",
         "dialled_port",
         "identity",
+        "is_forwarded",
         "listener_name",
     )
 
@@ -49,6 +50,7 @@ class RequestContext:
         dialled_port: int,
         connection_id: int,
         identity: ClientIdentity | None = None,
+        is_forwarded: bool = False,
     ) -> None:
         self.api_key = api_key
         self.api_version = api_version
@@ -61,6 +63,7 @@ class RequestContext:
         self.dialled_port = dialled_port
         self.connection_id = connection_id
         self.identity = identity or anonymous_client(client_host, listener_name)
+        self.is_forwarded = is_forwarded
 
     @property
     def principal(self) -> str:

@@ -73,6 +73,7 @@ def opened(envelope: EnvelopeRequest, context: RequestContext) -> tuple[Message,
         identity=anonymous_client(client_host, context.listener_name, context.identity.security_protocol).authenticated_as(
             principal, is_by_token=is_by_token
         ),
+        is_forwarded=True,
     )
 
 

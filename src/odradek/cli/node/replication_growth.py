@@ -142,7 +142,7 @@ async def _replicate(admin: AdminClient, topic: TopicDescription, factor: int) -
         for partition, placed in place_replicas(partitions, brokers, factor).items():
             before = partitions[partition].replica_ids
             # New replicas go last, so that the coordinators stay where they are.
-            moves.append(Move(partition, before, (*before, *(one for one in placed if one not in before))))
+            moves.append(Move(partition, before, tuple(sorted(placed, key=(*before, *placed).index))))
     if not moves:
         return
     refused = await move_replicas(admin, moves, {}, lambda _: None, waits_for_brokers=True)

@@ -26,6 +26,8 @@ if TYPE_CHECKING:
 PAUSE_S_MIN: Final = 0.1
 PAUSE_S_MAX: Final = 1.0
 PAUSE_GROWTH: Final = 1.1
+# How often a move must look outdated before that is believed, with `PAUSE_S_MIN` in between.
+OUTDATED_CHECKS_MAX: Final = 20
 # A hung broker must not delay the progress report.
 SIZES_TIMEOUT_S: Final = 2.0
 # Long enough for a broker to restart.
@@ -75,6 +77,7 @@ async def move_replicas(
     clock = asyncio.get_running_loop().time
     began_s = clock()
     pause_s = PAUSE_S_MIN
+    bytes_done = 0
     while True:
         begun = under_way.begin()
         if begun:
@@ -90,18 +93,29 @@ async def move_replicas(
         copied = await replica_sizes(
             admin, [Replica(partition, one) for partition, move in under_way.moving.items() for one in move.added_ids]
         )
-        on_progress(under_way.progress(copied, int((clock() - began_s) * 1_000)))
+        progress = under_way.progress(copied, int((clock() - began_s) * 1_000))
+        on_progress(progress)
         if under_way.is_over:
             # The controller's automatic leader rebalance would take minutes.
             await admin.elect_preferred_leaders([move.partition for move in moves if move.partition not in under_way.refused])
             return under_way.refused
+        if under_way.can_begin:
+            continue
+        if progress.bytes_done > bytes_done and progress.left_ms is not None:
+            # Poll faster again towards the end of a long copy.
+            pause_s = max(min(pause_s, progress.left_ms / 2_000), PAUSE_S_MIN)
+        bytes_done = progress.bytes_done
         await asyncio.sleep(pause_s)
         pause_s = min(pause_s * PAUSE_GROWTH, PAUSE_S_MAX)
 
 
 async def start_moves(admin: AdminClient, moves: Mapping[TopicPartition, Move]) -> dict[TopicPartition, ClientError]:
     """Start the moves in place of any ongoing reassignments, without waiting. Returns those that did not start, with the reason."""
-    failed = await _cancel_superseded(admin, moves)
+    reassignments = await admin.reassignments()
+    # Submitting a move again changes nothing, but would be rejected if one of its brokers has been cordoned since it started.
+    running = set(ongoing_moves(reassignments))
+    moves = {partition: move for partition, move in moves.items() if move not in running}
+    failed = await _cancel_superseded(admin, moves, reassignments)
     return failed | await _submit(admin, [move for partition, move in moves.items() if partition not in failed])
 
 
@@ -119,7 +133,21 @@ async def _submit(admin: AdminClient, moves: Sequence[Move]) -> dict[TopicPartit
 
 
 async def _outdated(admin: AdminClient, moves: Mapping[TopicPartition, Move]) -> dict[TopicPartition, ClientError]:
-    """The moves that would undo a drain or a change of the replication factor, or copy to a broker that has gone down since the plan."""
+    """The moves that would undo a drain or a change of the replication factor, or copy to a broker that has gone down since the plan.
+
+    The controller lists the reassignments, and a broker describes the replicas. Just after a reassignment has finished, that broker still
+    lists both the old and the new ones, which looks like a higher replication factor until it has caught up.
+    """
+    outdated = await _seemingly_outdated(admin, moves)
+    for _ in range(OUTDATED_CHECKS_MAX):
+        if all(isinstance(error, MoveStalled) for error in outdated.values()):
+            break
+        await asyncio.sleep(PAUSE_S_MIN)
+        outdated = await _seemingly_outdated(admin, moves)
+    return outdated
+
+
+async def _seemingly_outdated(admin: AdminClient, moves: Mapping[TopicPartition, Move]) -> dict[TopicPartition, ClientError]:
     ongoing = ongoing_moves(await admin.reassignments())
     cluster = await admin.describe_topics({partition.topic for partition in moves})
     current = target_replicas(cluster, ongoing)
@@ -137,7 +165,9 @@ async def _outdated(admin: AdminClient, moves: Mapping[TopicPartition, Move]) ->
     return dict(sorted(outdated.items()))
 
 
-async def _cancel_superseded(admin: AdminClient, moves: Mapping[TopicPartition, Move]) -> dict[TopicPartition, ClientError]:
+async def _cancel_superseded(
+    admin: AdminClient, moves: Mapping[TopicPartition, Move], reassignments: Mapping[TopicPartition, Reassignment]
+) -> dict[TopicPartition, ClientError]:
     """Cancel the ongoing reassignments that would prevent the result of `moves`. Returns those that could not be cancelled.
 
     If a new reassignment adds no replica itself, Kafka's controller keeps the adding replicas of the old one and waits for them forever.
@@ -147,7 +177,7 @@ async def _cancel_superseded(admin: AdminClient, moves: Mapping[TopicPartition, 
     """
     superseded = {
         partition: ongoing
-        for partition, ongoing in (await admin.reassignments()).items()
+        for partition, ongoing in reassignments.items()
         if partition in moves and (not set(ongoing.adding_ids) <= set(moves[partition].after) or _keeps_all(moves[partition], ongoing))
     }
     if not superseded:

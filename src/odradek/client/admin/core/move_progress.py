@@ -73,6 +73,11 @@ class MovesUnderWay:
     def is_over(self) -> bool:
         return not self._waiting and not self.moving
 
+    @property
+    def can_begin(self) -> bool:
+        """Whether a waiting move can start now."""
+        return bool(self._waiting) and self._room() > 0
+
     def begin(self) -> dict[TopicPartition, Move]:
         """The moves to submit now."""
         begun = {move.partition: move for move in (self._waiting.popleft() for _ in range(min(len(self._waiting), self._room())))}
