@@ -23,6 +23,8 @@ SWAP_PARTNERS_MAX: Final = 8
 # If the idlest brokers of another rack can take nothing, that rack has a replica of every candidate, and its other brokers are skipped.
 RACK_FAILURES_MAX: Final = 3
 LACKING_MIN: Final = 2
+# A step moves several replicas as long as they add up to less than this part of the gap, which saves choosing the brokers for each.
+BATCH_RATIO_MAX: Final = 1 / 32
 # A swap copies two replicas, so it must shift at least this part of the larger one.
 SWAP_GAIN_MIN: Final = 0.2
 
@@ -37,6 +39,7 @@ class Leveling:
         self._guards = [guard for guard in guards if guard.mean]
         self._order = order
         self._values = [dimension.values[index] for index in order]
+        self._first_positive_rank = bisect_right(self._values, 0)
         self._is_count = dimension is placement.counts
         # For each broker, the sorted positions in `order` of its replicas.
         self._held: dict[int, list[int]] = {broker_id: [] for broker_id in placement.targets}
@@ -60,7 +63,7 @@ class Leveling:
         has_moved = False
         while failed:
             ascending.sort(key=total_of)
-            source = max(failed, key=total_of)
+            source = next(filter(failed.__contains__, reversed(ascending)))
             if self._step(source, ascending, failed[source], is_swapping=is_swapping):
                 has_moved = True
             else:
@@ -87,14 +90,24 @@ class Leveling:
         return False
 
     def _move(self, source: int, target: int) -> bool:
-        can_move, order = self._placement.can_move, self._order
+        can_move, order, values = self._placement.can_move, self._order, self._values
+        allowance = (self._dimension.totals[source] - self._dimension.totals[target]) * BATCH_RATIO_MAX
+        reason = ""
         for rank in self._cheapest(source, target) if self._is_count else self._best_fitting(source, target):
+            if reason and values[rank] > allowance:
+                break
             index = order[rank]
-            if can_move(index, source, target) and all(guard.allows(source, target, guard.values[index]) for guard in self._guards):
+            if not can_move(index, source, target):
+                continue
+            for guard in self._guards:
+                if not guard.allows(source, target, guard.values[index]):
+                    break
+            else:
                 self._resume_ranks[source, target] = rank
-                self._apply(rank, source, target, self._dimension.explain(source, target))
-                return True
-        return False
+                reason = reason or self._dimension.explain(source, target)
+                self._apply(rank, source, target, reason)
+                allowance -= values[rank]
+        return bool(reason)
 
     def _cheapest(self, source: int, target: int) -> Iterable[int]:
         held = self._held[source]
@@ -112,11 +125,11 @@ class Leveling:
         counts = self._placement.counts
         if (lacking := counts.low - counts.totals[target]) > LACKING_MIN and taker < dimension.mean:
             needed = min(needed, (dimension.mean - taker) / lacking)
-        first = bisect_left(held, bisect_right(values, 0))
         end = bisect_left(held, bisect_left(values, giver - taker))
         enough = min(bisect_left(held, bisect_left(values, needed)), end)
         too_large = min(bisect_left(held, bisect_right(values, limit)), end, enough + CANDIDATES_MAX)
         yield from held[enough:too_large]
+        first = bisect_left(held, self._first_positive_rank)
         yield from reversed(held[max(first, enough - CANDIDATES_MAX) : enough])
         yield from held[too_large : min(end, enough + CANDIDATES_MAX)]
         yield from reversed(_spread(held[first:end], CANDIDATES_MAX))

@@ -36,7 +36,7 @@ TOLERANCE_DEFAULT: Final = Tolerance()
 class Dimension:
     """One quantity to balance: its value for each partition, its total on each broker, and the band that counts as balanced."""
 
-    __slots__ = ("gap_min", "high", "low", "mean", "text", "totals", "values")
+    __slots__ = ("gap_min", "high", "low", "mean", "mean_text", "text", "totals", "values")
 
     def __init__(
         self, values: Sequence[int], rows: Iterable[Sequence[int]], targets: Collection[int], text: Callable[[float], str]
@@ -50,6 +50,7 @@ class Dimension:
                     if broker_id in totals:
                         totals[broker_id] += value
         self.mean = sum(totals.values()) / max(len(totals), 1)
+        self.mean_text = text(self.mean)
         # Counts are balanced when they differ by at most one. `widen` replaces this band for measured quantities.
         self.low: float = self.mean // 1
         self.high: float = -(-self.mean // 1)
@@ -69,11 +70,14 @@ class Dimension:
         if not amount:
             return True
         giver, taker, excess = self.totals[source], self.totals[target], self.excess
+        if amount > 0 and giver - amount >= self.low and taker + amount <= self.high:
+            # Neither distance grows, which is the common case.
+            return True
         return excess(giver - amount) ** 2 + excess(taker + amount) ** 2 <= excess(giver) ** 2 + excess(taker) ** 2
 
     def explain(self, source: int, target: int) -> str:
         broker_id = source if self.totals[source] > self.high else target
-        return f"broker {broker_id} has {self.text(self.totals[broker_id])}; the average is {self.text(self.mean)}"
+        return f"broker {broker_id} has {self.text(self.totals[broker_id])}; the average is {self.mean_text}"
 
 
 @final
@@ -135,8 +139,12 @@ class Placement:
         racks = self.racks
         old, new = racks[source], racks[target]
         if old != new:
-            others = [racks.get(broker_id) for broker_id in row if broker_id != source]
-            if others.count(new) > others.count(old):
+            # The source itself does not count.
+            crowding = 1
+            for broker_id in row:
+                rack = racks.get(broker_id)
+                crowding += (rack == new) - (rack == old)
+            if crowding > 0:
                 return False
         return self.has_headroom(index, target)
 
