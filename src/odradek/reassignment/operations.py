@@ -91,10 +91,12 @@ class Drain:
     async def plan(self, admin: AdminClient, stalled: Collection[TopicPartition] = ()) -> Plan:
         layout = await layout_after_joins(admin)
         brokers, leaving = layout.brokers, frozenset(self.leaving)
-        check_known(self.leaving, {*brokers.racks, *(one for broker_ids in layout.replicas.values() for one in broker_ids)})
+        holders = {one for broker_ids in layout.replicas.values() for one in broker_ids}
+        check_known(self.leaving, {*brokers.racks, *holders})
         if self.replacement is not None:
             check_known([self.replacement], brokers.racks)
-            if self.replacement not in brokers.targets - leaving:
+            # If the replacement fails during the operation, other brokers take the rest.
+            if self.replacement not in brokers.targets - leaving and not stalled and not leaving.isdisjoint(holders):
                 raise OperationFailed(
                     f"broker {self.replacement} cannot be the replacement: it is down, cordoned, or the broker that is replaced",
                     help_line="`odradek broker list` shows the brokers",

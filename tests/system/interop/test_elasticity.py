@@ -10,6 +10,7 @@ import signal
 import subprocess
 import sys
 import time
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from dataclasses import replace
 
@@ -38,6 +39,12 @@ MIB = 1 << 20
 RECORD_BYTES = MIB // 2
 # The first fetch of a throttled replica copies one MiB, and the throttle then pauses it for many seconds.
 SLOW = "10KB"
+# A test run in the background inherits an ignored SIGINT.
+INTERRUPTIBLE = """
+import runpy, signal
+signal.signal(signal.SIGINT, signal.default_int_handler)
+runpy.run_module("odradek", run_name="__main__")
+"""
 
 
 def until(condition):
@@ -84,7 +91,7 @@ class Cluster(Operator):
         self(write)
 
     def command(self, *words):
-        arguments = [sys.executable, "-m", "odradek", *words, "--yes", "-b", self.bootstrap]
+        arguments = [sys.executable, "-c", INTERRUPTIBLE, *words, "--yes", "-b", self.bootstrap]
         return subprocess.Popen(arguments, stderr=subprocess.PIPE, text=True, env=os.environ | {"PYTHONPATH": os.pathsep.join(sys.path)})
 
     def throttles(self):
@@ -200,13 +207,16 @@ def test_interrupted_drain(cluster, run, then):
 
 def test_killed_target_is_replaced_and_removed(cluster, run, monkeypatch):
     cluster.fill([1, 2], mebibytes=6)
-    with cluster.command("broker", "replace", "2", "4", "--throttle", SLOW) as process:
-        until(lambda: run("cluster", "moves", "list")[0])
-        cluster.nodes[4].kill()
-        process.send_signal(signal.SIGINT)
     monkeypatch.setattr(replica_mover, "STALL_MS_MAX", 200)
 
-    run("broker", "drain", "2", "--throttle", "100MB")
+    def kill_target():
+        until(lambda: cluster(lambda admin: admin.reassignments()))
+        cluster.nodes[4].kill()
+
+    with ThreadPoolExecutor(1) as pool:
+        killed = pool.submit(kill_target)
+        assert "continuing with a new plan" in run("broker", "replace", "2", "4", "--throttle", "1MB")[1]
+        killed.result()
 
     assert cluster.replicas("orders") == [{1, 3}]
     assert run("broker", "remove", "4")[0] == [{"broker": 4, "result": "removed"}]

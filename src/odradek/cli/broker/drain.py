@@ -44,7 +44,7 @@ def drain(options: argparse.Namespace, operation: Drain) -> int:
         if not options.dry_run and not report.failures:
             names = list(map(str, operation.leaving))
             subject = f"broker {names[0]} has" if len(names) == 1 else f"brokers {', '.join(names)} have"
-            stop = "stop them if still running, then " if running else ""
+            stop = f"stop {'it' if len(names) == 1 else 'them'} if still running, then " if running else ""
             report.notes.append(f"{subject} no replicas left: {stop}`odradek broker remove {' '.join(names)}`")
         return report
 
