@@ -1,75 +1,24 @@
-"""The decisions of self-balancing, on a model of the controller in which reassignments finish on demand."""
+"""The decisions of self-balancing, applied by the controller's own code."""
 
-from collections import Counter
+import random
 from dataclasses import replace
+from pathlib import Path
 
 import pytest
 
 from odradek.balancer.load import Disk, Load
-from odradek.balancer.self_balancing import Policy, SelfBalancer
-from odradek.base.identifiers import ZERO_UUID, TopicPartition
-from odradek.metadata.delta import MetadataDelta
-from odradek.metadata.image import EMPTY_IMAGE
-from odradek.protocol.internal_records.metadata import PartitionRecord, RegisterBrokerRecord, TopicRecord
+from odradek.config.broker.own_settings import OWN_SETTINGS
+from tests.balancer.controller_model import POLICY, Model, partition, spread
+from tests.balancer.long_run import WORKLOADS, moves_per_hour
 
-POLICY = Policy(interval_ms=1_000, broker_timeout_ms=10_000, moves_max=4, down_percentage_max=34)
-TOPIC_ID = b"\x07" * 16
 GIB = 1 << 30
 
 
-class Model:
-    def __init__(self, broker_ids, rows):
-        self.brokers, self.down, self.cordoned = set(broker_ids), set(), set()
-        self.rows, self.targets, self.lagging = dict(enumerate(rows)), {}, {}
-        self.load = None
-        self.now_ms = 0
-        self.fail_over()
-
-    def fail_over(self):
-        self.balancer = SelfBalancer(POLICY)
-
-    def image(self):
-        delta = MetadataDelta(EMPTY_IMAGE)
-        for one in self.brokers:
-            cordoned = [TOPIC_ID] if one in self.cordoned else []
-            delta.replay(RegisterBrokerRecord(broker_id=one, fenced=one in self.down, log_dirs=[TOPIC_ID], cordoned_log_dirs=cordoned))
-        delta.replay(TopicRecord(name="orders", topic_id=TOPIC_ID))
-        for index, row in self.rows.items():
-            target = self.targets.get(index, row)
-            removing = [one for one in row if one not in target]
-            isr = [one for one in row if one not in self.down and one != self.lagging.get(index)]
-            record = PartitionRecord(partition_id=index, topic_id=TOPIC_ID, replicas=[*target, *removing], isr=isr, leader=[*isr, -1][0])
-            record.adding_replicas, record.removing_replicas = [one for one in target if one not in row], removing
-            record.directories = [ZERO_UUID] * len(record.replicas)
-            delta.replay(record)
-        return delta.apply(0, 0, 0)
-
-    def step(self):
-        load = self.load or Load(disks={one: [Disk("/data")] for one in self.brokers})
-        self.now_ms += 1_000
-        actions = self.balancer.decide(self.image(), load, self.now_ms)
-        self.targets |= {move.partition.partition: move.after for move in actions.moves}
-        for move in actions.cancelled:
-            del self.targets[move.partition.partition]
-        return actions
-
-    def run(self, steps):
-        """Returns the moves. Each finishes before the next step, unless its target is down."""
-        moves = []
-        for _ in range(steps):
-            moves += self.step().moves
-            assert len(self.targets) <= POLICY.moves_max or self.down
-            for index, target in list(self.targets.items()):
-                if self.down.isdisjoint(set(target) - set(self.rows[index])):
-                    self.rows[index] = self.targets.pop(index)
-        return moves
-
-    def counts(self):
-        return Counter(one for row in self.rows.values() for one in row)
-
-
-def spread(broker_ids, count, factor):
-    return [tuple(broker_ids[(index + shift) % len(broker_ids)] for shift in range(factor)) for index in range(count)]
+def test_settings_have_their_documented_defaults():
+    page = (Path(__file__).parents[2] / "docs" / "self-balancing.md").read_text(encoding="utf-8")
+    for name, setting in OWN_SETTINGS.items():
+        if name.startswith("odradek.self.balancing.") and setting.default is not False:
+            assert f"| `{name}` | {setting.default} |" in page
 
 
 @pytest.mark.parametrize("failover_step", [None, 1, 2, 3])
@@ -84,81 +33,241 @@ def test_new_brokers_get_their_share_and_then_nothing_moves(failover_step):
     assert model.run(200) == []
 
 
+def test_moves_are_limited():
+    model = Model(range(1, 6), spread((1, 2, 3), 30, 3))
+    model.frozen = {4, 5}
+
+    assert len(model.run(20)) == POLICY.moves_max
+
+
 def test_lost_broker_is_rebuilt_only_after_the_timeout_and_gets_its_share_when_it_returns():
     model = Model(range(1, 5), spread((1, 2, 3, 4), 12, 3))
     model.run(2)
-    model.down.add(4)
+    model.fence(4)
 
-    assert model.run(10) == []
+    assert model.step().down == [4]
+    assert model.run(9) == []
     assert {move.reason for move in model.run(5)} == {"broker 4 is down"}
     assert model.counts() == {1: 12, 2: 12, 3: 12}
 
-    model.down.clear()
+    model.unfence(4)
     model.run(10)
     assert set(model.counts().values()) == {9}
 
 
-def test_nothing_moves_while_too_many_brokers_are_down():
+def test_nothing_moves_while_too_many_brokers_are_down_until_one_is_unregistered():
     model = Model(range(1, 6), spread((1, 2, 3, 4, 5), 10, 3))
-    model.down = {4, 5}
+    model.fence(4, 5)
 
     assert model.run(30) == []
     assert model.step().obstacle == "2 of 5 brokers are down"
 
+    model.unregister(5)
+    model.run(10)
+    assert model.counts() == {1: 10, 2: 10, 3: 10}
+
 
 def test_replica_stays_when_no_broker_can_replace_it():
     model = Model((1, 2, 3), spread((1, 2, 3), 3, 3))
-    model.down = {3}
+    model.fence(3)
 
     assert model.run(30) == []
     assert model.step().obstacle.startswith("3 partitions")
 
 
-def test_move_to_a_lost_broker_is_cancelled():
+@pytest.mark.parametrize("lost", [(5,), (4, 5)])
+def test_move_with_two_targets_survives_their_loss(lost):
+    model = Model(range(1, 6), [(1, 2, 3)])
+    model.reassign(0, (1, 4, 5))
+    model.fence(*lost)
+
+    model.run(10)
+    assert model.states[0].adding_replicas == (4, 5)
+    model.run(2)
+
+    assert not model.states[0].is_reassigning
+    assert set(model.rows[0]) == set(model.states[0].isr) == ({1, 2, 4} if lost == (5,) else {1, 2, 3})
+
+
+def test_move_survives_the_loss_of_its_second_target_too():
+    model = Model(range(1, 7), [(1, 2)])
+    model.reassign(0, (1, 4))
+    model.cordon(2)
+    model.frozen = {3, 5, 6}
+    for _ in range(2):
+        model.fence(*model.states[0].adding_replicas)
+        model.run(12)
+    model.frozen.clear()
+    model.run(1)
+
+    assert len(model.rows[0]) == len(model.states[0].isr) == 2
+    assert 2 not in model.rows[0]
+
+
+def test_move_to_a_removed_broker_is_cancelled_immediately():
+    model = Model((1, 2, 3), [(1, 2)])
+    model.reassign(0, (1, 3))
+    model.unregister(3)
+
+    (cancelled,) = model.step().cancelled
+
+    assert (cancelled.reason, model.rows) == ("broker 3 was removed", [(1, 2)])
+
+
+def test_in_sync_target_is_not_dropped_to_unblock_a_move():
     model = Model((1, 2, 3, 4), [(1, 2)])
-    model.targets[0], model.down = (1, 4), {4}
+    model.reassign(0, (1, 2, 3, 4))
+    model.fence(4)
+
+    model.run(30)
+
+    assert model.states[0].isr == (1, 2, 3)
+    assert "no other broker" in model.step().obstacle
+
+
+@pytest.mark.parametrize("trouble", ["source lost", "other replica lost", "target cordoned", "target stalled"])
+def test_operators_move_is_left_alone_while_its_target_runs(trouble):
+    model = Model(range(1, 7), [(1, 2, 3)])
+    model.reassign(0, (1, 2, 4))
+    model.frozen = {4}
+    if trouble == "target cordoned":
+        model.cordon(4)
+    elif trouble != "target stalled":
+        model.fence(3 if trouble == "source lost" else 2)
+
+    model.run(60)
+
+    assert model.rows == [(1, 2, 4, 3)]
+    assert model.step().obstacle == "the reassignment of orders-0 is stalled: broker 4 has stopped copying it"
+
+
+def test_operators_moves_do_not_delay_a_repair():
+    model = Model(range(1, 6), [(1, 2)] * 5 + [(1, 3)])
+    for index in range(5):
+        model.reassign(index, (1, 4))
+    model.frozen = {4}
+    model.fence(3)
+
+    assert [move.partition for move in model.run(12)] == [partition(5)]
+
+
+@pytest.mark.parametrize(("trouble", "steps"), [("cordoned", 1), ("stalled", 31)])
+def test_own_move_is_abandoned(trouble, steps):
+    model = Model((1, 2, 3), spread((1, 2), 3, 2))
+    model.frozen = {3}
+    assert model.run(2)
+    if trouble == "cordoned":
+        model.cordon(3)
+
+    model.run(steps)
+
+    assert not model.counts()[3]
+
+
+def test_slow_move_is_not_stalled():
+    model = Model((1, 2, 3), spread((1, 2), 3, 2))
+    model.frozen = {3}
+    moves = model.run(2)
+    for size in range(100):
+        model.load = Load(disks={3: [Disk("/data", {move.partition: size // 20 for move in moves})]})
+        assert not model.step().cancelled
+
+
+@pytest.mark.parametrize("brokers_count", [4, 5])
+def test_repair_lists_no_cordoned_broker(brokers_count):
+    model = Model(range(1, brokers_count + 1), [(1, 2, 3)])
+    model.cordon(2)
+    model.fence(3)
 
     model.run(12)
 
-    assert (model.rows, model.targets) == ({0: (1, 2)}, {})
+    if brokers_count == 5:
+        assert set(model.rows[0]) == {1, 4, 5}
+    else:
+        assert "broker 2 is cordoned" in model.step().obstacle
+
+
+def test_broker_that_a_deleted_topic_leaves_empty_is_not_drained():
+    model = Model((1, 2, 3), [(1,), (2,), (3,)])
+    model.run(3)
+    model.create_topic(spread((1, 2), 6, 1))
+
+    model.run(5)
+
+    assert model.counts() == {1: 2, 2: 2, 3: 2}
 
 
 def test_partitions_with_a_lagging_replica_are_not_balanced():
-    model = Model((1, 2, 3), spread((1, 2), 6, 2))
-    model.lagging = dict.fromkeys(range(6), 2)
+    model = Model((1, 2, 3), [(1, 2)] * 6)
+    model.frozen = {2}
+    for index in range(6):
+        model.set_isr(index, [1])
 
     assert model.run(5) == []
 
 
 def test_cordoned_and_drained_brokers_stay_empty():
     model = Model((1, 2, 3, 4), spread((1, 2, 3), 6, 1))
-    model.cordoned = {4}
+    model.cordon(4)
     assert model.run(5) == []
 
-    model.rows = dict(enumerate(spread((1, 2), 6, 1)))
+    model.reassign(2, [1])
+    model.reassign(5, [2])
 
     assert model.run(200) == []
 
 
 def test_full_disk_is_relieved_once_and_the_partition_does_not_return():
-    model = Model((1, 2), [(1,), (1,), (2,), (2,)])
-    sizes = {TopicPartition("orders", index): 20 * GIB for index in range(4)}
+    model = Model((1, 2), [(1,), (1,), (2,), (2,)], replace(POLICY, deletion_delay_ms=5_000))
+    sizes = {partition(index): 20 * GIB for index in range(4)}
     full = Disk("/a", dict(list(sizes.items())[:2]), 100 * GIB, 5 * GIB)
     model.load = Load(sizes, disks={1: [full], 2: [Disk("/a", {}, 1000 * GIB, 900 * GIB)]})
 
-    (move,) = model.run(2)
+    (move,) = model.run(8)
+    # The disk looks full until the old replica's files are deleted.
+    assert model.run(6) == []
     model.load = replace(model.load, disks={**model.load.disks, 1: [replace(full, usable_bytes=25 * GIB)]})
 
     assert (move.after, move.reason) == ((2,), "/a on broker 1 is 95% full")
     assert model.run(200) == []
 
 
-def test_full_disk_is_relieved_within_its_broker_first():
-    model = Model((1, 2), [(1,), (2,)])
-    sizes = {TopicPartition("orders", 0): 20 * GIB}
-    model.load = Load(sizes, disks={1: [Disk("/a", sizes, 100 * GIB, 5 * GIB), Disk("/b", {}, 100 * GIB, 99 * GIB)], 2: [Disk("/a")]})
-    model.step()
+def test_full_disk_that_cannot_be_relieved_is_reported():
+    model = Model((1, 2), [(1, 2)])
+    sizes = {partition(0): 20 * GIB}
+    model.load = Load(sizes, disks={one: [Disk("/a", sizes, 100 * GIB, 5 * GIB)] for one in (1, 2)})
 
-    actions = model.step()
+    assert model.run(5) == []
+    assert model.step().obstacle == "/a on broker 1 is over 90% full, and none of its replicas can move"
 
-    assert ([move.target for move in actions.disk_moves], actions.moves) == (["/b"], [])
+
+@pytest.mark.parametrize("seed", range(25))
+def test_cluster_heals_after_random_trouble(seed):
+    rng = random.Random(seed)
+    broker_ids = range(1, 8)
+    model = Model(broker_ids, [rng.sample(broker_ids, rng.randint(2, 3)) for _ in range(8)])
+    factors = [len(row) for row in model.rows]
+    # Partitions keep a leader if the second broker fails only after the first has been replaced.
+    for lost in rng.sample(broker_ids, 2):
+        model.frozen = set(rng.sample(broker_ids, 3))
+        usable = [one for one, broker in model.image.cluster.brokers.items() if broker.is_active]
+        for index in rng.sample(range(8), 4):
+            if not model.states[index].is_reassigning:
+                model.reassign(index, rng.sample(usable, factors[index]))
+        model.run(rng.randint(0, 3))
+        rng.choice((model.fence, model.unregister))(lost)
+        model.cordon(cordoned := rng.choice([one for one in usable if one != lost]))
+        model.run(rng.randint(0, 15))
+        if rng.random() < 0.5:
+            model.fail_over()
+        model.frozen.clear()
+        model.run(20)
+        model.cordon(cordoned, is_cordoned=False)
+
+        assert lost not in model.counts()
+        assert [len(row) for row in model.rows] == [len(state.isr) for state in model.states.values()] == factors
+
+
+@pytest.mark.parametrize("workload", WORKLOADS)
+def test_moves_end_under_steady_load(workload):
+    assert moves_per_hour(workload, seed=1, hours=3)[2:] == [0]

@@ -23,7 +23,7 @@ from tests.simulator.cluster_moments import simulate_cluster_moments
 from tests.simulator.cluster_simulation import plan_of, simulate_cluster, tiered_plan_of
 from tests.simulator.coordinator_simulation import CoordinatedPlan, simulate_coordinators
 from tests.simulator.durability.simulation import simulate_durability
-from tests.simulator.elasticity_simulation import simulate_elasticity
+from tests.simulator.elasticity.simulation import simulate_elasticity
 from tests.simulator.record_simulation import SECONDS_DEFAULT, Outcome, SimulationPlan, simulate
 from tests.simulator.share_simulation import simulate_share_group
 from tests.simulator.streams_simulation import simulate_streams

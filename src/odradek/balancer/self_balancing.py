@@ -1,27 +1,29 @@
 """Decides what the active controller moves when self-balancing is enabled: repairs first, then full disks and imbalance.
 
 It uses ordinary reassignments and writes no state, so Apache Kafka controllers can share the quorum. A new active controller starts its
-timers from zero and derives everything else from the metadata, so a failover delays decisions but never hastens them.
+timers from zero and derives everything else from the metadata, so a failover delays decisions but never hastens them. It treats the
+reassignments that it finds as an operator's, which it changes only when they wait for a broker that is gone.
 
 - Redundancy: a move keeps the replication factor, and the controller removes a replica only after its replacement has joined the ISR.
   Balancing moves only partitions whose replicas are all in sync, and only while every broker with replicas is up.
-- Stability: balancing starts at a wider tolerance than it ends at, and a partition that has moved stays for `COOLDOWN_INTERVALS`.
+- Stability: balancing starts at a wider tolerance than it ends at, a plan must reduce the imbalance that started it, and a partition that
+  has moved stays for `COOLDOWN_INTERVALS`.
 """
 
 from __future__ import annotations
 
 from collections import deque
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, replace
 from typing import Final, final
 
 from odradek.balancer.balance import plan_balance
-from odradek.balancer.brokers import Brokers
+from odradek.balancer.cluster_state import ClusterState, awaited_replicas
 from odradek.balancer.disks import plan_disks
-from odradek.balancer.drain import plan_drain
 from odradek.balancer.load import Load
 from odradek.balancer.moves import DiskMove, Move
 from odradek.balancer.placement import Placement, Tolerance
+from odradek.balancer.repair import Reasons, plan_repairs
 from odradek.base.identifiers import TopicPartition
 from odradek.metadata.image import MetadataImage
 from odradek.metadata.partition_registration import NO_LEADER, PartitionRegistration
@@ -32,40 +34,36 @@ GOAL: Final = Tolerance(ratio=0.1, size_bytes=1 << 30, traffic_bytes_per_s=5 << 
 COOLDOWN_INTERVALS: Final = 120
 # The pause after a plan that found nothing to move, because the imbalance may be one that no plan can fix.
 BACKOFF_INTERVALS: Final = 10
+# A move is stalled when its new replica has kept the same size for this long, and for at least the broker timeout.
+STALL_INTERVALS: Final = 30
 
 
 @final
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Policy:
-    """The `odradek.self.balancing.*` settings."""
+    """The `odradek.self.balancing.*` settings. `deletion_delay_ms` is how long a broker keeps the files of a replica that has moved."""
 
     interval_ms: int
     broker_timeout_ms: int
     moves_max: int
     down_percentage_max: int
+    deletion_delay_ms: int = 0
 
 
 @final
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Actions:
-    """What to do now. `cancelled` has reassignments to cancel, and `obstacle` is why self-balancing cannot do its work."""
+    """What to do now. `redirected` has ongoing reassignments with new targets, and `cancelled` those to cancel.
+
+    `obstacle` is a problem that needs an operator. `down` has the brokers whose timeout is running.
+    """
 
     moves: Sequence[Move] = ()
+    redirected: Sequence[Move] = ()
     cancelled: Sequence[Move] = ()
     disk_moves: Sequence[DiskMove] = ()
     obstacle: str | None = None
-
-
-@final
-@dataclass(slots=True)
-class _View:
-    """The metadata as the planners need them. `replicas` has the target replicas of the `ongoing` moves."""
-
-    brokers: Brokers
-    states: dict[TopicPartition, PartitionRegistration] = field(default_factory=dict)
-    replicas: dict[TopicPartition, tuple[int, ...]] = field(default_factory=dict)
-    ongoing: list[Move] = field(default_factory=list)
-    holders: set[int] = field(default_factory=set)
+    down: Sequence[int] = ()
 
 
 @final
@@ -77,118 +75,207 @@ class SelfBalancer:
         self._down_since_ms: dict[int, int] = {}
         self._members: Mapping[int, int] | None = None
         self._balance_due_ms = 0
+        # When the last move was seen to have finished, or None while one is running.
+        self._idle_since_ms: int | None = None
         self._waiting: deque[Move] = deque()
-        self._started: set[TopicPartition] = set()
+        # The target replicas of the moves that this balancer has started.
+        self._started: dict[TopicPartition, tuple[int, ...]] = {}
         self._moved_at_ms: dict[TopicPartition, int] = {}
-        # The epoch of each broker when it last held a replica. One that is empty in the same epoch has been drained.
-        self._holder_epochs: dict[int, int] = {}
+        self._disk_moved_at_ms: dict[tuple[TopicPartition, int], int] = {}
+        # The size of each replica that a move waits for, and since when it has had that size.
+        self._progress: dict[tuple[TopicPartition, int], tuple[int | None, int]] = {}
+        self._previous: ClusterState | None = None
+        # The epoch of each broker that an operator has emptied. It gets no replicas until it registers again.
+        self._drained_epochs: dict[int, int] = {}
+        self._plan_obstacle: str | None = None
+        self._deferred_repairs_count = 0
 
-    def decide(self, image: MetadataImage, load: Load, now_ms: int) -> Actions:
+    @property
+    def planned_count(self) -> int:
+        """The moves that are planned and wait for others to finish."""
+        return len(self._waiting) + self._deferred_repairs_count
+
+    def decide(self, image: MetadataImage, load: Load, now_ms: int, *, has_disk_moves: bool = False) -> Actions:
         """The next actions. The caller passes the moves that the controller rejected to `on_rejected`."""
-        view = self._view(image)
-        self._observe(image, view, now_ms)
-        down = sorted(self._down_since_ms)
-        total = len(view.brokers.live) + len(down)
-        if 100 * len(down) > self._policy.down_percentage_max * total:
-            return Actions(obstacle=f"{len(down)} of {total} brokers are down")
-        gone = [one for one in down if now_ms - self._down_since_ms[one] >= self._policy.broker_timeout_ms]
-        actions = self._repair(view, load, gone) if gone else Actions() if down else self._balance(view, load, now_ms)
-        self._started.update(move.partition for move in actions.moves)
-        self._moved_at_ms |= {move.partition: now_ms for move in actions.moves}
-        self._moved_at_ms |= {move.partition: now_ms for move in actions.disk_moves}
+        cluster = ClusterState.of(image)
+        self._close_drained(image, cluster)
+        self._observe(image, cluster, now_ms)
+        if cluster.ongoing or (has_disk_moves and _full_disk(cluster, load)):
+            self._idle_since_ms = None
+        elif self._idle_since_ms is None:
+            self._idle_since_ms = now_ms
+        actions = self._decide(cluster, load, now_ms)
+        self._started |= {move.partition: move.after for move in actions.moves}
+        self._started |= {move.partition: move.after for move in actions.redirected if move.partition in self._started}
+        self._moved_at_ms |= {move.partition: now_ms for move in (*actions.moves, *actions.cancelled)}
+        self._disk_moved_at_ms |= {(move.partition, move.broker_id): now_ms for move in actions.disk_moves}
+        if actions.moves or actions.disk_moves:
+            self._idle_since_ms = None
         return actions
 
     def on_rejected(self, partitions: Collection[TopicPartition]) -> None:
-        self._started.difference_update(partitions)
+        for partition in partitions:
+            self._started.pop(partition, None)
 
-    def _view(self, image: MetadataImage) -> _View:
-        registered = image.cluster.brokers
-        view = _View(Brokers({}))
-        for topic in image.topics.by_name.values():
-            for index, state in topic.partitions.items():
-                partition = TopicPartition(topic.name, index)
-                view.states[partition] = state
-                view.replicas[partition] = state.replicas
-                view.holders.update(state.replicas)
-                if state.is_reassigning:
-                    view.replicas[partition] = after = tuple(one for one in state.replicas if one not in state.removing_replicas)
-                    view.ongoing.append(Move(partition, tuple(one for one in state.replicas if one not in state.adding_replicas), after))
-        closed = [
-            broker_id
-            for broker_id, broker in registered.items()
-            if (broker.directories and set(broker.directories) <= set(broker.cordoned_directories or ()))
-            or (broker_id not in view.holders and self._holder_epochs.get(broker_id) == broker.epoch)
-        ]
-        fenced = frozenset(broker_id for broker_id, broker in registered.items() if not broker.is_active)
-        view.brokers = Brokers({broker_id: broker.rack for broker_id, broker in registered.items()}, fenced, frozenset(closed))
-        return view
+    def _decide(self, cluster: ClusterState, load: Load, now_ms: int) -> Actions:
+        policy, registered = self._policy, cluster.brokers.racks
+        # A broker that has been unregistered is not expected back, and one that was only receiving replicas has taken no data with it.
+        missing = [one for one in self._down_since_ms if one in registered and one in cluster.holders]
+        total = len(cluster.brokers.live) + len(missing)
+        if 100 * len(missing) > policy.down_percentage_max * total:
+            return Actions(obstacle=f"{len(missing)} of {total} brokers are down")
+        gone = {
+            one: f"broker {one} is down" if one in registered else f"broker {one} was removed"
+            for one, since_ms in sorted(self._down_since_ms.items())
+            if one not in registered or now_ms - since_ms >= policy.broker_timeout_ms
+        }
+        stalled = self._stalled(cluster, load, now_ms)
+        actions = self._repair(cluster, load, gone, stalled)
+        if self._down_since_ms:
+            return replace(actions, down=sorted(self._down_since_ms.keys() - gone.keys()))
+        if actions.redirected or actions.cancelled or actions.obstacle:
+            return actions
+        return self._balance(cluster, load, now_ms)
 
-    def _observe(self, image: MetadataImage, view: _View, now_ms: int) -> None:
+    def _close_drained(self, image: MetadataImage, cluster: ClusterState) -> None:
+        """Treat the brokers that an operator has emptied as cordoned. Deleting a topic or a move of this balancer drains no broker."""
+        registered, previous = image.cluster.brokers, self._previous
+        empty = cluster.brokers.live.difference(cluster.holders, *(move.after for move in cluster.ongoing.values()))
+        if previous is not None and (emptied := empty & previous.holders & previous.brokers.live):
+            for partition, state in previous.states.items():
+                if cluster.topic_ids.get(partition.topic) == previous.topic_ids[partition.topic] and partition not in self._started:
+                    self._drained_epochs |= {one: registered[one].epoch for one in emptied.intersection(state.replicas)}
+        self._drained_epochs = {
+            one: epoch
+            for one, epoch in self._drained_epochs.items()
+            if one in registered and registered[one].epoch == epoch and (one in empty or one in cluster.brokers.fenced)
+        }
+        cluster.brokers = replace(cluster.brokers, cordoned=cluster.brokers.cordoned.union(self._drained_epochs))
+        self._previous = cluster
+
+    def _observe(self, image: MetadataImage, cluster: ClusterState, now_ms: int) -> None:
         """Update the timers. Balancing waits for an interval after every change of the brokers and every reassignment by an operator."""
-        registered = image.cluster.brokers
-        self._down_since_ms = {one: self._down_since_ms.get(one, now_ms) for one in view.holders - view.brokers.live}
-        self._holder_epochs |= {one: registered[one].epoch for one in view.holders & view.brokers.live}
-        # A fenced broker can return in the same epoch, and it was emptied by a repair.
-        self._holder_epochs = {one: epoch for one, epoch in self._holder_epochs.items() if one not in self._down_since_ms}
-        moving = {move.partition for move in view.ongoing}
-        members = {one: registered[one].epoch for one in view.brokers.targets}
-        if members != self._members or not moving <= self._started:
+        assigned = cluster.holders.union(*(cluster.states[partition].replicas for partition in cluster.ongoing))
+        self._down_since_ms = {one: self._down_since_ms.get(one, now_ms) for one in assigned - cluster.brokers.live}
+        # A move that an operator has given other targets is the operator's.
+        self._started = {one: move.after for one, move in cluster.ongoing.items() if self._started.get(one) == move.after}
+        members = {one: image.cluster.brokers[one].epoch for one in cluster.brokers.targets}
+        if members != self._members or len(self._started) < len(cluster.ongoing):
             self._balance_due_ms = now_ms + self._policy.interval_ms
             self._waiting.clear()
         if members.keys() != (self._members or {}).keys():
             self._moved_at_ms.clear()
         self._members = members
-        self._started &= moving
         oldest_ms = now_ms - COOLDOWN_INTERVALS * self._policy.interval_ms
         self._moved_at_ms = {partition: at_ms for partition, at_ms in self._moved_at_ms.items() if at_ms > oldest_ms}
+        self._disk_moved_at_ms = {replica: at_ms for replica, at_ms in self._disk_moved_at_ms.items() if at_ms > oldest_ms}
 
-    def _repair(self, view: _View, load: Load, gone: Sequence[int]) -> Actions:
-        live = view.brokers.live
-        moves, cancelled, stuck = [], [], 0
-        for move in plan_drain(view.replicas, view.brokers, gone, view.ongoing, load):
-            state = view.states[move.partition]
-            if move.after == view.replicas[move.partition] and set(gone).isdisjoint(move.after):
-                continue
-            if state.leader != NO_LEADER and not set(move.after) <= set(state.replicas):
-                moves.append(move)
-            elif set(move.after) == set(move.before) and state.adding_replicas and state.isr and set(state.isr) <= set(move.before):
-                # A reassignment that adds no new broker cannot replace another one. No in-sync replica is lost by cancelling.
-                cancelled.append(Move(move.partition, move.before, view.replicas[move.partition], move.reason))
-            else:
-                stuck += 1
-        # The partitions with the fewest in-sync replicas come first. Moves that wait for a broker do not count towards the limit.
-        moves.sort(key=lambda move: len(view.states[move.partition].isr))
-        copying = sum(live.issuperset(move.after) and view.states[move.partition].leader != NO_LEADER for move in view.ongoing)
-        obstacle = f"{stuck} partitions of brokers that are down have no leader, or no other broker can take them" if stuck else None
-        return Actions(moves=moves[: max(self._policy.moves_max - copying, 0)], cancelled=cancelled, obstacle=obstacle)
+    def _stalled(self, cluster: ClusterState, load: Load, now_ms: int) -> dict[TopicPartition, Reasons]:
+        """The running brokers that have stopped copying a partition, for example because their disk is full or has failed."""
+        limit_ms = max(self._policy.broker_timeout_ms, STALL_INTERVALS * self._policy.interval_ms)
+        known, self._progress, live = self._progress, {}, cluster.brokers.live
+        stalled: dict[TopicPartition, dict[int, str]] = {}
+        for partition in cluster.ongoing:
+            state = cluster.states[partition]
+            for one in live.intersection(awaited_replicas(state)) if state.leader != NO_LEADER else ():
+                size = max((disk.replicas[partition] for disk in load.disks.get(one, ()) if partition in disk.replicas), default=None)
+                known_size, since_ms = known.get((partition, one), (size, now_ms))
+                self._progress[partition, one] = size, since_ms if size == known_size else now_ms
+                if size == known_size and now_ms - since_ms >= limit_ms:
+                    stalled.setdefault(partition, {})[one] = f"broker {one} has stopped copying it"
+        return {**stalled}
 
-    def _balance(self, view: _View, load: Load, now_ms: int) -> Actions:
+    def _repair(self, cluster: ClusterState, load: Load, gone: Reasons, stalled: Mapping[TopicPartition, Reasons]) -> Actions:
+        abandoned: dict[TopicPartition, Reasons] = {}
+        for partition in self._started:
+            awaited = awaited_replicas(cluster.states[partition])
+            cordoned = {one: f"broker {one} is cordoned" for one in awaited if one in cluster.brokers.cordoned}
+            if reasons := {**cordoned, **stalled.get(partition, {})}:
+                abandoned[partition] = reasons
+        repairs = plan_repairs(cluster, load, gone, abandoned)
+        # An operator's moves do not count towards the limit, nor do moves that cannot proceed, so neither delays a repair.
+        live = cluster.brokers.live
+        copying = sum(
+            (partition in self._started or not gone.keys().isdisjoint(move.before))
+            and partition not in stalled
+            and cluster.states[partition].leader != NO_LEADER
+            and live.issuperset(awaited_replicas(cluster.states[partition]))
+            for partition, move in cluster.ongoing.items()
+        )
+        obstacle = None
+        if repairs.stuck:
+            partition = min(repairs.stuck)
+            obstacle = f"{len(repairs.stuck)} partitions cannot be repaired, such as {partition}: {repairs.stuck[partition]}"
+        elif unchanged := stalled.keys() - abandoned.keys():
+            partition = min(unchanged)
+            obstacle = f"the reassignment of {partition} is stalled: {min(stalled[partition].values())}"
+        moves = repairs.moves[: max(self._policy.moves_max - copying - len(repairs.redirected), 0)]
+        self._deferred_repairs_count = len(repairs.moves) - len(moves)
+        return Actions(moves=moves, redirected=repairs.redirected, cancelled=repairs.cancelled, obstacle=obstacle)
+
+    def _balance(self, cluster: ClusterState, load: Load, now_ms: int) -> Actions:
         disk_moves: list[DiskMove] = []
-        if not self._waiting and not view.ongoing and now_ms >= self._balance_due_ms:
-            if silent := sorted(view.brokers.targets - load.disks.keys()):
+        if not self._waiting and self._is_plan_due(cluster, load, now_ms):
+            if silent := sorted(cluster.brokers.targets - load.disks.keys()):
                 return Actions(obstacle=f"broker {silent[0]} does not describe its log directories")
-            pinned = self._moved_at_ms.keys() | {partition for partition, state in view.states.items() if not _is_healthy(state)}
-            disk_moves = plan_disks(load, pinned, only_full=True)[0][: self._policy.moves_max]
-            if not disk_moves and _needs_balancing(view, load):
-                self._waiting.extend(plan_balance(view.replicas, view.brokers, load, pinned=pinned, tolerance=GOAL))
-                self._balance_due_ms = now_ms + (1 if self._waiting else BACKOFF_INTERVALS) * self._policy.interval_ms
+            disk_moves = self._plan(cluster, load, now_ms)
         moves: list[Move] = []
-        while self._waiting and len(moves) + len(view.ongoing) < self._policy.moves_max:
+        while self._waiting and len(moves) + len(cluster.ongoing) < self._policy.moves_max:
             move = self._waiting.popleft()
-            state = view.states.get(move.partition)
+            state = cluster.states.get(move.partition)
             if state is not None and state.replicas == move.before and _is_healthy(state):
                 moves.append(move)
-        return Actions(moves=moves, disk_moves=disk_moves)
+        return Actions(moves=moves, disk_moves=disk_moves, obstacle=self._plan_obstacle)
+
+    def _is_plan_due(self, cluster: ClusterState, load: Load, now_ms: int) -> bool:
+        """A plan needs measurements from after the last move. A disk that has been relieved looks full until its files are deleted."""
+        if self._idle_since_ms is None or now_ms < self._balance_due_ms:
+            return False
+        delay_ms = self._policy.deletion_delay_ms + self._policy.interval_ms if _full_disk(cluster, load) else 0
+        return now_ms - self._idle_since_ms >= self._policy.interval_ms + delay_ms
+
+    def _plan(self, cluster: ClusterState, load: Load, now_ms: int) -> list[DiskMove]:
+        """Return moves between disks if they relieve a full one, or else queue the moves between brokers."""
+        self._plan_obstacle = None
+        unhealthy = {partition for partition, state in cluster.states.items() if not _is_healthy(state)}
+        if disk_moves := plan_disks(load, unhealthy | {partition for partition, _ in self._disk_moved_at_ms}, only_full=True)[0]:
+            return disk_moves[: self._policy.moves_max]
+        full_disk = _full_disk(cluster, load)
+        if full_disk or any(_imbalance(cluster, load)):
+            moves = plan_balance(cluster.replicas, cluster.brokers, load, pinned=unhealthy | self._moved_at_ms.keys(), tolerance=GOAL)
+            if _helps(cluster, load, moves):
+                self._waiting.extend(moves)
+            else:
+                self._balance_due_ms = now_ms + BACKOFF_INTERVALS * self._policy.interval_ms
+                self._plan_obstacle = full_disk and f"{full_disk}, and none of its replicas can move"
+        return []
 
 
 def _is_healthy(state: PartitionRegistration) -> bool:
     return state.leader != NO_LEADER and len(state.isr) == len(state.replicas) and not state.is_reassigning
 
 
-def _needs_balancing(view: _View, load: Load) -> bool:
-    placement = Placement(view.replicas, view.brokers, load, tolerance=TRIGGER)
-    if any(disk.is_full and not disk.is_cordoned for one in placement.targets for disk in load.disks[one]):
-        return True
+def _full_disk(cluster: ClusterState, load: Load) -> str | None:
+    """Describe a disk that needs relief, if there is one."""
+    for one in sorted(cluster.brokers.targets):
+        for disk in load.disks.get(one, ()):
+            if disk.is_full and not disk.is_cordoned:
+                return f"{disk.path} on broker {one} is over 90% full"
+    return None
+
+
+def _imbalance(cluster: ClusterState, load: Load, moves: Sequence[Move] = ()) -> tuple[float, float]:
+    """How far the brokers' bytes and replica counts are outside the `TRIGGER` tolerance after `moves`, in total."""
+    placement = Placement(cluster.replicas | {move.partition: move.after for move in moves}, cluster.brokers, load, tolerance=TRIGGER)
     counts, stored = placement.counts, placement.stored
-    is_uneven = any(counts.excess(total) and abs(total - counts.mean) > TRIGGER.ratio * counts.mean for total in counts.totals.values())
-    return is_uneven or any(map(stored.excess, stored.totals.values()))
+    slack = TRIGGER.ratio * counts.mean
+    uneven = sum(max(abs(total - counts.mean) - slack, 0) for total in counts.totals.values() if counts.excess(total))
+    return sum(map(stored.excess, stored.totals.values())), uneven
+
+
+def _helps(cluster: ClusterState, load: Load, moves: Sequence[Move]) -> bool:
+    """Whether the moves relieve a full disk or reduce the imbalance. Otherwise one that no plan can fix would start moves forever."""
+    full = [(one, disk) for one, disks in load.disks.items() for disk in disks if disk.is_full and not disk.is_cordoned]
+    if any(one in move.removed_ids and move.partition in disk.replicas for one, disk in full for move in moves):
+        return True
+    return bool(moves) and _imbalance(cluster, load, moves) < _imbalance(cluster, load)

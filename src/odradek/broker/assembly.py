@@ -325,7 +325,7 @@ class NodeRun:
             self._publisher.add(MissingStoreReporter())
         upkeep.begin_registered()
         self._serve(node, tasks, upkeep)
-        await self._metrics.open(node, self._server, upkeep, tasks)
+        await self._metrics.open(node, self._server, upkeep, tasks, self._control.balancing)
         report = self._report(foundation)
         login = dict if self._entrance is None else self._entrance.own_client_settings
         tables = KeeperProcess(self._settings, node.node_id, own_address(self._settings, foundation.ports), tasks, login)

@@ -19,13 +19,14 @@ if TYPE_CHECKING:
     from odradek.broker.access.audit import AuditTrail
     from odradek.broker.access.permissions import Access
     from odradek.broker.node import Node
+    from odradek.broker.quorum.balancing_driver import BalancingDriver
 
 
 @final
 class ControlTasks:
     """Every node runs the controller driver. A controller also registers itself, watches the brokers and runs unclean recovery."""
 
-    __slots__ = ("_audit", "_brokers", "_dialler", "_publisher", "_tasks")
+    __slots__ = ("_audit", "_brokers", "_dialler", "_publisher", "_tasks", "balancing")
 
     def __init__(self, publisher: MetadataPublisher, brokers: BrokerPeers, dialler: Dialler) -> None:
         self._publisher = publisher
@@ -33,6 +34,7 @@ class ControlTasks:
         self._dialler = dialler
         self._tasks: list[asyncio.Task[None]] = []
         self._audit: AuditTrail | None = None
+        self.balancing: BalancingDriver | None = None
 
     def begin(self, foundation: Foundation, tasks: Background) -> None:
         """Start the tasks, unless they are already running."""
@@ -61,8 +63,8 @@ class ControlTasks:
             # A node without self-balancing never imports the planner.
             from odradek.broker.quorum.balancing_driver import BalancingDriver
 
-            balancing = BalancingDriver(foundation.controller, self._brokers, node.settings, node.clock, node.pool)
-            self._tasks.append(tasks.keep(balancing.run, name="self-balancing"))
+            self.balancing = BalancingDriver(foundation.controller, self._brokers, node.settings, node.clock, node.pool)
+            self._tasks.append(tasks.keep(self.balancing.run, name="self-balancing"))
 
     def _begin_audit(self, node: Node, access: Access, tasks: Background) -> None:
         # A node without an audit log never imports these modules.

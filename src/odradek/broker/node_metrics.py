@@ -22,6 +22,7 @@ from odradek.net.turn import Turn
 if TYPE_CHECKING:
     from odradek.broker.metrics.endpoint import MetricsEndpoint
     from odradek.broker.metrics.text import Family
+    from odradek.broker.quorum.balancing_driver import BalancingDriver
 
 
 @final
@@ -55,7 +56,7 @@ class NodeMetrics:
         self._sources.append(at_hand(times.families))
         return times
 
-    async def open(self, node: Node, server: Server, upkeep: Upkeep, tasks: Background) -> None:
+    async def open(self, node: Node, server: Server, upkeep: Upkeep, tasks: Background, balancing: BalancingDriver | None) -> None:
         """Register the metrics sources and start serving."""
         if self._endpoint is None:
             return
@@ -77,6 +78,10 @@ class NodeMetrics:
             CleanerMetrics(upkeep.cleaner, node.clock).families,
             at_hand(ProcessMetrics(server.connections_by_listener, node.logs.directories).families),
         )
+        if balancing is not None:
+            from odradek.broker.metrics.self_balancing import self_balancing_families
+
+            self._sources.append(at_hand(lambda: self_balancing_families(balancing)))
         if node.tiered is not None:
             from odradek.broker.metrics.tiering import TieringMetrics
 

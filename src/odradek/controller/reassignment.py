@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from odradek.base.decision import Decision
 from odradek.base.error_codes import ErrorCode
+from odradek.base.identifiers import TopicPartition
 from odradek.controller.leadership import Leadership
 from odradek.controller.partition_change import Election
 from odradek.controller.refusal import RECORDS_PER_REQUEST_MAX, Refusal, too_many_records
@@ -54,6 +55,27 @@ def decide_alter_partition_reassignments(
     if len(records) > RECORDS_PER_REQUEST_MAX:
         raise too_many_records()
     return Decision(records=records, response=response)
+
+
+def redirect(
+    image: MetadataImage, leadership: Leadership, partition: TopicPartition, wanted: tuple[int, ...]
+) -> PartitionChangeRecord | Refusal | None:
+    """Give an ongoing reassignment other targets, as if it had been started with them. Only self-balancing does this.
+
+    AlterPartitionReassignments cannot: a replacement that adds no new broker keeps waiting for the old targets, and one that does counts
+    them as original replicas from then on. Cancelling first would delete what the remaining targets have copied.
+    """
+    complaint = assignment_complaint(image, wanted, None)
+    if complaint is not None:
+        return Refusal(ErrorCode.INVALID_REPLICA_ASSIGNMENT, complaint)
+    topic = image.topics.by_name[partition.topic]
+    state = topic.partitions[partition.partition]
+    original = set(state.replicas) - set(state.adding_replicas)
+    change = leadership.change_of(topic, partition.partition)
+    change.target_adding = tuple(sorted(set(wanted) - original))
+    change.target_removing = tuple(sorted(original.union(state.isr) - set(wanted)))
+    change.target_replicas = wanted + change.target_removing
+    return change.build()
 
 
 def _decide(

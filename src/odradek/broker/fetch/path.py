@@ -307,7 +307,7 @@ class FetchPath(FramePath):
                 if result.partition is not None:
                     result.partition.note_fetch(result.size, is_follower=is_follower)
                     if is_follower and throttle is not None:
-                        throttle.on_copied(result.partition, result.size)
+                        throttle.on_copied(result.partition, result.size, int(parameters.replica_id))
                 continue
             if result.error == ErrorCode.KAFKA_STORAGE_ERROR and version < STORAGE_ERROR_VERSION_MIN:
                 result.error = ErrorCode.NOT_LEADER_OR_FOLLOWER

@@ -8,8 +8,10 @@ from __future__ import annotations
 
 import asyncio
 import logging
+from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from concurrent.futures import Executor
+from functools import partial
 from typing import Final, cast, final
 
 from odradek.balancer.load import NO_LOAD, Disk, Load, measured_load
@@ -22,7 +24,10 @@ from odradek.base.identifiers import TopicPartition
 from odradek.broker.quorum.broker_peers import BrokerPeers
 from odradek.broker.quorum.controller_driver import ControllerDriver
 from odradek.config.broker import own_settings
+from odradek.config.broker.log_settings import LOG_SEGMENT_DELETE_DELAY_MS
 from odradek.config.settings import Settings
+from odradek.controller.reassignment import redirect
+from odradek.controller.refusal import Refusal
 from odradek.metadata.image import MetadataImage
 from odradek.protocol.messages import alter_partition_reassignments as reassignments
 from odradek.protocol.messages import alter_replica_log_dirs as log_dirs
@@ -52,27 +57,39 @@ class BalancingDriver:
             broker_timeout_ms=settings[own_settings.SELF_BALANCING_BROKER_TIMEOUT_MS],
             moves_max=settings[own_settings.SELF_BALANCING_MAX_MOVES],
             down_percentage_max=settings[own_settings.SELF_BALANCING_MAX_DOWN_PERCENTAGE],
+            deletion_delay_ms=settings[LOG_SEGMENT_DELETE_DELAY_MS],
         )
         self._load = NO_LOAD
         self._measured_at_ms: int | None = None
         self._has_disk_moves = False
-        self._obstacle: str | None = None
+        self._down: Sequence[int] = ()
         self._started: list[TopicPartition] = []
+        self._planned_count = 0
+        self.obstacle: str | None = None
+        # The actions since this node started, by kind.
+        self.counts = Counter(dict.fromkeys(("move", "disk_move", "redirect", "cancel", "rejected"), 0))
+
+    @property
+    def pending_count(self) -> int:
+        """The moves between brokers that are running or planned."""
+        return len(self._started) + self._planned_count
 
     async def run(self) -> None:
         """Balance until cancelled."""
         while True:
             if self._driver.is_active:
                 await self._run_term(self._driver.raft.node.epoch)
+                self.obstacle, self._down, self._started, self._planned_count, self._measured_at_ms = None, (), [], 0, None
             await asyncio.sleep(POLL_MS / 1_000)
 
     async def _run_term(self, epoch: int) -> None:
         balancer = SelfBalancer(self._policy)
-        self._obstacle = None
         while self._is_active_in(epoch):
             await self._measure_when_due()
             image, started_ms = self._driver.controller.image, self._clock.monotonic_ms()
-            actions = await asyncio.get_running_loop().run_in_executor(self._pool, balancer.decide, image, self._load, started_ms)
+            decide = partial(balancer.decide, image, self._load, started_ms, has_disk_moves=self._has_disk_moves)
+            actions = await asyncio.get_running_loop().run_in_executor(self._pool, decide)
+            self._planned_count = balancer.planned_count
             rest_ms = min(REST_FACTOR * (self._clock.monotonic_ms() - started_ms), self._policy.interval_ms)
             if not self._is_active_in(epoch):
                 return
@@ -99,14 +116,19 @@ class BalancingDriver:
                 self._started = [one for one in self._started if one not in finished]
                 elected = [TopicPartitions(topic, [one.partition for one in found]) for topic, found in _by_topic(finished).items()]
                 await self._driver.decide(ElectLeadersRequest(topic_partitions=elected), 2)
+                if not self.pending_count:
+                    log.info("self-balancing has no more moves in progress")
             if finished or self._clock.monotonic_ms() >= deadline_ms:
                 return
 
     async def _act(self, actions: Actions, planned_on: MetadataImage) -> list[TopicPartition]:
         """Submit the actions, and return the partitions whose moves were not started."""
-        if actions.obstacle is not None and actions.obstacle != self._obstacle:
-            log.warning("self-balancing is waiting", extra={"reason": actions.obstacle})
-        self._obstacle = actions.obstacle
+        self._report(actions)
+        for move in actions.redirected:
+            if await self._driver.wait_until_writable():
+                self._redirect(move, planned_on)
+        # The request below must be decided against the image that its moves are checked against.
+        await self._driver.wait_until_writable()
         image = self._driver.controller.image
         moves = [move for move in actions.moves if _is_current(move, planned_on, image)]
         cancelled = [move for move in actions.cancelled if _is_current(Move(move.partition, (), ()), planned_on, image)]
@@ -115,13 +137,41 @@ class BalancingDriver:
             if move.partition in accepted:
                 log.info("self-balancing moves a partition", extra=_fields(move, self._load))
                 self._started.append(move.partition)
+                self.counts["move"] += 1
         for move in cancelled:
             if move.partition in accepted:
                 log.info("self-balancing cancelled a reassignment", extra=_fields(move, self._load))
-        # A disk's usage is misleading while a replica is being copied to it.
-        for disk_move in () if self._has_disk_moves else actions.disk_moves:
+                self.counts["cancel"] += 1
+        for disk_move in actions.disk_moves:
             await self._move_between_disks(disk_move)
         return [move.partition for move in actions.moves if move.partition not in accepted]
+
+    def _report(self, actions: Actions) -> None:
+        if actions.obstacle is not None and actions.obstacle != self.obstacle:
+            log.warning("self-balancing is waiting", extra={"reason": actions.obstacle})
+        elif actions.obstacle is None and self.obstacle is not None:
+            log.info("self-balancing is no longer waiting")
+        for broker_id in actions.down:
+            if broker_id not in self._down:
+                fields = {"broker": broker_id, "timeout_ms": self._policy.broker_timeout_ms}
+                log.info("self-balancing will rebuild the replicas of a broker unless it returns", extra=fields)
+        self.obstacle, self._down = actions.obstacle, actions.down
+
+    def _redirect(self, move: Move, planned_on: MetadataImage) -> None:
+        controller = self._driver.controller
+        if not _is_current(move, planned_on, controller.image):
+            return
+        outcome = redirect(controller.image, controller.leadership, move.partition, move.after)
+        if isinstance(outcome, Refusal):
+            self._on_failure(move.partition, outcome.message or outcome.code.name)
+        elif outcome is not None:
+            self._driver.write([outcome])
+            self.counts["redirect"] += 1
+            log.info("self-balancing redirected a reassignment", extra=_fields(move, self._load))
+
+    def _on_failure(self, partition: TopicPartition, reason: str) -> None:
+        self.counts["rejected"] += 1
+        log.warning("self-balancing cannot move a partition", extra={"partition": str(partition), "reason": reason})
 
     async def _reassign(self, targets: Mapping[TopicPartition, Sequence[int] | None]) -> set[TopicPartition]:
         if not targets:
@@ -138,7 +188,7 @@ class BalancingDriver:
                 if one.error_code == ErrorCode.NONE:
                     accepted.add(partition)
                 else:
-                    _log_failure(partition, one.error_message or ErrorCode(one.error_code).name)
+                    self._on_failure(partition, one.error_message or ErrorCode(one.error_code).name)
         return accepted
 
     async def _move_between_disks(self, move: DiskMove) -> None:
@@ -149,12 +199,13 @@ class BalancingDriver:
                 move.broker_id, type(request), lambda _: request, log_dirs.AlterReplicaLogDirsResponse, REQUEST_TIMEOUT_S
             )
         except (OSError, ProtocolViolation) as error:
-            _log_failure(move.partition, str(error) or type(error).__name__)
+            self._on_failure(move.partition, str(error) or type(error).__name__)
             return
         if code := next((one.error_code for result in response.results for one in result.partitions), ErrorCode.NONE):
-            _log_failure(move.partition, ErrorCode(code).name)
+            self._on_failure(move.partition, ErrorCode(code).name)
             return
         self._has_disk_moves = True
+        self.counts["disk_move"] += 1
         fields = {"partition": str(move.partition), "broker": move.broker_id, "directory": move.target, "reason": move.reason}
         log.info("self-balancing moves a replica to another disk", extra=fields)
 
@@ -216,7 +267,3 @@ def _fields(move: Move, load: Load) -> dict[str, object]:
         "bytes": load.sizes.get(move.partition, 0),
         "reason": move.reason,
     }
-
-
-def _log_failure(partition: TopicPartition, reason: str) -> None:
-    log.warning("self-balancing cannot move a partition", extra={"partition": str(partition), "reason": reason})

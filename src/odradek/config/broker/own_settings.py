@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from odradek.config.broker.quorum_addresses import QuorumVoters
-from odradek.config.declaration import boolean, integer, listing, optional_string, string
+from odradek.config.declaration import boolean, integer, listing, long, optional_string, string
 from odradek.config.setting import Setting
 
 LEADER_IMBALANCE_PER_BROKER_PERCENTAGE = integer(
@@ -36,7 +36,7 @@ UNCLEAN_RECOVERY_TIMEOUT_MS = integer(
 SELF_BALANCING_ENABLE = boolean(
     "odradek.self.balancing.enable",
     False,
-    "Whether the active controller moves replicas to new brokers, off lost brokers and off nearly full disks. Set it on every controller.",
+    "Whether the active controller moves replicas to new brokers, off lost brokers and off nearly full disks. Set it on every node.",
 )
 
 SELF_BALANCING_INTERVAL_MS = integer(
@@ -67,6 +67,14 @@ SELF_BALANCING_MAX_DOWN_PERCENTAGE = integer(
     "Self-balancing starts no move while more than this percentage of the brokers is down.",
     minimum=0,
     maximum=100,
+)
+
+SELF_BALANCING_THROTTLE_BYTES_PER_SECOND = long(
+    "odradek.self.balancing.throttle.bytes.per.second",
+    50 << 20,
+    "The maximum bytes per second that a broker sends, and that it receives, for the new replicas of reassignments that have no throttle "
+    "of their own; -1 is no limit. It applies on brokers that have this setting or odradek.self.balancing.enable.",
+    minimum=-1,
 )
 
 AUTOMATIC_REPLICATION_SETTINGS = listing(
