@@ -44,6 +44,7 @@ AT_THE_START = {
     "odradek.broker.metrics.replicas",
     "odradek.broker.metrics.request_times",
     "odradek.broker.metrics.text",
+    "odradek.broker.metrics.self_balancing",
     "odradek.broker.metrics.share_groups",
     "odradek.broker.metrics.streams_groups",
     "odradek.broker.metrics.tiering",
