@@ -23,6 +23,7 @@ SLICE = 4
 @pytest.fixture(autouse=True)
 def small_slices(monkeypatch):
     monkeypatch.setattr(controller_driver, "SLICE_RECORDS_MAX", SLICE)
+    monkeypatch.setattr(controller_driver, "REPLAY_RECORDS_MAX", SLICE)
 
 
 def creation(name, partitions_count):
@@ -134,7 +135,7 @@ def test_event_loop_runs_while_the_metadata_is_loaded(snapshot_bytes):
             loading, turns_count = asyncio.ensure_future(node.driver._load()), 0
             while not loading.done():
                 turns_count += 1
-                await asyncio.sleep(0)
+                await asyncio.sleep(0.001)
             assert turns_count >= 10
             assert node.publisher.image.topics == before.topics
 

@@ -33,7 +33,7 @@ from odradek.base.clock import Clock
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import RequestRefused
 from odradek.base.quick_dataclass import dataclass
-from odradek.broker.quorum.decision_gate import DecisionGate
+from odradek.broker.quorum.decision_gate import DecisionGate, serve_others
 from odradek.broker.quorum.election_slices import elect_in_slices
 from odradek.broker.quorum.metadata_flush import SHORTAGE_RETRY_S
 from odradek.broker.quorum.metadata_publisher import MetadataPublisher
@@ -73,8 +73,10 @@ OTHERS_SIGNAL_S = 0.1
 STAGED_MAX = 10_000
 # Periodic work fences one broker or elects 1,000 leaders at a time. As in Kafka, it continues after this pause while it finds work.
 MORE_WORK_PAUSE_MS = 10
-# The most records that are written or replayed before the event loop runs again. Kafka's batches have the same limit.
+# The most records in a batch of a decision that need not be atomic, as in Kafka.
 SLICE_RECORDS_MAX = 10_000
+# Replaying the log or a snapshot pauses after this many records.
+REPLAY_RECORDS_MAX = 3_000
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -321,11 +323,11 @@ class ControllerDriver:
                 return
             if self._replay_slice(publishes=True):
                 break
-            await asyncio.sleep(0)
+            await serve_others()
         self._write_snapshot_when_due()
 
     def _replay_slice(self, *, publishes: bool) -> bool:
-        """Replay about `SLICE_RECORDS_MAX` committed records, and return whether there are no more.
+        """Replay about `REPLAY_RECORDS_MAX` committed records, and return whether there are no more.
 
         Each call reads the log again, because its uncommitted tail may have been replaced since the previous one.
         """
@@ -333,7 +335,7 @@ class ControllerDriver:
         for batch in self._raft.log.read(self._followed_offset):
             if batch.next_offset > self._raft.high_watermark:
                 break
-            if count >= SLICE_RECORDS_MAX:
+            if count >= REPLAY_RECORDS_MAX:
                 return False
             count += len(batch.values)
             self._followed_offset = batch.next_offset
@@ -546,7 +548,7 @@ class ControllerDriver:
         while start == (self._raft.installed_count, metadata_log.start_offset):
             if self._replay_slice(publishes=False):
                 return True
-            await asyncio.sleep(0)
+            await serve_others()
         return False
 
     async def _load_snapshot(self) -> int:
@@ -556,10 +558,10 @@ class ControllerDriver:
             return self._raft.log.start_offset
         (end_offset, epoch), snapshot = loaded
         replay = SnapshotReplay(MetadataDelta(EMPTY_IMAGE))
-        for first in range(0, len(snapshot.values), SLICE_RECORDS_MAX):
+        for first in range(0, len(snapshot.values), REPLAY_RECORDS_MAX):
             if first > 0:
-                await asyncio.sleep(0)
-            replay.feed(snapshot.values[first : first + SLICE_RECORDS_MAX])
+                await serve_others()
+            replay.feed(snapshot.values[first : first + REPLAY_RECORDS_MAX])
         self._controller.load_snapshot(replay.delta.apply(end_offset - 1, epoch, snapshot.last_contained_log_timestamp_ms))
         return end_offset
 

@@ -13,7 +13,12 @@ from odradek.protocol.message import Message
 
 # A decision that takes this long is followed by a pause, in which the node reads its sockets.
 SLOW_MS: Final = 25
-PAUSE_S: Final = 0.005
+PAUSE_S: Final = 0.003
+
+
+async def serve_others() -> None:
+    """Pause between two slices of long work. A bare yield would not do, because a Raft request takes several turns of the event loop."""
+    await asyncio.sleep(PAUSE_S)
 
 
 @final

@@ -15,6 +15,7 @@ from odradek.base.clock import Clock
 from odradek.base.errors import ProtocolViolation
 from odradek.broker.quorum.broker_peers import BrokerPeers
 from odradek.broker.quorum.controller_driver import ControllerDriver
+from odradek.broker.quorum.decision_gate import serve_others
 from odradek.metadata.delta import MetadataDelta
 from odradek.metadata.image import MetadataImage
 from odradek.metadata.partition_registration import NO_LEADER
@@ -132,7 +133,7 @@ class RecoveryDriver:
         overdue: dict[str, list[int]] = {}
         for number, keys in enumerate(slices):
             if number > 0:
-                await asyncio.sleep(0)
+                await serve_others()
             if not await self._driver.wait_until_writable():
                 return
             now_ms = self._clock.monotonic_ms()
