@@ -302,9 +302,13 @@ class RaftDriver:
             self._arm()
 
     def _decide(self, event: Event) -> None:
+        knew_committed_end = self._node.knows_committed_end
         effects = self._node.step(event, self._clock.monotonic_ms())
         self._cuts.note(effects)
         self._effects += effects
+        if not knew_committed_end and self._node.knows_committed_end and self._high_watermark == self._node.committed_offset:
+            # No commit will announce this: an installed snapshot already ends at the leader's high watermark.
+            self.on_change()
 
     def _on_outcome(self, outcome: ResponseReceived | RequestFailed) -> None:
         self._take(outcome)
