@@ -1,12 +1,17 @@
 """Controller work that spans several batches or several rounds."""
 
+import random
+
 from odradek.controller import periodic_elections
+from odradek.controller.partition_change import Election, PartitionChange, PartitionChangeRules, plain_shrink
 from odradek.controller.periodic_elections import ElectionTimes
+from odradek.metadata.feature_levels import METADATA_VERSION_LATEST, METADATA_VERSION_MINIMUM
+from odradek.metadata.partition_registration import PartitionRegistration
 from odradek.protocol.internal_records.metadata import PartitionChangeRecord
 from odradek.protocol.messages.broker_heartbeat import BrokerHeartbeatRequest
 from odradek.protocol.messages.create_topics import CreatableReplicaAssignment, CreatableTopic, CreatableTopicConfig, CreateTopicsRequest
 from odradek.protocol.messages.delete_topics import DeleteTopicsRequest
-from tests.controller.a_cluster import Cluster
+from tests.controller.a_cluster import Cluster, directory_of
 
 
 def create(cluster, name, count, **configs):
@@ -53,6 +58,42 @@ def test_preferred_elections_scan_once_and_skip_what_has_changed_since(monkeypat
 
     assert [record.partition_id for _ in range(3) for record in cluster.stand_still(10)] == [5, 6, 7]
     assert len(scans) == 1
+
+
+def test_shortcut_for_a_shrinking_isr_agrees_with_the_full_rules():
+    rng, taken_count = random.Random(1), 0
+    for _ in range(5_000):
+        replicas = tuple(rng.sample(range(5), rng.randint(1, 5)))
+        removed, online = rng.choice(replicas), {(broker, directory_of(broker)) for broker in replicas if rng.random() < 0.7}
+        rare = ("removing_replicas", "adding_replicas", "eligible_leader_replicas", "last_known_elr")
+        state = PartitionRegistration(
+            replicas=replicas,
+            directories=tuple(map(directory_of, replicas)),
+            isr=tuple(rng.sample(replicas, rng.randint(len(replicas) // 2, len(replicas)))),
+            leader=rng.choice((-1, *replicas)),
+            leader_epoch=0,
+            partition_epoch=0,
+            leader_recovery_state=int(rng.random() < 0.1),
+            **{name: (rng.choice(replicas),) for name in rare if rng.random() < 0.1},
+        )
+        rules = PartitionChangeRules(
+            metadata_version=rng.choice((METADATA_VERSION_MINIMUM, METADATA_VERSION_LATEST, METADATA_VERSION_LATEST)),
+            is_elr_enabled=rng.random() < 0.5,
+            is_acceptable_leader=lambda *replica, online=online: replica in online,
+            directory_for=directory_of,
+            unclean_shutdown_broker=rng.choice((None, removed)),
+            compares_logs=True,
+        )
+        minimum, election, topic_id = rng.randint(1, 3), rng.choice((Election.ONLINE, Election.UNCLEAN)), directory_of(9)
+        change = PartitionChange(topic_id, 0, state, rules, min_insync_replicas=minimum, election=election)
+        change.target_isr = tuple(broker for broker in state.isr if broker != removed)
+
+        shrink = plain_shrink(state, removed, rules, minimum)
+
+        if shrink is not None:
+            taken_count += 1
+            assert PartitionChangeRecord(0, topic_id, *shrink) == change.build(), state
+    assert taken_count > 300
 
 
 def test_deleting_a_large_topic_takes_one_record():

@@ -2,6 +2,7 @@
 
 import random
 import tracemalloc
+from itertools import product
 
 import pytest
 
@@ -154,8 +155,15 @@ def test_snapshot_is_written_as_the_generated_codec_writes_it(metadata_version):
     assert list(encode_metadata_records(image.records(), metadata_version)) == expected
 
 
-def test_equal_changes_of_different_topics_keep_their_ids():
-    records = [PartitionChangeRecord(index, Uuid(bytes([index]) * 16), isr=[[1], [], None][index % 3]) for index in range(6)]
-    values = list(encode_metadata_records(records, METADATA_VERSION_LATEST))
+@pytest.mark.parametrize("metadata_version", [DIRECTORY_IDS_SINCE - 1, DIRECTORY_IDS_SINCE, METADATA_VERSION_LATEST])
+def test_changes_are_written_as_the_generated_codec_writes_them(metadata_version):
+    has_elr = metadata_version == METADATA_VERSION_LATEST
+    changes = 2 * list(product([None, [], [1, 70_000], list(range(40))], [-2, -1, 0, 300], [None, [3] if has_elr else None]))
+    records = [
+        PartitionChangeRecord(index, Uuid(bytes([index]) * 16), isr, leader, last_known_elr=last_known)
+        for index, (isr, leader, last_known) in enumerate(changes)
+    ]
+    values = list(encode_metadata_records(records, metadata_version))
 
-    assert [decode_metadata_record(value) for value in values] == decode_metadata_records(values) == records
+    assert values == [encode_metadata_record(record, metadata_version) for record in records]
+    assert decode_metadata_records(values) == records

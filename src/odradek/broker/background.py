@@ -86,6 +86,7 @@ CALLBACKS: Final[Mapping[str, Failure]] = {
     "broker.replicas.large_writes.tell": Failure(AGAIN, "a thread's write becomes visible with the next write to that log"),
     "broker.quorum.controller_driver._follow_quorum": Failure(AGAIN, "nothing: the call sets an event"),
     "broker.quorum.controller_driver._wait_for_work": Failure(AGAIN, "nothing: the call sets an event"),
+    "broker.quorum.decision_gate.on_decided": Failure(AGAIN, "nothing: the call sets an event"),
     "broker.quorum.snapshot_writer._remove": Failure(AGAIN, "old metadata is deleted with the next snapshot"),
     "broker.quorum.snapshot_writer.write_when_due": Failure(AGAIN, "the next snapshot is due as if this one had been written"),
     "broker.assembly._until": Failure(RAISED, "the node does not start"),

@@ -7,12 +7,13 @@ the image. Brokers change rarely, and an index would have to be held in memory a
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Iterator
+from functools import cache
 from operator import attrgetter
 from typing import Any, Final
 
 from odradek.base.identifiers import MIGRATING_DIRECTORY, UNASSIGNED_DIRECTORY, Uuid
 from odradek.base.quick_tuple import NamedTuple
-from odradek.controller.partition_change import Election, PartitionChange, PartitionChangeRules
+from odradek.controller.partition_change import Election, PartitionChange, PartitionChangeRules, plain_shrink
 from odradek.controller.placement import directory_for_new_replica
 from odradek.controller.topic_defaults import TopicDefaults
 from odradek.metadata.cluster import SWITCH_OFF, SWITCH_ON, BrokerRegistration
@@ -37,6 +38,18 @@ class PlacedPartition(NamedTuple):
     topic: TopicImage
     partition_index: int
     registration: PartitionRegistration
+
+
+# A `PlacedPartition` as a plain tuple, which is several times cheaper to create.
+_Placed = tuple[TopicImage, int, PartitionRegistration]
+
+
+class _TopicGroup(NamedTuple):
+    """Topics with equal settings. `changes` maps a partition state to the record fields after the topic id, or to () for no record."""
+
+    min_in_sync: int
+    election: Election
+    changes: dict[object, tuple[Any, ...]]
 
 
 class Leadership:
@@ -177,76 +190,76 @@ class Leadership:
     ) -> list[MetadataRecord]:
         assert len({added, removed, unclean} - {None}) == 1, "a change concerns one broker"
         rules = self._rules(removed=removed, added=added, unclean=unclean)
-
-        def worked_out(partition: PlacedPartition) -> tuple[Any, ...]:
-            """Return the fields of the partition's change record after its index and topic id, or () if it needs no record."""
-            topic, index, registration = partition
-            lost_replica = removed if is_lost is not None and is_lost(registration) else None
-            if lost_replica is None and not _is_affected(registration, removed, added, unclean):
-                return ()
-            min_in_sync, election = self._min_in_sync(topic), self.election_of(topic)
-            change = PartitionChange(topic.id, index, registration, rules, min_insync_replicas=min_in_sync, election=election)
-            change.target_isr = tuple(broker for broker in registration.isr if broker not in (removed, unclean))
-            change.lost_replica = lost_replica
-            record = change.build()
-            return () if record is None else change_of(record)[1:]
-
-        records: list[MetadataRecord] = []
-        # A broker's partitions have far fewer states than there are partitions, so each change is computed once.
-        changes_by_settings: dict[object, dict[object, tuple[Any, ...]]] = {}
-        settings_topic: TopicImage | None = None
         if removed is None:
             candidates = self._leaderless_on(added)
         else:
             candidates = self._in_sync_on(removed) if unclean is None and is_lost is None else self._partitions_of(removed)
-        for partition in candidates:
-            topic, index, registration = partition
-            if only is not None and not only(partition):
+        records: list[MetadataRecord] = []
+        # Most topics have the same configs and replication factor, and therefore share their settings and results.
+        groups: dict[object, _TopicGroup] = {}
+        last_topic: TopicImage | None = None
+        for topic, index, registration in candidates:
+            if only is not None and not only(PlacedPartition(topic, index, registration)):
                 continue
-            if topic is not settings_topic:
-                settings_topic = topic
-                settings = (len(topic.partitions[0].replicas), *self._image.configs.of_topic(topic.name).items())
-                changes = changes_by_settings.setdefault(settings, {})
-            key = _state_of(registration)
-            fields = changes.get(key)
+            if topic is not last_topic:
+                last_topic, key = topic, (len(topic.partitions[0].replicas), *self._image.configs.of_topic(topic.name).items())
+                group = groups.get(key) or groups.setdefault(key, _TopicGroup(self._min_in_sync(topic), self.election_of(topic), {}))
+            lost_replica = removed if is_lost is not None and is_lost(registration) else None
+            shrink = None if removed is None or lost_replica is not None else plain_shrink(registration, removed, rules, group.min_in_sync)
+            if shrink is not None:
+                records.append(PartitionChangeRecord(index, topic.id, *shrink))
+                continue
+            if lost_replica is None and not _is_affected(registration, removed, added, unclean):
+                continue
+            state = _state_of(registration)
+            fields = group.changes.get(state)
             if fields is None:
-                fields = changes[key] = worked_out(partition)
+                change = PartitionChange(
+                    topic.id, index, registration, rules, min_insync_replicas=group.min_in_sync, election=group.election
+                )
+                change.target_isr = tuple(broker for broker in registration.isr if broker not in (removed, unclean))
+                change.lost_replica = lost_replica
+                record = change.build()
+                fields = group.changes[state] = () if record is None else change_of(record)[1:]
             if fields:
                 records.append(PartitionChangeRecord(index, topic.id, *fields))
         return records
 
-    def _leaderless_on(self, broker_id: int | None) -> list[PlacedPartition]:
+    def _leaderless_on(self, broker_id: int | None) -> list[_Placed]:
         """Return the leaderless partitions that have the broker as a replica."""
         return [
-            PlacedPartition(topic, index, state)
+            (topic, index, state)
             for topic in self._image.topics.by_id.values()
             for index, state in topic.partitions.items()
             if state.leader == NO_LEADER and broker_id in state.replicas
         ]
 
-    def _in_sync_on(self, broker_id: int) -> list[PlacedPartition]:
+    def _in_sync_on(self, broker_id: int) -> list[_Placed]:
         """Return the partitions that have the broker in their ISR."""
         return [
-            PlacedPartition(topic, index, state)
+            (topic, index, state)
             for topic in self._image.topics.by_id.values()
             for index, state in topic.partitions.items()
             if broker_id in state.isr
         ]
 
-    def _partitions_of(self, broker_id: int) -> list[PlacedPartition]:
+    def _partitions_of(self, broker_id: int) -> list[_Placed]:
         """Return the partitions that have the broker as a replica, an ISR member or an ELR member."""
         return [
-            PlacedPartition(topic, index, state)
+            (topic, index, state)
             for topic in self._image.topics.by_id.values()
             for index, state in topic.partitions.items()
             if broker_id in state.replicas or broker_id in state.isr or broker_id in state.eligible_leader_replicas
         ]
 
     def _rules(self, *, removed: int | None = None, added: int | None = None, unclean: int | None = None) -> PartitionChangeRules:
+        def is_acceptable(broker: int, directory: Uuid) -> bool:
+            return self._is_acceptable(broker, directory, added, (removed, unclean))
+
         return PartitionChangeRules(
             metadata_version=self._image.features.metadata_version_or_minimum,
             is_elr_enabled=self._is_elr_enabled,
-            is_acceptable_leader=lambda broker, directory: self._is_acceptable(broker, directory, added, (removed, unclean)),
+            is_acceptable_leader=is_acceptable if (removed, added) == (None, None) else cache(is_acceptable),
             directory_for=lambda broker: directory_for_new_replica(self._image.cluster, broker),
             unclean_shutdown_broker=unclean,
             compares_logs=True,

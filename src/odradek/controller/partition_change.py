@@ -247,6 +247,31 @@ class PartitionChange:
             self._record.adding_replicas = list(self.target_adding)
 
 
+def plain_shrink(
+    registration: PartitionRegistration, removed: int, rules: PartitionChangeRules, min_insync_replicas: int
+) -> tuple[list[int], int] | None:
+    """Return the record's ISR and leader for a healthy partition that loses `removed` from its ISR and stays healthy, or else None.
+
+    This is a shortcut for nearly all partitions of a fenced broker. `PartitionChange` gives the same result, and a test compares them.
+    """
+    isr = [broker for broker in registration.isr if broker != removed]
+    if (
+        not min_insync_replicas <= len(isr) < len(registration.isr)
+        or registration.removing_replicas
+        or registration.adding_replicas
+        or registration.eligible_leader_replicas
+        or registration.last_known_elr
+        or registration.leader_recovery_state == RECOVERING
+        or rules.metadata_version < LEADER_EPOCH_BUMP_ON_SHRINK_UNTIL
+    ):
+        return None
+    replicas, leader = registration.replicas, registration.leader
+    for broker in (leader, *replicas):
+        if broker in isr and broker in replicas and rules.is_acceptable_leader(broker, registration.directories[replicas.index(broker)]):
+            return isr, LEADER_UNCHANGED if broker == leader else broker
+    return None
+
+
 def _says_nothing(record: PartitionChangeRecord) -> bool:
     return (
         record.isr is None

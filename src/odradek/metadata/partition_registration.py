@@ -63,10 +63,13 @@ class PartitionRegistration:
         """The registration after `change`."""
         replicas = self.replicas if change.replicas is None else tuple(change.replicas)
         is_leader_named = change.leader != LEADER_UNCHANGED
-        directories = change.directories
+        if change.directories is not None:
+            directories = _directories_of(replicas, change.directories)
+        else:
+            directories = self.directories if replicas == self.replicas else _directories_after(self, replicas)
         return PartitionRegistration(
             replicas=replicas,
-            directories=_directories_after(self, replicas) if directories is None else _directories_of(replicas, directories),
+            directories=directories,
             isr=self.isr if change.isr is None else tuple(change.isr),
             leader=change.leader if is_leader_named else self.leader,
             leader_epoch=self.leader_epoch + 1 if is_leader_named else self.leader_epoch,
@@ -150,7 +153,5 @@ def _directories_of(replicas: Sequence[int], directories: Sequence[Uuid]) -> tup
 
 
 def _directories_after(before: PartitionRegistration, replicas: tuple[int, ...]) -> tuple[Uuid, ...]:
-    if replicas == before.replicas:
-        return before.directories
     directory_by_broker = dict(zip(before.replicas, before.directories, strict=True))
     return tuple(directory_by_broker.get(replica, UNASSIGNED_DIRECTORY) for replica in replicas)

@@ -7,12 +7,14 @@ Fields that the version lacks are dropped where the cluster cannot know them yet
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
+from inspect import signature
+from operator import attrgetter
 from struct import Struct
 from typing import Final
 
 from odradek.base.errors import CorruptRecords, ProtocolViolation
 from odradek.metadata.feature_levels import record_version
-from odradek.metadata.partition_registration import change_of, state_of
+from odradek.metadata.partition_registration import LEADER_UNCHANGED, change_of, state_of
 from odradek.protocol.internal_records import metadata as records
 from odradek.protocol.message import Message
 from odradek.wire.varint import read_unsigned_varint, write_unsigned_varint
@@ -64,6 +66,11 @@ _PARTITION_PREFIXES: Final = tuple(
 _PARTITION_ID_BEGIN: Final = 3
 _TOPIC_ID_END: Final = 23
 _IDS: Final = Struct(">i16s")
+# By ISR size: the prefix, the ids, the number of tags, and then the ISR's tag, size, compact length and members.
+_ISR_CHANGES: Final = tuple(Struct(f">3si16sBBBB{count}i") for count in range(8))
+_LEADER: Final = Struct(">BBi")
+_after_leader: Final = attrgetter(*list(signature(records.PartitionChangeRecord).parameters)[4:])
+_UNCHANGED_AFTER_LEADER: Final = _after_leader(records.PartitionChangeRecord())
 # The most encodings that are kept for reuse.
 _KNOWN_MAX: Final = 10_000
 
@@ -86,7 +93,11 @@ def encode_metadata_record(record: MetadataRecord, metadata_version: int) -> byt
 def encode_metadata_records(written: Iterable[MetadataRecord], metadata_version: int) -> Iterator[bytes]:
     """Encode several records. Records that differ only in the partition id and the topic id are encoded once."""
     known: dict[tuple[object, ...], tuple[bytes, bytes]] = {}
+    change_prefix = bytes([FRAME_VERSION, records.PartitionChangeRecord.API_KEY, record_version("PartitionChangeRecord", metadata_version)])
     for record in written:
+        if isinstance(record, records.PartitionChangeRecord) and (plain := _encode_isr_change(record, change_prefix)) is not None:
+            yield plain
+            continue
         if not isinstance(record, (records.PartitionRecord, records.PartitionChangeRecord)):
             yield encode_metadata_record(record, metadata_version)
             continue
@@ -99,6 +110,19 @@ def encode_metadata_records(written: Iterable[MetadataRecord], metadata_version:
             value = encode_metadata_record(record, metadata_version)
             parts = known[key] = (value[:_PARTITION_ID_BEGIN], value[_TOPIC_ID_END:])
         yield parts[0] + _IDS.pack(record.partition_id, record.topic_id) + parts[1]
+
+
+def _encode_isr_change(record: records.PartitionChangeRecord, prefix: bytes) -> bytes | None:
+    """Encode the most frequent change: a new ISR (tag 0) and possibly a new leader (tag 1). Returns None for any other."""
+    isr = record.isr
+    if isr is None or len(isr) >= len(_ISR_CHANGES) or _after_leader(record) != _UNCHANGED_AFTER_LEADER:
+        return None
+    has_leader = record.leader != LEADER_UNCHANGED
+    count = len(isr)
+    value = _ISR_CHANGES[count].pack(
+        prefix, record.partition_id, record.topic_id, 2 if has_leader else 1, 0, 1 + 4 * count, count + 1, *isr
+    )
+    return value + _LEADER.pack(1, 4, record.leader) if has_leader else value
 
 
 def decode_metadata_records(values: Iterable[bytes]) -> list[MetadataRecord]:

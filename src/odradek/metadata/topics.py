@@ -100,7 +100,7 @@ class TopicDelta:
 
     def _shared(self, registration: PartitionRegistration) -> PartitionRegistration:
         """Reuse the previous partition's registration if it is equal, as most are, to save memory."""
-        if self._last == registration:
+        if self._last is not None and self._last == registration:
             return self._last
         self._last = registration
         return registration
