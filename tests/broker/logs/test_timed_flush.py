@@ -89,7 +89,8 @@ def test_setting_that_is_changed_while_the_node_runs_acts_within_a_second() -> N
         node.append("orders", b"x")
         await asyncio.sleep(10)
         assert unflushed(node) == 1
-        node.partition("orders").configure(LogConfiguration(flush_ms=50))
+        node.default_log_configuration = LogConfiguration(flush_ms=50)
+        node.partitions.configure_all(node.image)
         await asyncio.sleep((FLUSH_LOOK_MAX_MS + 50) / 1000)
         assert unflushed(node) == 0
 
@@ -103,7 +104,8 @@ def test_what_was_there_before_anybody_appended_is_made_durable_too() -> None:
         node.append("orders", b"x")
         await asyncio.sleep(10)
         assert unflushed(node) == 1
-        node.partition("orders").configure(LogConfiguration(flush_messages=1))
+        node.default_log_configuration = LogConfiguration(flush_messages=1)
+        node.partitions.configure_all(node.image)
         await asyncio.sleep((FLUSH_LOOK_MAX_MS + 50) / 1000)
         assert unflushed(node) == 0
 

@@ -132,6 +132,18 @@ class SimulatedLock:
         if not self._mount.is_ended:
             self._mount.volume.locked.discard(self._path)
 
+    def coverable(self, directories: Sequence[str]) -> set[str]:
+        """Each log directory counts as a file system."""
+        return {path for path in directories if path.startswith(f"{posixpath.dirname(self._path)}/")}
+
+    def sync_all(self) -> None:
+        """Sync the files one by one, so that a fault or a power loss can come between any two."""
+        paths = [posixpath.dirname(self._path)]
+        for path in paths:
+            self._mount.fsync(path)
+            if self._mount.is_directory(path):
+                paths += [f"{path}/{name}" for name in sorted(self._mount.list_names(path))]
+
 
 class SimulatedFileSystem:
     """One process's view of a disk."""

@@ -1,6 +1,7 @@
 """Closes the node's logs in threads at shutdown. Each log needs several fsyncs, and a disk can serve many of them concurrently.
 
-Unchanged logs barely wait for the disk, so they are closed first, in one thread, where more would only contend. The others use
+If a directory has many changed logs, one sync of its file system replaces all their fsyncs where the system supports that. Synced and
+unchanged logs barely wait for the disk, so they are closed first, in one thread, where more would only contend. The others use
 `num.recovery.threads.per.data.dir` threads per directory, as in Kafka, but at least enough to keep the disk busy. Nothing else uses the
 logs at this point, and no log touches another log's state.
 """
@@ -20,6 +21,8 @@ from odradek.storage.log.log import Log
 THREADS_PER_DIRECTORY_MIN = 8
 # The number of logs that a thread closes per task.
 LOGS_PER_PORTION = 16
+# Syncing a file system also waits for the writes of other programs, so it is used only where it saves several hundred fsyncs.
+SYNCED_TOGETHER_MIN = 100
 
 Portion = tuple[LogDirectory, Sequence[Log]]
 
@@ -33,13 +36,19 @@ async def close_logs(logs: LogDirectories, pool: Executor, *, threads_per_direct
             await loop.run_in_executor(pool, logs.close_some, *portions.popleft())
 
     resting: deque[Portion] = deque()
-    by_directory: list[deque[Portion]] = []
-    for directory, held in logs.begin_closing():
-        resting.append((directory, [log for log in held if log.is_at_rest]))
-        others = [log for log in held if not log.is_at_rest]
-        by_directory.append(
-            deque((directory, others[first : first + LOGS_PER_PORTION]) for first in range(0, len(others), LOGS_PER_PORTION))
-        )
+
+    async def portions_of(directory: LogDirectory, held: Sequence[Log]) -> deque[Portion]:
+        changed: list[Log] = []
+        unchanged: list[Log] = []
+        for log in held:
+            (unchanged if log.is_at_rest else changed).append(log)
+        resting.append((directory, unchanged))
+        if len(changed) >= SYNCED_TOGETHER_MIN and await loop.run_in_executor(pool, logs.sync_together, directory, changed):
+            resting.append((directory, changed))
+            return deque()
+        return deque((directory, changed[first : first + LOGS_PER_PORTION]) for first in range(0, len(changed), LOGS_PER_PORTION))
+
+    by_directory = await asyncio.gather(*(portions_of(directory, held) for directory, held in logs.begin_closing()))
     await work(resting)
     await asyncio.gather(*(work(portions) for portions in by_directory for _ in range(min(threads_per_directory, len(portions)))))
     await loop.run_in_executor(pool, logs.end_closing, broker_epoch)

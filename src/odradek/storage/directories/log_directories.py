@@ -59,6 +59,7 @@ class LogDirectories:
         "_is_in_use",
         "_listeners",
         "_logs",
+        "_may_have_unflushed",
         "_open_files",
         "_rng",
         "_unopened",
@@ -90,6 +91,8 @@ class LogDirectories:
         self._logs: dict[TopicPartition, Log] = {}
         self._directory_of: dict[TopicPartition, LogDirectory] = {}
         self._is_in_use = False
+        # False while no log has an unflushed rolled segment, which spares an idle node the scan of its logs.
+        self._may_have_unflushed = False
         # The closed-log entries for the next start, by directory.
         self._closed: dict[str, list[bytes]] = {}
         self._unopened = UnopenedLogs()
@@ -221,6 +224,7 @@ class LogDirectories:
 
     def _adopt(self, directory: LogDirectory, held: Log) -> None:
         held.settle_in(self._open_files, self._rng, self.deletions)
+        self._may_have_unflushed = True
         self._logs[held.topic_partition] = held
         self._directory_of[held.topic_partition] = directory
         directory.logs_count += 1
@@ -379,7 +383,14 @@ class LogDirectories:
 
     def logs_to_flush(self) -> list[Log]:
         """The logs that have rolled a segment which is not durable yet (`Log.begin_flush(log.segments.active.base_offset)`)."""
-        return [held for held in self._logs.values() if held.has_unflushed_segments and not held.is_offline]
+        if not self._may_have_unflushed:
+            return []
+        unflushed = [held for held in self._logs.values() if held.has_unflushed_segments]
+        self._may_have_unflushed = bool(unflushed)
+        return [held for held in unflushed if not held.is_offline]
+
+    def _note_new_segment(self) -> None:
+        self._may_have_unflushed = True
 
     def _write_did_not_fit(self, directory: LogDirectory, error: OSError, accept_again: Callable[[], None]) -> bool:
         self.directories.note_shortage(directory, error)
@@ -408,6 +419,25 @@ class LogDirectories:
         self.on_directory_failure = _ignore
         self.on_shortage = _never_refuse
         return [(directory, self.logs_in(directory)) for directory in self.directories.online()]
+
+    def sync_together(self, directory: LogDirectory, logs: Sequence[Log]) -> bool:
+        """Before `close_some`: make these logs durable with one sync of their file system, so that closing them needs no fsync.
+
+        Returns False, and does nothing, if the system cannot do that. After a failure, the next start recovers the whole directory.
+        """
+        try:
+            if len(directory.coverable([held.directory for held in logs])) < len(logs):
+                return False
+            for held in logs:
+                held.write_for_close()
+            directory.sync_all()
+        except (OSError, StorageFailure) as error:
+            directory.is_in_order = False
+            log.error("log could not be closed", extra={"directory": directory.path, "reason": str(error)})
+            return True
+        for held in logs:
+            held.note_all_durable()
+        return True
 
     def close_some(self, directory: LogDirectory, logs: Sequence[Log]) -> None:
         """Close these logs of `directory`. Stop at the first failure, which makes the next start recover the whole directory."""
@@ -530,9 +560,11 @@ class LogDirectories:
             on_shortage=partial(self._write_did_not_fit, directory),
             on_room=directory.note_write,
             on_flushed_cut=self._write_points_in_logs,
+            on_new_segment=self._note_new_segment,
         )
 
     def _write_points_in_logs(self) -> None:
+        self._may_have_unflushed = True
         self.checkpoints.write(Checkpoint.RECOVERY_POINTS)
         self.checkpoints.write(Checkpoint.FIRST_DIRTY_OFFSETS)
 

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import logging
 import threading
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from operator import itemgetter
 
 from odradek.base.errors import StartRefused
@@ -148,6 +148,18 @@ class LogDirectory:
     def release(self) -> None:
         """Release the directory lock."""
         self._lock.release()
+
+    def coverable(self, directories: Sequence[str]) -> set[str]:
+        """Those of the logs' `directories` that `sync_all` makes durable."""
+        return self._lock.coverable(directories)
+
+    def sync_all(self) -> None:
+        """Make the directory's whole file system durable.
+
+        Raises:
+            OSError: a write to the file system has failed since this directory was opened.
+        """
+        self._lock.sync_all()
 
     def mark_clean(self, broker_epoch: int) -> None:
         """Write the clean shutdown marker. Everything in the directory must be closed and durable."""

@@ -20,6 +20,7 @@ from collections.abc import Callable, Sequence
 from stat import S_ISDIR
 from typing import Final, Protocol, TypeVar, final
 
+from odradek.storage.files import bulk_sync
 from odradek.storage.files.descriptors import DescriptorReserve
 
 Outcome = TypeVar("Outcome")
@@ -67,6 +68,14 @@ class FileLock(Protocol):
     """An inter-process lock on a directory, held until it is released or the process exits."""
 
     def release(self) -> None: ...
+
+    def coverable(self, directories: Sequence[str]) -> set[str]:
+        """Those of `directories` whose files `sync_all` makes durable. Empty if the system has no such operation."""
+        ...
+
+    def sync_all(self) -> None:
+        """Make the lock's whole file system durable. Raises OSError if any write to it has failed since the lock was taken."""
+        ...
 
 
 class FileSystem(Protocol):
@@ -283,6 +292,17 @@ class RealLock:
         if self._descriptor is not None:
             os.close(self._descriptor)
             self._descriptor = None
+
+    def coverable(self, directories: Sequence[str]) -> set[str]:
+        if self._descriptor is None or not bulk_sync.can_sync(self._descriptor):
+            return set()
+        # A log's directory can be a symbolic link to another file system.
+        device = os.fstat(self._descriptor).st_dev
+        return {path for path in directories if (status := _status(path)) is not None and status.st_dev == device}
+
+    def sync_all(self) -> None:
+        assert self._descriptor is not None
+        bulk_sync.sync_file_system(self._descriptor)
 
 
 def _status(path: str) -> os.stat_result | None:

@@ -65,6 +65,12 @@ class MemoryLock:
     def release(self) -> None:
         self._locked.discard(self._path)
 
+    def coverable(self, directories: Sequence[str]) -> set[str]:
+        return set()
+
+    def sync_all(self) -> None:
+        return
+
 
 def _no_time() -> int:
     return 0

@@ -133,6 +133,24 @@ class LogFlusher:
         cause = None if failure is None else failure.__cause__
         self._writer.fail(cause if isinstance(cause, OSError) else OSError("the log could not be flushed to disk"))
 
+    def write_unflushed(self) -> None:
+        """Write the index entries and epochs that a flush would write, without syncing anything."""
+        tail = self._writer.tail
+        if tail.recovery_point < tail.log_end_offset:
+            for segment in self._segments.between(int(tail.recovery_point), int(tail.log_end_offset)):
+                segment.write_indexes()
+                self._writer.names_version += segment.transaction_index.take_new_name()
+        self._leader_epochs.write_changes()
+
+    def note_all_durable(self) -> None:
+        """Record that the whole file system was synced after `write_unflushed`, and that nothing was written in between."""
+        writer = self._writer
+        writer.durable_names_version = writer.names_version
+        writer.paths_to_sync = ()
+        writer.tail.recovery_point = max(writer.tail.recovery_point, writer.tail.log_end_offset)
+        self._durable_removals_count = self.removals_count
+        self._leader_epochs.durable_version = self._leader_epochs.version
+
     def sync_leftovers(self) -> None:
         """Sync the side files that were written after their batches were already durable, which no flush covers."""
         writer = self._writer

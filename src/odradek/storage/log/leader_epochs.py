@@ -136,8 +136,15 @@ class LeaderEpochs:
 
         Opening the log drops those epochs anyway, and replacing the file would cost an fsync.
         """
-        if self._written and _with_records(self._written, log_end_offset) == _with_records(self._entries, log_end_offset):
+        if self._can_spare_file(log_end_offset):
             self._entries = self._written
+
+    def is_settled(self, log_end_offset: int) -> bool:
+        """Whether closing the log neither writes nor syncs the file."""
+        return self.version == self.durable_version and (self._is_written() or self._can_spare_file(log_end_offset))
+
+    def _can_spare_file(self, log_end_offset: int) -> bool:
+        return bool(self._written) and _with_records(self._written, log_end_offset) == _with_records(self._entries, log_end_offset)
 
     def truncate_from_start(self, start_offset: int) -> None:
         """Remove the epochs that end before `start_offset`. The epoch that contains it now starts there."""

@@ -45,6 +45,7 @@ class DiskListener:
     on_shortage: Callable[[OSError, Callable[[], None]], bool] = _refuse_nothing_more
     on_room: Callable[[], None] = _nothing
     on_flushed_cut: Callable[[], None] = _nothing
+    on_new_segment: Callable[[], None] = _nothing
 
 
 @dataclass(slots=True)
@@ -70,6 +71,7 @@ class LogLocation:
         for handle in segment.handles():
             handle.unlink()
         segment.log.file(create=True)
+        self.disk.on_new_segment()
         return segment
 
     def existing_segment(self, base_offset: int, size: int, configuration: LogConfiguration, *, has_transaction_index: bool) -> Segment:

@@ -420,7 +420,7 @@ class Log(ReadableLog):
     @property
     def is_at_rest(self) -> bool:
         """Whether the log and its file names are durable and unchanged, so that closing it barely waits for the disk."""
-        return not self.tail.is_ready and not self._writer.has_new_names
+        return not self.tail.is_ready and not self._writer.has_new_names and self.leader_epochs.is_settled(self.log_end_offset)
 
     @property
     def is_flush_due(self) -> bool:
@@ -439,6 +439,33 @@ class Log(ReadableLog):
         if snapshot is not None and self.producers.entries:
             # An empty snapshot need not be durable.
             self._writer.names_version += 1
+
+    def write_for_close(self) -> None:
+        """Write everything that `close` would write, but sync nothing.
+
+        The caller then syncs the whole file system and calls `note_all_durable` and `close`. If the sync fails, it must call neither.
+
+        Raises:
+            StorageFailure: the disk failed, or the log is offline.
+        """
+        self.finish_cut()
+        if self.is_offline:
+            raise StorageFailure(f"the log of {self.topic_partition} is offline")
+        self.tail.write_staged()
+        try:
+            self._writer.cut_torn_tail()
+            self.leader_epochs.spare_file(self.log_end_offset)
+            self.take_producer_snapshot(sync=False)
+            for segment in self.segments:
+                segment.leave()
+            self._flusher.write_unflushed()
+            self.release_files()
+        except OSError as error:
+            raise self._writer.write_failed(error) from error
+
+    def note_all_durable(self) -> None:
+        """Record that the file system was synced after `write_for_close`."""
+        self._flusher.note_all_durable()
 
     def close(self) -> None:
         """Write a producer snapshot and the last index entries, make everything durable, and close the files.
