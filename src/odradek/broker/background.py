@@ -58,6 +58,7 @@ TASKS: Final[Mapping[str, Failure]] = {
     "start of a tiered replica": Failure(GIVEN_UP, "nothing: the replica's next fetch restarts it"),
     "in-sync replicas": Failure(AGAIN, "the ISR shrinks or expands a second later"),
     "directory assignments": Failure(AGAIN, "the controller learns a replica's directory a second later"),
+    "deferred logs": Failure(AGAIN, "one new partition has no log until its next change, and the others get theirs a second later"),
     "log housekeeping": Failure(AGAIN, "retention, flushes and checkpoints come a second later"),
     "log cleaner": Failure(AGAIN, "compaction starts a second later"),
     "compaction of a log": Failure(GIVEN_UP, "one log is compacted later"),

@@ -23,6 +23,7 @@ from odradek.broker.quorum.controller_registration import ControllerRegistration
 from odradek.broker.quorum.metadata_publisher import MetadataPublisher
 from odradek.broker.quorum.producer_ids import ProducerIdSource
 from odradek.broker.quorum.voters import known_addresses
+from odradek.broker.replicas.deferred_logs import DeferredLogs
 from odradek.broker.replicas.directory_assignments import DirectoryAssignments
 from odradek.broker.replicas.followers import FollowerWatch
 from odradek.broker.replicas.registry import PartitionRegistry
@@ -87,6 +88,7 @@ def lay_foundation(
         metadata=publisher,
         configuration=configuration,
         partitions=partitions,
+        deferred_logs=DeferredLogs(partitions),
         logs=logs,
         controller=link,
         quorum=controller.raft,

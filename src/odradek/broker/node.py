@@ -32,6 +32,7 @@ if TYPE_CHECKING:
     from odradek.broker.quorum.metadata_publisher import MetadataPublisher
     from odradek.broker.quorum.producer_ids import ProducerIdSource
     from odradek.broker.quorum.raft_driver import RaftDriver
+    from odradek.broker.replicas.deferred_logs import DeferredLogs
     from odradek.broker.replicas.registry import PartitionRegistry
     from odradek.broker.share.leaders import SharePartitionLeaders
     from odradek.broker.share_state.coordinator import ShareCoordinator
@@ -56,6 +57,7 @@ class Node:
     metadata: MetadataPublisher
     configuration: DynamicConfiguration
     partitions: PartitionRegistry
+    deferred_logs: DeferredLogs
     logs: LogDirectories
     controller: ControllerChannel
     quorum: RaftDriver

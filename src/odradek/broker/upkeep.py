@@ -82,6 +82,7 @@ class Upkeep:
         node.metadata.add(self.cleaner)
         housekeeping = LogHousekeeping(node.logs, node.partitions, node.configuration, node.clock, node.pool)
         self._running += [
+            self._tasks.keep(node.deferred_logs.run, name="deferred logs"),
             self._tasks.keep(housekeeping.run, name="log housekeeping"),
             self._tasks.keep(TimedFlush(node.partitions, self.group_commit, node.clock).run, name="timed flush"),
             self._tasks.keep(self.cleaner.run, name="log cleaner"),

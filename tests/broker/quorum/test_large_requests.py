@@ -30,7 +30,7 @@ def test_request_that_is_judged_as_a_whole_is_not_split(whole):
 
 
 def test_slices_count_partitions_and_keep_topics_whole():
-    assert [len(part) for part in slices_of(request_of(NAMES[:5], -1), 10)] == [2, 2, 1]
+    assert [len(part) for part in slices_of(request_of(NAMES[:5], -1), 20)] == [2, 2, 1]
     assert [len(part) for part in slices_of(request_of(NAMES[:2], 500), 1)] == [1, 1]
 
 
@@ -47,7 +47,7 @@ async def test_each_slice_is_published_separately_and_a_failure_affects_only_the
 
         response = await create_in_slices(request_of(NAMES), 1, send)
 
-        assert [len(names) for names in subscriber.topics if names] == [25, 25, 25, 25]
+        assert [len(names) for names in subscriber.topics if names] == [50, 50]
         assert [topic.name for topic in response.topics] == NAMES
         assert [topic.error_code for topic in response.topics] == [ErrorCode.NONE] * 100 + [ErrorCode.REQUEST_TIMED_OUT] * 20
 

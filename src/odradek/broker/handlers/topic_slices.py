@@ -1,6 +1,6 @@
 """Sends a large CreateTopics request to the controller in slices, one after the other.
 
-The controller decides a request, and each broker creates the logs of a commit, without serving anything else. Slices let other clients in
+The controller decides a request, and each broker applies a commit, without serving anything else. Slices let other clients in
 between. Topics succeed or fail individually in Kafka too, so clients need no change. A topic is never split.
 """
 
@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Final, cast
 from odradek.base.errors import RequestRefused
 from odradek.config.broker.node_settings import NUM_PARTITIONS
 from odradek.controller.refusal import RECORDS_PER_REQUEST_MAX
+from odradek.protocol import api_keys
 from odradek.protocol.message import Message
 from odradek.protocol.messages.create_topics import CreatableTopic, CreatableTopicResult, CreateTopicsRequest, CreateTopicsResponse
 
@@ -19,15 +20,22 @@ if TYPE_CHECKING:
     from odradek.broker.node import Node
     from odradek.broker.requests.context import RequestContext
 
-# Each partition takes about a millisecond, and each slice costs one commit of the metadata log.
-PARTITIONS_PER_SLICE_MAX: Final = 25
+# Each topic takes about 0.2 ms, and each slice costs one commit of the metadata log.
+PARTITIONS_PER_SLICE_MAX: Final = 50
 
 
 async def send_to_controller(node: Node, request: Message, context: RequestContext) -> Message:
-    """Return the controller's response to any forwarded request. Only CreateTopics is sliced."""
+    """Return the controller's response to any forwarded request. Only CreateTopics is sliced.
+
+    New partitions have their logs on this node when the response is sent.
+    """
     if isinstance(request, CreateTopicsRequest):
-        return await create_in_slices(request, node.settings[NUM_PARTITIONS], lambda part: node.controller.request(part, context))
-    return await node.controller.request(request, context)
+        response = await create_in_slices(request, node.settings[NUM_PARTITIONS], lambda part: node.controller.request(part, context))
+    else:
+        response = await node.controller.request(request, context)
+    if context.api_key in (api_keys.CREATE_TOPICS, api_keys.CREATE_PARTITIONS):
+        await node.deferred_logs.wait()
+    return response
 
 
 def slices_of(request: CreateTopicsRequest, default_partition_count: int) -> list[list[CreatableTopic]]:

@@ -5,13 +5,17 @@ along with their logs. A callback merges topic and broker settings, and the logs
 
 A partition whose directory cannot be read is tracked as offline: its clients get a storage error, and the other partitions are still served
 (`ReplicaManager.scala`, `HostedPartition`). A partition that could not be created for lack of disk space is offline too, and is retried.
+
+Creating a log takes about half a millisecond. If an image adds many partitions, most are deferred to later turns of the event loop, and
+their clients get NOT_LEADER_OR_FOLLOWER until then, as from an Apache Kafka broker that is still creating them.
 """
 
 from __future__ import annotations
 
 import logging
+from collections import deque
 from collections.abc import Callable, Iterable, Iterator
-from typing import Protocol, final
+from typing import Final, Protocol, final
 
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import StorageFailure
@@ -33,6 +37,7 @@ log = logging.getLogger("odradek.broker.partitions")
 
 # The placeholder ids that the metadata uses while a replica's directory is unknown.
 NO_DIRECTORIES = frozenset({UNASSIGNED_DIRECTORY, MIGRATING_DIRECTORY})
+LOGS_PER_TURN_MAX: Final = 16
 
 
 class LogStore(Protocol):
@@ -69,6 +74,8 @@ class PartitionRegistry:
         "_by_id",
         "_by_name",
         "_configuration_of",
+        "_creations_left",
+        "_deferred",
         "_follow_up",
         "_image",
         "_logs",
@@ -79,7 +86,10 @@ class PartitionRegistry:
         "_purgatory",
         "_waiting",
         "chosen_directories",
+        "configurations_count",
+        "on_deferred",
         "on_offline",
+        "undeferred_total",
     )
 
     def __init__(
@@ -113,6 +123,14 @@ class PartitionRegistry:
         self.chosen_directories: dict[tuple[str, int], Uuid] = {}
         # Called with the topic id and index of a partition whose log directory has failed.
         self.on_offline: Callable[[bytes, int], None] | None = None
+        # New partitions whose logs `create_deferred` will create, and how many it has handled so far. An entry may have become obsolete.
+        self._deferred: deque[tuple[str, int]] = deque()
+        self.undeferred_total = 0
+        self._creations_left = 0
+        # Called when a log is deferred. Without it, every log is created immediately.
+        self.on_deferred: Callable[[], None] | None = None
+        # Increases whenever a partition is added, removed or reconfigured.
+        self.configurations_count = 0
         self._image = EMPTY_IMAGE
         self._on_placement = on_placement
         self._follow_up = follow_up
@@ -153,6 +171,7 @@ class PartitionRegistry:
     def on_metadata_update(self, delta: MetadataDelta, image: MetadataImage) -> None:
         """Create, update and delete partitions to match `image`."""
         is_first, self._image = self._image is EMPTY_IMAGE, image
+        self._creations_left = LOGS_PER_TURN_MAX
         # Deletions come first, because the same delta may create a new topic with the same name.
         for topic_image in delta.topics.deleted_topics.values():
             for index in topic_image.partitions:
@@ -166,6 +185,25 @@ class PartitionRegistry:
             self.configure_topics((resource.name for resource in changed if resource.type == ResourceType.TOPIC), image)
 
     # The disk
+
+    @property
+    def deferred_count(self) -> int:
+        return len(self._deferred)
+
+    def create_deferred(self) -> None:
+        """Create the next few deferred logs, if the current metadata still assigns their partitions to this node."""
+        configurations: dict[str, LogConfiguration] = {}
+        for _ in range(min(LOGS_PER_TURN_MAX, len(self._deferred))):
+            name, index = self._deferred.popleft()
+            self.undeferred_total += 1
+            topic = self._image.topics.by_name.get(name)
+            registration = None if topic is None else topic.partitions.get(index)
+            if topic is None or registration is None or self._node_id not in registration.replicas:
+                continue
+            if self.get(name, index) is None and not self._logs.holds(TopicPartition(name, index)):
+                if name not in configurations:
+                    configurations[name] = self._configuration_of(name, self._image)
+                self._add(name, topic.id, index, registration, configurations[name], is_first=False)
 
     def open_waiting(self) -> None:
         """Retry creating the logs that failed for lack of disk space."""
@@ -200,6 +238,7 @@ class PartitionRegistry:
             if topic_image is None:
                 continue
             configuration = self._configuration_of(topic, image)
+            self.configurations_count += 1
             for index in topic_image.partitions:
                 partition = self.get(topic, index)
                 if partition is not None:
@@ -226,15 +265,41 @@ class PartitionRegistry:
                     self._note_offline(topic.name, index, "its log may be left from an earlier assignment and could not be renamed")
                     continue
             partition = self.get(topic.name, index)
-            if partition is None:
-                if configuration is None:
-                    configuration = self._configuration_of(topic.name, image)
-                if self._is_out_of_reach(topic, index, registration, is_first=is_first):
-                    self._note_offline(topic.name, index, "its log directory has failed")
-                    continue
-                partition = self._open(topic.name, topic.id, index, configuration, registration.directory_of(self._node_id))
             if partition is not None:
                 self._apply(partition, registration)
+            elif is_first or not self._defer(topic.name, index):
+                if configuration is None:
+                    configuration = self._configuration_of(topic.name, image)
+                self._add(topic.name, topic.id, index, registration, configuration, is_first=is_first)
+
+    def _defer(self, topic: str, index: int) -> bool:
+        """Defer a new log if this turn has created enough. Coordinators expect the logs of internal topics along with the image."""
+        on_deferred = self.on_deferred
+        if on_deferred is None or topic.startswith("__") or self._logs.holds(TopicPartition(topic, index)):
+            return False
+        if self._creations_left > 0:
+            self._creations_left -= 1
+            return False
+        self._deferred.append((topic, index))
+        on_deferred()
+        return True
+
+    def _add(
+        self,
+        topic: str,
+        topic_id: Uuid,
+        index: int,
+        registration: PartitionRegistration,
+        configuration: LogConfiguration,
+        *,
+        is_first: bool,
+    ) -> None:
+        if self._is_out_of_reach(topic, topic_id, index, registration, is_first=is_first):
+            self._note_offline(topic, index, "its log directory has failed")
+            return
+        partition = self._open(topic, topic_id, index, configuration, registration.directory_of(self._node_id))
+        if partition is not None:
+            self._apply(partition, registration)
 
     def _is_stale(self, topic: str, index: int, registration: PartitionRegistration, image: MetadataImage, *, is_first: bool) -> bool:
         """Whether a replica that is being added has a compacted log, and may have been removed earlier while this node was down.
@@ -256,13 +321,13 @@ class PartitionRegistry:
             return False
         return self._node_id not in registration.isr + registration.eligible_leader_replicas
 
-    def _is_out_of_reach(self, topic: TopicDelta, index: int, registration: PartitionRegistration, *, is_first: bool) -> bool:
+    def _is_out_of_reach(self, topic: str, topic_id: Uuid, index: int, registration: PartitionRegistration, *, is_first: bool) -> bool:
         """Whether the log is, or may be, in a failed directory. Recreating it elsewhere would lose its records."""
         if not self._logs.has_failed_directory:
             return False
-        held = self._logs.get(TopicPartition(topic.name, index))
+        held = self._logs.get(TopicPartition(topic, index))
         if held is not None:
-            return held.is_offline and held.topic_id == topic.id
+            return held.is_offline and held.topic_id == topic_id
         directory_id = registration.directory_of(self._node_id)
         if directory_id in NO_DIRECTORIES:
             # A partition created at run time has no log yet, but one that is seen at startup may have one.
@@ -303,6 +368,7 @@ class PartitionRegistry:
         if topic_id not in self._by_id:
             self._by_name[topic] = self._by_encoded_name[topic.encode()] = self._by_id[topic_id] = {}
         self._by_name[topic][index] = partition
+        self.configurations_count += 1
         return partition
 
     def _apply(self, partition: Partition, registration: PartitionRegistration) -> None:
@@ -371,6 +437,7 @@ class PartitionRegistry:
         partition = self.get(topic, index)
         if partition is not None:
             del self._by_name[topic][index]
+            self.configurations_count += 1
             if not self._by_name[topic]:
                 del self._by_name[topic], self._by_encoded_name[topic.encode()], self._by_id[partition.topic_id]
         return partition

@@ -1,0 +1,83 @@
+"""A change that adds many partitions creates their logs over several turns of the event loop."""
+
+import asyncio
+from itertools import pairwise
+
+from odradek.base.error_codes import ErrorCode
+from odradek.broker.replicas.deferred_logs import DeferredLogs
+from odradek.broker.replicas.registry import LOGS_PER_TURN_MAX
+from odradek.protocol.internal_records.metadata import PartitionChangeRecord
+from tests.broker.small_node import NODE_ID, SmallNode
+from tests.simulator.machine.virtual_loop import run_in_virtual_time
+
+COUNT = 5 * LOGS_PER_TURN_MAX
+LAST = COUNT - 1
+
+
+def with_deferred_logs(scenario):
+    node = SmallNode()
+    node.create_topic("first")
+
+    async def run():
+        deferred = DeferredLogs(node.partitions)
+        task = asyncio.ensure_future(deferred.run())
+        await asyncio.sleep(0)
+        await scenario(node, deferred, task)
+        task.cancel()
+
+    run_in_virtual_time(node.clock, run())
+
+
+def test_each_turn_creates_a_bounded_number_and_clients_of_the_others_retry():
+    async def scenario(node, deferred, _):
+        node.create_topic("wide", COUNT)
+        assert node.partitions.why_absent("wide", LAST, node.image) is ErrorCode.NOT_LEADER_OR_FOLLOWER
+        counts = [1, len(node.logs)]
+        waiting = asyncio.ensure_future(deferred.wait())
+        while not waiting.done():
+            await asyncio.sleep(0)
+            counts.append(len(node.logs))
+
+        assert max(after - before for before, after in pairwise(counts)) == LOGS_PER_TURN_MAX
+        assert all(node.partition("wide", index).is_leader for index in range(COUNT))
+
+    with_deferred_logs(scenario)
+
+
+def test_deferred_log_follows_the_metadata_of_its_own_turn():
+    async def scenario(node, deferred, _):
+        node.delete_topic(node.create_topic("deleted", COUNT))
+        topic_id = node.create_topic("wide", COUNT, replicas=(NODE_ID, 9))
+        node.replay(
+            PartitionChangeRecord(topic_id=topic_id, partition_id=LAST, leader=9, replicas=[9], isr=[9], directories=[topic_id]),
+            *(PartitionChangeRecord(topic_id=topic_id, partition_id=index, leader=9) for index in range(LAST)),
+        )
+        await deferred.wait()
+
+        assert {held.topic_partition.topic for held in node.logs} == {"first", "wide"}
+        assert node.partitions.get("wide", LAST) is None
+        assert {node.partition("wide", index).leader_id for index in range(LAST)} == {9}
+
+    with_deferred_logs(scenario)
+
+
+def test_logs_of_internal_topics_are_not_deferred():
+    async def scenario(node, *_):
+        node.create_topic("__consumer_offsets", COUNT)
+
+        assert node.partition("__consumer_offsets", LAST).is_leader
+
+    with_deferred_logs(scenario)
+
+
+def test_waiting_request_does_not_outlive_a_stopping_node():
+    async def scenario(node, deferred, task):
+        node.create_topic("wide", COUNT)
+        waiting = asyncio.ensure_future(deferred.wait())
+        await asyncio.sleep(0)
+        task.cancel()
+
+        await asyncio.wait_for(waiting, 1)
+        assert node.partitions.get("wide", LAST) is None
+
+    with_deferred_logs(scenario)
