@@ -56,8 +56,10 @@ def _grow(broker: Broker, name: str, partition_count: int) -> None:
         raise NotMeasurable(f"{name} did not grow to {partition_count} partitions: {response.results[0].error_message}")
 
 
-def create_topics(broker: Broker, names: list[str], partition_count: int, configs: Mapping[str, str] | None = None) -> None:
-    """All of them with one request.
+def create_topics(
+    broker: Broker, names: list[str], partition_count: int, configs: Mapping[str, str] | None = None, *, replication_factor: int = 1
+) -> None:
+    """Create the topics with one request. `broker.replicas`, if set, takes precedence over `replication_factor`.
 
     Raises:
         NotMeasurable: one was refused.
@@ -67,7 +69,7 @@ def create_topics(broker: Broker, names: list[str], partition_count: int, config
         assignments = [CreatableReplicaAssignment(index, list(broker.replicas)) for index in range(partition_count)]
         topics = [CreatableTopic(name, -1, -1, assignments, settings) for name in names]
     else:
-        topics = [CreatableTopic(name=name, num_partitions=partition_count, replication_factor=1, configs=settings) for name in names]
+        topics = [CreatableTopic(name, partition_count, replication_factor, configs=settings) for name in names]
     client = broker.client()
     try:
         response = client.request(CreateTopicsRequest(topics=topics, timeout_ms=60_000), CreateTopicsResponse, CREATE_VERSION)
