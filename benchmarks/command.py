@@ -76,7 +76,12 @@ def run_rows(
 
 
 def add_common_arguments(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("--against", default="kafka", metavar="kafka,HOST:PORT", help="what to compare with; none measures Odradek alone")
+    parser.add_argument(
+        "--against",
+        default="kafka",
+        metavar="LIST",
+        help="kafka, HOST:PORT, or the path of another odradek command; none for Odradek alone",
+    )
     parser.add_argument("--runs", type=int, default=RUNS_DEFAULT, help=f"how often each row is measured in turns; default: {RUNS_DEFAULT}")
     parser.add_argument("--quick", action="store_true", help="a quarter of the time and of the data, to try out; no figures to quote")
     parser.add_argument("--json", type=Path, metavar="FILE", help="write everything that was measured")
@@ -101,7 +106,7 @@ def report_of(rows: Sequence[Row], options: argparse.Namespace, compared: Compar
     pure = OdradekCandidate([str(command)], variables=INTERPRETED, pinned_to=processor, settings=SETTINGS)
     if options.interpreted:
         subject = pure
-    others = _others(options.against, compared.kafka, processor)
+    others = _others(options.against, compared, processor)
     directory = Path(tempfile.mkdtemp(prefix="odradek-benchmark-", dir=options.directory))
     effort = Effort(is_quick=options.quick, load_processor=LOAD_PROCESSOR if options.pin else None)
     sessions = [Session(subject, directory / "odradek", effort, {"pure": pure})]
@@ -139,10 +144,13 @@ def _odradek(options: argparse.Namespace) -> InstalledOdradek:
     return odradek
 
 
-def _others(text: str, kafka: Callable[[int | None], Candidate], processor: int | None) -> list[Candidate]:
+def _others(text: str, compared: Compared, processor: int | None) -> list[Candidate]:
     found: list[Candidate] = []
     for name in filter(None, (part.strip() for part in text.split(","))):
         if name == "none":
+            continue
+        if "/" in name and Path(name).is_file():
+            found.append(OdradekCandidate([name], name="Other Odradek", pinned_to=processor, settings=SETTINGS))
             continue
         if name != "kafka":
             found.append(candidate_at(name))
@@ -150,7 +158,7 @@ def _others(text: str, kafka: Callable[[int | None], Candidate], processor: int 
         if (reason := reference_kafka.missing_reason()) is not None:
             raise NotMeasurable(f"{reason}; --against none measures Odradek alone")
         reference_kafka.fetch()
-        found.append(kafka(processor))
+        found.append(compared.kafka(processor))
     return found
 
 
