@@ -9,7 +9,7 @@ from odradek.base.errors import RequestRefused
 from odradek.broker.handlers.topic_slices import create_in_slices, slices_of
 from odradek.broker.quorum.controller_driver import MORE_WORK_PAUSE_MS
 from odradek.protocol.messages.broker_heartbeat import BrokerHeartbeatRequest
-from odradek.protocol.messages.create_topics import CreatableTopic, CreateTopicsRequest
+from odradek.protocol.messages.create_topics import CreatableTopic, CreatableTopicConfig, CreateTopicsRequest, CreateTopicsResponse
 from tests.broker.quorum.test_controller_driver import Subscriber, formatted, in_a_loop, running
 from tests.controller.a_cluster import registration
 
@@ -50,6 +50,21 @@ async def test_each_slice_is_published_separately_and_a_failure_affects_only_the
         assert [len(names) for names in subscriber.topics if names] == [50, 50]
         assert [topic.name for topic in response.topics] == NAMES
         assert [topic.error_code for topic in response.topics] == [ErrorCode.NONE] * 100 + [ErrorCode.REQUEST_TIMED_OUT] * 20
+
+
+@in_a_loop
+async def test_sliced_response_reports_each_topics_own_configs():
+    request = request_of(NAMES)
+    for number, topic in enumerate(request.topics):
+        topic.configs = [CreatableTopicConfig("retention.ms", str(1_000 + number // 2))]
+    async with running(formatted()) as node:
+        response = await create_in_slices(request, 1, lambda part: node.driver.decide(part, 7))
+
+    encoded = bytearray()
+    response.encode(encoded, 7)
+    decoded, _ = CreateTopicsResponse.decode(bytes(encoded), 0, 7)
+    retentions = [config.value for topic in decoded.topics for config in topic.configs if config.name == "retention.ms"]
+    assert retentions == [topic.configs[0].value for topic in request.topics]
 
 
 @in_a_loop

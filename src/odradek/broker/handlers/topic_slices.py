@@ -7,14 +7,21 @@ between. Topics succeed or fail individually in Kafka too, so clients need no ch
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from typing import TYPE_CHECKING, Final, cast
+from functools import cache
+from typing import TYPE_CHECKING, Final, cast, final
 
 from odradek.base.errors import RequestRefused
 from odradek.config.broker.node_settings import NUM_PARTITIONS
 from odradek.controller.refusal import RECORDS_PER_REQUEST_MAX
 from odradek.protocol import api_keys
 from odradek.protocol.message import Message
-from odradek.protocol.messages.create_topics import CreatableTopic, CreatableTopicResult, CreateTopicsRequest, CreateTopicsResponse
+from odradek.protocol.messages.create_topics import (
+    CreatableTopic,
+    CreatableTopicConfigs,
+    CreatableTopicResult,
+    CreateTopicsRequest,
+    CreateTopicsResponse,
+)
 
 if TYPE_CHECKING:
     from odradek.broker.node import Node
@@ -22,6 +29,33 @@ if TYPE_CHECKING:
 
 # Each topic takes about 0.2 ms, and each slice costs one commit of the metadata log.
 PARTITIONS_PER_SLICE_MAX: Final = 50
+
+
+@final
+class _SharedConfig(CreatableTopicConfigs):
+    """A config of many topics in one response, which is encoded only once. A thousand topics have about 37,000 configs."""
+
+    def __init__(self, name: str, value: str | None, read_only: bool, config_source: int, is_sensitive: bool) -> None:
+        super().__init__(name, value, read_only, config_source, is_sensitive)
+        self._encoded = bytearray()
+
+    def encode(self, out: bytearray, version: int) -> None:
+        if not self._encoded:
+            super().encode(self._encoded, version)
+        out += self._encoded
+
+
+def _share_configs(results: list[CreatableTopicResult]) -> None:
+    shared = cache(_SharedConfig)
+    # A controller in this process gives one list to all topics with the same configs.
+    original: list[CreatableTopicConfigs] | None = None
+    replacement: list[CreatableTopicConfigs] = []
+    for result in results:
+        if result.configs:
+            if result.configs is not original:
+                original = result.configs
+                replacement = [shared(one.name, one.value, one.read_only, one.config_source, one.is_sensitive) for one in original]
+            result.configs = replacement
 
 
 async def send_to_controller(node: Node, request: Message, context: RequestContext) -> Message:
@@ -81,6 +115,7 @@ async def create_in_slices(
                 for topic in rest
             ]
             break
+        _share_configs(part.topics)
         response.topics += part.topics
         response.throttle_time_ms = max(response.throttle_time_ms, part.throttle_time_ms)
     return response
