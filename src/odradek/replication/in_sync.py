@@ -78,6 +78,13 @@ class InSyncReplicas:
         """Whether every replica is in the ISR and no proposal is pending, so that only a lagging follower can cause a change."""
         return self._proposal is None and len(self._in_sync) > len(self._followers)
 
+    def is_settled(self, log_end_offset: int) -> bool:
+        """Whether the ISR is complete and every follower is at the log end offset, so that `propose` would return None."""
+        for follower in self._followers.values():
+            if follower.end_offset != log_end_offset:
+                return False
+        return self.is_complete
+
     def on_registration(self, replicas: Iterable[int], in_sync: Iterable[int]) -> None:
         """Apply the committed replicas and ISR, which settles any pending proposal."""
         before, self._in_sync = self._in_sync, frozenset(in_sync)

@@ -40,6 +40,9 @@ log = logging.getLogger("odradek.broker.follower_fetchers")
 
 # A stopped or crashed leader is replaced within this time, so only longer outages are logged as a warning.
 UNREACHED_MS_MIN: Final = 2_000
+# A reconnect costs a full fetch, so a large session that changes often lets its parked request end instead. The minimum time between two
+# reconnects is this much for every 100 partitions.
+RECONNECT_MS_PER_100: Final = 50
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -140,6 +143,7 @@ class _Fetcher:
         self._is_connected = False
         # Whether the in-flight request lacks a followed partition.
         self._is_outdated = False
+        self._reconnect_from_ms = 0
         self._was_reached = True
         self._unreached_ms: int | None = None
         self._pause_ms = FIRST_DELAY_MS
@@ -157,6 +161,7 @@ class _Fetcher:
             return
         self._pause_ms = FIRST_DELAY_MS
         self._is_outdated = True
+        self._reconnect_from_ms = 0
         self._wake.set()
         if self._connecting is not None and not self._connecting.expired():
             self._connecting.reschedule(asyncio.get_running_loop().time())
@@ -200,6 +205,7 @@ class _Fetcher:
     async def _copy(self, connection: FrameConnection) -> None:
         """Fetch over `connection` until it closes, a request times out, or the in-flight request lacks a partition."""
         self._is_outdated = False
+        self._reconnect_from_ms = self._parts.clock.monotonic_ms() + self.session.followed_count // 100 * RECONNECT_MS_PER_100
         self.session.restart()
         self._ask(connection)
         while self._is_connected and self.session.is_needed:
@@ -211,7 +217,7 @@ class _Fetcher:
             if self._asked_ms is None:
                 self._is_outdated = False
                 self._ask(connection)
-            elif self._is_outdated and not self._copier.is_writing:
+            elif self._is_outdated and not self._copier.is_writing and self._parts.clock.monotonic_ms() >= self._reconnect_from_ms:
                 # Reconnect: the leader may park that request for `replica.fetch.wait.max.ms`, and reads no further request meanwhile.
                 return
 
@@ -270,6 +276,8 @@ class _Fetcher:
         """Wait for work. Returns True if the in-flight request has timed out."""
         now_ms = self._parts.clock.monotonic_ms()
         until_ms = self.session.due_ms() if self._asked_ms is None else self._asked_ms + int(self._parts.limits.response_timeout_ms)
+        if self._is_outdated and now_ms < self._reconnect_from_ms:
+            until_ms = min(until_ms, self._reconnect_from_ms)
         with suppress(TimeoutError):
             async with asyncio.timeout(max(0, until_ms - now_ms) / 1000):
                 await self._wake.wait()

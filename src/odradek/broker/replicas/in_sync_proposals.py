@@ -93,7 +93,8 @@ class InSyncProposals:
             checked = incomplete
             if self._wake.is_set() or now_ms >= next_scan_ms:
                 self._wake.clear()
-                checked = replicated = [partition for partition in self._partitions if partition.followers is not None]
+                replicated = self._partitions.leading_replicated()
+                checked = [partition for partition in replicated if partition.may_change_isr]
                 first = replicated[0].followers if replicated else None
                 next_scan_ms = now_ms + (1 if first is None else first.in_sync.lag_max_ms // SCANS_PER_LAG_TIME)
             proposals = [

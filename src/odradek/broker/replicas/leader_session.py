@@ -119,6 +119,10 @@ class LeaderSession:
         """Whether any partition is replicated from this leader."""
         return bool(self._followed)
 
+    @property
+    def followed_count(self) -> int:
+        return len(self._followed)
+
     def follow(self, topic_id: bytes, index: int) -> None:
         """Start following a partition, or follow it in a new leader epoch."""
         followed = self._followed.get((topic_id, index))

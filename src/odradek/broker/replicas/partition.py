@@ -261,6 +261,12 @@ class Partition:
     # In-sync replicas and the high watermark
 
     @property
+    def may_change_isr(self) -> bool:
+        """False if this node has no ISR change to propose, which is true of nearly all partitions and cheap to find out."""
+        followers = self.followers
+        return followers is not None and not followers.in_sync.is_settled(self.log.log_end_offset)
+
+    @property
     def is_end_known(self) -> bool:
         """False until a new leader's high watermark has reached the start of its epoch (KIP-207)."""
         return self.leader_epoch_start_offset <= self.log.high_watermark

@@ -158,6 +158,10 @@ class PartitionRegistry:
     def __len__(self) -> int:
         return sum(map(len, self._by_name.values()))
 
+    def leading_replicated(self) -> list[Partition]:
+        """The partitions that this node leads and that have followers."""
+        return [partition for partitions in self._by_name.values() for partition in partitions.values() if partition.followers is not None]
+
     def why_absent(self, topic: str, index: int, image: MetadataImage) -> ErrorCode:
         """Return the error code for a partition that `get` does not find."""
         if (topic, index) in self._offline:

@@ -271,6 +271,8 @@ class LogDirectories:
         return self._directory_of.get(partition)
 
     def logs_in(self, directory: LogDirectory) -> list[Log]:
+        if directory.logs_count == len(self._logs):
+            return list(self._logs.values())
         return [self._logs[partition] for partition, holder in self._directory_of.items() if holder is directory]
 
     def is_online(self, directory_id: Uuid) -> bool:
