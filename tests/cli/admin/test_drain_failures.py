@@ -45,7 +45,8 @@ def stop(cluster, node_id):
     until(lambda: Operator(cluster.nodes[1].inner_address)(lambda admin: admin.describe_cluster()).brokers[node_id].is_fenced)
 
 
-def test_drain_chooses_another_target_when_one_dies(monkeypatch, capsys):
+@pytest.mark.parametrize("words", [("drain", "3"), ("replace", "3", "2")])
+def test_drain_chooses_another_target_when_one_dies(monkeypatch, capsys, words):
     monkeypatch.setattr(replica_mover, "STALL_MS_MAX", 200, raising=False)
     move_replicas = execution.move_replicas
     with KafkaCluster(3) as cluster:
@@ -65,7 +66,7 @@ def test_drain_chooses_another_target_when_one_dies(monkeypatch, capsys):
 
         monkeypatch.setattr(execution, "move_replicas", lose_target)
 
-        assert operator.drain() == ExitCode.DONE
+        assert main(["broker", *words, "--yes", "-b", operator.bootstrap]) == ExitCode.DONE
         assert "a broker that 2 of the moves need is down; continuing with a new plan" in capsys.readouterr().err
         assert operator.replicas("orders") == [{1}, {1}]
 

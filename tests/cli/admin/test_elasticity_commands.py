@@ -16,6 +16,7 @@ from odradek.cli.problems import ExitCode
 from odradek.client.admin import replica_mover
 from odradek.client.admin.admin_client import AdminClient
 from odradek.client.admin.core.replica_calls import ReassignReplicas
+from odradek.client.admin.core.topic_calls import NewTopic
 from odradek.client.admin.replica_layout import replica_layout
 from odradek.client.producer.producer import Producer
 from odradek.config.resource_type import ResourceType
@@ -112,19 +113,7 @@ def test_commands_work_with_several_cordoned_brokers(operator, run):
         run("broker", "uncordon", "2", "3", "--yes")
 
 
-def test_drain_also_moves_a_partition_off_its_other_cordoned_broker(operator, run):
-    with KafkaCluster(4) as cluster:
-        operator.bootstrap, shared = cluster.nodes[1].inner_address, operator.bootstrap
-        operator.create("orders", [3, 4], [4, 1])
-        run("broker", "cordon", "3", "4", "--yes")
-
-        run("broker", "replace", "3", "2", "--yes")
-
-        assert operator.replicas("orders") == [{1, 2}, {1, 4}]
-    operator.bootstrap = shared
-
-
-def test_help_examples_run(tmp_path, monkeypatch, capsys):
+def test_help_examples_run_and_replace_leaves_other_cordoned_brokers(tmp_path, monkeypatch, capsys):
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path))
     with KafkaCluster(5) as cluster:
         operator = Operator(cluster.nodes[1].inner_address)
@@ -133,6 +122,12 @@ def test_help_examples_run(tmp_path, monkeypatch, capsys):
             for example in COMMANDS["broker"].verbs[verb].examples:
                 assert main([*shlex.split(example)[1:], "-b", operator.bootstrap]) == ExitCode.DONE, (example, capsys.readouterr().err)
         assert operator.replicas("orders") == [{4, 1}, {4, 5}]
+
+        for words in (("cordon", "4", "5"), ("replace", "5", "2")):
+            assert main(["broker", *words, "--yes", "-b", operator.bootstrap]) == ExitCode.DONE, capsys.readouterr().err
+        untouched, moved = operator.replicas("orders")
+        assert untouched == {4, 1}
+        assert moved in ({2, 1}, {2, 3})
 
 
 @pytest.mark.parametrize("is_registered", [False, True])
@@ -217,6 +212,14 @@ def test_moves_are_listed_and_cancelled(cluster, operator, run):
     try:
         operator(lambda admin: admin.reassign_replicas({TopicPartition("orders", 0): [1, 3]})).all()
         until(lambda: rows(run("cluster", "moves", "list", "-o", "json")))
+
+        # Repeating a command resumes the move, although the controller would now reject it.
+        run("broker", "cordon", "1", "--yes")
+        until(lambda: operator(lambda admin: admin.create_topics({"t": NewTopic(assignments=[[1]])}, is_dry_run=True)).refused)
+        (ongoing,) = operator(replica_layout).ongoing
+        resumed = operator(lambda admin: replica_mover.start_moves(admin, {ongoing.partition: ongoing}))
+        run("broker", "uncordon", "1", "--yes")
+        assert resumed == {}
 
         assert "waits for broker 3" in run("cluster", "moves", "list", "orders").out
         assert "would be cancelled" in run("cluster", "moves", "cancel", "--dry-run").out

@@ -1,6 +1,6 @@
 """Several log directories, of Apache Kafka and of a node of ours: where partitions go, what cordoning does, what is reported.
 
-Left out are assignments that a client makes itself: 4.3.1 takes them also where everything is cordoned, later ones do not (KAFKA-20832).
+Manual assignments are not compared: 4.3.1 accepts them on a cordoned broker, while later versions and Odradek reject them (KAFKA-20832).
 """
 
 from __future__ import annotations
