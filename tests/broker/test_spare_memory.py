@@ -11,7 +11,7 @@ from contextlib import contextmanager
 
 import pytest
 
-from odradek.broker.spare_memory import BUFFER_BYTES_MIN, CONNECTIONS_GONE_MIN, OPENED_PARTITIONS_MIN, SpareMemory
+from odradek.broker.spare_memory import BUFFER_BYTES_MIN, CONNECTIONS_GONE_MIN, OPENED_PARTITIONS_MIN, SpareMemory, SurvivorFreezer
 from odradek.net.listener import _plain_host
 from odradek.protocol.messages.create_topics import CreatableTopic, CreateTopicsRequest, CreateTopicsResponse
 from odradek.protocol.messages.fetch import FetchRequest, FetchResponse
@@ -122,3 +122,15 @@ def test_connections_waiting_fetches_and_changes_of_metadata_are_freed_without_a
         staying.close()
 
     assert not names & MANY
+
+
+def test_only_the_survivors_of_a_long_full_collection_are_frozen() -> None:
+    now_s, frozen_at = 0.0, []
+    freezer = SurvivorFreezer(lambda: now_s, lambda: frozen_at.append(now_s))
+
+    for generation, ended_s in ((1, 5.0), (2, 5.01), (2, 6.0)):
+        freezer("start", {"generation": generation})
+        now_s = ended_s
+        freezer("stop", {"generation": generation})
+
+    assert frozen_at == [6.0]

@@ -18,6 +18,8 @@ from odradek.broker.background import report_failed_callback
 from odradek.broker.logs.opener import ProgressListener
 from odradek.broker.metrics.address import MetricsAddress
 from odradek.broker.ready_report import ReadyReport
+from odradek.broker.spare_memory import SurvivorFreezer
+from odradek.config.broker.roles import is_broker
 from odradek.config.settings import Settings
 from odradek.storage.files.closing import LargeFileCloser
 from odradek.storage.files.descriptors import DescriptorReserve, raise_descriptor_limit
@@ -74,6 +76,9 @@ async def _serve(
     stop = asyncio.Event()
     # Nearly all objects created during startup stay alive, so garbage collections would only rescan them.
     gc.disable()
+    freezer = SurvivorFreezer()
+    if not is_broker(settings):
+        gc.callbacks.append(freezer)
 
     def on_signal(number: signal.Signals) -> None:
         if number == signal.SIGINT and on_interrupt is not None:
@@ -118,6 +123,8 @@ async def _serve(
     finally:
         # A failed start never reaches `on_ready`, and the calling process keeps running.
         gc.enable()
+        if freezer in gc.callbacks:
+            gc.callbacks.remove(freezer)
         for number in signals:
             loop.remove_signal_handler(number)
     return 0

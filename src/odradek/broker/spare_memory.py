@@ -9,7 +9,8 @@ from __future__ import annotations
 
 import asyncio
 import gc
-from collections.abc import Callable
+import time
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from typing import Final, Protocol, final
 
@@ -21,6 +22,9 @@ CONNECTIONS_GONE_MIN: Final = 250
 BUFFER_BYTES_MIN: Final = 1 << 20
 # Opening this many partitions leaves more free memory than the 1 MiB that importing `ctypes` costs.
 OPENED_PARTITIONS_MIN: Final = 4_000
+# A full collection takes this much CPU time for about 100,000 partitions.
+LONG_COLLECTION_S: Final = 0.1
+OLDEST_GENERATION: Final = 2
 
 
 class MemoryUser(Protocol):
@@ -45,6 +49,30 @@ def return_free_pages() -> None:
         import ctypes
 
         ctypes.CDLL(None).malloc_trim(0)
+
+
+@final
+class SurvivorFreezer:
+    """An entry of `gc.callbacks` that excludes the survivors of a long full collection from later collections.
+
+    Collecting the metadata of a million partitions would block a controller for half of the quorum's fetch timeout. Metadata has no
+    reference cycles, so it is still freed. A frozen cycle is never freed, so brokers, which have many connections, do not use this.
+    """
+
+    __slots__ = ("_cpu_s", "_freeze", "_started_s")
+
+    def __init__(self, cpu_s: Callable[[], float] = time.thread_time, freeze: Callable[[], None] = gc.freeze) -> None:
+        self._cpu_s = cpu_s
+        self._freeze = freeze
+        self._started_s = 0.0
+
+    def __call__(self, phase: str, details: Mapping[str, int]) -> None:
+        if details["generation"] != OLDEST_GENERATION:
+            return
+        if phase == "start":
+            self._started_s = self._cpu_s()
+        elif self._cpu_s() - self._started_s >= LONG_COLLECTION_S:
+            self._freeze()
 
 
 @final

@@ -436,18 +436,18 @@ class ControllerDriver:
         for staged in self._committing:
             assert staged.update.image.offset < high_watermark, "published before it was committed"
             self._publish(staged.update)
-            if not staged.rest:
-                staged.complete()
-        self._stage_next_slice(self._committing[-1])
+            self._complete_or_continue(staged)
         self._committing = []
         self._write_snapshot_when_due()
 
-    def _stage_next_slice(self, committed: StagedDecision) -> None:
-        if committed.rest:
-            self._gate.set_partly_staged(False)
-            following = self._stage(committed.rest, is_atomic=False)
-            assert following is not None
-            following.waiting = committed.waiting
+    def _complete_or_continue(self, committed: StagedDecision) -> None:
+        if not committed.rest:
+            committed.complete()
+            return
+        self._gate.set_partly_staged(False)
+        following = self._stage(committed.rest, is_atomic=False)
+        assert following is not None
+        following.waiting = committed.waiting
 
     def _make_way_for_quorum(self) -> None:
         """Replay the decisions at later offsets if Raft control records were appended since the last commit."""
