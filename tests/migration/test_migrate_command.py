@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import socket
 
 import pytest
@@ -123,3 +124,12 @@ def test_a_dry_run_opens_the_keystores_and_jaas_entries(command, tmp_path):
 def test_a_dry_run_tries_the_controller_port(command):
     with socket.create_server(("127.0.0.1", int(command.rpartition(":")[2]))):
         assert "blocker: node 1: cannot listen on port" in run_line(f"{command} --dry-run").out
+
+
+def test_root_does_not_write_to_the_directories_of_another_user(command, tmp_path, monkeypatch):
+    if os.geteuid() == 0:
+        os.chown(tmp_path / "1" / "a", 1, 1)
+    monkeypatch.setattr(os, "geteuid", lambda: 0)
+
+    for line in (command, "odradek migrate rollback -c server.properties"):
+        assert "does not belong to root" in run_line(line).err

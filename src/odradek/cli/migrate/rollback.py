@@ -7,6 +7,7 @@ from pathlib import Path
 
 from odradek.cli.migrate.broker_file import read_broker_file
 from odradek.cli.migrate.failures import reported
+from odradek.cli.migrate.ownership import check_user
 from odradek.cli.problems import ExitCode
 from odradek.migration.directory_writer import check_reversible, locked, roll_back_node, with_metadata_directory
 from odradek.migration.server_properties import log_directories_of
@@ -24,6 +25,7 @@ def run(options: argparse.Namespace) -> int:
     with reported():
         nodes = [with_metadata_directory(filesystem, log_directories_of(read_broker_file(path))) for path in options.config]
         paths = [path for node in nodes for path in node]
+        check_user(paths)
         with locked(filesystem, paths):
             for node in nodes:
                 check_reversible(filesystem, node)

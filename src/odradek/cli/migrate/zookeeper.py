@@ -18,6 +18,7 @@ from odradek.cli.common.assignments import parse_assignments
 from odradek.cli.common.password_input import add_password_arguments, given_password
 from odradek.cli.migrate.broker_file import read_broker_file
 from odradek.cli.migrate.failures import reported
+from odradek.cli.migrate.ownership import check_user
 from odradek.cli.migrate.start_checks import check_start
 from odradek.cli.output.report import add_output_argument
 from odradek.cli.output.status_line import status_line
@@ -72,7 +73,7 @@ def run(options: argparse.Namespace) -> int:
     with reported():
         files = [read_broker_file(path) for path in options.config]
         paths = [path for properties in files for path in log_directories_of(properties)]
-        _check_user(paths)
+        check_user(paths)
         # Lock before reading, so that no local broker can change ZooKeeper or its logs afterwards.
         with locked(filesystem, [] if options.dry_run else paths):
             survey = partial(survey_directory, filesystem)
@@ -110,13 +111,6 @@ def _choices(options: argparse.Namespace) -> Choices:
     except SettingError as error:
         raise _wrong(f"--controllers: {error}") from error
     return Choices(controllers=controllers, assignments=parse_assignments(options.set, option="--set"), removals=options.unset)
-
-
-def _check_user(paths: Sequence[str]) -> None:
-    """Reject root if the directories belong to another user, because the node could not write the files that root creates."""
-    foreign = [path for path in paths if os.geteuid() == 0 and Path(path).is_dir() and Path(path).stat().st_uid != 0]
-    if foreign:
-        raise CommandFailed(f"{foreign[0]} does not belong to root", help_line="run the command as the user that runs the broker")
 
 
 def _read(options: argparse.Namespace, files: Sequence[Mapping[str, str]]) -> Tree:
