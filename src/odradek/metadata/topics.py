@@ -124,17 +124,25 @@ class TopicDelta:
 class TopicsDelta:
     """Changes to a `TopicsImage`."""
 
-    __slots__ = ("_changed", "_deleted", "_id_by_new_name", "before")
+    __slots__ = ("_changed", "_deleted", "_everything", "_id_by_new_name", "before")
 
     def __init__(self, before: TopicsImage) -> None:
         self.before = before
         self._changed: dict[Uuid, TopicDelta] = {}
         self._deleted: dict[Uuid, TopicImage] = {}
         self._id_by_new_name: dict[str, Uuid] = {}
+        # The argument of `replace_everything`, until its topics are listed in `_changed`.
+        self._everything: TopicsImage | None = None
 
     @property
     def changed_topics(self) -> Mapping[Uuid, TopicDelta]:
         """New and altered topics that still exist."""
+        if self._everything is not None:
+            image, self._everything = self._everything, None
+            before = self.before.by_id
+            for topic in image.by_id.values():
+                delta = self._changed[topic.id] = TopicDelta(topic.name, topic.id, before.get(topic.id))
+                delta.changed_partitions = dict(topic.partitions)
         return self._changed
 
     @property
@@ -143,12 +151,12 @@ class TopicsDelta:
         return self._deleted
 
     def replace_everything(self, image: TopicsImage) -> None:
-        """Delete the topics that `image` lacks, and mark all of its topics and partitions as changed."""
+        """Delete the topics that `image` lacks, and mark all of its topics and partitions as changed. No topic record may follow.
+
+        The changed topics are listed on first use, because every new subscriber gets such a delta and few read its topics.
+        """
         self._deleted.update((topic.id, topic) for topic in self.before.by_id.values() if topic.id not in image.by_id)
-        for topic in image.by_id.values():
-            delta = self._changed[topic.id] = TopicDelta(topic.name, topic.id, self.before.by_id.get(topic.id))
-            delta.changed_partitions = dict(topic.partitions)
-            self._id_by_new_name[topic.name] = topic.id
+        self._everything = image
 
     def replay_topic(self, record: TopicRecord) -> None:
         self._changed[record.topic_id] = TopicDelta(record.name, record.topic_id, None)
@@ -191,7 +199,7 @@ class TopicsDelta:
 
     def apply(self) -> TopicsImage:
         """Return the new image, or the same object if nothing changed."""
-        if not self._changed and not self._deleted:
+        if not self.changed_topics and not self._deleted:
             return self.before
         changed = {topic_id: delta.apply() for topic_id, delta in self._changed.items()}
         deleted_names = [topic.name for topic in self._deleted.values()]

@@ -23,7 +23,7 @@ SLICE = 4
 @pytest.fixture(autouse=True)
 def small_slices(monkeypatch):
     monkeypatch.setattr(controller_driver, "SLICE_RECORDS_MAX", SLICE)
-    monkeypatch.setattr(controller_driver, "REPLAY_RECORDS_MAX", SLICE)
+    monkeypatch.setattr(controller_driver, "UNSLICED_RECORDS_MAX", SLICE)
 
 
 def creation(name, partitions_count):
@@ -178,3 +178,15 @@ def test_successor_elects_the_leaders_that_an_interrupted_unfencing_left_out():
     world.run(scenario())
 
     assert world.mistakes == []
+
+
+@in_a_loop
+async def test_decision_within_kafkas_batch_limit_stays_one_batch(monkeypatch):
+    monkeypatch.setattr(controller_driver, "UNSLICED_RECORDS_MAX", 11)
+    async with running(formatted()) as node:
+        await node.driver.decide(creation("orders", 10), 7)
+        start = node.publisher.image.offset + 1
+
+        await heartbeat(node, want_fence=True)
+
+        assert [len(batch.values) for batch in node.driver.raft.log.read(start)] == [11]

@@ -73,10 +73,10 @@ OTHERS_SIGNAL_S = 0.1
 STAGED_MAX = 10_000
 # Periodic work fences one broker or elects 1,000 leaders at a time. As in Kafka, it continues after this pause while it finds work.
 MORE_WORK_PAUSE_MS = 10
-# The most records in a batch of a decision that need not be atomic, as in Kafka.
-SLICE_RECORDS_MAX = 10_000
-# Replaying the log or a snapshot pauses after this many records.
-REPLAY_RECORDS_MAX = 3_000
+# A decision that need not be atomic is one batch up to this many records, as in Kafka.
+UNSLICED_RECORDS_MAX = 10_000
+# Beyond that, it is written in slices of this many records. Replaying the log or a snapshot pauses as often.
+SLICE_RECORDS_MAX = 3_000
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -327,7 +327,7 @@ class ControllerDriver:
         self._write_snapshot_when_due()
 
     def _replay_slice(self, *, publishes: bool) -> bool:
-        """Replay about `REPLAY_RECORDS_MAX` committed records, and return whether there are no more.
+        """Replay about `SLICE_RECORDS_MAX` committed records, and return whether there are no more.
 
         Each call reads the log again, because its uncommitted tail may have been replaced since the previous one.
         """
@@ -335,7 +335,7 @@ class ControllerDriver:
         for batch in self._raft.log.read(self._followed_offset):
             if batch.next_offset > self._raft.high_watermark:
                 break
-            if count >= REPLAY_RECORDS_MAX:
+            if count >= SLICE_RECORDS_MAX:
                 return False
             count += len(batch.values)
             self._followed_offset = batch.next_offset
@@ -377,16 +377,19 @@ class ControllerDriver:
             principal=principal,
         )
 
-    def _stage(self, records: Sequence[MetadataRecord], *, is_atomic: bool = True) -> StagedDecision | None:
+    def _stage(self, records: Sequence[MetadataRecord], *, is_atomic: bool = True, is_rest: bool = False) -> StagedDecision | None:
         """Apply a decision's records, or their first slice, to the controller and queue them. Returns what the response must wait for.
+
+        With `is_rest`, the records continue the decision whose previous slice has just been committed.
 
         Raises:
             RequestRefused: POLICY_VIOLATION; the decision is atomic and does not fit into a batch.
         """
-        assert not self._gate.is_partly_staged, "a decision was made against an incomplete image"
+        assert is_rest == self._gate.is_partly_staged, "a decision was made against an incomplete image"
         if not records:
             return self._staged[-1] if self._staged else self._committing[-1] if self._committing else None
-        records, rest = (records, ()) if is_atomic else (records[:SLICE_RECORDS_MAX], records[SLICE_RECORDS_MAX:])
+        is_sliced = is_rest or (not is_atomic and len(records) > UNSLICED_RECORDS_MAX)
+        records, rest = (records[:SLICE_RECORDS_MAX], records[SLICE_RECORDS_MAX:]) if is_sliced else (records, ())
         before = self._controller.image
         try:
             update = self._controller.replay(
@@ -444,8 +447,7 @@ class ControllerDriver:
         if not committed.rest:
             committed.complete()
             return
-        self._gate.set_partly_staged(False)
-        following = self._stage(committed.rest, is_atomic=False)
+        following = self._stage(committed.rest, is_atomic=False, is_rest=True)
         assert following is not None
         following.waiting = committed.waiting
 
@@ -558,10 +560,10 @@ class ControllerDriver:
             return self._raft.log.start_offset
         (end_offset, epoch), snapshot = loaded
         replay = SnapshotReplay(MetadataDelta(EMPTY_IMAGE))
-        for first in range(0, len(snapshot.values), REPLAY_RECORDS_MAX):
+        for first in range(0, len(snapshot.values), SLICE_RECORDS_MAX):
             if first > 0:
                 await serve_others()
-            replay.feed(snapshot.values[first : first + REPLAY_RECORDS_MAX])
+            replay.feed(snapshot.values[first : first + SLICE_RECORDS_MAX])
         self._controller.load_snapshot(replay.delta.apply(end_offset - 1, epoch, snapshot.last_contained_log_timestamp_ms))
         return end_offset
 

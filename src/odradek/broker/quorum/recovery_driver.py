@@ -56,6 +56,9 @@ class RecoveryDriver:
 
     def on_metadata_update(self, delta: MetadataDelta, image: MetadataImage) -> None:
         """Start a round when a partition loses its leader, or when a change may let a waiting partition recover."""
+        if not self._driver.is_active:
+            # Becoming active starts a round.
+            return
         changed = delta.topics.changed_topics.values()
         # A scan in progress reads an older image, and may yet find leaderless partitions.
         has_leaderless = self._tracking.locked() or self._driver.controller.recovery.has_leaderless
