@@ -204,6 +204,8 @@ class ProducePath(ProduceStages):
             if partition is None:
                 # A topic name that is not valid UTF-8 fails the whole request, before anything is appended.
                 text_of(part.topic)
+        if partition is None:
+            partition = self._slow_path.create_deferred(frame, part)
         part.partition = partition
         if partition is None or not partition.is_leader:
             return

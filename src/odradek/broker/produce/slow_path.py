@@ -49,6 +49,15 @@ class ProduceSlowPath:
         self._metadata = metadata
         self._endpoints = endpoints
 
+    def create_deferred(self, frame: ProduceFrame, part: ProducedPart) -> Partition | None:
+        """Return a partition that the registry lacks only because its log is deferred, after creating that log."""
+        if not self._partitions.deferred_count:
+            return None
+        if frame.version < PRODUCE_TOPIC_ID_SINCE:
+            return self._partitions.create_for_produce(part.topic.decode(), part.index)
+        topic = self._metadata.image.topics.by_id.get(Uuid(part.topic))
+        return None if topic is None else self._partitions.create_for_produce(topic.name, part.index)
+
     def why_absent(self, frame: ProduceFrame, part: ProducedPart) -> int:
         """The error code for a partition that this node does not lead."""
         image = self._metadata.image

@@ -7,7 +7,8 @@ A partition whose directory cannot be read is tracked as offline: its clients ge
 (`ReplicaManager.scala`, `HostedPartition`). A partition that could not be created for lack of disk space is offline too, and is retried.
 
 Creating a log takes about half a millisecond. If an image adds many partitions, most are deferred to later turns of the event loop, and
-their clients get NOT_LEADER_OR_FOLLOWER until then, as from an Apache Kafka broker that is still creating them.
+their clients get NOT_LEADER_OR_FOLLOWER until then, as from an Apache Kafka broker that is still creating them. Producers are the
+exception: a Produce request creates the log that it needs (`create_for_produce`).
 """
 
 from __future__ import annotations
@@ -208,6 +209,20 @@ class PartitionRegistry:
                 if name not in configurations:
                     configurations[name] = self._configuration_of(name, self._image)
                 self._add(name, topic.id, index, registration, configurations[name], is_first=False)
+
+    def create_for_produce(self, topic: str, index: int) -> Partition | None:
+        """Create the log of a partition that `get` does not find, if it is deferred and this node leads it.
+
+        Rejecting the batch would lose it with acks=0. It would also let an idempotent producer's next batch overtake it, because a new log
+        accepts any first sequence number (KAFKA-14312).
+        """
+        image = self._image.topics.by_name.get(topic)
+        registration = None if image is None else image.partitions.get(index)
+        if image is None or registration is None or registration.leader != self._node_id:
+            return None
+        if (topic, index) not in self._offline and not self._logs.holds(TopicPartition(topic, index)):
+            self._add(topic, image.id, index, registration, self._configuration_of(topic, self._image), is_first=False)
+        return self.get(topic, index)
 
     def open_waiting(self) -> None:
         """Retry creating the logs that failed for lack of disk space."""
