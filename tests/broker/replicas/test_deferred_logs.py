@@ -2,12 +2,20 @@
 
 import asyncio
 from itertools import pairwise
+from types import SimpleNamespace
 
 from odradek.base.error_codes import ErrorCode
+from odradek.base.identifiers import Uuid
 from odradek.broker.replicas.deferred_logs import DeferredLogs
-from odradek.broker.replicas.registry import LOGS_PER_TURN_MAX
-from odradek.protocol.internal_records.metadata import PartitionChangeRecord
-from tests.broker.small_node import NODE_ID, SmallNode
+from odradek.broker.replicas.followers import FollowerWatch
+from odradek.broker.replicas.in_sync_proposals import INTERVAL_S, InSyncProposals
+from odradek.broker.replicas.registry import LOGS_PER_TURN_MAX, PartitionRegistry
+from odradek.broker.tiering.tiered_storage import SOON_S
+from odradek.config.topic.log_configuration import LogConfiguration
+from odradek.protocol.internal_records.metadata import PartitionChangeRecord, TopicRecord
+from odradek.protocol.messages.alter_partition import AlterPartitionResponse
+from tests.broker.small_node import NODE_ID, SmallNode, partition_record
+from tests.broker.tiering.small_tiering import SmallTiering
 from tests.simulator.machine.virtual_loop import run_in_virtual_time
 
 COUNT = 5 * LOGS_PER_TURN_MAX
@@ -81,3 +89,50 @@ def test_waiting_request_does_not_outlive_a_stopping_node():
         assert node.partitions.get("wide", LAST) is None
 
     with_deferred_logs(scenario)
+
+
+def test_tiered_storage_finds_a_log_that_is_created_after_its_check():
+    tiering = SmallTiering(settings={"remote.log.manager.task.interval.ms": "30000"})
+    tiering.run_for(5_000)
+    tiering.node.partitions.on_deferred = lambda: None
+    topic_id = tiering.node.create_topic("wide", LOGS_PER_TURN_MAX + 1)
+    tiering.run_for(5_000)
+    assert (topic_id, LOGS_PER_TURN_MAX) not in tiering.metadata.logs
+
+    tiering.node.partitions.create_deferred()
+    tiering.run_for(3_000 * SOON_S)
+
+    assert (topic_id, LOGS_PER_TURN_MAX) in tiering.metadata.logs
+    tiering.close()
+
+
+def test_isr_check_finds_a_log_that_is_created_after_its_scan():
+    node = SmallNode()
+    watch = FollowerWatch(node.metadata, node.clock, NODE_ID, lag_max_ms=1_000)
+    node.partitions = PartitionRegistry(NODE_ID, node.logs, node.purgatory, lambda *_: LogConfiguration(), follow_up=watch.begin)
+    node.partitions.on_deferred = lambda: None
+    proposed = []
+
+    async def decide(request, _):
+        proposed.extend(partition.partition_index for topic in request.topics for partition in topic.partitions)
+        return AlterPartitionResponse()
+
+    async def scenario():
+        node.create_topic("first")
+        topic_id = Uuid(b"w" * 16)
+        node.replay(
+            TopicRecord(name="wide", topic_id=topic_id),
+            *(partition_record(topic_id, index) for index in range(LOGS_PER_TURN_MAX)),
+            partition_record(topic_id, LOGS_PER_TURN_MAX, replicas=(NODE_ID, 9)),
+        )
+        task = asyncio.ensure_future(InSyncProposals(node.partitions, SimpleNamespace(decide=decide), NODE_ID, lambda: 1, node.clock).run())
+        await asyncio.sleep(2 * INTERVAL_S)
+        assert node.partitions.get("wide", LOGS_PER_TURN_MAX) is None
+
+        node.partitions.create_deferred()
+        await asyncio.sleep(5 * INTERVAL_S)
+
+        assert LOGS_PER_TURN_MAX in proposed
+        task.cancel()
+
+    run_in_virtual_time(node.clock, scenario())

@@ -92,7 +92,11 @@ class InSyncProposals:
                         partition.followers.in_sync.on_standstill(deaf_ms, now_ms)
             checked = incomplete
             if self._wake.is_set() or now_ms >= next_scan_ms:
-                self._wake.clear()
+                if self._partitions.deferred_count:
+                    # This scan misses the partitions that have no log yet, so another one follows.
+                    self._wake.set()
+                else:
+                    self._wake.clear()
                 replicated = self._partitions.leading_replicated()
                 checked = [partition for partition in replicated if partition.may_change_isr]
                 first = replicated[0].followers if replicated else None

@@ -125,7 +125,9 @@ class TieredStorage:
         """Check all partitions periodically until `close`."""
         while not self._is_closed:
             self._hurry.clear()
-            is_complete = await self._look()
+            # A check misses the partitions that have no log yet.
+            has_all_logs = not self._partitions.deferred_count
+            is_complete = await self._look() and has_all_logs
             pause_s = self._parts.configuration[REMOTE_LOG_MANAGER_TASK_INTERVAL_MS] / 1_000
             try:
                 async with asyncio.timeout(pause_s if is_complete else min(pause_s, SOON_S)):
