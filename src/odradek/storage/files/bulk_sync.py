@@ -2,6 +2,9 @@
 
 The call is trusted only on ext4 and XFS under Linux 5.8 or later. Earlier kernels do not report write errors through it, and on FUSE and
 network file systems it may not reach the storage. It reports every write error on the file system since its descriptor was opened.
+
+Before Linux 5.17, syncfs does not report a failed journal commit. Both file systems reject all writes after one, so whatever relies on the
+sync, such as a checkpoint or the clean shutdown marker, must be written afterwards and to the same file system.
 """
 
 from __future__ import annotations
