@@ -172,6 +172,10 @@ def test_slow_move_is_not_stalled():
         model.load = Load(disks={3: [Disk("/data", {move.partition: size // 20 for move in moves})]})
         assert not model.step().cancelled
 
+    # Nor is one whose target cannot be measured.
+    model.load = Load()
+    assert not any(model.step().cancelled for _ in range(40))
+
 
 @pytest.mark.parametrize("brokers_count", [4, 5])
 def test_repair_lists_no_cordoned_broker(brokers_count):

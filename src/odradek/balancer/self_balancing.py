@@ -173,11 +173,13 @@ class SelfBalancer:
     def _stalled(self, cluster: ClusterState, load: Load, now_ms: int) -> dict[TopicPartition, Reasons]:
         """The running brokers that have stopped copying a partition, for example because their disk is full or has failed."""
         limit_ms = max(self._policy.broker_timeout_ms, STALL_INTERVALS * self._policy.interval_ms)
-        known, self._progress, live = self._progress, {}, cluster.brokers.live
+        known, self._progress = self._progress, {}
+        # A broker that does not describe its log directories may well be copying.
+        measured = cluster.brokers.live.intersection(load.disks)
         stalled: dict[TopicPartition, dict[int, str]] = {}
         for partition in cluster.ongoing:
             state = cluster.states[partition]
-            for one in live.intersection(awaited_replicas(state)) if state.leader != NO_LEADER else ():
+            for one in measured.intersection(awaited_replicas(state)) if state.leader != NO_LEADER else ():
                 size = max((disk.replicas[partition] for disk in load.disks.get(one, ()) if partition in disk.replicas), default=None)
                 known_size, since_ms = known.get((partition, one), (size, now_ms))
                 self._progress[partition, one] = size, since_ms if size == known_size else now_ms

@@ -13,6 +13,7 @@ from contextlib import asynccontextmanager
 
 from odradek.client.admin.admin import Admin
 from odradek.client.errors import ClientError
+from odradek.config.broker.log_settings import ALL_LOG_DIRS, CORDONED_LOG_DIRS
 from odradek.reassignment.cordons import set_cordon
 from odradek.reassignment.execution import Limits, execute
 from odradek.reassignment.operations import Balance, Drain, Operation
@@ -99,11 +100,19 @@ class _Run:
             counts = cluster.counts()
             return counts[node_id] >= 0.8 * counts.total() // len(cluster.machines)
 
+        async def uncordon(admin: Admin) -> bool:
+            (await admin.alter_broker_settings([node_id], {CORDONED_LOG_DIRS.name: ""})).all()
+            return True
+
         self._joining_id = node_id
+        # A node becomes a voter only after self-balancing has moved its share, unless a cordon delays the moves.
+        is_delayed = self._is_automatic and crash_point(self._seed, "join", round_index).step is Step.VOTER_ADDITION
         # Self-balancing starts soon after the join, so its moves would be over before every replica is in sync again.
         async with self._stage("join", round_index, step_wait_s=30, is_hurried=self._is_automatic):
-            await cluster.add(node_id)
+            await cluster.add(node_id, {CORDONED_LOG_DIRS.name: ALL_LOG_DIRS} if is_delayed else None)
         async with self._stage("grow", round_index):
+            if is_delayed:
+                await self._operate(f"broker {node_id} is uncordoned", uncordon)
             await self._move(f"broker {node_id} gets its share", has_share, Balance(sample_ms=0))
         await self._operate(f"node {node_id} becomes a voter", is_voter)
 

@@ -132,7 +132,7 @@ class ReplicationThrottle:
 def _move_rate(settings: Settings) -> RateLimit | None:
     limit = settings[SELF_BALANCING_THROTTLE_BYTES_PER_SECOND]
     applies = settings[SELF_BALANCING_ENABLE] or settings.is_given(SELF_BALANCING_THROTTLE_BYTES_PER_SECOND)
-    return _rate_limit(limit, settings) if applies and limit >= 0 else None
+    return _rate_limit(limit, settings) if applies and limit > 0 else None
 
 
 def _rate_limit(limit: int, settings: Settings) -> RateLimit:

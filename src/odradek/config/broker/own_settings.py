@@ -73,7 +73,7 @@ SELF_BALANCING_THROTTLE_BYTES_PER_SECOND = long(
     "odradek.self.balancing.throttle.bytes.per.second",
     50 << 20,
     "The maximum bytes per second that a broker sends, and that it receives, for the new replicas of reassignments that have no throttle "
-    "of their own; -1 is no limit. It applies on brokers that have this setting or odradek.self.balancing.enable.",
+    "of their own; 0 or -1 is no limit. It applies on brokers that have this setting or odradek.self.balancing.enable.",
     minimum=-1,
 )
 
