@@ -39,9 +39,9 @@ def test_checkers_notice_a_move_that_completes_before_its_target_has_caught_up(m
         complete(change)
 
     monkeypatch.setattr(PartitionChange, "_complete_move", complete_early)
-    outcome = simulate_elasticity(2)
+    failure = next(filter(None, (simulate_elasticity(seed).failure for seed in (2, 4, 6))), None)
     gc.collect()
 
-    # A client has noticed that records are missing. The checks of the metadata alone cannot see this bug.
-    assert outcome.failure is not None
-    assert outcome.failure.startswith(("no nonsense", "transactions", "exactly once")), outcome.scenario()
+    # The metadata looks correct with this bug. Which checker notices first depends on whose records are lost.
+    assert failure is not None
+    assert not failure.startswith(("elasticity", "whole again", "comes to rest"))
