@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 
 from odradek.base.decision import Decision
 from odradek.base.error_codes import ErrorCode
@@ -15,6 +15,7 @@ from odradek.controller.unclean_recovery import UncleanRecovery
 from odradek.metadata.image import MetadataImage
 from odradek.metadata.partition_registration import PartitionRegistration
 from odradek.metadata.record_codec import MetadataRecord
+from odradek.metadata.topics import TopicImage
 from odradek.protocol.internal_records.metadata import PartitionChangeRecord
 from odradek.protocol.messages.elect_leaders import ElectLeadersRequest, ElectLeadersResponse, PartitionResult, ReplicaElectionResult
 
@@ -39,7 +40,7 @@ def decide_elect_leaders(
         raise RequestRefused(ErrorCode.INVALID_REQUEST, f"Unknown election type {request.election_type}")
     records: list[MetadataRecord] = []
     response = ElectLeadersResponse()
-    for name, indexes in requested_partitions(image, request):
+    for name, indexes in requested_partitions(image.topics.by_id.values() if request.topic_partitions is None else (), request):
         result = ReplicaElectionResult(topic=name)
         response.replica_election_results.append(result)
         for index in indexes:
@@ -52,15 +53,12 @@ def decide_elect_leaders(
     return Decision(records=records, response=response, is_atomic=False)
 
 
-def requested_partitions(image: MetadataImage, request: ElectLeadersRequest) -> list[tuple[str, Sequence[int]]]:
-    """Return the topics and partition indexes to decide. The election type must be valid."""
+def requested_partitions(topics: Iterable[TopicImage], request: ElectLeadersRequest) -> list[tuple[str, Sequence[int]]]:
+    """Return the topics and partition indexes to decide, from `topics` if the request lists none. Its election type must be valid."""
     if request.topic_partitions is not None:
         return [(topic.topic, topic.partitions) for topic in request.topic_partitions]
     election = ELECTION_BY_CODE[request.election_type]
-    return [
-        (topic.name, [index for index, state in topic.partitions.items() if not _is_content(state, election)])
-        for topic in image.topics.by_id.values()
-    ]
+    return [(topic.name, [index for index, state in topic.partitions.items() if not _is_content(state, election)]) for topic in topics]
 
 
 def _is_content(registration: PartitionRegistration, election: Election) -> bool:

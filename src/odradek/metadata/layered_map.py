@@ -46,7 +46,9 @@ class LayeredMap(Mapping[Key, Value]):
             if key in self._base:
                 after._removed.add(key)
         is_small = len(self._base) <= PLAIN_SIZE_MAX
-        if is_small or len(after._recent) + len(after._removed) + len(changed) > isqrt(len(self._base)):
+        # A series of large changes, such as the slices of a fencing, should not copy the base each time.
+        recent_max = isqrt(len(self._base) * max(len(changed), 1))
+        if is_small or len(after._recent) + len(after._removed) + len(changed) > recent_max:
             merged = after._merged()
             merged.update(changed)
             return merged

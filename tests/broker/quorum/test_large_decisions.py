@@ -112,13 +112,15 @@ def test_sliced_election_has_the_response_of_a_whole_one(topics, monkeypatch):
     async def scenario():
         async with running(formatted()) as node:
             await node.driver.decide(creation("orders", 10), 7)
+            await node.driver.decide(creation("payments", 1), 7)
             await heartbeat(node, want_fence=True)
             whole = await node.driver.decide(request, 2)
             monkeypatch.setattr(election_slices, "SLICE_PARTITIONS_MAX", SLICE)
+            monkeypatch.setattr(election_slices, "SLICE_TOPICS_MAX", 1)
             monkeypatch.setattr(Controller, "decide", counting)
 
             assert await node.driver.decide(request, 2) == whole
-            assert sizes == ([4, 2] if topics else [4, 4, 2])
+            assert sizes == ([4, 2] if topics else [4, 4, 3])
 
     asyncio.run(scenario())
 

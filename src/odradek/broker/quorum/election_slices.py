@@ -7,6 +7,7 @@ from itertools import islice
 from typing import Final, cast
 
 from odradek.base.error_codes import ErrorCode
+from odradek.broker.quorum.decision_gate import serve_others
 from odradek.controller.elections import ELECTION_BY_CODE, requested_partitions
 from odradek.metadata.image import MetadataImage
 from odradek.protocol.message import Message
@@ -14,14 +15,22 @@ from odradek.protocol.messages.elect_leaders import ElectLeadersRequest, ElectLe
 
 # The most partitions in one decision, so that other requests are served in between.
 SLICE_PARTITIONS_MAX: Final = 2_000
+# The most topics that are scanned without a pause.
+SLICE_TOPICS_MAX: Final = 10_000
 
 
 async def elect_in_slices(
     image: MetadataImage, request: ElectLeadersRequest, decide: Callable[[ElectLeadersRequest], Awaitable[Message]]
 ) -> Message:
     """Pass `request` to `decide`, as several smaller requests if it concerns more than `SLICE_PARTITIONS_MAX` partitions."""
-    requested = requested_partitions(image, request) if request.election_type in ELECTION_BY_CODE else []
-    if sum(len(indexes) for _, indexes in requested) <= SLICE_PARTITIONS_MAX:
+    if request.election_type not in ELECTION_BY_CODE:
+        return await decide(request)
+    scanned = list(image.topics.by_id.values()) if request.topic_partitions is None else []
+    requested = requested_partitions(scanned[:SLICE_TOPICS_MAX], request)
+    for first in range(SLICE_TOPICS_MAX, len(scanned), SLICE_TOPICS_MAX):
+        await serve_others()
+        requested += requested_partitions(scanned[first : first + SLICE_TOPICS_MAX], request)
+    if len(scanned) <= SLICE_TOPICS_MAX and sum(len(indexes) for _, indexes in requested) <= SLICE_PARTITIONS_MAX:
         return await decide(request)
     results = [ReplicaElectionResult(topic=name) for name, _ in requested]
     remaining = ((result, index) for result, (_, indexes) in zip(results, requested, strict=True) for index in indexes)
