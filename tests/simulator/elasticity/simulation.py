@@ -131,6 +131,8 @@ class _Run:
             return node_id not in cluster.image.cluster.brokers
 
         if self._is_automatic:
+            # A long crash in an earlier stage can empty the broker, until self-balancing refills it.
+            await cluster.until(f"broker {node_id} has replicas", lambda: cluster.counts()[node_id] >= 3 and not cluster.has_moves())
             await cluster.take_out(node_id).crash(CrashKind.POWER)
         else:
             async with self._stage("cordon", round_index):
