@@ -4,9 +4,9 @@ import random
 
 import pytest
 
+from odradek.controller import leadership
 from odradek.controller.periodic_elections import ElectionTimes
 from odradek.controller.topic_defaults import TopicDefaults
-from odradek.metadata.partition_registration import PartitionRegistration
 from odradek.protocol.messages.alter_partition import (
     AlterPartitionRequest,
     AlterPartitionRequestPartitionData,
@@ -131,10 +131,9 @@ def test_rolling_restart_keeps_every_partition_available(seed):
 def test_fencing_examines_only_the_partitions_of_the_broker(monkeypatch):
     cluster = LargeCluster(0)
     hosted_count = sum(BROKERS[0] in state.replicas for state in cluster.partitions())
-    compared = []
-    is_equal = PartitionRegistration.__eq__
-    monkeypatch.setattr(PartitionRegistration, "__eq__", lambda self, other: compared.append(self) or is_equal(self, other))
+    examined, shrink = [], leadership.plain_shrink
+    monkeypatch.setattr(leadership, "plain_shrink", lambda state, *rest: examined.append(state) or shrink(state, *rest))
 
     cluster.heartbeat(BROKERS[0], want_fence=True)
 
-    assert 0 < len(compared) <= 4 * hosted_count < 200
+    assert 0 < len(examined) == hosted_count < 50

@@ -131,7 +131,10 @@ def proposed_sets_count_at_once() -> Iterator[None]:
 @contextmanager
 def first_live_replica_is_elected() -> Iterator[None]:
     """Whether it is in sync nobody asks."""
-    with patch.object(PartitionChange, "_is_clean_leader", PartitionChange._is_acceptable):
+    with (
+        patch.object(PartitionChange, "_is_clean_leader", PartitionChange._is_acceptable),
+        patch("odradek.controller.leadership.plain_shrink", lambda *_: None),
+    ):
         yield
 
 
