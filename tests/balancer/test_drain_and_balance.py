@@ -130,7 +130,18 @@ def test_partition_that_is_drained_leaves_its_cordoned_brokers_too():
     (move,) = plan_drain(replicas_of((3, 4), (4, 1)), brokers, leaving={3})
 
     assert (move.partition, set(move.after), move.reason) == (FIRST, {1, 2}, "broker 3 is being drained, and broker 4 is cordoned")
-    assert list(unplaceable(replicas_of((1, 4, 3)), brokers, leaving={3})) == [FIRST]
+
+
+def test_drained_partition_keeps_a_cordoned_replica_that_fits_nowhere_else():
+    brokers = Brokers(dict.fromkeys((1, 2, 3, 4)), cordoned=frozenset({3, 4}))
+    assert not unplaceable(replicas_of((1, 4, 3)), brokers, leaving={3})
+    assert [move.after for move in plan_drain(replicas_of((1, 4, 3)), brokers, leaving={3})] == [(1, 4, 2)]
+
+
+def test_drained_partition_keeps_a_cordoned_replica_that_is_alone_in_its_rack():
+    brokers = Brokers({1: "a", 2: "a", 3: "a", 4: "b"}, cordoned=frozenset({4}))
+
+    assert [move.after for move in plan_drain(replicas_of((3, 4)), brokers, leaving={3})] == [(1, 4)]
 
 
 def test_drain_redirects_an_ongoing_move_and_keeps_the_replication_factor():

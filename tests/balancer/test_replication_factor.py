@@ -65,4 +65,11 @@ def test_partition_on_a_cordoned_broker_stays_as_it_is_or_leaves_it():
 
     assert [set(found) for found in place_replicas(partitions((1,), (2,)), brokers, 2).values()] == [{1, 3}, {1, 3}]
     assert list(place_replicas(partitions((2, 1), (2, 1), (2, 3, 1)), brokers, 2).values()) == [(2, 1), (2, 1), (3, 1)]
-    assert [highest_replication_factor(partitions(row), brokers) for row in ((1,), (2,), (1, 2, 3))] == [2, 2, 3]
+    assert [highest_replication_factor(partitions(row), brokers) for row in ((1,), (2,), (1, 2, 3))] == [2, 3, 3]
+
+
+def test_cordoned_replica_stays_if_no_broker_is_left_for_it_or_it_is_alone_in_its_rack():
+    brokers = Brokers({1: "a", 2: "a", 3: "b"}, cordoned=frozenset({3}))
+
+    assert [set(found) for found in place_replicas(partitions((3,)), brokers, 3).values()] == [{1, 2, 3}]
+    assert [set(found) for found in place_replicas(partitions((3,), (1, 2, 3)), brokers, 2).values()] == [{1, 3}, {1, 3}]

@@ -178,17 +178,14 @@ def test_slow_move_is_not_stalled():
 
 
 @pytest.mark.parametrize("brokers_count", [4, 5])
-def test_repair_lists_no_cordoned_broker(brokers_count):
+def test_repair_keeps_the_replica_of_a_cordoned_broker(brokers_count):
     model = Model(range(1, brokers_count + 1), [(1, 2, 3)])
     model.cordon(2)
     model.fence(3)
 
     model.run(12)
 
-    if brokers_count == 5:
-        assert set(model.rows[0]) == {1, 4, 5}
-    else:
-        assert "broker 2 is cordoned" in model.step().obstacle
+    assert set(model.rows[0]) == {1, 2, 4}
 
 
 def test_broker_that_a_deleted_topic_leaves_empty_is_not_drained():

@@ -161,7 +161,7 @@ def test_partition_that_is_added_during_a_move_gets_the_replication_factor_of_th
     assert len(cluster.image.topics.by_name["orders"].partitions[1].replicas) == 2
 
 
-def test_no_manual_assignment_may_list_a_cordoned_broker():
+def test_manual_assignment_may_list_a_cordoned_broker():
     cluster = cluster_with_orders(1, 2)
     assert move(cluster, [2, 3]) == (ErrorCode.NONE, None)
     epoch = cluster.image.cluster.brokers[2].epoch
@@ -174,8 +174,5 @@ def test_no_manual_assignment_may_list_a_cordoned_broker():
         *cluster.decide(CreatePartitionsRequest(topics=[grown]))[0].results,
     ]
 
-    message = "The manual partition assignment includes broker 2, but all its log directories are cordoned."
-    rejected = (ErrorCode.INVALID_REPLICA_ASSIGNMENT, message)
-    assert [(one.error_code, one.error_message) for one in results] == [rejected, rejected]
-    assert move(cluster, [2, 4]) == rejected
-    assert move(cluster, None) == move(cluster, [1, 4]) == (ErrorCode.NONE, None)
+    assert [one.error_code for one in results] == [ErrorCode.NONE] * 2
+    assert move(cluster, [2, 4]) == (ErrorCode.NONE, None)

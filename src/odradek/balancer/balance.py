@@ -34,7 +34,7 @@ def plan_balance(
     """The moves that balance the cluster, most urgent first. `replicas` has the target replicas of the `ongoing` moves.
 
     Ongoing and `pinned` partitions count towards the totals but stay as they are. So do those with a replica on a cordoned broker,
-    because the controller rejects every reassignment that lists such a broker.
+    because Apache Kafka after 4.3.1 rejects every reassignment that lists such a broker.
     """
     placement = Placement(replicas, brokers, load, ongoing, tolerance=tolerance)
     fixed = {*pinned, *(move.partition for move in ongoing)}

@@ -105,6 +105,7 @@ class Placement:
         self.stored = Dimension(_significant(self.sizes), rows, targets, size_text).widen(tolerance.ratio, tolerance.size_bytes)
         self.traffic = Dimension(_significant(rates), rows, targets, rate_text).widen(tolerance.ratio, tolerance.traffic_bytes_per_s)
         self.reasons: dict[int, str] = {}
+        self._cordoned = brokers.cordoned
         self._dimensions = (self.counts, self.stored, self.traffic)
         self._incoming = dict.fromkeys(targets, 0)
         self._headroom: dict[int, tuple[float, float]] = {}
@@ -185,6 +186,20 @@ class Placement:
         self.count(index, source, -1)
         self.count(index, target, 1)
         self.reasons.setdefault(index, reason)
+
+    def leave_cordoned(self, index: int, preferred: Collection[int] = ()) -> list[int]:
+        """Move a partition off its cordoned brokers where racks and disk space allow, and return the brokers that it has left.
+
+        Apache Kafka after 4.3.1 rejects a reassignment that lists a cordoned broker, even one that only keeps its replica. Odradek and
+        4.3.1 accept it, so a replica that fits nowhere else stays. Call this last, so that the required moves get the disk space.
+        """
+        row, left = self.rows[index], []
+        for source in [one for one in row if one in self._cordoned]:
+            target = self.best_target(index, [one for one in row if one != source], preferred)
+            if target is not None and self.can_move(index, source, target):
+                self.replace(index, source, target, f"broker {source} is cordoned")
+                left.append(source)
+        return left
 
     def count(self, index: int, broker_id: int, sign: int) -> None:
         """Add a replica to a broker's totals, or subtract it."""

@@ -58,9 +58,7 @@ def _repair(repairs: Repairs, cluster: ClusterState, placement: Placement, index
         return
     before = state.replicas if ongoing is None else ongoing.before
     reason = next(lost[one] for one in (*awaited_replicas(state), *row) if one in lost)
-    # The controller rejects an assignment that lists a cordoned broker, so such a replica has to move too.
     sources = [one for one in row if one in lost]
-    sources += [one for one in row if one in brokers.cordoned and one not in lost and (one in before or one not in state.isr)]
     for source in sources:
         # An in-sync replica that the ongoing move would remove needs no copying.
         preferred = [one for one in before if one not in row and one in state.isr]
@@ -70,7 +68,8 @@ def _repair(repairs: Repairs, cluster: ClusterState, placement: Placement, index
         if target is not None:
             placement.replace(index, source, target, reason)
     after = tuple(row)
-    rejected = [one for one in after if one in brokers.cordoned or one not in brokers.racks]
+    # The controller rejects an assignment that lists an unregistered broker.
+    rejected = [one for one in after if one not in brokers.racks]
     if ongoing is None:
         if after != before and not rejected:
             repairs.moves.append(Move(partition, before, after, reason))
@@ -81,7 +80,4 @@ def _repair(repairs: Repairs, cluster: ClusterState, placement: Placement, index
     elif len(set(state.isr).intersection(before)) >= min(len(state.isr), len(after)):
         repairs.cancelled.append(Move(partition, before, ongoing.after, reason))
         return
-    cordoned = [one for one in rejected if one not in lost]
-    repairs.stuck[partition] = (
-        f"broker {cordoned[0]} is cordoned, and too few brokers can take replicas" if cordoned else "no other broker can take its replica"
-    )
+    repairs.stuck[partition] = "no other broker can take its replica"

@@ -1,7 +1,7 @@
 """Plans the replicas of partitions whose replication factor changes.
 
-Existing replicas stay where possible, so that little is copied. The preferred leaders are spread over the brokers too. The controller
-rejects a reassignment that lists a cordoned broker, so a partition on one either stays exactly as it is or leaves that broker.
+Existing replicas stay where possible, so that little is copied. The preferred leaders are spread over the brokers too. A partition on a
+cordoned broker stays exactly as it is if it already has the replication factor. Otherwise it leaves that broker where it can.
 """
 
 from __future__ import annotations
@@ -31,9 +31,9 @@ class PartitionState(Protocol):
 
 
 def highest_replication_factor(partitions: Mapping[TopicPartition, PartitionState], brokers: Brokers) -> int:
-    """The number of live replicas that every partition can have. A cordoned broker counts only for a partition that stays as it is."""
-    live, available = brokers.live, len(brokers.targets)
-    return min((max(available, len(live.intersection(state.replica_ids))) for state in partitions.values()), default=available)
+    """The number of live replicas that every partition can have. A cordoned broker counts only for the partitions that it holds."""
+    live, targets = brokers.live, brokers.targets
+    return min((len(targets | live.intersection(state.replica_ids)) for state in partitions.values()), default=len(targets))
 
 
 def place_replicas(
@@ -48,45 +48,41 @@ def place_replicas(
     `others` has the replicas of the rest of the cluster. A partition gets too few replicas if no uncordoned broker has space.
     """
     placement = Placement({**(others or {}), **{partition: state.replica_ids for partition, state in partitions.items()}}, brokers, load)
-    leaderships: Counter[int] = Counter()
-    placed = {}
-    for index, partition in enumerate(placement.partitions):
-        if partition not in partitions:
-            continue
+    indexes = {partition: index for index, partition in enumerate(placement.partitions) if partition in partitions}
+    for partition, index in indexes.items():
         kept = placement.rows[index]
-        if len(kept) == replication_factor and not brokers.cordoned.isdisjoint(kept):
-            leaderships[kept[0]] += 1
-            placed[partition] = tuple(kept)
-            continue
         while len(kept) > replication_factor:
             removed = _least_valuable(kept, partitions[partition], brokers, placement)
             kept.remove(removed)
             placement.count(index, removed, -1)
-        kept[:] = [one for one in kept if one not in brokers.cordoned]
         while len(kept) < replication_factor and (added := placement.best_target(index, kept)) is not None:
             kept.append(added)
             placement.count(index, added, 1)
-        if not kept:
-            placed[partition] = ()
-            continue
+    leaderships: Counter[int] = Counter()
+    placed = {}
+    for partition, index in indexes.items():
+        kept, state = placement.rows[index], partitions[partition]
+        is_unchanged = len(state.replica_ids) == replication_factor
+        if not is_unchanged and len(kept) == replication_factor:
+            placement.leave_cordoned(index, state.in_sync_ids)
         # On a tie the current preferred leader stays.
-        leader_id = min(kept, key=leaderships.__getitem__)
+        leader_id = kept[0] if is_unchanged and not brokers.cordoned.isdisjoint(kept) else min(kept, key=leaderships.__getitem__)
         leaderships[leader_id] += 1
         placed[partition] = (leader_id, *(broker_id for broker_id in kept if broker_id != leader_id))
     return placed
 
 
 def _least_valuable(kept: list[int], state: PartitionState, brokers: Brokers, placement: Placement) -> int:
-    """The replica to remove: one that is down, outside the ISR, cordoned, a follower, in the most crowded rack, on the fullest broker."""
+    """The replica to remove: one that is down, outside the ISR, in the most crowded rack, cordoned, a follower, on the fullest broker."""
     racks = [brokers.racks.get(broker_id) for broker_id in kept]
     return max(
         reversed(kept),
         key=lambda one: (
             one in brokers.fenced or one not in brokers.racks,
             one not in state.in_sync_ids,
+            racks.count(brokers.racks.get(one)),
             one in brokers.cordoned,
             one != state.leader_id,
-            racks.count(brokers.racks.get(one)),
             placement.counts.totals.get(one, 0),
         ),
     )

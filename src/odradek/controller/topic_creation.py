@@ -24,7 +24,6 @@ from odradek.controller.config_rules import ConfigRules
 from odradek.controller.placement import (
     PlacementRefused,
     directory_for_new_replica,
-    has_uncordoned_directory,
     place_replicas,
     usable_brokers,
 )
@@ -246,7 +245,7 @@ def _active(image: MetadataImage, broker_ids: Sequence[int]) -> tuple[int, ...]:
 def assignment_complaint(image: MetadataImage, broker_ids: Sequence[int], replication_factor: int | None) -> str | None:
     """Validate a manual replica assignment. Returns the error message, or None.
 
-    As in Kafka after 4.3.1 (KAFKA-20832), a cordoned broker is invalid even in a reassignment that only keeps its replica.
+    A cordoned broker is valid, as in Kafka 4.3.1. Later versions reject it (KAFKA-20832).
     """
     if not broker_ids:
         return "The manual partition assignment includes an empty replica list."
@@ -254,8 +253,6 @@ def assignment_complaint(image: MetadataImage, broker_ids: Sequence[int], replic
     for broker_id in sorted(broker_ids):
         if broker_id not in image.cluster.brokers:
             return f"The manual partition assignment includes broker {broker_id}, but no such broker is registered."
-        if not has_uncordoned_directory(image.cluster.brokers[broker_id]):
-            return f"The manual partition assignment includes broker {broker_id}, but all its log directories are cordoned."
         if broker_id == previous:
             return f"The manual partition assignment includes the broker {broker_id} more than once."
         previous = broker_id

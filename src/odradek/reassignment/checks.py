@@ -57,7 +57,7 @@ def check_enough_brokers(leaving: Sequence[int], replicas: ReplicaIds, brokers: 
     named = ", ".join(f"broker {one}" for one in leaving)
     raise OperationFailed(
         f"{named} cannot be drained: {topics[0]}{further} has up to {factor} replicas, and {left} left",
-        why=f"a partition that moves cannot have a replica on a cordoned broker: {cordoned}" if cordoned else None,
+        why=f"cordoned brokers take no new replicas: {cordoned}" if cordoned else None,
         help_line="start another node first (`odradek up --join HOST:PORT`)"
         + (", or use `odradek broker uncordon`" if cordoned else "")
         + (f", or lower the replication factor: `{fewer}`" if taking else ""),

@@ -63,7 +63,7 @@ async def set_cordon(admin: AdminClient, broker_ids: Collection[int], *, is_cord
 
 
 async def _await_controller(admin: AdminClient, broker_ids: Collection[int]) -> None:
-    """Wait until the controller accepts these brokers in assignments. It learns of the change from their next heartbeats.
+    """Wait until a controller of Kafka after 4.3.1 accepts these brokers in assignments, which takes their next heartbeats.
 
     No request describes what the controller knows. A user who may not create topics gets another error, and does not wait.
     """

@@ -28,7 +28,6 @@ from odradek.reassignment.joining import layout_after_joins
 
 SAMPLE_MS_DEFAULT: Final = 2_000
 NO_SPACE: Final = "no broker that could take it has enough free disk space"
-CORDONED: Final = "it would have to leave a cordoned broker, and no other broker can take that replica; uncordon the broker or add one"
 
 
 class Operation(Protocol):
@@ -112,8 +111,6 @@ class Drain:
         check_enough_brokers(self.leaving, movable, brokers)
         load = await read_load(admin, brokers.live)
         moves = plan_drain(movable, brokers, leaving, layout.ongoing, load, replacement=self.replacement, stalled=stalled)
-        changed = [move for move in moves if move.after != movable[move.partition]]
-        blocked |= {move.partition: CORDONED for move in changed if not brokers.cordoned.isdisjoint(move.after)}
         blocked |= {move.partition: NO_SPACE for move in moves if not leaving.isdisjoint(move.after)}
         return await _plan(admin, layout, load, [move for move in moves if move.partition not in blocked], blocked)
 
@@ -150,8 +147,7 @@ class ChangeReplicationFactor:
             for partition, after in placed.items()
             if len(after) == factor and (partition in origins or after != layout.replicas[partition])
         ]
-        reason = NO_SPACE if factor <= len(brokers.targets) else CORDONED
-        return await _plan(admin, layout, load, moves, {partition: reason for partition, after in placed.items() if len(after) < factor})
+        return await _plan(admin, layout, load, moves, {partition: NO_SPACE for partition, after in placed.items() if len(after) < factor})
 
 
 def _leaderless(layout: ReplicaLayout) -> list[TopicPartition]:

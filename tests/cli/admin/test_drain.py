@@ -202,7 +202,7 @@ def test_drain_fails_rather_than_use_a_cordoned_broker(operator, capsys):
         time.sleep(0.1)
 
     assert operator.drain() == ExitCode.REFUSED
-    assert "cannot have a replica on a cordoned broker: 2" in capsys.readouterr().err
+    assert "cordoned brokers take no new replicas: 2" in capsys.readouterr().err
     assert operator.replicas("kept") == [{1, 3}]
 
     assert main(["broker", "uncordon", "2", "--yes", "-b", operator.bootstrap]) == ExitCode.DONE

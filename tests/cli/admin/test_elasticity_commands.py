@@ -16,7 +16,6 @@ from odradek.cli.problems import ExitCode
 from odradek.client.admin import replica_mover
 from odradek.client.admin.admin_client import AdminClient
 from odradek.client.admin.core.replica_calls import ReassignReplicas
-from odradek.client.admin.core.topic_calls import NewTopic
 from odradek.client.admin.replica_layout import replica_layout
 from odradek.client.producer.producer import Producer
 from odradek.config.resource_type import ResourceType
@@ -100,12 +99,13 @@ def test_cordoned_broker_is_no_replacement_until_it_is_uncordoned(operator, run)
     assert "broker 7 does not exist" in run("broker", "cordon", "7", "--yes", code=ExitCode.REFUSED).err
 
 
-def test_commands_work_with_several_cordoned_brokers(operator, run):
+def test_commands_work_with_several_cordoned_brokers(cluster, operator, run):
     operator.create("orders", [2], [3], [3], [3], [1])
+    until(lambda: all(Operator(node.inner_address).replicas("orders") for node in cluster.nodes.values()))
     run("topic", "alter", "orders", "--replication-factor", "2", "--wait", "--yes")
     run("broker", "cordon", "2", "3", "--yes")
     try:
-        assert "cordoned broker: 2" in run("broker", "drain", "3", "--yes", code=ExitCode.REFUSED).err
+        assert "no new replicas: 2" in run("broker", "drain", "3", "--yes", code=ExitCode.REFUSED).err
         assert "already balanced" in run("cluster", "balance", "--yes").err
         run("topic", "alter", "orders", "--replication-factor", "1", "--wait", "--yes")
         assert operator.replicas("orders") == [{1}] * 5
@@ -213,9 +213,8 @@ def test_moves_are_listed_and_cancelled(cluster, operator, run):
         operator(lambda admin: admin.reassign_replicas({TopicPartition("orders", 0): [1, 3]})).all()
         until(lambda: rows(run("cluster", "moves", "list", "-o", "json")))
 
-        # Repeating a command resumes the move, although the controller would now reject it.
+        # Repeating a command resumes the move, also after one of its brokers has been cordoned.
         run("broker", "cordon", "1", "--yes")
-        until(lambda: operator(lambda admin: admin.create_topics({"t": NewTopic(assignments=[[1]])}, is_dry_run=True)).refused)
         (ongoing,) = operator(replica_layout).ongoing
         resumed = operator(lambda admin: replica_mover.start_moves(admin, {ongoing.partition: ongoing}))
         run("broker", "uncordon", "1", "--yes")

@@ -112,7 +112,7 @@ async def move_replicas(
 async def start_moves(admin: AdminClient, moves: Mapping[TopicPartition, Move]) -> dict[TopicPartition, ClientError]:
     """Start the moves in place of any ongoing reassignments, without waiting. Returns those that did not start, with the reason."""
     reassignments = await admin.reassignments()
-    # Submitting a move again changes nothing, but would be rejected if one of its brokers has been cordoned since it started.
+    # Submitting a move again changes nothing, but Kafka after 4.3.1 rejects it if one of its brokers has been cordoned since.
     running = set(ongoing_moves(reassignments))
     moves = {partition: move for partition, move in moves.items() if move not in running}
     failed = await _cancel_superseded(admin, moves, reassignments)
