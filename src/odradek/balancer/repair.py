@@ -58,7 +58,8 @@ def _repair(repairs: Repairs, cluster: ClusterState, placement: Placement, index
         return
     before = state.replicas if ongoing is None else ongoing.before
     reason = next(lost[one] for one in (*awaited_replicas(state), *row) if one in lost)
-    sources = [one for one in row if one in lost]
+    # Unregistered brokers go first. If there are too few targets for all, only a registered broker can stay in the assignment.
+    sources = sorted((one for one in row if one in lost), key=lambda one: one in brokers.racks)
     for source in sources:
         # An in-sync replica that the ongoing move would remove needs no copying.
         preferred = [one for one in before if one not in row and one in state.isr]

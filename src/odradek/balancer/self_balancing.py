@@ -29,6 +29,7 @@ from odradek.metadata.image import MetadataImage
 from odradek.metadata.partition_registration import NO_LEADER, PartitionRegistration
 
 # Balancing starts when a broker's replica count or bytes are outside the first tolerance, and brings them inside the second.
+# It also starts when a partition could span more racks.
 TRIGGER: Final = Tolerance(ratio=0.2, size_bytes=2 << 30)
 GOAL: Final = Tolerance(ratio=0.1, size_bytes=1 << 30, traffic_bytes_per_s=5 << 20)
 COOLDOWN_INTERVALS: Final = 120
@@ -48,6 +49,11 @@ class Policy:
     moves_max: int
     down_percentage_max: int
     deletion_delay_ms: int = 0
+
+    @property
+    def stall_ms(self) -> int:
+        """How long a move may go without progress."""
+        return max(self.broker_timeout_ms, STALL_INTERVALS * self.interval_ms)
 
 
 @final
@@ -84,6 +90,8 @@ class SelfBalancer:
         self._disk_moved_at_ms: dict[tuple[TopicPartition, int], int] = {}
         # The size of each replica that a move waits for, and since when it has had that size.
         self._progress: dict[tuple[TopicPartition, int], tuple[int | None, int]] = {}
+        # The smallest lag in bytes that each of those replicas has had, and when it got there.
+        self._lags: dict[tuple[TopicPartition, int], tuple[int, int]] = {}
         self._previous: ClusterState | None = None
         # The epoch of each broker that an operator has emptied. It gets no replicas until it registers again.
         self._drained_epochs: dict[int, int] = {}
@@ -131,6 +139,8 @@ class SelfBalancer:
         }
         stalled = self._stalled(cluster, load, now_ms)
         actions = self._repair(cluster, load, gone, stalled)
+        outrun = self._outrun(load, now_ms)
+        actions = replace(actions, obstacle=actions.obstacle or outrun)
         if self._down_since_ms:
             return replace(actions, down=sorted(self._down_since_ms.keys() - gone.keys()))
         if actions.redirected or actions.cancelled or actions.obstacle:
@@ -172,7 +182,6 @@ class SelfBalancer:
 
     def _stalled(self, cluster: ClusterState, load: Load, now_ms: int) -> dict[TopicPartition, Reasons]:
         """The running brokers that have stopped copying a partition, for example because their disk is full or has failed."""
-        limit_ms = max(self._policy.broker_timeout_ms, STALL_INTERVALS * self._policy.interval_ms)
         known, self._progress = self._progress, {}
         # A broker that does not describe its log directories may well be copying.
         measured = cluster.brokers.live.intersection(load.disks)
@@ -183,9 +192,23 @@ class SelfBalancer:
                 size = max((disk.replicas[partition] for disk in load.disks.get(one, ()) if partition in disk.replicas), default=None)
                 known_size, since_ms = known.get((partition, one), (size, now_ms))
                 self._progress[partition, one] = size, since_ms if size == known_size else now_ms
-                if size == known_size and now_ms - since_ms >= limit_ms:
+                if size == known_size and now_ms - since_ms >= self._policy.stall_ms:
                     stalled.setdefault(partition, {})[one] = f"broker {one} has stopped copying it"
         return {**stalled}
+
+    def _outrun(self, load: Load, now_ms: int) -> str | None:
+        """Describe a new replica that is copying but not catching up. Another broker would do no better, so its move continues."""
+        known, self._lags = self._lags, {}
+        obstacle = None
+        for (partition, one), (size, changed_ms) in sorted(self._progress.items()):
+            if size is None:
+                continue
+            lag = load.sizes.get(partition, size) - size
+            smallest, since_ms = known.get((partition, one), (lag, now_ms))
+            self._lags[partition, one] = (lag, now_ms) if lag < smallest else (smallest, since_ms)
+            if lag >= smallest and changed_ms - since_ms >= self._policy.stall_ms:
+                obstacle = obstacle or f"broker {one} copies {partition} no faster than it is written; raise the throttle"
+        return obstacle
 
     def _repair(self, cluster: ClusterState, load: Load, gone: Reasons, stalled: Mapping[TopicPartition, Reasons]) -> Actions:
         abandoned: dict[TopicPartition, Reasons] = {}
@@ -266,13 +289,22 @@ def _full_disk(cluster: ClusterState, load: Load) -> str | None:
     return None
 
 
-def _imbalance(cluster: ClusterState, load: Load, moves: Sequence[Move] = ()) -> tuple[float, float]:
-    """How far the brokers' bytes and replica counts are outside the `TRIGGER` tolerance after `moves`, in total."""
+def _imbalance(cluster: ClusterState, load: Load, moves: Sequence[Move] = ()) -> tuple[int, float, float]:
+    """The racks that partitions lack after `moves`, and how far the brokers' bytes and replica counts are outside `TRIGGER`, in total."""
     placement = Placement(cluster.replicas | {move.partition: move.after for move in moves}, cluster.brokers, load, tolerance=TRIGGER)
     counts, stored = placement.counts, placement.stored
     slack = TRIGGER.ratio * counts.mean
     uneven = sum(max(abs(total - counts.mean) - slack, 0) for total in counts.totals.values() if counts.excess(total))
-    return sum(map(stored.excess, stored.totals.values())), uneven
+    return _missing_racks_count(placement), sum(map(stored.excess, stored.totals.values())), uneven
+
+
+def _missing_racks_count(placement: Placement) -> int:
+    """A rebuild during the outage of a rack puts several replicas into one rack. They spread out again when the rack returns."""
+    racks = placement.racks
+    available_count = len({racks[one] for one in placement.targets} - {None})
+    if available_count < 2:
+        return 0
+    return sum(max(min(len(row), available_count) - len({racks.get(one) for one in row}), 0) for row in placement.rows)
 
 
 def _helps(cluster: ClusterState, load: Load, moves: Sequence[Move]) -> bool:
