@@ -8,6 +8,7 @@ from odradek.storage.files.memory_filesystem import MemoryFileSystem
 from tests.migration.recorded import old_broker, plan_of, recorded
 
 UNCLEAN = {"unclean.leader.election.enable": "true"}
+ACL_ZNODES = [path for path in recorded().znodes if path.startswith("/kafka-acl")]
 REGISTRATION = {"endpoints": ["PLAINTEXT://kafka1:9092"], "listener_security_protocol_map": {"PLAINTEXT": "PLAINTEXT"}}
 
 
@@ -16,10 +17,15 @@ def planned(settings=None, changes=None, **choices):
     return plan_of(filesystem, tree, [old_broker(filesystem, tree) | (settings or {})], **choices)
 
 
-def test_acls_without_an_authorizer_block_until_the_operator_confirms():
-    (blocker,) = planned(removals=["authorizer.class.name"]).findings.blockers
+def test_a_cluster_that_never_had_an_authorizer_needs_none():
+    assert planned(changes=dict.fromkeys(ACL_ZNODES), removals=["authorizer.class.name"]).findings.blockers == []
 
-    assert "ZooKeeper has ACLs" in blocker
+
+@pytest.mark.parametrize("deleted", [[], [path for path in ACL_ZNODES if path != "/kafka-acl"]], ids=["ACLs", "only super users"])
+def test_a_missing_authorizer_blocks_until_the_operator_confirms(deleted):
+    (blocker,) = planned(changes=dict.fromkeys(deleted), removals=["authorizer.class.name"]).findings.blockers
+
+    assert "has used an authorizer" in blocker
     assert planned(removals=["authorizer.class.name"], assignments={"authorizer.class.name": ""}).findings.blockers == []
 
 

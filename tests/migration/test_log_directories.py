@@ -180,6 +180,29 @@ def test_a_torn_topic_id_from_an_interrupted_run_is_written_again():
     assert filesystem.read_bytes(f"{LOG}/partition.metadata") == whole
 
 
+@pytest.mark.parametrize("was_clean", [True, False])
+def test_a_start_without_a_quorum_does_not_change_how_the_old_broker_stopped(was_clean):
+    filesystem, tree = MemoryFileSystem(), recorded()
+    file = old_broker(filesystem, tree)
+    if not was_clean:
+        filesystem.unlink("/1/a/.kafka_cleanshutdown")
+    migrate(filesystem, tree, file, allow_unclean=True)
+    filesystem.unlink("/1/a/.kafka_cleanshutdown")
+
+    assert (plan_of(filesystem, tree, [file]).findings.blockers == []) == was_clean
+
+
+def test_a_crash_of_the_old_broker_after_an_interrupted_run_blocks():
+    filesystem, tree = MemoryFileSystem(), recorded()
+    file = old_broker(filesystem, tree)
+    original = filesystem.read_bytes("/1/a/meta.properties")
+    migrate(filesystem, tree, file)
+    filesystem.write_bytes("/1/a/meta.properties", original, sync=False)
+    filesystem.unlink("/1/a/.kafka_cleanshutdown")
+
+    assert "did not shut down cleanly" in str(plan_of(filesystem, tree, [file]).findings.blockers)
+
+
 def test_a_partition_that_never_had_a_leader_needs_no_log():
     filesystem = MemoryFileSystem()
     files = [old_broker(filesystem, recorded())]

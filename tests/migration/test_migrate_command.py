@@ -14,6 +14,7 @@ from odradek.migration import zookeeper_reader
 from odradek.migration.findings import MigrationFailed
 from odradek.storage.files.filesystem import RealFileSystem
 from tests.migration.recorded import WITHOUT_IDS, files_under, old_broker, recorded
+from tests.support.certificates import Authority
 from tests.support.node_in_process import NodeInProcess
 from tests.support.odradek_node import free_port
 from tests.support.shell_line import run_line
@@ -133,3 +134,49 @@ def test_root_does_not_write_to_the_directories_of_another_user(command, tmp_pat
 
     for line in (command, "odradek migrate rollback -c server.properties"):
         assert "does not belong to root" in run_line(line).err
+
+
+def test_a_migration_does_not_discard_the_settings_of_the_dry_run(command, tmp_path):
+    option, new = "--set log.retention.hours=-1", tmp_path / "kraft-1.properties"
+    migration = with_fingerprint(f"{command} {option}")
+    ran = run_line(migration.replace(option, ""))
+    assert (ran.code, "kraft-1.properties: log.retention.hours; pass the --set" in ran.out) == (1, True)
+
+    new.write_text(new.read_text() + "log.cleanup.policy=compact\n")
+    assert "blocker: node 1: settings differ from the existing kraft-1.properties: log.cleanup.policy;" in run_line(migration).out
+    assert "notice: node 1: settings differ" in run_line(f"{command} {option} --dry-run").out
+    assert run_line(migration).code == 0
+
+
+def test_a_blocked_dry_run_keeps_the_file_of_a_migrated_node(command, tmp_path):
+    assert run_line(with_fingerprint(command)).code == 0
+    before = (tmp_path / "kraft-1.properties").read_text()
+
+    assert run_line(f"{command} --dry-run --unset authorizer.class.name").code == 1
+    assert (tmp_path / "kraft-1.properties").read_text() == before
+
+
+@pytest.mark.parametrize("protocol", ["TLSv1.2", "TLSv1.3"])
+@pytest.mark.parametrize(
+    ("host", "super_users", "expected"),
+    [
+        ("127.0.0.1", "User:CN=admin; User:CN=kafka1", "blockers: 0"),
+        ("127.0.0.1", "User:CN=admin", "blocker: node 1: super.users must contain User:CN=kafka1,"),
+        ("kafka1", "User:CN=kafka1", "blocker: node 1: nodes could not connect to the listener CONTROLLER at 127.0.0.1"),
+    ],
+)
+def test_a_dry_run_checks_the_certificate_of_a_controller(command, tmp_path, protocol, host, super_users, expected):
+    authority = Authority()
+    secured = {
+        "listener.security.protocol.map": "PLAINTEXT:SSL",
+        "ssl.keystore.location": authority.issue("kafka1", host=host).write(tmp_path / "key.pem"),
+        "ssl.truststore.location": authority.write(tmp_path / "ca.pem"),
+        "ssl.client.auth": "required",
+        "ssl.enabled.protocols": protocol,
+        "authorizer.class.name": "kafka.security.authorizer.AclAuthorizer",
+        "super.users": super_users,
+    }
+    with (tmp_path / "server.properties").open("a") as file:
+        file.write(format_properties(secured))
+
+    assert expected in run_line(f"{command} --dry-run").out

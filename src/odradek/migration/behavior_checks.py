@@ -14,8 +14,8 @@ from odradek.config.settings import Settings
 from odradek.migration.cluster_metadata import ClusterMetadata
 from odradek.migration.findings import Findings, examples
 from odradek.migration.server_properties import Choices, is_dedicated_controller, resolved
-from odradek.migration.znodes import BROKER_IDS, Tree, parsing
-from odradek.protocol.internal_records.metadata import AccessControlEntryRecord, ConfigRecord
+from odradek.migration.znodes import ACLS, BROKER_IDS, Tree, parsing
+from odradek.protocol.internal_records.metadata import ConfigRecord
 
 _UNCLEAN_ELECTION: Final = "unclean.leader.election.enable"
 # In KRaft, the active controller applies its own value of these settings.
@@ -40,10 +40,11 @@ def check_behavior(
 ) -> None:
     """Check one node. `properties` are its new settings."""
     owner = f"node {node_id}"
-    if "authorizer.class.name" not in properties and any(isinstance(record, AccessControlEntryRecord) for record in cluster.records):
+    # An authorizer without ACLs admits only the super users. Controllers need it too, because they authorize forwarded requests.
+    if "authorizer.class.name" not in properties and ACLS in tree.znodes:
         findings.blockers.append(
-            f"{owner}: ZooKeeper has ACLs, but the new file has no authorizer, so every client could do everything; pass the old "
-            "broker's --override options with --set, or confirm that the ACLs are unused with --set authorizer.class.name="
+            f"{owner}: the cluster has used an authorizer, but the new file has none, so every client could do everything; pass the old "
+            "brokers' authorizer and --override options with --set, or confirm that it is no longer used with --set authorizer.class.name="
         )
     if is_dedicated_controller(properties):
         return

@@ -11,7 +11,7 @@ from odradek.base.identifiers import METADATA_TOPIC_NAME, NO_LEADER_EPOCH, Topic
 from odradek.config.properties import parse_properties
 from odradek.migration.journal import Journal, read_journal
 from odradek.raft.metadata_log import metadata_log_directory
-from odradek.raft.snapshot_files import SnapshotId, list_snapshots
+from odradek.raft.snapshot_files import list_snapshots
 from odradek.records.header import CURRENT_MAGIC, MAGIC_POSITION
 from odradek.storage.directories.clean_shutdown import has_clean_shutdown
 from odradek.storage.directories.meta_properties import META_PROPERTIES
@@ -21,8 +21,8 @@ from odradek.storage.files.filesystem import FileSystem
 from odradek.storage.files.names import FUTURE_DIRECTORY_SUFFIX, LEADER_EPOCH_CHECKPOINT, LOG_SUFFIX, parse_log_directory_name
 from odradek.storage.recovery.found_logs import UNREADABLE_ID, topic_id_in
 
-# The id of the migrated snapshot. Kafka reserves offset 0 and epoch 0 for the bootstrap snapshot, whose metadata is not loaded.
-MIGRATED_SNAPSHOT: Final = SnapshotId(end_offset=1, epoch=1)
+# The epoch of a migrated snapshot. Kafka reserves 0 for the bootstrap snapshot, and every leader of the new quorum has a higher one.
+MIGRATED_EPOCH: Final = 1
 _LENGTH: Final = slice(8, 12)
 
 
@@ -80,12 +80,18 @@ def survey_directory(filesystem: FileSystem, path: str) -> FoundDirectory:
         path=path,
         meta_properties=_text_of(filesystem, f"{path}/{META_PROPERTIES}") if journal is None else journal.meta_properties,
         journal=journal,
-        was_clean=has_clean_shutdown(filesystem, path),
+        was_clean=_was_clean(filesystem, path, journal),
         has_run_kraft=has_run_kraft(filesystem, path),
         has_lost_metadata_log=has_lost_metadata_log(filesystem, path),
         logs=logs,
         future_logs=[name for name in names if name.endswith(FUTURE_DIRECTORY_SUFFIX)],
     )
+
+
+def _was_clean(filesystem: FileSystem, path: str, journal: Journal | None) -> bool:
+    """A run can be interrupted after it has written only the journal. The old broker can then run again, so that journal is out of date."""
+    version = parse_properties(_text_of(filesystem, f"{path}/{META_PROPERTIES}") or "").get("version", "0")
+    return has_clean_shutdown(filesystem, path) if journal is None or version == "0" else journal.was_clean
 
 
 def has_run_kraft(filesystem: FileSystem, path: str) -> bool:
@@ -95,7 +101,7 @@ def has_run_kraft(filesystem: FileSystem, path: str) -> bool:
         return False
     segments = [name for name in filesystem.list_names(directory) if name.endswith(LOG_SUFFIX)]
     has_records = any(filesystem.size(f"{directory}/{name}") for name in segments)
-    return has_records or any(snapshot != MIGRATED_SNAPSHOT for snapshot in list_snapshots(filesystem, directory))
+    return has_records or any(snapshot.epoch != MIGRATED_EPOCH for snapshot in list_snapshots(filesystem, directory))
 
 
 def is_converted(filesystem: FileSystem, path: str) -> bool:

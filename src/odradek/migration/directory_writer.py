@@ -16,7 +16,7 @@ from odradek.metadata.feature_levels import METADATA_VERSION_LATEST
 from odradek.migration.cluster_metadata import feature_records
 from odradek.migration.derived_ids import derived_id
 from odradek.migration.directory_survey import (
-    MIGRATED_SNAPSHOT,
+    MIGRATED_EPOCH,
     FoundDirectory,
     FoundLog,
     has_lost_metadata_log,
@@ -27,7 +27,7 @@ from odradek.migration.findings import MigrationFailed
 from odradek.migration.journal import JOURNAL, Journal, read_journal, write_journal
 from odradek.migration.plan import NodePlan, Plan
 from odradek.raft.metadata_log import metadata_log_directory
-from odradek.raft.snapshot_files import encode_snapshot, write_snapshot
+from odradek.raft.snapshot_files import SnapshotId, encode_snapshot, write_snapshot
 from odradek.storage.directories.log_directory import LOCK_FILE
 from odradek.storage.directories.meta_properties import META_PROPERTIES, MetaProperties, write_meta_properties
 from odradek.storage.files.filesystem import FileSystem
@@ -62,7 +62,10 @@ def migrate_node(filesystem: FileSystem, plan: Plan, node: NodePlan, now_ms: int
         names = {str(log.partition) for log in _logs_without_id(plan, node, directory)}
         names.update(directory.journal.logs_given_ids if directory.journal else ())
         journal = Journal(
-            meta_properties=directory.meta_properties, logs_given_ids=sorted(names), metadata_directory=node.directories[-1].path
+            meta_properties=directory.meta_properties,
+            logs_given_ids=sorted(names),
+            metadata_directory=node.directories[-1].path,
+            was_clean=directory.was_clean,
         )
         write_journal(filesystem, directory.path, journal)
     for directory in reversed(node.directories):
@@ -80,7 +83,7 @@ def migrate_node(filesystem: FileSystem, plan: Plan, node: NodePlan, now_ms: int
         # An earlier run may have read another state.
         filesystem.remove_tree(metadata_log_directory(directory.path))
         write_bootstrap(filesystem, directory.path, feature_records(), METADATA_VERSION_LATEST, now_ms)
-    _write_snapshot(filesystem, node.directories[-1].path, plan.values, now_ms)
+    _write_snapshot(filesystem, node.directories[-1].path, plan, now_ms)
     # The metadata directory comes last, because a KRaft node cannot start without it.
     for directory in node.directories:
         directory_id = derived_id(plan.cluster.cluster_id, node.node_id, directory.path, now_ms)
@@ -96,11 +99,11 @@ def _logs_without_id(plan: Plan, node: NodePlan, directory: FoundDirectory) -> l
     return [log for log in assigned if log.topic_id is None or str(log.partition) in earlier]
 
 
-def _write_snapshot(filesystem: FileSystem, path: str, values: Sequence[bytes], now_ms: int) -> None:
+def _write_snapshot(filesystem: FileSystem, path: str, plan: Plan, now_ms: int) -> None:
     directory = metadata_log_directory(path)
     filesystem.make_directories(directory)
-    batches = encode_snapshot(values, epoch=MIGRATED_SNAPSHOT.epoch, last_contained_log_timestamp_ms=now_ms, now_ms=now_ms)
-    write_snapshot(filesystem, directory, MIGRATED_SNAPSHOT, batches)
+    batches = encode_snapshot(plan.values, epoch=MIGRATED_EPOCH, last_contained_log_timestamp_ms=now_ms, now_ms=now_ms)
+    write_snapshot(filesystem, directory, SnapshotId(end_offset=plan.end_offset, epoch=MIGRATED_EPOCH), batches)
     filesystem.fsync_directory(path)
 
 

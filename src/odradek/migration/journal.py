@@ -16,12 +16,14 @@ JOURNAL: Final = "zookeeper-migration.json"
 class Journal:
     """`meta_properties` is the original file, or None for a new directory. `logs_given_ids` had no partition.metadata.
 
-    `metadata_directory` holds the node's metadata log, which shows whether the node has run since the migration.
+    `metadata_directory` holds the node's metadata log, which shows whether the node has run since the migration. `was_clean` describes the
+    old broker's shutdown. A node removes the clean shutdown marker when it starts, even if it then finds no quorum.
     """
 
     meta_properties: str | None
     logs_given_ids: list[str]
     metadata_directory: str
+    was_clean: bool = False
 
 
 def read_journal(filesystem: FileSystem, directory: str) -> Journal | None:

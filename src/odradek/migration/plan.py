@@ -3,6 +3,10 @@
 Every node receives the whole snapshot, so any majority of the controllers can start first, and no broker ever sees metadata without its
 partitions. Raft assumes that equal offsets mean equal content. Machines that read ZooKeeper at different times must therefore prove that
 they read the same state, which is the purpose of the fingerprint.
+
+The fingerprint cannot protect a machine that is not migrated again after old brokers have run elsewhere. The snapshot therefore ends at
+ZooKeeper's controller epoch, which such a run increments. Raft then replaces the older snapshot, and stops a node that has a newer one than
+the leader.
 """
 
 from __future__ import annotations
@@ -22,7 +26,7 @@ from odradek.migration.directory_checks import check_identity, check_logs, check
 from odradek.migration.directory_survey import FoundDirectory
 from odradek.migration.findings import Findings, MigrationFailed, examples
 from odradek.migration.server_properties import Choices, convert_properties, is_dedicated_controller, log_directories_of, resolved
-from odradek.migration.znodes import CONTROLLER_EPOCH, Tree, Znode
+from odradek.migration.znodes import CONTROLLER_EPOCH, Tree, Znode, parsing
 
 _FINGERPRINT_DIGITS: Final = 16
 
@@ -38,10 +42,11 @@ class NodePlan:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Plan:
-    """`values` are the encoded records of the snapshot. `other_nodes` are the brokers and controllers that this run does not migrate."""
+    """`values` and `end_offset` describe the snapshot. `other_nodes` are the brokers and controllers that this run does not migrate."""
 
     cluster: ClusterMetadata
     values: Sequence[bytes]
+    end_offset: int
     fingerprint: str
     nodes: Sequence[NodePlan]
     other_nodes: Sequence[int]
@@ -80,6 +85,7 @@ def plan_migration(
     return Plan(
         cluster=cluster,
         values=values,
+        end_offset=_controller_epoch(tree),
         fingerprint=_fingerprint(tree, cluster.cluster_id, values, choices),
         nodes=nodes,
         other_nodes=sorted({*cluster.broker_ids, *map(int, cluster.running_brokers), *choices.controllers} - ids.keys()),
@@ -152,10 +158,14 @@ def _node_id(old: Mapping[str, str], directories: Sequence[FoundDirectory]) -> i
     )
 
 
+def _controller_epoch(tree: Tree) -> int:
+    """The number of controller elections. It changes if an old broker runs at all, even if nothing else does. The first epoch is 1."""
+    with parsing(CONTROLLER_EPOCH):
+        return max(1, int(tree.znodes.get(CONTROLLER_EPOCH, Znode(b"1")).data))
+
+
 def _fingerprint(tree: Tree, cluster_id: str, values: Sequence[bytes], choices: Choices) -> str:
     digest = hashlib.sha256()
-    # The controller epoch changes if an old broker runs at all, even if it changes nothing else.
-    controller_epoch = tree.znodes.get(CONTROLLER_EPOCH, Znode(b"")).data
-    for part in (cluster_id.encode(), choices.voters.encode(), controller_epoch, *values):
+    for part in (cluster_id.encode(), choices.voters.encode(), str(_controller_epoch(tree)).encode(), *values):
         digest.update(len(part).to_bytes(4, "big") + part)
     return digest.hexdigest()[:_FINGERPRINT_DIGITS]

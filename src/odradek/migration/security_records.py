@@ -11,7 +11,7 @@ from urllib.parse import unquote_plus
 from odradek.metadata.record_codec import MetadataRecord
 from odradek.migration.derived_ids import derived_id
 from odradek.migration.findings import Findings
-from odradek.migration.znodes import DEFAULT_ENTITY, Tree, parsing
+from odradek.migration.znodes import ACLS, DEFAULT_ENTITY, Tree, parsing
 from odradek.protocol.internal_records.metadata import (
     AccessControlEntryRecord,
     ClientQuotaRecord,
@@ -22,7 +22,7 @@ from odradek.protocol.internal_records.metadata import (
 from odradek.security.acl import AclOperation, PatternType, Permission, ResourceKind
 from odradek.security.sasl.scram_credential import NUMBER_BY_MECHANISM
 
-_ACL_ROOTS: Final = {"/kafka-acl": PatternType.LITERAL, "/kafka-acl-extended/prefixed": PatternType.PREFIXED}
+_ACL_ROOTS: Final = {ACLS: PatternType.LITERAL, "/kafka-acl-extended/prefixed": PatternType.PREFIXED}
 _CLIENT_QUOTAS: Final = frozenset({"producer_byte_rate", "consumer_byte_rate", "request_percentage", "controller_mutation_rate"})
 _IP_QUOTAS: Final = frozenset({"connection_creation_rate"})
 _TOKENS: Final = "/delegation_token/tokens"

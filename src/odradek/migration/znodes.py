@@ -9,6 +9,8 @@ from typing import Any, Final, NamedTuple
 
 from odradek.migration.findings import MigrationFailed
 
+# An authorizer creates this znode when it starts, even if there are no ACLs. Brokers without an authorizer do not.
+ACLS: Final = "/kafka-acl"
 BROKER_IDS: Final = "/brokers/ids"
 CONTROLLER_EPOCH: Final = "/controller_epoch"
 CONSUMERS: Final = "/consumers"
@@ -28,7 +30,7 @@ SUBTREES: Final = (
     "/config/users",
     CONTROLLER_EPOCH,
     "/delegation_token/tokens",
-    "/kafka-acl",
+    ACLS,
     "/kafka-acl-extended",
     "/latest_producer_id_block",
     "/migration",

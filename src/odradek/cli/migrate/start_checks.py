@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from odradek.base.clock import SystemClock
 from odradek.broker.authentication.start_problems import security_problems
+from odradek.cli.migrate.controller_certificate import certificate_problem
 from odradek.cli.node.run import refuse_ports_in_use
 from odradek.cli.problems import CommandFailed
 from odradek.config.broker.listeners import controller_listeners
@@ -18,9 +19,10 @@ def check_start(node: NodePlan, findings: Findings) -> None:
         settings = load_broker_settings(node.properties)
     except SettingProblems:
         return  # The conversion has reported them.
-    findings.blockers += [
-        f"node {node.node_id}: {problem} (use --set or --unset)" for problem in security_problems(settings, SystemClock())
-    ]
+    problems = security_problems(settings, SystemClock())
+    findings.blockers += [f"node {node.node_id}: {problem} (use --set or --unset)" for problem in problems]
+    if not problems and (problem := certificate_problem(settings)) is not None:
+        findings.blockers.append(f"node {node.node_id}: {problem}")
     try:
         refuse_ports_in_use(controller_listeners(settings))
     except CommandFailed as failure:

@@ -17,6 +17,7 @@ from odradek.base.errors import SettingError
 from odradek.cli.common.assignments import parse_assignments
 from odradek.cli.common.password_input import add_password_arguments, given_password
 from odradek.cli.migrate.broker_file import read_broker_file
+from odradek.cli.migrate.earlier_file import check_earlier_file
 from odradek.cli.migrate.failures import reported
 from odradek.cli.migrate.ownership import check_user
 from odradek.cli.migrate.start_checks import check_start
@@ -27,7 +28,7 @@ from odradek.config.broker.quorum_addresses import parse_voters
 from odradek.config.properties import format_properties
 from odradek.migration.directory_survey import survey_directory
 from odradek.migration.directory_writer import locked, migrate_node
-from odradek.migration.plan import Plan, check_ready, plan_migration
+from odradek.migration.plan import NodePlan, Plan, check_ready, plan_migration
 from odradek.migration.server_properties import Choices, log_directories_of, resolved
 from odradek.migration.znodes import Tree
 from odradek.storage.files.filesystem import RealFileSystem
@@ -78,8 +79,9 @@ def run(options: argparse.Namespace) -> int:
         with locked(filesystem, [] if options.dry_run else paths):
             survey = partial(survey_directory, filesystem)
             plan = plan_migration(_read(options, files), files, choices, survey, allow_unclean=options.allow_unclean_shutdown)
-            for node in plan.nodes:
+            for old, node in zip(options.config, plan.nodes, strict=True):
                 check_start(node, plan.findings)
+                check_earlier_file(_new_path(options, old, node), node, plan.findings, is_dry_run=options.dry_run)
             if options.output != "json":
                 print("\n".join(_report(plan)), flush=True)
             written: list[Path] = []
@@ -141,13 +143,20 @@ def _read(options: argparse.Namespace, files: Sequence[Mapping[str, str]]) -> Tr
         status.clear()
 
 
+def _new_path(options: argparse.Namespace, old: Path, node: NodePlan) -> Path:
+    return Path(options.output_dir or old.parent) / f"kraft-{node.node_id}.properties"
+
+
 def _write_files(options: argparse.Namespace, plan: Plan) -> list[Path]:
     """Write the new properties files, readable only by their owner because they may hold passwords."""
     written = []
     for old, node in zip(options.config, plan.nodes, strict=True):
-        if any(directory.has_run_kraft for directory in node.directories):
+        # A migrated node can start at any time, so it must not get a file that has blockers.
+        if any(
+            directory.has_run_kraft or (options.dry_run and directory.journal and plan.findings.blockers) for directory in node.directories
+        ):
             continue
-        path = (options.output_dir or old.parent) / f"kraft-{node.node_id}.properties"
+        path = _new_path(options, old, node)
         if path.exists() and not path.read_bytes().startswith(_HEADER.encode()):
             raise CommandFailed(f"{path} exists and was not written by this command", help_line="move it away, or pass --output-dir")
         path.parent.mkdir(parents=True, exist_ok=True)
