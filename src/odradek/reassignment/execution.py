@@ -107,7 +107,10 @@ async def _run_rounds(
             # No other broker can take these partitions.
             break
         if stalled:
-            note(f"a broker that {len(stalled)} of the moves need is down; continuing with a new plan")
+            note(f"a broker that {len(stalled)} of the moves need is down or cordoned; continuing with a new plan")
+        for warning in plan.warnings:
+            if warning not in previous.warnings:
+                note(f"warning: {warning}")
         stalled = {}
     else:
         if not plan.is_empty:

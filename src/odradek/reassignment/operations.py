@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Collection, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from typing import ClassVar, Final, Protocol, final
 
 from odradek.balancer.balance import plan_balance
@@ -27,6 +28,9 @@ from odradek.reassignment.errors import OperationFailed
 from odradek.reassignment.joining import layout_after_joins
 
 SAMPLE_MS_DEFAULT: Final = 2_000
+# New partitions reach the metadata of a broker within milliseconds.
+CHECKS_MAX: Final = 50
+PAUSE_S: Final = 0.1
 NO_SPACE: Final = "no broker that could take it has enough free disk space"
 
 
@@ -118,14 +122,30 @@ class Drain:
 @final
 @dataclass(frozen=True, slots=True)
 class ChangeReplicationFactor:
-    """Gives every partition of `topics` the same number of replicas."""
+    """Gives every partition of `topics` the same number of replicas.
+
+    `partition_counts` has the topics that have just grown, so that a broker with stale metadata cannot hide their new partitions.
+    """
 
     topics: Collection[str]
     replication_factor: int
+    partition_counts: Mapping[str, int] = field(default_factory=dict)
     repeats: ClassVar[bool] = False
 
+    async def _layout(self, admin: AdminClient) -> ReplicaLayout:
+        for _ in range(CHECKS_MAX):
+            layout = await layout_after_joins(admin)
+            lagging = [name for name, count in self.partition_counts.items() if TopicPartition(name, count - 1) not in layout.replicas]
+            if not lagging:
+                return layout
+            await asyncio.sleep(PAUSE_S)
+        raise OperationFailed(
+            f"{', '.join(lagging)}: the replication factor is unchanged, because the broker does not list the new partitions yet",
+            help_line="repeat the command without --partitions",
+        )
+
     async def plan(self, admin: AdminClient, stalled: Collection[TopicPartition] = ()) -> Plan:
-        layout = await layout_after_joins(admin)
+        layout = await self._layout(admin)
         brokers, factor = layout.brokers, self.replication_factor
         origins = {move.partition: move.before for move in layout.ongoing}
         partitions = {}
@@ -162,12 +182,23 @@ async def _plan(
         warnings.append(
             f"the plan ignores the disk space of brokers that did not describe their log directories: {', '.join(map(str, silent))}"
         )
+    if crowded := [move.partition for move in moves if _loses_rack(move, layout.brokers.racks)]:
+        warnings.append(
+            f"{len(crowded)} partition{'' if len(crowded) == 1 else 's'} will span fewer racks, such as {crowded[0]}; "
+            "`odradek cluster balance` spreads replicas again when the other racks have brokers that can take them"
+        )
     if topics := await _topics_below_min_isr(admin, moves):
         warnings.append(
             f"these topics have one replica and reject acks=all writes while it is copied: {', '.join(topics)}; "
             f"to avoid that: odradek topic alter TOPIC --set {MIN_ISR_NAME}=1"
         )
     return replace(plan_of(layout.replicas, layout.brokers.racks, load, moves), blocked=blocked or {}, warnings=warnings)
+
+
+def _loses_rack(move: Move, racks: Mapping[int, str | None]) -> bool:
+    """Whether the move leaves a partition in fewer racks, other than through a lower replication factor."""
+    before, after = ({racks[one] for one in row if one in racks} for row in (move.before, move.after))
+    return len(after) < min(len(before - {None}), sum(one in racks for one in move.after))
 
 
 async def _topics_below_min_isr(admin: AdminClient, moves: Sequence[Move]) -> list[str]:

@@ -15,13 +15,16 @@ from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
 from dataclasses import asdict
 from pathlib import Path
-from typing import BinaryIO, Final, final
+from typing import BinaryIO, Final, TypeVar, final
 from urllib.parse import quote
 
 from odradek.balancer.moves import DiskMove, Move
+from odradek.base.error_codes import ErrorCode
 from odradek.client.admin.admin_client import AdminClient
 from odradek.client.admin.core.config_calls import Resource
 from odradek.client.admin.core.replication_throttle import RATE_NAMES, REPLICAS_NAMES, SettingsByName, ThrottleChanges
+from odradek.client.connection.core.keyed_call import Outcomes
+from odradek.client.errors import BrokerError
 from odradek.config.broker.dynamic import REPLICA_ALTER_LOG_DIRS_IO_MAX_BYTES_PER_SECOND
 from odradek.config.resource_type import ConfigSource, ResourceType
 from odradek.reassignment.errors import OperationFailed
@@ -32,6 +35,7 @@ PAUSE_S: Final = 1.0
 # A change of settings reaches the broker that describes them within milliseconds.
 SETTLE_CHECKS_MAX: Final = 50
 SETTLE_PAUSE_S: Final = 0.1
+V = TypeVar("V")
 _DISK_RATE_NAME: Final = REPLICA_ALTER_LOG_DIRS_IO_MAX_BYTES_PER_SECOND.name
 _OWN_SOURCES: Final = frozenset({ConfigSource.DYNAMIC_BROKER, ConfigSource.TOPIC})
 
@@ -73,7 +77,7 @@ class Throttle:
         topics = await self._read(ResourceType.TOPIC, {move.partition.topic for move in moves})
         self._reload()
         rates = self._changes.set_rates(current, bytes_per_s)
-        replicas = self._changes.add_replicas(topics, moves)
+        replicas = self._changes.add_replicas(topics, [move for move in moves if move.partition.topic in topics])
         self._save()
         await self._write(ResourceType.BROKER, rates)
         await self._write(ResourceType.TOPIC, replicas)
@@ -118,7 +122,7 @@ class Throttle:
     async def _read(self, kind: ResourceType, names: Collection[str]) -> SettingsByName:
         """The throttle settings that are set on the resources themselves. One whose value the broker hides is omitted and never changed."""
         wanted = (*RATE_NAMES, _DISK_RATE_NAME) if kind is ResourceType.BROKER else REPLICAS_NAMES
-        described = (await self._admin.settings.describe([Resource(kind, name) for name in names], wanted)).all()
+        described = _of_existing(await self._admin.settings.describe([Resource(kind, name) for name in names], wanted))
         found: dict[str, dict[str, str | None]] = {}
         for resource, settings in described.items():
             own = {name: one.value for name, one in settings.items() if one.source in _OWN_SOURCES}
@@ -127,10 +131,10 @@ class Throttle:
 
     async def _write(self, kind: ResourceType, changes: SettingsByName) -> None:
         """Change the settings and wait until they are visible, so that a later read does not mistake old values for the operator's."""
-        (await self._admin.settings.alter({Resource(kind, name): settings for name, settings in changes.items()})).all()
+        _of_existing(await self._admin.settings.alter({Resource(kind, name): settings for name, settings in changes.items()}))
         for _ in range(SETTLE_CHECKS_MAX):
             current = await self._read(kind, changes)
-            if all(current[name].get(key, value) == value for name, settings in changes.items() for key, value in settings.items()):
+            if all(found.get(key, value) == value for name, found in current.items() for key, value in changes[name].items()):
                 return
             await asyncio.sleep(SETTLE_PAUSE_S)
 
@@ -160,6 +164,18 @@ class Throttle:
             self._is_saved = False
             if not self._changes.is_empty:
                 self._on_warning(f"if this command is interrupted, remove its throttle by hand: it cannot be saved: {error}")
+
+
+def _of_existing(outcomes: Outcomes[Resource, V]) -> dict[Resource, V]:
+    """The results, without those of deleted topics, which have no throttle to set or remove.
+
+    Raises:
+        ClientError: a resource failed for another reason.
+    """
+    for error in outcomes.refused.values():
+        if not (isinstance(error, BrokerError) and error.code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION):
+            raise error
+    return outcomes.done
 
 
 def _state_path(cluster_id: str) -> Path | None:

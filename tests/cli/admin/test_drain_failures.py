@@ -67,7 +67,7 @@ def test_drain_chooses_another_target_when_one_dies(monkeypatch, capsys, words):
         monkeypatch.setattr(execution, "move_replicas", lose_target)
 
         assert main(["broker", *words, "--yes", "-b", operator.bootstrap]) == ExitCode.DONE
-        assert "a broker that 2 of the moves need is down; continuing with a new plan" in capsys.readouterr().err
+        assert "a broker that 2 of the moves need is down or cordoned; continuing with a new plan" in capsys.readouterr().err
         assert operator.replicas("orders") == [{1}, {1}]
 
 

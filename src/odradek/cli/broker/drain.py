@@ -40,7 +40,10 @@ def drain(options: argparse.Namespace, operation: Drain) -> int:
             if options.cordon and running:
                 await set_cordon(admin, running, is_cordoned=True)
 
-        report = await run_operation(admin, options, operation, nothing="there is nothing to move", prepare=cordon)
+        question = f"Cordon broker {', '.join(map(str, running))}?" if options.cordon and running else None
+        report = await run_operation(
+            admin, options, operation, nothing="there is nothing to move", prepare=cordon, prepare_question=question
+        )
         if not options.dry_run and not report.failures:
             names = list(map(str, operation.leaving))
             subject = f"broker {names[0]} has" if len(names) == 1 else f"brokers {', '.join(names)} have"

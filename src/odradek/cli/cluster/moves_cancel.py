@@ -24,17 +24,20 @@ def run(options: argparse.Namespace) -> int:
     async def effect(admin: AdminClient) -> Report:
         moves = await chosen_moves(admin, options.topics)
         report = Report(notes=[] if moves else [f"none: {NOTHING}"])
-        if not options.dry_run:
+        partitions = [one.move.partition for one in moves]
+        if options.dry_run:
+            errors = await cancel_moves(admin, partitions, is_dry_run=True)
+        else:
             if moves and not options.yes:
                 print("\n".join(lines_of(TABLE, COLUMNS, [move_row(one) for one in moves])), file=sys.stderr)
             if moves and not is_wanted(options, "Cancel them, and delete what they have copied?"):
                 return not_wanted()
             with as_command_failure():
                 throttle = Throttle(admin, (await admin.describe_cluster()).cluster_id, report.notes.append)
-            errors = await cancel_moves(admin, [one.move.partition for one in moves])
-            report.failures = [failed(f"cannot cancel the move of {partition}", error) for partition, error in errors.items()]
+            errors = await cancel_moves(admin, partitions)
             report.notes += await throttle.remove()
-            moves = [one for one in moves if one.move.partition not in errors]
+        report.failures = [failed(f"cannot cancel the move of {partition}", error) for partition, error in errors.items()]
+        moves = [one for one in moves if one.move.partition not in errors]
         state = "would be cancelled" if options.dry_run else "cancelled"
         rows = [{**(move_data(one) if options.output == JSON else move_row(one)), "state": state} for one in moves]
         report.lines = lines_of(options.output, COLUMNS, rows) if rows else []

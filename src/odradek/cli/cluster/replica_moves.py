@@ -86,8 +86,12 @@ async def run_operation(
     *,
     nothing: str,
     prepare: Callable[[], Awaitable[None]] | None = None,
+    prepare_question: str | None = None,
 ) -> Report:
-    """Show the plan. Unless this is a dry run or the user declines, call `prepare`, run the plan and wait until it has finished."""
+    """Show the plan. Unless this is a dry run or the user declines, call `prepare`, run the plan and wait until it has finished.
+
+    If there is nothing to move, the user confirms `prepare_question` instead.
+    """
     with as_command_failure():
         plan = await operation.plan(admin)
         for warning in plan.warnings:
@@ -99,7 +103,8 @@ async def run_operation(
             return Report(lines, blocked, len(plan.moves) + len(plan.disk_moves), notes)
         if not options.yes and not plan.is_empty:
             print("\n".join(_plan_lines(plan, options)), file=sys.stderr)
-        if not plan.is_empty and not is_wanted(options, "Move them?"):
+        question = "Move them?" if not plan.is_empty else prepare_question
+        if question and not is_wanted(options, question):
             return not_wanted()
         if prepare is not None:
             await prepare()

@@ -78,15 +78,15 @@ def run(options: argparse.Namespace) -> int:
             what = ", ".join(name if value is None else f"{name}={value}" for name, value in settings.items())
             altered = await admin.alter_topic_settings(names, settings, is_dry_run=options.dry_run)
             outcome.add(names, altered.refused, what, result)
+        grown: dict[str, int] = {}
         if options.partitions is not None:
             added = await admin.add_partitions(dict.fromkeys(names, options.partitions), is_dry_run=options.dry_run)
             outcome.add(names, added.refused, f"{options.partitions} partitions", result)
+            grown = {} if options.dry_run else dict.fromkeys(added.done, options.partitions)
         notes = []
         if options.replication_factor is not None:
-            if options.partitions is not None and not options.dry_run:
-                topics = described_topics(await admin.describe_topics(names), names)
             with as_command_failure():
-                notes = await _change_replicas(admin, topics, options, outcome)
+                notes = await _change_replicas(admin, topics, grown, options, outcome)
         report = results(options.output, outcome.rows, outcome.failures)
         report.notes += notes
         return report
@@ -95,11 +95,11 @@ def run(options: argparse.Namespace) -> int:
 
 
 async def _change_replicas(
-    admin: AdminClient, topics: Mapping[str, TopicDescription], options: argparse.Namespace, outcome: _Outcome
+    admin: AdminClient, topics: Mapping[str, TopicDescription], grown: Mapping[str, int], options: argparse.Namespace, outcome: _Outcome
 ) -> list[str]:
     """Change the replication factor, and return notes for the user."""
     factor: int = options.replication_factor
-    operation = ChangeReplicationFactor(list(topics), factor)
+    operation = ChangeReplicationFactor(list(topics), factor, grown)
     plan = await operation.plan(admin)
     notes = [f"warning: {warning}" for warning in plan.warnings]
     failures: dict[TopicPartition, ClientError] = {partition: ClientError(reason) for partition, reason in plan.blocked.items()}

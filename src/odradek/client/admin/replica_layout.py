@@ -57,19 +57,24 @@ async def replica_layout(admin: AdminClient) -> ReplicaLayout:
 
 
 async def described_brokers(admin: AdminClient, listing: ClusterListing) -> Brokers:
-    """The brokers of `listing`, with those that are cordoned.
+    """The brokers of `listing`, with those that are cordoned."""
+    fenced = frozenset(broker_id for broker_id, broker in listing.brokers.items() if broker.is_fenced)
+    cordoned = await cordoned_brokers(admin, listing.brokers.keys() - fenced)
+    return Brokers({broker_id: broker.rack for broker_id, broker in listing.brokers.items()}, fenced, cordoned)
+
+
+async def cordoned_brokers(admin: AdminClient, broker_ids: Collection[int]) -> frozenset[int]:
+    """Those of the brokers that have no log directory for a new replica.
 
     A broker that does not describe its log directories counts as not cordoned: it may just have failed, and a command that repairs the
     cluster must not depend on it.
     """
-    fenced = frozenset(broker_id for broker_id, broker in listing.brokers.items() if broker.is_fenced)
-    described = await admin.log_directories.describe(listing.brokers.keys() - fenced, with_replicas=False)
-    cordoned = frozenset(
+    described = await admin.log_directories.describe(broker_ids, with_replicas=False)
+    return frozenset(
         broker_id
         for broker_id, directories in described.done.items()
         if directories and all(one.is_cordoned or one.error is not None for one in directories.values())
     )
-    return Brokers({broker_id: broker.rack for broker_id, broker in listing.brokers.items()}, fenced, cordoned)
 
 
 async def hidden_topics(admin: AdminClient, cluster: Cluster, broker_ids: Collection[int]) -> list[str]:

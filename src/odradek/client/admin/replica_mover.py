@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Collection, Mapping, Sequence
+from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
 from odradek.balancer.moves import Move
@@ -16,7 +17,7 @@ from odradek.base.identifiers import TopicPartition
 from odradek.client.admin.core.move_progress import AT_ONCE_MAX, MoveProgress, MoveStalled, MovesUnderWay
 from odradek.client.admin.core.replica_calls import Reassignment, Replica
 from odradek.client.admin.core.replication_throttle import RATE_NAMES, limited_replicas
-from odradek.client.admin.replica_layout import ongoing_moves, target_replicas
+from odradek.client.admin.replica_layout import cordoned_brokers, ongoing_moves, target_replicas
 from odradek.client.errors import ClientError, Refused
 
 if TYPE_CHECKING:
@@ -123,17 +124,21 @@ async def _submit(admin: AdminClient, moves: Sequence[Move]) -> dict[TopicPartit
     """Start the moves, and return those that were rejected.
 
     A lagging broker can list both the old and the new replicas of a reassignment that has finished. Only the controller can tell that a
-    plan which is based on that list would raise the replication factor (KIP-860).
+    plan which is based on that list would raise the replication factor (KIP-860). A deleted topic has nothing to move, and is no error.
     """
     rejected: dict[TopicPartition, ClientError] = {}
     for keeps in (True, False):
         if targets := {move.partition: move.after for move in moves if (len(move.before) == len(move.after)) is keeps}:
             rejected |= (await admin.reassign_replicas(targets, keeps_replication_factor=keeps)).refused
-    return rejected
+    return _except(rejected, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
+
+
+def _except(errors: Mapping[TopicPartition, ClientError], code: ErrorCode) -> dict[TopicPartition, ClientError]:
+    return {partition: error for partition, error in errors.items() if not (isinstance(error, Refused) and error.code == code)}
 
 
 async def _outdated(admin: AdminClient, moves: Mapping[TopicPartition, Move]) -> dict[TopicPartition, ClientError]:
-    """The moves that would undo a drain or a change of the replication factor, or copy to a broker that has gone down since the plan.
+    """The moves that would undo a drain or a change of the replication factor, or copy to a broker that is now down or cordoned.
 
     The controller lists the reassignments, and a broker describes the replicas. Just after a reassignment has finished, that broker still
     lists both the old and the new ones, which looks like a higher replication factor until it has caught up.
@@ -151,8 +156,15 @@ async def _seemingly_outdated(admin: AdminClient, moves: Mapping[TopicPartition,
     ongoing = ongoing_moves(await admin.reassignments())
     cluster = await admin.describe_topics({partition.topic for partition in moves})
     current = target_replicas(cluster, ongoing)
+    present = moves.keys() & current.keys()
+    targets = {one for partition in present for one in moves[partition].added_ids if one not in current[partition]}
+    cordoned: frozenset[int] = frozenset()
+    # The controller would accept a cordoned target. A hung broker must not delay the moves to the others.
+    with suppress(TimeoutError):
+        async with asyncio.timeout(SIZES_TIMEOUT_S):
+            cordoned = await cordoned_brokers(admin, targets & cluster.brokers.keys())
     outdated: dict[TopicPartition, ClientError] = {}
-    for partition in moves.keys() & current.keys():
+    for partition in present:
         move, replica_ids = moves[partition], current[partition]
         found = cluster.partition(partition)
         holders = {*replica_ids, *(() if found is None else found.replica_ids)}
@@ -162,6 +174,8 @@ async def _seemingly_outdated(admin: AdminClient, moves: Mapping[TopicPartition,
             outdated[partition] = ClientError(f"it has been moved off broker {left[0]} since the move was planned; repeat the command")
         elif down := [one for one in move.added_ids if one not in replica_ids and one not in cluster.brokers]:
             outdated[partition] = MoveStalled(f"broker {down[0]} has gone down since the move was planned; repeat the command")
+        elif closed := [one for one in move.added_ids if one not in replica_ids and one in cordoned]:
+            outdated[partition] = MoveStalled(f"broker {closed[0]} has been cordoned since the move was planned; repeat the command")
     return dict(sorted(outdated.items()))
 
 
@@ -201,11 +215,7 @@ async def _cancel_superseded(
         else:
             cancelled.append(partition)
     refused = (await admin.reassign_replicas(dict.fromkeys(cancelled))).refused
-    return failures | {
-        partition: error
-        for partition, error in refused.items()
-        if not (isinstance(error, Refused) and error.code == ErrorCode.NO_REASSIGNMENT_IN_PROGRESS)
-    }
+    return failures | _except(refused, ErrorCode.NO_REASSIGNMENT_IN_PROGRESS)
 
 
 def _keeps_all(move: Move, ongoing: Reassignment) -> bool:

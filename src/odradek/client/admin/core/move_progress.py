@@ -23,7 +23,7 @@ RATE_KNOWN_AFTER_MS: Final = 1_000
 
 @final
 class MoveStalled(ClientError):
-    """A move cannot finish because a broker that it needs is down. A new plan may avoid that broker."""
+    """A move cannot finish because a broker that it needs is down or cordoned. A new plan may avoid that broker."""
 
 
 @final
