@@ -72,8 +72,13 @@ async def execute(
     outcome = Outcome()
     note = on_note or outcome.notes.append
     with closing(Throttle(admin, (await admin.describe_cluster()).cluster_id, note)) as throttle:
-        await _run_rounds(admin, operation, plan, limits, throttle, on_progress, note, outcome)
-        outcome.notes += await throttle.remove()
+        try:
+            await _run_rounds(admin, operation, plan, limits, throttle, on_progress, note, outcome)
+            outcome.notes += await throttle.remove()
+        except (ClientError, asyncio.CancelledError):
+            if throttle.is_set:
+                note("the throttle stays; repeating the command or `odradek cluster moves cancel` removes it")
+            raise
     return outcome
 
 

@@ -10,9 +10,9 @@ from odradek.balancer.moves import Move
 from odradek.base.error_codes import ErrorCode
 from odradek.base.identifiers import TopicPartition
 from odradek.client.admin.admin_client import AdminClient
-from odradek.client.admin.core.replica_calls import Reassignment, Replica
+from odradek.client.admin.core.replica_calls import Replica
 from odradek.client.admin.replica_layout import ongoing_moves
-from odradek.client.admin.replica_mover import replica_sizes
+from odradek.client.admin.replica_mover import loss_by_cancelling, replica_sizes
 from odradek.client.connection.core.cluster import NO_LEADER
 from odradek.client.errors import ClientError, Refused
 
@@ -53,11 +53,7 @@ async def list_moves(admin: AdminClient) -> list[OngoingMove]:
 async def cancel_moves(
     admin: AdminClient, partitions: Collection[TopicPartition], *, is_dry_run: bool = False
 ) -> dict[TopicPartition, ClientError]:
-    """Return these partitions to their original replicas. Returns those that were not cancelled, with the reason.
-
-    Cancelling deletes the new replicas, so a partition is left alone if one of them is in sync in place of an original one. If only they
-    are in sync, the controller would even run an unclean election for a topic that allows it.
-    """
+    """Return these partitions to their original replicas. Returns those that were not cancelled, with the reason."""
     reassignments = await admin.reassignments()
     cluster = await admin.describe_topics({partition.topic for partition in partitions})
     failed: dict[TopicPartition, ClientError] = {}
@@ -65,21 +61,8 @@ async def cancel_moves(
         found = cluster.partition(partition)
         if partition not in reassignments or found is None:
             failed[partition] = Refused(ErrorCode.NO_REASSIGNMENT_IN_PROGRESS)
-        elif error := _loss_by_cancelling(reassignments[partition], found.in_sync_ids):
+        elif error := loss_by_cancelling(reassignments[partition], found.in_sync_ids):
             failed[partition] = error
     if is_dry_run:
         return failed
     return failed | dict((await admin.reassign_replicas(dict.fromkeys(one for one in partitions if one not in failed))).refused)
-
-
-def _loss_by_cancelling(ongoing: Reassignment, in_sync_ids: Collection[int]) -> ClientError | None:
-    original = set(ongoing.replica_ids) - set(ongoing.adding_ids)
-    left = len(original.intersection(in_sync_ids))
-    if not left:
-        return ClientError("that could lose records, because none of its original replicas is in sync; start one of their brokers")
-    if left < min(len(in_sync_ids), len(original)):
-        return ClientError(
-            f"that would reduce its in-sync replicas from {len(in_sync_ids)} to {left}; wait until broker "
-            f"{min(original.difference(in_sync_ids))} is in sync again, or force it with `odradek kafka-reassign-partitions --cancel`"
-        )
-    return None

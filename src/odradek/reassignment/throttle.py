@@ -55,6 +55,10 @@ class Throttle:
         self._is_saved = True
         self._lock: BinaryIO | None = None
 
+    @property
+    def is_set(self) -> bool:
+        return not self._changes.is_empty
+
     def close(self) -> None:
         """Release the lock, so that another command can remove the throttle."""
         if self._lock is not None:

@@ -108,7 +108,7 @@ def test_drain_warns_about_a_topic_that_rejects_writes_while_it_moves(operator, 
     assert "reject acks=all writes while it is copied: single;" in capsys.readouterr().err
 
 
-def test_throttle_of_the_operator_survives_an_interrupted_and_resumed_drain(operator, monkeypatch, state_folder):
+def test_throttle_of_the_operator_survives_an_interrupted_and_resumed_drain(operator, monkeypatch, state_folder, capsys):
     own_replicas, own_rate = {REPLICAS_NAMES[0]: "0:1"}, {RATE_NAMES[0]: "90000000"}
     operator.create("slow", [1, 3], settings=own_replicas)
     operator(lambda admin: admin.alter_broker_settings([1], own_rate)).all()
@@ -120,6 +120,7 @@ def test_throttle_of_the_operator_survives_an_interrupted_and_resumed_drain(oper
         patch.setattr(execution, "move_replicas", fail)
         assert operator.drain("--throttle", "5MB") != ExitCode.DONE
     assert operator.own_settings(ResourceType.BROKER, "1") == dict.fromkeys(RATE_NAMES, "5000000")
+    assert "the throttle stays" in capsys.readouterr().err
 
     for _ in range(2):
         assert operator.drain() == ExitCode.DONE

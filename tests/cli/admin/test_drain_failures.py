@@ -147,7 +147,14 @@ class Moving:
 
 @pytest.mark.parametrize(
     ("in_sync_ids", "after", "is_cancelled", "is_rejected"),
-    [((1, 2), (3, 5), True, False), ((1, 3), (3, 5), False, False), ((3,), (3, 5), False, False), ((3,), (3, 1), False, True)],
+    [
+        ((1, 2), (3, 5), True, False),
+        ((1, 3), (3, 5), False, False),
+        ((3,), (3, 5), False, False),
+        ((3,), (3, 1), False, True),
+        ((1, 3), (3, 1), False, True),
+        ((1, 2, 3), (3, 1), True, False),
+    ],
 )
 def test_new_target_does_not_discard_the_only_current_copy(in_sync_ids, after, is_cancelled, is_rejected):
     admin = Moving(in_sync_ids)

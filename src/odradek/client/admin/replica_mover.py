@@ -186,8 +186,7 @@ async def _cancel_superseded(
 
     If a new reassignment adds no replica itself, Kafka's controller keeps the adding replicas of the old one and waits for them forever.
     If it removes none itself, the controller still removes those of the old one, and the replication factor ends too low.
-    Cancelling deletes the adding replicas, so it is avoided where one of them is already in sync. If only they are, it would be an unclean
-    election, which the controller performs for a topic that allows those.
+    Cancelling deletes the adding replicas, so it is avoided where one of them is already in sync.
     """
     superseded = {
         partition: ongoing
@@ -207,15 +206,34 @@ async def _cancel_superseded(
         adds_replica = not set(moves[partition].after) <= set(ongoing.replica_ids)
         if is_valuable and adds_replica and not _keeps_all(moves[partition], ongoing):
             continue
-        if in_sync <= set(ongoing.adding_ids):
-            failures[partition] = ClientError(
-                "cancelling its ongoing reassignment could lose records, because none of its original replicas is in sync; "
-                "start one of their brokers and repeat the command"
-            )
+        if error := loss_by_cancelling(ongoing, in_sync):
+            failures[partition] = error
         else:
             cancelled.append(partition)
     refused = (await admin.reassign_replicas(dict.fromkeys(cancelled))).refused
     return failures | _except(refused, ErrorCode.NO_REASSIGNMENT_IN_PROGRESS)
+
+
+def loss_by_cancelling(ongoing: Reassignment, in_sync_ids: Collection[int]) -> ClientError | None:
+    """Why the reassignment must not be cancelled, or None.
+
+    Cancelling deletes the new replicas, even one that is in sync in place of an original one. If only they are in sync, the controller
+    would run an unclean election for a topic that allows it.
+    """
+    original = set(ongoing.replica_ids) - set(ongoing.adding_ids)
+    left = len(original.intersection(in_sync_ids))
+    if not left:
+        return ClientError(
+            "cancelling its ongoing reassignment could lose records, because none of its original replicas is in sync; "
+            "start one of their brokers and repeat the command"
+        )
+    if left < min(len(in_sync_ids), len(original)):
+        return ClientError(
+            f"cancelling its ongoing reassignment would reduce the in-sync replicas from {len(in_sync_ids)} to {left}; "
+            f"wait until broker {min(original.difference(in_sync_ids))} is in sync or the reassignment has finished, "
+            "or force it with `odradek kafka-reassign-partitions --cancel`"
+        )
+    return None
 
 
 def _keeps_all(move: Move, ongoing: Reassignment) -> bool:
