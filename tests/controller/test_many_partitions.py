@@ -101,3 +101,16 @@ def test_deleting_a_large_topic_takes_one_record():
     create(cluster, "orders", 100, retention_ms="1")
 
     assert len(cluster.decide(DeleteTopicsRequest(topic_names=["orders"]), 5)[1]) == 1
+
+
+def test_controlled_shutdown_continues_after_its_later_slices_were_not_written():
+    cluster = Cluster(1, 2)
+    create(cluster, "orders", 10)
+    request = BrokerHeartbeatRequest(1, cluster.image.cluster.brokers[1].epoch, cluster.next_offset, want_shut_down=True)
+    cluster.write(cluster.controller.decide(request, cluster._situation(0)).records[:4])
+
+    for broker in (2, 1, 2):
+        cluster.heartbeat(broker)
+
+    assert {state.leader for state in cluster.image.topics.by_name["orders"].partitions.values()} == {2}
+    assert cluster.heartbeat(1, want_shut_down=True).should_shut_down

@@ -255,6 +255,9 @@ class BrokerDecisions:
                 return [], True, False
             return self.leadership.on_unfenced(broker), False, False
         if broker.in_controlled_shutdown:
+            if session.controlled_shutdown_offset >= self.next_offset:
+                # The later slices of the previous decision were not written, so no broker can reach that offset.
+                return self._controlled_shutdown(broker, session), False, False
             # The broker polls while it waits for the others, so this test precedes the scan of all partitions.
             lowest = self.sessions.lowest_active_offset(self.image)
             if lowest is not None and session.controlled_shutdown_offset > lowest:

@@ -2,16 +2,20 @@
 
 import asyncio
 import contextvars
+import gc
+from contextlib import suppress
 
 import pytest
 
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import RequestRefused
 from odradek.broker.quorum import controller_driver, election_slices
+from odradek.broker.quorum.staged_decision import StagedDecision
 from odradek.controller.controller import Controller
 from odradek.protocol.messages.broker_heartbeat import BrokerHeartbeatRequest
 from odradek.protocol.messages.create_topics import CreatableTopic, CreateTopicsRequest, CreateTopicsResponse
 from odradek.protocol.messages.elect_leaders import ElectLeadersRequest, TopicPartitions
+from odradek.storage.errors import NoRoom
 from tests.broker.quorum.test_controller_driver import formatted, in_a_loop, running
 from tests.simulator.machine.cluster import form_cluster
 from tests.simulator.machine.disk import CrashKind
@@ -192,3 +196,66 @@ async def test_decision_within_kafkas_batch_limit_stays_one_batch(monkeypatch):
         await heartbeat(node, want_fence=True)
 
         assert [len(batch.values) for batch in node.driver.raft.log.read(start)] == [11]
+
+
+@in_a_loop
+async def test_election_of_all_partitions_sees_every_slice_of_an_earlier_decision(monkeypatch):
+    monkeypatch.setattr(election_slices, "SLICE_PARTITIONS_MAX", 2)
+    async with running(formatted()) as node:
+        await node.driver.decide(creation("orders", 10), 7)
+        leaders_when_collecting = []
+
+        async def collect_log_ends():
+            leaders_when_collecting.extend(leaders(node.driver.controller.image))
+
+        node.driver.before_unclean_election = collect_log_ends
+
+        _, response = await asyncio.gather(heartbeat(node, want_fence=True), node.driver.decide(ElectLeadersRequest(1, None), 2))
+
+        assert leaders_when_collecting == [-1] * 10
+        assert len(response.replica_election_results[0].partition_result) == 10
+
+
+@in_a_loop
+async def test_failed_decision_is_freed_without_the_garbage_collector(monkeypatch):
+    """A dedicated controller freezes live objects, so a reference cycle would keep the decision's whole image forever."""
+
+    async def fail(batches):
+        raise NoRoom("the disk is full")
+
+    def decisions_count():
+        return sum(isinstance(found, StagedDecision) for found in gc.get_objects())
+
+    async with running(formatted()) as node:
+        gc.collect()
+        count_before = decisions_count()
+        gc.disable()
+        try:
+            with monkeypatch.context() as patch, suppress(RequestRefused):
+                patch.setattr(node.driver.raft, "commit", fail)
+                await node.driver.decide(creation("orders", 10), 7)
+            await asyncio.sleep(0)
+
+            assert "orders" not in node.publisher.image.topics.by_name
+            assert decisions_count() == count_before
+        finally:
+            gc.enable()
+
+
+@in_a_loop
+async def test_election_that_finds_nothing_in_many_topics_fails_if_the_metadata_it_read_is_discarded(monkeypatch):
+    monkeypatch.setattr(election_slices, "SLICE_TOPICS_MAX", 1)
+
+    async def fail(batches):
+        await asyncio.sleep(0.1)
+        raise NoRoom("the disk is full")
+
+    async with running(formatted()) as node:
+        await node.create("orders", "payments")
+        await heartbeat(node, want_fence=True)
+        with monkeypatch.context() as patch:
+            patch.setattr(node.driver.raft, "commit", fail)
+            results = await asyncio.gather(heartbeat(node), node.driver.decide(ElectLeadersRequest(0, None), 2), return_exceptions=True)
+
+        assert leaders(node.publisher.image) == [-1, -1]
+        assert [type(result) for result in results] == [RequestRefused] * 2

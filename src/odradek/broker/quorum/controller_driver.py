@@ -190,6 +190,9 @@ class ControllerDriver:
         Raises:
             RequestRefused: the whole request failed; NOT_CONTROLLER if this controller is not active.
         """
+        if message.API_KEY == api_keys.ELECT_LEADERS:
+            # The partitions and their log ends are selected before the decision, and a partly staged image would hide some of them.
+            await self._gate.wait(message)
         if self.before_unclean_election is not None and _is_unclean_election(message):
             await self.before_unclean_election()
         if message.API_KEY == api_keys.ELECT_LEADERS and self.is_active:

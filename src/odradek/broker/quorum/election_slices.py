@@ -32,6 +32,9 @@ async def elect_in_slices(
         requested += requested_partitions(scanned[first : first + SLICE_TOPICS_MAX], request)
     if len(scanned) <= SLICE_TOPICS_MAX and sum(len(indexes) for _, indexes in requested) <= SLICE_PARTITIONS_MAX:
         return await decide(request)
+    if not any(indexes for _, indexes in requested):
+        # The image may be uncommitted. An empty decision waits for its commit, and fails if this controller is no longer active.
+        await decide(ElectLeadersRequest(request.election_type, [], request.timeout_ms))
     results = [ReplicaElectionResult(topic=name) for name, _ in requested]
     remaining = ((result, index) for result, (_, indexes) in zip(results, requested, strict=True) for index in indexes)
     while part := list(islice(remaining, SLICE_PARTITIONS_MAX)):

@@ -43,3 +43,5 @@ class StagedDecision:
                 waiting.set_exception(refusal)
                 # Mark the exception as retrieved. The waiter may be gone, and asyncio would then log it.
                 waiting.exception()
+        # The error's traceback leads back to this object. A dedicated controller never collects a cycle through frozen objects.
+        self.waiting.clear()
