@@ -148,12 +148,19 @@ def test_a_migration_does_not_discard_the_settings_of_the_dry_run(command, tmp_p
     assert run_line(migration).code == 0
 
 
-def test_a_blocked_dry_run_keeps_the_file_of_a_migrated_node(command, tmp_path):
-    assert run_line(with_fingerprint(command)).code == 0
-    before = (tmp_path / "kraft-1.properties").read_text()
+def test_a_dry_run_keeps_the_file_of_a_migrated_node(command, tmp_path):
+    option, new = "--set log.retention.hours=-1", tmp_path / "kraft-1.properties"
+    migration = with_fingerprint(f"{command} {option}")
+    assert run_line(migration).code == 0
+    before = new.read_text()
 
-    assert run_line(f"{command} --dry-run --unset authorizer.class.name").code == 1
-    assert (tmp_path / "kraft-1.properties").read_text() == before
+    assert run_line(f"{command} {option} --dry-run").code == 0
+    assert run_line(f"{command} --dry-run").code == 1
+    assert new.read_text() == before
+
+    new.unlink()
+    assert run_line(migration.replace(option, "")).code == 0
+    assert "log.retention.hours" not in new.read_text()
 
 
 @pytest.mark.parametrize("protocol", ["TLSv1.2", "TLSv1.3"])

@@ -12,7 +12,7 @@ from tests.support.node_in_process import NodeInProcess
 from tests.support.odradek_node import free_port
 
 EARLY = {"/config/brokers/1": None, "/config/topics/payments": {"config": {"retention.ms": "1000"}}}
-LATE = EARLY | {"/controller_epoch": 5, "/config/topics/payments": {"config": {"retention.ms": "-1"}}}
+LATE = EARLY | {"/controller_epoch": 2**31 - 1, "/config/topics/payments": {"config": {"retention.ms": "-1"}}}
 
 
 def migrated(filesystem, *changes):

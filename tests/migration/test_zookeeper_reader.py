@@ -6,12 +6,14 @@ from types import SimpleNamespace
 
 import pytest
 from kazoo.exceptions import NoNodeError
+from kazoo.protocol.states import ZnodeStat
 
 from odradek.migration import zookeeper_reader
 from odradek.migration.cluster_metadata import convert_cluster
 from odradek.migration.findings import Findings
 from odradek.migration.znodes import Tree, Znode, state_path
-from tests.migration.recorded import recorded
+from odradek.storage.files.memory_filesystem import MemoryFileSystem
+from tests.migration.recorded import plan_of, recorded
 
 
 class TreeClient:
@@ -24,7 +26,8 @@ class TreeClient:
 
     def get_async(self, path):
         def content(znode):
-            return znode.data, SimpleNamespace(version=znode.version, czxid=znode.created_zxid, numChildren=len(self.tree.children(path)))
+            count = len(self.tree.children(path))
+            return znode.data, ZnodeStat(znode.created_zxid, 0, 0, 0, znode.version, count, 0, 0, len(znode.data), count, 0)
 
         return self._request(path, content)
 
@@ -79,3 +82,12 @@ def test_a_partition_costs_one_request_and_a_long_read_reports_progress(read):
 
 def test_spaces_between_servers_are_allowed(read):
     assert read(recorded(), "127.0.0.1:1, 127.0.0.1:2/my kafka").hosts == "127.0.0.1:1,127.0.0.1:2/my kafka"
+
+
+@pytest.mark.parametrize("parent", ["/config/changes", "/kafka-acl-changes", "/kafka-acl-extended-changes", "/brokers/topics"])
+def test_a_change_while_no_broker_runs_makes_the_snapshot_newer(read, parent):
+    trees = recorded(), recorded(changes={f"{parent}/new": {"partitions": {"0": [1]}}})
+    before, after = (plan_of(MemoryFileSystem(), read(tree).tree, []) for tree in trees)
+
+    assert after.end_offset > before.end_offset
+    assert after.fingerprint != before.fingerprint

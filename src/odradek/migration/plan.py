@@ -4,9 +4,9 @@ Every node receives the whole snapshot, so any majority of the controllers can s
 partitions. Raft assumes that equal offsets mean equal content. Machines that read ZooKeeper at different times must therefore prove that
 they read the same state, which is the purpose of the fingerprint.
 
-The fingerprint cannot protect a machine that is not migrated again after old brokers have run elsewhere. The snapshot therefore ends at
-ZooKeeper's controller epoch, which such a run increments. Raft then replaces the older snapshot, and stops a node that has a newer one than
-the leader.
+The fingerprint cannot protect a machine that is not migrated again after ZooKeeper has changed. The snapshot's end offset therefore grows
+when an old broker runs or one of Kafka's tools writes to ZooKeeper. Raft then replaces the older snapshot, and stops a node that has a
+newer one than the leader.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ from odradek.migration.directory_checks import check_identity, check_logs, check
 from odradek.migration.directory_survey import FoundDirectory
 from odradek.migration.findings import Findings, MigrationFailed, examples
 from odradek.migration.server_properties import Choices, convert_properties, is_dedicated_controller, log_directories_of, resolved
-from odradek.migration.znodes import CONTROLLER_EPOCH, Tree, Znode, parsing
+from odradek.migration.znodes import CONTROLLER_EPOCH, NOTIFICATIONS, TOPICS, Tree, Znode, parsing
 
 _FINGERPRINT_DIGITS: Final = 16
 
@@ -85,7 +85,7 @@ def plan_migration(
     return Plan(
         cluster=cluster,
         values=values,
-        end_offset=_controller_epoch(tree),
+        end_offset=_end_offset(tree),
         fingerprint=_fingerprint(tree, cluster.cluster_id, values, choices),
         nodes=nodes,
         other_nodes=sorted({*cluster.broker_ids, *map(int, cluster.running_brokers), *choices.controllers} - ids.keys()),
@@ -158,6 +158,13 @@ def _node_id(old: Mapping[str, str], directories: Sequence[FoundDirectory]) -> i
     )
 
 
+def _end_offset(tree: Tree) -> int:
+    """A sum of counters that never decrease. It misses only direct edits of a znode while no broker runs."""
+    return _controller_epoch(tree) + sum(
+        max(0, tree.znodes[path].child_version) for path in (TOPICS, *NOTIFICATIONS) if path in tree.znodes
+    )
+
+
 def _controller_epoch(tree: Tree) -> int:
     """The number of controller elections. It changes if an old broker runs at all, even if nothing else does. The first epoch is 1."""
     with parsing(CONTROLLER_EPOCH):
@@ -166,6 +173,6 @@ def _controller_epoch(tree: Tree) -> int:
 
 def _fingerprint(tree: Tree, cluster_id: str, values: Sequence[bytes], choices: Choices) -> str:
     digest = hashlib.sha256()
-    for part in (cluster_id.encode(), choices.voters.encode(), str(_controller_epoch(tree)).encode(), *values):
+    for part in (cluster_id.encode(), choices.voters.encode(), str(_end_offset(tree)).encode(), *values):
         digest.update(len(part).to_bytes(4, "big") + part)
     return digest.hexdigest()[:_FINGERPRINT_DIGITS]

@@ -15,6 +15,8 @@ BROKER_IDS: Final = "/brokers/ids"
 CONTROLLER_EPOCH: Final = "/controller_epoch"
 CONSUMERS: Final = "/consumers"
 TOPICS: Final = "/brokers/topics"
+# Kafka's tools add a child to one of these with each change of a config or an ACL, even if no broker runs. The children are not copied.
+NOTIFICATIONS: Final = ("/config/changes", "/kafka-acl-changes", "/kafka-acl-extended-changes")
 # The znode name of a default entity. Other entity names are URL-encoded, so they cannot collide with it.
 DEFAULT_ENTITY: Final = "<default>"
 # These are copied with all their descendants. TOPICS and CONSUMERS are large, so they are copied only in part.
@@ -43,11 +45,15 @@ def state_path(topic: str, partition: int | str) -> str:
 
 
 class Znode(NamedTuple):
-    """`version` counts the changes of the data. `created_zxid` distinguishes a znode from an earlier one at the same path."""
+    """`version` counts the changes of the data. `created_zxid` distinguishes a znode from an earlier one at the same path.
+
+    `child_version` counts the creations and deletions of children.
+    """
 
     data: bytes
     version: int = 0
     created_zxid: int = 0
+    child_version: int = 0
 
 
 class Tree:

@@ -13,7 +13,7 @@ from kazoo.exceptions import AuthFailedError, KazooException, NoAuthError, NoNod
 from kazoo.handlers.threading import KazooTimeoutError
 
 from odradek.migration.findings import MigrationFailed
-from odradek.migration.znodes import BROKER_IDS, CONSUMERS, CONTROLLER_EPOCH, SUBTREES, TOPICS, Tree, Znode, state_path
+from odradek.migration.znodes import BROKER_IDS, CONSUMERS, CONTROLLER_EPOCH, NOTIFICATIONS, SUBTREES, TOPICS, Tree, Znode, state_path
 
 # ZooKeeper throttles all of its clients above 1,000 outstanding requests, and a dry run shares it with live brokers.
 _IN_FLIGHT_MAX: Final = 200
@@ -60,7 +60,7 @@ def read_tree(ensemble: Ensemble, progress: Callable[[str], None] = lambda _: No
         client.sync_async("/").get(timeout=ensemble.timeout_s)
         reader = _Reader(client, ensemble.timeout_s, progress)
         before = reader.subtrees((BROKER_IDS, CONTROLLER_EPOCH))
-        tree = Tree(reader.subtrees(SUBTREES) | reader.topics() | reader.with_children(CONSUMERS))
+        tree = Tree(reader.subtrees(SUBTREES) | reader.topics() | reader.with_children(CONSUMERS) | reader.only(NOTIFICATIONS))
         after = reader.subtrees((BROKER_IDS, CONTROLLER_EPOCH))
     except AuthFailedError as error:
         raise MigrationFailed(f"ZooKeeper at {ensemble.connect} rejected the credentials", _CREDENTIALS_ADVICE) from error
@@ -125,6 +125,10 @@ class _Reader:
             level = [f"{path}/{name}" for path, name in self._children(parents)]
         return znodes
 
+    def only(self, paths: Sequence[str]) -> dict[str, Znode]:
+        """The znodes at `paths`, without their children."""
+        return self._znodes(paths)[0]
+
     def with_children(self, root: str) -> dict[str, Znode]:
         """The znode at `root` and its children."""
         return self._znodes([root, *(f"{root}/{name}" for _, name in self._children([root]))])[0]
@@ -139,7 +143,7 @@ class _Reader:
         """Return the znodes, and the paths of those that have children."""
         znodes, parents = {}, []
         for path, (data, stat) in self._responses(self._client.get_async, paths):
-            znodes[path] = Znode(data or b"", stat.version, stat.czxid)
+            znodes[path] = Znode(data or b"", stat.version, stat.czxid, stat.cversion)
             if stat.numChildren:
                 parents.append(path)
         return znodes, parents

@@ -10,15 +10,15 @@ from odradek.migration.plan import NodePlan
 
 
 def check_earlier_file(path: Path, node: NodePlan, findings: Findings, *, is_dry_run: bool) -> None:
-    """Compare the node's new settings with the file at `path`. Only a dry run may change them. Values are not shown: they may be secret."""
+    """Compare the node's new settings with the file at `path`. Values are not shown: they may be secret."""
     if not path.exists() or any(directory.has_run_kraft for directory in node.directories):
         return
     earlier, new = read_broker_file(path), node.properties
     changed = ", ".join(name for name in sorted({*earlier, *new}) if earlier.get(name) != new.get(name))
-    if changed and is_dry_run:
-        findings.notices.append(f"node {node.node_id}: settings differ from the existing {path}: {changed}")
+    if changed and is_dry_run and not any(directory.journal for directory in node.directories):
+        findings.notices.append(f"node {node.node_id}: settings differ from the existing {path}, which this run replaces: {changed}")
     elif changed:
         findings.blockers.append(
-            f"node {node.node_id}: settings differ from the existing {path}: {changed}; pass the --set and --unset options of the dry "
-            "run, and edits of that file as --set, or repeat the dry run to accept the change"
+            f"node {node.node_id}: settings differ from the existing {path}: {changed}; pass the --set and --unset options of the last "
+            "run, and edits of that file as --set, or delete the file to accept the change"
         )

@@ -151,10 +151,8 @@ def _write_files(options: argparse.Namespace, plan: Plan) -> list[Path]:
     """Write the new properties files, readable only by their owner because they may hold passwords."""
     written = []
     for old, node in zip(options.config, plan.nodes, strict=True):
-        # A migrated node can start at any time, so it must not get a file that has blockers.
-        if any(
-            directory.has_run_kraft or (options.dry_run and directory.journal and plan.findings.blockers) for directory in node.directories
-        ):
+        # A migrated node can start at any time, so a dry run must not change its settings.
+        if any(directory.has_run_kraft or (options.dry_run and directory.journal) for directory in node.directories):
             continue
         path = _new_path(options, old, node)
         if path.exists() and not path.read_bytes().startswith(_HEADER.encode()):
