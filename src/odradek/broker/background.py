@@ -85,6 +85,7 @@ CALLBACKS: Final[Mapping[str, Failure]] = {
     "broker.fetch.remote_threads._begin_waiting": Failure(GIVEN_UP, "one remote read, whose client times out"),
     "broker.produce.conversions.finish": Failure(GIVEN_UP, "nothing: the call closes the connection of the failed request"),
     "broker.replicas.large_writes.tell": Failure(AGAIN, "a thread's write becomes visible with the next write to that log"),
+    "broker.quorum.controller_driver._activate": Failure(AGAIN, "nothing: the call sets an event"),
     "broker.quorum.controller_driver._follow_quorum": Failure(AGAIN, "nothing: the call sets an event"),
     "broker.quorum.controller_driver._wait_for_work": Failure(AGAIN, "nothing: the call sets an event"),
     "broker.quorum.decision_gate.on_decided": Failure(AGAIN, "nothing: the call sets an event"),

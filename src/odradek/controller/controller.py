@@ -135,6 +135,8 @@ class Controller:
         self._image = EMPTY_IMAGE
         self._collisions = TopicNameCollisions()
         self._transactions = MetadataTransactions()
+        # The image's offset and the transaction state at activation. No later decision begins or ends a transaction.
+        self._before_activation = (EMPTY_IMAGE.offset, MetadataTransactions())
         self._registration_offset_by_broker: dict[int, int] = {}
         self._sessions = BrokerSessions(settings.broker_session_timeout_ms)
         self._elections = PeriodicElections(settings.elections)
@@ -206,6 +208,7 @@ class Controller:
         self._sessions.start(self._image, now_ms, starting_node_id=self._settings.node_id if is_starting else None)
         self._elections.start(now_ms)
         self.recovery.reset()
+        self._before_activation = (self._image.offset, self._transactions.copy())
         return activation_records(
             self._image,
             bootstrap,
@@ -262,6 +265,10 @@ class Controller:
     def go_back_to(self, image: MetadataImage) -> None:
         """Revert to `image`, because the records replayed after it did not reach the log. Broker sessions are kept."""
         self._image = image
+        activation_offset, transactions = self._before_activation
+        if image.offset == activation_offset:
+            # The activation records are reverted too, so a transaction that they aborted is open again.
+            self._transactions = transactions.copy()
         self._elections.on_decision_interrupted()
         self._collisions = TopicNameCollisions(image.topics.by_name)
         self._registration_offset_by_broker = {

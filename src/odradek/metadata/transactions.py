@@ -28,6 +28,12 @@ class MetadataTransactions:
         """Whether a transaction has begun and not ended."""
         return self._held_back is not None
 
+    def copy(self) -> MetadataTransactions:
+        """Return an independent copy of the current state."""
+        copied = MetadataTransactions()
+        copied._held_back = None if self._held_back is None else list(self._held_back)
+        return copied
+
     def feed(self, record: MetadataRecord) -> Sequence[MetadataRecord]:
         """Return the records that take effect with `record`.
 

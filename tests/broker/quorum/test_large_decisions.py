@@ -9,14 +9,17 @@ import pytest
 
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import RequestRefused
+from odradek.base.identifiers import Uuid
 from odradek.broker.quorum import controller_driver, election_slices
+from odradek.broker.quorum.broker_lifecycle import BrokerLifecycle
+from odradek.broker.quorum.metadata_publisher import MetadataPublisher
 from odradek.broker.quorum.staged_decision import StagedDecision
 from odradek.controller.controller import Controller
 from odradek.protocol.messages.broker_heartbeat import BrokerHeartbeatRequest
 from odradek.protocol.messages.create_topics import CreatableTopic, CreateTopicsRequest, CreateTopicsResponse
 from odradek.protocol.messages.elect_leaders import ElectLeadersRequest, TopicPartitions
 from odradek.storage.errors import NoRoom
-from tests.broker.quorum.test_controller_driver import formatted, in_a_loop, running
+from tests.broker.quorum.test_controller_driver import CLUSTER_ID, DIRECTORY_ID, formatted, in_a_loop, running
 from tests.simulator.machine.cluster import form_cluster
 from tests.simulator.machine.disk import CrashKind
 from tests.simulator.machine.world import World
@@ -259,3 +262,51 @@ async def test_election_that_finds_nothing_in_many_topics_fails_if_the_metadata_
 
         assert leaders(node.publisher.image) == [-1, -1]
         assert [type(result) for result in results] == [RequestRefused] * 2
+
+
+@in_a_loop
+async def test_restarted_broker_does_not_serve_before_it_has_applied_every_slice_of_its_registration():
+    async with running(formatted(), leaves_in_order=False) as node:
+        await node.driver.decide(creation("orders", 10), 7)
+        images, lagging = [], MetadataPublisher()
+
+        class Recorder:
+            def on_metadata_update(self, delta, image):
+                images.append(image)
+
+        class ControllerFromSnapshot:
+            async def decide(self, request, version):
+                # A snapshot does not have the registration's offset, so the controller compares with the broker epoch.
+                node.driver.controller._registration_offset_by_broker.clear()
+                return await node.driver.decide(request, version)
+
+        node.publisher.add(Recorder())
+        lifecycle = BrokerLifecycle(
+            controller=ControllerFromSnapshot(),
+            publisher=lagging,
+            node_id=1,
+            cluster_id=CLUSTER_ID,
+            incarnation_id=Uuid(b"\x07" * 16),
+            rack=None,
+            broker_endpoints=list(node.publisher.image.cluster.brokers[1].listeners.values()),
+            directory_ids=lambda: [DIRECTORY_ID],
+            previous_broker_epoch=-1,
+            heartbeat_interval_ms=2_000,
+            directory_failure_timeout_ms=30_000,
+            registration_timeout_ms=5_000,
+            cordoned_directory_ids=list,
+        )
+        starting = asyncio.ensure_future(lifecycle.start())
+        while lifecycle.epoch < 0 and not starting.done():
+            await asyncio.sleep(0.001)
+
+        lagging.publish(None, images[1])
+        await asyncio.wait([starting], timeout=0.2)
+        has_served_early = starting.done()
+        while not starting.done():
+            lagging.publish(None, node.publisher.image)
+            await asyncio.sleep(0.001)
+        await starting
+
+    assert leaders(images[1]) == [-1] * SLICE + [1] * (10 - SLICE)
+    assert not has_served_early

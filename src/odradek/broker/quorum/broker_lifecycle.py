@@ -87,7 +87,7 @@ class BrokerLifecycle:
         try:
             async with asyncio.timeout(self._registration_timeout_ms / 1000):
                 self.epoch = await self._register()
-                while self._publisher.image.offset < self.epoch:
+                while not self._has_applied_registration():
                     await asyncio.sleep(CATCH_UP_PAUSE_S)
                 before_unfencing()
                 while not await self._is_unfenced():
@@ -97,12 +97,16 @@ class BrokerLifecycle:
             raise StartRefused(f"the controller did not unfence this broker within {limit}") from timeout
         log.info("broker registered", extra={"node": self._node_id, "broker_epoch": self.epoch})
 
-    async def _is_unfenced(self) -> bool:
-        """Whether the controller has unfenced this broker, which requires it to have applied its own registration record.
+    def _has_applied_registration(self) -> bool:
+        """Whether the local metadata has this incarnation's registration, and therefore none of the previous one's leaderships.
 
-        Records that clean up after the previous incarnation precede that record, so its offset can exceed the broker epoch. Only the
-        controller knows that offset.
+        The records that remove them precede the registration and may span several batches, so reaching the broker epoch is not enough.
         """
+        own = self._publisher.image.cluster.brokers.get(self._node_id)
+        return own is not None and own.epoch == self.epoch
+
+    async def _is_unfenced(self) -> bool:
+        """Whether the controller has unfenced this broker."""
         heartbeat = await self._try_heartbeat(want_shut_down=False)
         if heartbeat is None or heartbeat.is_fenced:
             return False

@@ -130,7 +130,8 @@ class ControllerDriver:
         self._has_room = True
         self._last_append_ms = clock.monotonic_ms()
         self._last_session_check_ms = clock.monotonic_ms()
-        # Hooks for unclean recovery: called when this controller has become active, and awaited before an operator's unclean election.
+        # Hooks for unclean recovery. The first is called when this controller has become active, and when it can write again after
+        # discarding decisions. The second is awaited before an operator's unclean election.
         self.on_active: Callable[[], None] | None = None
         self.before_unclean_election: Callable[[], Awaitable[None]] | None = None
 
@@ -276,7 +277,7 @@ class ControllerDriver:
     # The quorum
 
     async def _follow_quorum(self) -> bool:
-        """Follow leadership changes and replay committed records. Returns False if the replay must be retried later."""
+        """Follow leadership changes and replay committed records. Returns False if the replay or the activation must be retried later."""
         if self._active_epoch is not None and not self.is_active:
             self._step_down()
         if self._active_epoch is None:
@@ -290,7 +291,7 @@ class ControllerDriver:
             # A leader that has committed a record of its own epoch has committed all earlier ones. Any later control records must be
             # replayed first.
             if self._raft.node.has_committed_epoch and self._followed_offset == self._raft.node.log_end_offset:
-                await self._activate()
+                return await self._activate()
         return True
 
     def on_node_ended(self, node_id: int) -> None:
@@ -300,7 +301,8 @@ class ControllerDriver:
             self._last_session_check_ms = 0
             self._work.set()
 
-    async def _activate(self) -> None:
+    async def _activate(self) -> bool:
+        """Become active. Returns False if the log has no disk space for the activation records."""
         node = self._raft.node
         self._next_offset = node.log_end_offset
         assert self._followed_offset == self._next_offset, f"active at {self._next_offset} with records up to {self._followed_offset}"
@@ -308,8 +310,14 @@ class ControllerDriver:
         self._active_epoch = node.epoch
         self._stage(records)
         await self._commit_staged()
+        if records and self.is_active and not self._has_room:
+            # Nothing may precede these records: it would become part of the open transaction, and be aborted with it.
+            self._active_epoch = None
+            asyncio.get_running_loop().call_later(SHORTAGE_RETRY_S, self._work.set)
+            return False
         if self.on_active is not None:
             self.on_active()
+        return True
 
     def _step_down(self) -> None:
         """Become a standby. Decisions that were not committed in time fail, although their records may still be in the log."""
@@ -438,6 +446,8 @@ class ControllerDriver:
         if not self._has_room:
             self._has_room = True
             log.info("metadata log has disk space again")
+            if self.on_active is not None:
+                self.on_active()
         self._snapshots.on_records(sum(len(batch.data) for batch in batches))
         for staged in self._committing:
             assert staged.update.image.offset < high_watermark, "published before it was committed"
