@@ -114,6 +114,8 @@ async def _serve(
             on_loaded=gc.freeze,
         )
         await node.run(stop, on_ready, on_recovery)
+        # The process exits next. Collecting the objects of 3,000 partitions first would take half a second.
+        gc.freeze()
     except BaseExceptionGroup as failures:
         refusal = _single_refusal(failures)
         if refusal is not None:

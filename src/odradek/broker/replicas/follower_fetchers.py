@@ -86,9 +86,13 @@ class FollowerFetchers:
             for index in topic.partitions:
                 self._follow(topic.id, index, None)
         node_id = self._parts.node_id
+        own = image.cluster.brokers.get(node_id)
+        is_leaving = own is not None and own.in_controlled_shutdown
         for changed in delta.topics.changed_topics.values():
             for index, registration in changed.changed_partitions.items():
-                follows = node_id in registration.replicas and registration.leader not in (node_id, NO_LEADER)
+                # As in Kafka, a broker in controlled shutdown stops fetching once it has left the ISR, which it cannot rejoin.
+                members = registration.isr if is_leaving else registration.replicas
+                follows = node_id in members and registration.leader not in (node_id, NO_LEADER)
                 self._follow(changed.id, index, (registration.leader, registration.leader_epoch) if follows else None)
 
     def lags(self) -> list[tuple[Partition, int]]:
