@@ -49,6 +49,15 @@ def test_drained_replica_goes_to_a_rack_that_the_others_are_not_in() -> None:
     assert move.after == (1, 4)
 
 
+def test_replicas_stay_in_their_racks_if_the_rack_of_another_replica_is_unknown() -> None:
+    """Kafka before 4.0 does not list broker 3 while it is down. It may share rack c with broker 4."""
+    brokers = Brokers({1: "a", 2: "b", 4: "c", 5: "a"})
+    before = replicas_of(*[(1, 2, 3)] * 6)
+
+    assert {move.added_ids for move in plan_balance(before, brokers)} - {()} == {(5,)}
+    assert {move.after for move in plan_drain(before, brokers, leaving={1})} == {(5, 2, 3)}
+
+
 def test_two_brokers_are_drained_at_once() -> None:
     (move,) = plan_drain(replicas_of((3, 4, 1)), one_rack(1, 2, 5), leaving={3, 4})
 

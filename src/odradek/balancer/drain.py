@@ -51,7 +51,8 @@ def plan_drain(
         row = placement.rows[index]
         replaced = [one for one in row if one in gone] + [one for one in row if one not in (*gone, *befores[index]) and one not in live]
         for source in replaced:
-            target = placement.best_target(index, [one for one in row if one not in replaced], preferred(index))
+            others = [one for one in row if one not in replaced]
+            target = placement.best_target(index, others, preferred(index) or _safe_targets(brokers, source, others))
             if target is not None:
                 placement.replace(index, source, target, f"broker {source} is {'being drained' if source in live else 'down'}")
     moves = []
@@ -61,6 +62,14 @@ def plan_drain(
             reasons += [f"broker {one} is cordoned" for one in placement.leave_cordoned(index, preferred(index))]
         moves.append(Move(placement.partitions[index], befores[index], tuple(placement.rows[index]), ", and ".join(reasons)))
     return sorted(moves, key=lambda move: move.partition)
+
+
+def _safe_targets(brokers: Brokers, source: int, others: Collection[int]) -> list[int]:
+    """The brokers in the rack of `source` if the rack of another replica is unknown, because only they are sure to keep the spread."""
+    rack = brokers.racks.get(source)
+    if rack is None or all(one in brokers.racks for one in others):
+        return []
+    return [one for one, found in brokers.racks.items() if found == rack]
 
 
 def _listed(broker_id: int | None) -> list[int]:

@@ -22,6 +22,13 @@ class Move:
     after: tuple[int, ...]
     # Why the planner chose this move, for display.
     reason: str = field(default="", compare=False)
+    # The number of target replicas of the reassignment that was in progress when this move was planned, if there was one.
+    ongoing_factor: int | None = field(default=None, compare=False)
+
+    @property
+    def assumed_factor(self) -> int:
+        """The replication factor that the plan is based on. As in the controller, an ongoing reassignment counts with its targets."""
+        return self.ongoing_factor or len(self.before)
 
     @property
     def added_ids(self) -> tuple[int, ...]:

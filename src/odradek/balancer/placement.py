@@ -133,7 +133,10 @@ class Placement:
         return size <= largest and size <= total - self._incoming[broker_id]
 
     def can_move(self, index: int, source: int, target: int) -> bool:
-        """Whether a replica can move without filling a disk or crowding more replicas of its partition into a rack."""
+        """Whether a replica can move without filling a disk or crowding more replicas of its partition into a rack.
+
+        Kafka before 4.0 does not list a broker that is down. That broker could be in any rack, so the other replicas stay in theirs.
+        """
         row = self.rows[index]
         if target in row:
             return False
@@ -143,7 +146,9 @@ class Placement:
             # The source itself does not count.
             crowding = 1
             for broker_id in row:
-                rack = racks.get(broker_id)
+                if broker_id not in racks:
+                    return False
+                rack = racks[broker_id]
                 crowding += (rack == new) - (rack == old)
             if crowding > 0:
                 return False

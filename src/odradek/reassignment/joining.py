@@ -41,8 +41,14 @@ async def layout_after_joins(admin: AdminClient) -> ReplicaLayout:
         await asyncio.sleep(PAUSE_S)
 
 
+def is_fetching(quorum: QuorumDescription, node_id: int) -> bool:
+    """Whether the node has just replicated the metadata log, or leads the quorum."""
+    silent_ms = quorum.silent_ms(node_id)
+    return silent_ms is not None and silent_ms <= SILENT_MS_MAX
+
+
 def joining_ids(quorum: QuorumDescription, layout: ReplicaLayout) -> set[int]:
     """The running nodes that have no replica and do not serve yet. A voter that is not registered is a dedicated controller."""
     waiting = (quorum.observers.keys() | layout.brokers.fenced) - layout.brokers.live
-    running = {one for one in waiting if (silent_ms := quorum.silent_ms(one)) is not None and silent_ms <= SILENT_MS_MAX}
+    running = {one for one in waiting if is_fetching(quorum, one)}
     return running and running.difference(*layout.replicas.values(), *(move.before for move in layout.ongoing))

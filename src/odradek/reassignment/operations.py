@@ -114,7 +114,13 @@ class Drain:
         movable = {partition: broker_ids for partition, broker_ids in layout.replicas.items() if partition not in blocked}
         check_enough_brokers(self.leaving, movable, brokers)
         load = await read_load(admin, brokers.live)
-        moves = plan_drain(movable, brokers, leaving, layout.ongoing, load, replacement=self.replacement, stalled=stalled)
+        # A broker that a reassignment both adds and removes has a replica, but is neither an original nor a target.
+        held = {
+            move.partition
+            for move in layout.ongoing
+            if (found := layout.cluster.partition(move.partition)) is not None and not leaving.isdisjoint(found.replica_ids)
+        }
+        moves = plan_drain(movable, brokers, leaving, layout.ongoing, load, replacement=self.replacement, stalled={*stalled, *held})
         blocked |= {move.partition: NO_SPACE for move in moves if not leaving.isdisjoint(move.after)}
         return await _plan(admin, layout, load, [move for move in moves if move.partition not in blocked], blocked)
 
@@ -177,6 +183,8 @@ def _leaderless(layout: ReplicaLayout) -> list[TopicPartition]:
 async def _plan(
     admin: AdminClient, layout: ReplicaLayout, load: Load, moves: Sequence[Move], blocked: Mapping[TopicPartition, str] | None = None
 ) -> Plan:
+    factors = {move.partition: len(move.after) for move in layout.ongoing}
+    moves = [replace(move, ongoing_factor=factors[move.partition]) if move.partition in factors else move for move in moves]
     warnings = []
     if silent := sorted(layout.brokers.live - load.disks.keys()):
         warnings.append(

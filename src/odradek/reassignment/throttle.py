@@ -110,10 +110,14 @@ class Throttle:
             await asyncio.sleep(PAUSE_S)
         else:
             return ["the throttle stays because throttled partitions are still moving; the next drain or balance removes it"]
-        topics = changes.added_replicas.keys() & (await self._admin.describe_topics(None)).topics.keys()
+        described = (await self._admin.describe_topics(None)).topics
+        topics = changes.added_replicas.keys() & described.keys()
         await self._write(ResourceType.TOPIC, changes.restored_replicas(await self._read(ResourceType.TOPIC, topics)))
         brokers = (await self._admin.describe_cluster()).brokers
         fenced = {str(broker_id) for broker_id, broker in brokers.items() if broker.is_fenced}
+        # Kafka before 4.0 does not list a broker that is down, but its replicas show that it is expected to return.
+        holders = {one for topic in described.values() for found in topic.partitions.values() for one in found.replica_ids}
+        fenced.update(map(str, holders - brokers.keys()))
         live = changes.written_rates.keys() & set(map(str, brokers)) - fenced
         await self._write(ResourceType.BROKER, changes.restored_rates(await self._read(ResourceType.BROKER, live)))
         left = sorted(changes.written_rates.keys() & fenced)

@@ -136,6 +136,19 @@ def test_drain_does_not_cordon_an_empty_broker_without_confirmation(operator, ru
     assert not operator(replica_layout).brokers.cordoned
 
 
+def test_drain_moves_a_topic_that_an_empty_broker_gets_before_it_is_cordoned(operator, create, run, monkeypatch):
+    run("broker", "drain", "3", "--yes")
+
+    async def create_and_cordon(*arguments, **options):
+        await asyncio.to_thread(create, "orders", [3])
+        await set_cordon(*arguments, **options)
+
+    monkeypatch.setattr("odradek.cli.broker.drain.set_cordon", create_and_cordon)
+
+    assert "nothing to move" not in run("broker", "drain", "3", "--cordon", "--yes")
+    until(lambda: operator.replicas("orders") in ([{1}], [{2}]))
+
+
 @pytest.mark.parametrize(
     ("in_sync_ids", "error"), [((1,), None), ((1, 2, 3), None), ((1, 3), "from 2 to 1; wait until broker 2"), ((3,), "could lose records")]
 )

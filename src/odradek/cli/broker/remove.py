@@ -5,7 +5,9 @@
 from __future__ import annotations
 
 import argparse
+import asyncio
 from collections.abc import Sequence
+from typing import Final
 
 from odradek.base.identifiers import ZERO_UUID
 from odradek.cli.cluster.replica_moves import as_command_failure
@@ -19,6 +21,10 @@ from odradek.client.admin.core.cluster_calls import BrokerListing, QuorumDescrip
 from odradek.client.connection.core.cluster import Cluster
 from odradek.client.errors import UnsupportedByBroker
 from odradek.reassignment.checks import check_known, check_no_hidden_topics
+from odradek.reassignment.joining import PAUSE_S, is_fetching
+
+# The quorum's leader needs some time to notice that a node has stopped.
+STOP_WAIT_S_MAX: Final = 5.0
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -67,6 +73,25 @@ async def _check_removable(admin: AdminClient, broker_ids: Sequence[int]) -> Non
         _refuse_needed(listing.brokers[broker_id], cluster)
     with as_command_failure():
         await check_no_hidden_topics(admin, cluster, [one for one, broker in listing.brokers.items() if not broker.is_fenced])
+    await _refuse_running(admin, broker_ids)
+
+
+async def _refuse_running(admin: AdminClient, broker_ids: Sequence[int]) -> None:
+    """Fail if a node replicates the metadata log although its broker is fenced. Removing it could take a healthy voter from the quorum.
+
+    Raises:
+        CommandFailed: a node is starting, or has become a dedicated controller.
+    """
+    clock = asyncio.get_running_loop().time
+    end_s = clock() + STOP_WAIT_S_MAX
+    while (quorum := await _quorum(admin)) is not None and (running := [one for one in broker_ids if is_fetching(quorum, one)]):
+        if clock() >= end_s:
+            raise CommandFailed(
+                f"node {running[0]} is still running",
+                why="its broker is fenced, but it replicates the metadata log",
+                help_line=f"stop it first; if it remains a controller, use `odradek kafka-cluster unregister --id {running[0]}`",
+            )
+        await asyncio.sleep(PAUSE_S)
 
 
 def _refuse_needed(broker: BrokerListing, cluster: Cluster) -> None:

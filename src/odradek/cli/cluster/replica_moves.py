@@ -108,6 +108,10 @@ async def run_operation(
             return not_wanted()
         if prepare is not None:
             await prepare()
+        if plan.is_empty and prepare_question:
+            # The cluster may have changed while the prompt waited. `execute` plans again only after it has moved something.
+            plan = await operation.plan(admin)
+            notes = notes if plan.is_empty else [f"warning: {warning}" for warning in plan.warnings]
         outcome = await executed(admin, options, operation, plan)
     lines = _json_lines(outcome.moves, outcome.disk_moves, outcome.sizes) if options.output == JSON else []
     if options.output != JSON and not plan.is_empty:

@@ -114,7 +114,7 @@ async def start_moves(admin: AdminClient, moves: Mapping[TopicPartition, Move]) 
     """Start the moves in place of any ongoing reassignments, without waiting. Returns those that did not start, with the reason."""
     reassignments = await admin.reassignments()
     # Submitting a move again changes nothing, but Kafka after 4.3.1 rejects it if one of its brokers has been cordoned since.
-    running = set(ongoing_moves(reassignments))
+    running = set(ongoing_moves({partition: one for partition, one in reassignments.items() if not _never_finishes(one)}))
     moves = {partition: move for partition, move in moves.items() if move not in running}
     failed = await _cancel_superseded(admin, moves, reassignments)
     return failed | await _submit(admin, [move for partition, move in moves.items() if partition not in failed])
@@ -128,9 +128,19 @@ async def _submit(admin: AdminClient, moves: Sequence[Move]) -> dict[TopicPartit
     """
     rejected: dict[TopicPartition, ClientError] = {}
     for keeps in (True, False):
-        if targets := {move.partition: move.after for move in moves if (len(move.before) == len(move.after)) is keeps}:
+        if targets := {move.partition: move.after for move in moves if _keeps_factor(move) is keeps}:
             rejected |= (await admin.reassign_replicas(targets, keeps_replication_factor=keeps)).refused
     return _except(rejected, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
+
+
+def _keeps_factor(move: Move) -> bool:
+    """Whether the move keeps the replication factor, regardless of whether the reassignment that it replaces was cancelled first."""
+    return len(move.before) == move.assumed_factor == len(move.after)
+
+
+def _never_finishes(ongoing: Reassignment) -> bool:
+    """Whether the controller waits for a replica that it also removes. Submitting the original replicas again causes that."""
+    return not set(ongoing.adding_ids).isdisjoint(ongoing.removing_ids)
 
 
 def _except(errors: Mapping[TopicPartition, ClientError], code: ErrorCode) -> dict[TopicPartition, ClientError]:
@@ -168,7 +178,7 @@ async def _seemingly_outdated(admin: AdminClient, moves: Mapping[TopicPartition,
         move, replica_ids = moves[partition], current[partition]
         found = cluster.partition(partition)
         holders = {*replica_ids, *(() if found is None else found.replica_ids)}
-        if len(replica_ids) not in (len(move.before), len(move.after)):
+        if len(replica_ids) not in (move.assumed_factor, len(move.after)):
             outdated[partition] = ClientError("its replication factor has changed since the move was planned; repeat the command")
         elif left := [one for one in move.after if one in move.before and one not in holders]:
             outdated[partition] = ClientError(f"it has been moved off broker {left[0]} since the move was planned; repeat the command")
