@@ -16,7 +16,7 @@ from odradek.balancer.moves import DiskMove, Move
 from odradek.balancer.plan import Plan
 from odradek.base.identifiers import TopicPartition
 from odradek.client.admin.admin_client import AdminClient
-from odradek.client.admin.core.move_progress import AT_ONCE_MAX, MoveProgress, MoveStalled
+from odradek.client.admin.core.move_progress import AT_ONCE_MAX, MoveOutdated, MoveProgress, MoveStalled
 from odradek.client.admin.core.replica_calls import Replica
 from odradek.client.admin.replica_mover import PAUSE_S_MAX, PAUSE_S_MIN, move_replicas
 from odradek.client.errors import ClientError
@@ -99,7 +99,9 @@ async def _run_rounds(
         failed = await _run(admin, plan, limits, throttle, on_progress, outcome)
         stalled = {partition: error for partition, error in failed.items() if isinstance(error, MoveStalled)}
         outcome.failed |= {partition: error for partition, error in failed.items() if partition not in stalled}
-        if not stalled and (outcome.failed or not operation.repeats):
+        # If the operation repeats anyway, its next plan replaces the outdated moves.
+        lasting = {partition: error for partition, error in outcome.failed.items() if not isinstance(error, MoveOutdated)}
+        if not stalled and (lasting or not operation.repeats):
             break
         previous = plan
         try:
@@ -111,6 +113,8 @@ async def _run_rounds(
         if stalled and stalled.keys() <= {move.partition for move in repeated}:
             # No other broker can take these partitions.
             break
+        if operation.repeats:
+            outcome.failed = lasting
         if stalled:
             note(f"a broker that {len(stalled)} of the moves need is down or cordoned; continuing with a new plan")
         for warning in plan.warnings:

@@ -6,6 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from odradek.base.identifiers import TopicPartition
 from odradek.cli.cluster import replica_moves
 from odradek.cli.main import main
 from odradek.cli.problems import ExitCode
@@ -96,6 +97,21 @@ def test_topic_that_is_deleted_after_the_plan_does_not_stop_a_drain(operator, cr
 
     assert operator.replicas("orders") != [{3}]
     assert operator.own_settings(ResourceType.TOPIC, "orders") == operator.own_settings(ResourceType.BROKER, "1") == {}
+
+
+def test_drain_plans_again_if_a_partition_has_left_a_broker_that_the_plan_keeps(cluster, operator, create, run, after_planning):
+    create("orders", [1, 3])
+
+    async def move(admin):
+        (await admin.reassign_replicas({TopicPartition("orders", 0): [2, 3]})).all()
+        nodes = [Operator(node.inner_address) for node in cluster.nodes.values()]
+        await asyncio.to_thread(until, lambda: all(node.replicas("orders") == [{2, 3}] for node in nodes))
+
+    after_planning(move)
+
+    run("broker", "drain", "3", "--yes")
+
+    until(lambda: operator.replicas("orders") == [{1, 2}])
 
 
 def test_new_partitions_get_the_new_replication_factor_although_the_broker_lags(operator, create, run, monkeypatch):

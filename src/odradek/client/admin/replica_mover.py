@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Final
 from odradek.balancer.moves import Move
 from odradek.base.error_codes import ErrorCode
 from odradek.base.identifiers import TopicPartition
-from odradek.client.admin.core.move_progress import AT_ONCE_MAX, MoveProgress, MoveStalled, MovesUnderWay
+from odradek.client.admin.core.move_progress import AT_ONCE_MAX, MoveOutdated, MoveProgress, MoveStalled, MovesUnderWay
 from odradek.client.admin.core.replica_calls import Reassignment, Replica
 from odradek.client.admin.core.replication_throttle import RATE_NAMES, limited_replicas
 from odradek.client.admin.replica_layout import cordoned_brokers, ongoing_moves, target_replicas
@@ -181,7 +181,7 @@ async def _seemingly_outdated(admin: AdminClient, moves: Mapping[TopicPartition,
         if len(replica_ids) not in (move.assumed_factor, len(move.after)):
             outdated[partition] = ClientError("its replication factor has changed since the move was planned; repeat the command")
         elif left := [one for one in move.after if one in move.before and one not in holders]:
-            outdated[partition] = ClientError(f"it has been moved off broker {left[0]} since the move was planned; repeat the command")
+            outdated[partition] = MoveOutdated(f"it has been moved off broker {left[0]} since the move was planned; repeat the command")
         elif down := [one for one in move.added_ids if one not in replica_ids and one not in cluster.brokers]:
             outdated[partition] = MoveStalled(f"broker {down[0]} has gone down since the move was planned; repeat the command")
         elif closed := [one for one in move.added_ids if one not in replica_ids and one in cordoned]:

@@ -27,6 +27,11 @@ class MoveStalled(ClientError):
 
 
 @final
+class MoveOutdated(ClientError):
+    """A move was not started because another reassignment has taken the partition off a broker that the move keeps."""
+
+
+@final
 @dataclass(frozen=True, slots=True, kw_only=True)
 class MoveProgress:
     """A snapshot of the progress. `bytes_before` had already been copied at the first poll, for example before an interruption."""
