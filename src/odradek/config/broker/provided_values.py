@@ -8,6 +8,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Mapping
 from dataclasses import field
+from functools import partial
 from typing import final
 
 from odradek.base.errors import SettingError
@@ -66,7 +67,7 @@ def resolve_variables(properties: Mapping[str, str], sources: SecretSources) -> 
     for name, text in properties.items():
         if not name.startswith(CONFIG_PROVIDERS.name):
             try:
-                provided.properties[name] = REFERENCE.sub(lambda variable, name=name: value_of(name, variable), text)  # type: ignore[misc]
+                provided.properties[name] = REFERENCE.sub(partial(value_of, name), text)
             except SettingError as error:
                 provided.errors[name] = f"Invalid value for configuration {name}: {error}"
     return provided
