@@ -24,7 +24,7 @@ GENERATORS := tools.generate_protocol tools.generate_compatibility tools.generat
 # The slowest comes first, so that `make -j2` runs the others alongside it.
 CHECKS := check-types check-layers check-generated check-format check-lint
 
-.PHONY: help audit run test known-room simulate seeds planted-bugs torture torture-cluster churn exactly-once generations migration integrations faults check $(CHECKS) format compile wheel benchmark pure clean
+.PHONY: help audit run test known-room simulate seeds planted-bugs torture torture-cluster churn exactly-once generations migration elasticity large-cluster integrations faults check $(CHECKS) format compile wheel benchmark pure clean
 .DEFAULT_GOAL := help
 
 help:
@@ -47,6 +47,8 @@ help:
 	@echo 'make exactly-once     copy 100,000 records in transactions while the clients and the node are killed, ROUNDS=5 times'
 	@echo 'make generations      test the client and the command line with Apache Kafka 2.1, 2.8, 3.9 and 4.3 (ten minutes)'
 	@echo 'make migration        migrate real ZooKeeper clusters of Apache Kafka 2.8 and 3.9 (RELEASE=3.9; ten minutes)'
+	@echo 'make elasticity       grow and shrink a simulated cluster, with a crash at every step (five minutes)'
+	@echo 'make large-cluster    simulate 100 brokers through a registration storm, a lost rack and a rolling restart (two minutes)'
 	@echo 'make integrations     run the Spark, Flink, ClickHouse, data frame and Pub/Sub recipes (RECIPE=spark selects one)'
 	@echo 'make benchmark        rewrite docs/performance.md (about half an hour); ROWS=produce-16k,start only prints those rows'
 	@echo 'make clean            remove build output; keeps data and $(VENV)'
@@ -116,6 +118,12 @@ generations: $(VENV)/.development $(VENV)/.compiled
 
 migration: $(VENV)/.development $(VENV)/.compiled
 	PYTHONPATH=src:. $(BIN)/python -m tests.system.migration.run $(if $(RELEASE),--release $(RELEASE))
+
+elasticity: $(VENV)/.development $(VENV)/.compiled
+	PYTHONPATH=src:. $(BIN)/python -m tests.simulator.elasticity.sweep
+
+large-cluster: $(VENV)/.development $(VENV)/.compiled
+	PYTHONPATH=src:. $(BIN)/python -m tests.simulator.large_cluster --brokers 100 --batch 17
 
 integrations: $(VENV)/.development $(VENV)/.compiled
 	$(BIN)/python examples/run.py $(RECIPE)

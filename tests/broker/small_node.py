@@ -26,6 +26,7 @@ from odradek.broker.logs.replica_moves import ReplicaMoves
 from odradek.broker.metrics.client_telemetry import ClientTelemetry
 from odradek.broker.node import Node
 from odradek.broker.quorum.metadata_publisher import MetadataPublisher
+from odradek.broker.replicas.deferred_logs import DeferredLogs
 from odradek.broker.replicas.partition import Partition
 from odradek.broker.replicas.registry import PartitionRegistry
 from odradek.broker.requests.context import RequestContext
@@ -123,6 +124,7 @@ class SmallNode:
         self.rng = random.Random(5)
         self.pool = InlineExecutor()
         self.partitions = PartitionRegistry(NODE_ID, self.logs, self.purgatory, self._configuration_of)
+        self.deferred_logs = DeferredLogs(self.partitions)
         # No replica moves here: there is one directory, and nobody to do the work.
         self.moves = ReplicaMoves(self.logs, self.partitions, self.pool, cast(Tasks, None), lambda: 0)
         self.fetch_sessions = FetchSessionCache(self.clock, random.Random(7))

@@ -171,7 +171,7 @@ def test_large_request_is_sliced_under_a_mutation_quota(client: WireClient, monk
         return request(link, message, context)
 
     monkeypatch.setattr(ControllerLink, "request", counted)
-    response = client.request(CreateTopicsRequest([CreatableTopic(name, 13, 1) for name in "ab"]), CreateTopicsResponse, 7)
+    response = client.request(CreateTopicsRequest([CreatableTopic(name, 26, 1) for name in "ab"]), CreateTopicsResponse, 7)
 
     assert [topic.error_code for topic in response.topics] == [ErrorCode.NONE] * 2
     assert sizes == [1, 1]

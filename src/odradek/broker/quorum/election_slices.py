@@ -8,7 +8,7 @@ from typing import Final, cast
 
 from odradek.base.error_codes import ErrorCode
 from odradek.broker.quorum.decision_gate import serve_others
-from odradek.controller.elections import ELECTION_BY_CODE, requested_partitions
+from odradek.controller import elections
 from odradek.metadata.image import MetadataImage
 from odradek.protocol.message import Message
 from odradek.protocol.messages.elect_leaders import ElectLeadersRequest, ElectLeadersResponse, ReplicaElectionResult, TopicPartitions
@@ -23,13 +23,13 @@ async def elect_in_slices(
     image: MetadataImage, request: ElectLeadersRequest, decide: Callable[[ElectLeadersRequest], Awaitable[Message]]
 ) -> Message:
     """Pass `request` to `decide`, as several smaller requests if it concerns more than `SLICE_PARTITIONS_MAX` partitions."""
-    if request.election_type not in ELECTION_BY_CODE:
+    if request.election_type not in elections.ELECTION_BY_CODE:
         return await decide(request)
     scanned = list(image.topics.by_id.values()) if request.topic_partitions is None else []
-    requested = requested_partitions(scanned[:SLICE_TOPICS_MAX], request)
+    requested = elections.requested_partitions(scanned[:SLICE_TOPICS_MAX], request)
     for first in range(SLICE_TOPICS_MAX, len(scanned), SLICE_TOPICS_MAX):
         await serve_others()
-        requested += requested_partitions(scanned[first : first + SLICE_TOPICS_MAX], request)
+        requested += elections.requested_partitions(scanned[first : first + SLICE_TOPICS_MAX], request)
     if len(scanned) <= SLICE_TOPICS_MAX and sum(len(indexes) for _, indexes in requested) <= SLICE_PARTITIONS_MAX:
         return await decide(request)
     if not any(indexes for _, indexes in requested):
