@@ -4,6 +4,7 @@ Client requests are forwarded in envelopes (`requests.envelopes`); the node's ow
 
 A request waits while there is no active controller, because elections are short and clients should not see them. It also waits if the
 connection failed before it was sent. A request that was sent and got no response is not retried, because its change may have been applied.
+DescribeQuorum changes nothing and is retried.
 """
 
 from __future__ import annotations
@@ -19,7 +20,7 @@ from odradek.broker.quorum.controller_driver import ControllerDriver
 from odradek.broker.quorum.voters import controller_address
 from odradek.broker.requests.envelopes import opened_response, seal
 from odradek.net.peer_client import Address, PeerClient
-from odradek.protocol import apis
+from odradek.protocol import api_keys, apis
 from odradek.protocol.message import Message
 from odradek.protocol.messages.envelope import EnvelopeRequest, EnvelopeResponse
 from odradek.raft.messages import KnownLeader
@@ -105,7 +106,8 @@ class ControllerLink:
             except ConnectionRefusedError:
                 pass
             except RequestRefused as refusal:
-                if refusal.code is not ErrorCode.NOT_CONTROLLER or self._driver.raft.node.is_whole_quorum:
+                is_unanswered_read = refusal.code is ErrorCode.REQUEST_TIMED_OUT and message.API_KEY == api_keys.DESCRIBE_QUORUM
+                if not (refusal.code is ErrorCode.NOT_CONTROLLER or is_unanswered_read) or self._driver.raft.node.is_whole_quorum:
                     raise
             if self._clock.monotonic_ms() >= deadline_ms:
                 raise RequestRefused(ErrorCode.REQUEST_TIMED_OUT, "No controller is active.")
