@@ -19,14 +19,12 @@ from collections.abc import Mapping, Sequence
 from contextlib import closing, suppress
 from dataclasses import replace
 from functools import partial
-from pathlib import Path
 from typing import Final
 
 from confluent_kafka import KafkaError, Producer
 
 from benchmarks import command, topics
-from benchmarks.brokers.candidates import OdradekCandidate
-from benchmarks.brokers.clusters import Cluster, ClusterCandidate, kafka_cluster, odradek_cluster
+from benchmarks.brokers.clusters import Cluster, ClusterCandidate, cluster_of
 from benchmarks.brokers.odradek_install import NotMeasurable
 from benchmarks.brokers.session import Session
 from benchmarks.report.comparison import less
@@ -69,12 +67,7 @@ def _rows(options: argparse.Namespace) -> Sequence[Row]:
 
 
 def _product(session: Session) -> ClusterCandidate:
-    candidate = session.candidate
-    if isinstance(candidate, OdradekCandidate):
-        product = odradek_cluster(Path(candidate.command[0]), candidate.pinned_to)
-        product = replace(product, environment={**product.environment, **candidate.variables})
-    else:
-        product = kafka_cluster(getattr(candidate, "pinned_to", None))
+    product = cluster_of(session.candidate)
     # Without fixed replicas, the controller places the partitions.
     return replace(product, node_ids=NODE_IDS, copies=0)
 

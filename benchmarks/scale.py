@@ -24,13 +24,12 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager, suppress
 from dataclasses import dataclass, replace
 from functools import partial
-from pathlib import Path
 from typing import Final
 
 from benchmarks import command, topics
 from benchmarks.brokers import processes
-from benchmarks.brokers.candidates import START_SECONDS_MAX, OdradekCandidate
-from benchmarks.brokers.clusters import CLUSTER_ID, ClusterCandidate, ClusterNode, kafka_cluster, odradek_cluster
+from benchmarks.brokers.candidates import START_SECONDS_MAX
+from benchmarks.brokers.clusters import CLUSTER_ID, ClusterCandidate, ClusterNode, cluster_of
 from benchmarks.brokers.odradek_install import NotMeasurable
 from benchmarks.brokers.session import Session
 from benchmarks.report.comparison import less
@@ -153,11 +152,8 @@ def snapshot_records(size: Size, port: int) -> Iterator[MetadataRecord]:
 
 
 def _product(session: Session) -> ClusterCandidate:
-    candidate = session.candidate
-    if isinstance(candidate, OdradekCandidate):
-        product = odradek_cluster(Path(candidate.command[0]), candidate.pinned_to)
-        return replace(product, environment={**product.environment, **candidate.variables})
-    product = kafka_cluster(getattr(candidate, "pinned_to", None))
+    product = cluster_of(session.candidate)
+    # Only Apache Kafka's command has a heap size.
     return replace(product, start_command=lambda file: ["-Xmx4G" if word == "-Xmx1G" else word for word in product.start_command(file)])
 
 

@@ -10,12 +10,12 @@ import os
 import signal
 import subprocess
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Final
 
 from benchmarks.brokers import processes
-from benchmarks.brokers.candidates import KAFKA_JAVA_OPTIONS, KAFKA_NAME, Broker, end_process, pinned
+from benchmarks.brokers.candidates import KAFKA_JAVA_OPTIONS, KAFKA_NAME, Broker, Candidate, OdradekCandidate, end_process, pinned
 from benchmarks.brokers.odradek_install import NotMeasurable, clean_environment
 from tests.support.reference_kafka import java_command
 
@@ -170,6 +170,14 @@ def odradek_cluster(command: Path, processor: int | None) -> ClusterCandidate:
         format_command=lambda file: [str(command), "storage", "format", "-t", CLUSTER_ID, "-c", str(file)],
         environment=clean_environment(),
     )
+
+
+def cluster_of(candidate: Candidate) -> ClusterCandidate:
+    """The cluster of the same product as a single-node candidate, with its environment variables and its core."""
+    if isinstance(candidate, OdradekCandidate):
+        product = odradek_cluster(Path(candidate.command[0]), candidate.pinned_to)
+        return replace(product, environment={**product.environment, **candidate.variables})
+    return kafka_cluster(getattr(candidate, "pinned_to", None))
 
 
 def kafka_cluster(processor: int | None) -> ClusterCandidate:
