@@ -6,7 +6,7 @@ In Protobuf, the message indexes follow the id in both cases. Readers check the 
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import Final, NamedTuple
 from uuid import UUID
 
@@ -53,7 +53,10 @@ def read_frame(data: bytes, headers: Iterable[Header], *, is_key: bool, has_inde
         SerdeError: the data has no schema id.
     """
     name = KEY_HEADER if is_key else VALUE_HEADER
-    in_header = next((content for key, content in reversed(list(headers)) if key == name and content is not None), None)
+    in_header = None
+    for key, content in headers:
+        if key == name and content is not None:
+            in_header = content
     source = data if in_header is None else in_header
     if len(source) >= _ID_SIZE and source[0] == _ID:
         schema_id: int | UUID = int.from_bytes(source[1:_ID_SIZE], "big")
@@ -70,6 +73,15 @@ def read_frame(data: bytes, headers: Iterable[Header], *, is_key: bool, has_inde
         except ProtocolViolation as error:
             raise SerdeError(f"schema {schema_id} is not followed by valid Protobuf message indexes: {error}") from error
     return Frame(schema_id, data if in_header is not None else data[position:], indexes)
+
+
+def without_schema_header(headers: Sequence[Header], *, is_key: bool) -> Sequence[Header]:
+    """Return `headers` itself if it has no schema header. Forwarded with other bytes, that header would name the wrong schema."""
+    name = KEY_HEADER if is_key else VALUE_HEADER
+    for header in headers:
+        if header[0] == name:
+            return [one for one in headers if one[0] != name]
+    return headers
 
 
 def _not_framed(source: bytes, header: str | None) -> str:

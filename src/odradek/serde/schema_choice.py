@@ -17,7 +17,7 @@ from odradek.config.client.load import Given, load_client_settings
 from odradek.config.settings import Settings
 from odradek.records.record import Header
 from odradek.serde.errors import RegistryRefused, SerdeError
-from odradek.serde.frame import Frame, header_of, prefix_of, read_frame
+from odradek.serde.frame import Frame, header_of, prefix_of, read_frame, without_schema_header
 from odradek.serde.migrations import Migration, Migrations
 from odradek.serde.registered_schema import RegisteredSchema, Schema
 from odradek.serde.registry_client import RegistryClient
@@ -139,14 +139,15 @@ class SchemaChoice:
             SerdeError: the id belongs in a header, but `headers` is None.
         """
         content: bytes = self.rules.applied(schema, payload, Phase.BYTES, is_writing=True)
+        if headers:
+            headers[:] = without_schema_header(headers, is_key=is_key)
         if not self._is_in_header[is_key]:
             return prefix_of(schema, indexes) + content
         if headers is None:
             raise SerdeError(
                 "the schema id must be written to a header: pass the serde itself to the producer, or `headers=[]` to serialize"
             )
-        header = header_of(schema, indexes, is_key=is_key)
-        headers[:] = [*(one for one in headers if one[0] != header.key), header]
+        headers.append(header_of(schema, indexes, is_key=is_key))
         return content
 
     def frame(self, data: bytes, headers: Iterable[Header], *, is_key: bool, has_indexes: bool = False) -> Frame:

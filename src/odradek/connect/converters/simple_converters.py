@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import codecs
-import struct
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any, ClassVar, Final, final
@@ -13,17 +12,10 @@ from odradek.connect.data.errors import DataError
 from odradek.connect.data.schema import BYTES, OPTIONAL_STRING, Schema, TypeName
 from odradek.connect.plugin.settings import NoSettings, setting
 from odradek.records.record import Header
+from odradek.serde.primitives import PRIMITIVES
 
 _OPTIONAL_BYTES: Final = BYTES.as_optional()
-# The binary format of each schema type.
-_NUMBERS: Final[dict[TypeName, struct.Struct]] = {
-    "boolean": struct.Struct(">?"),
-    "int16": struct.Struct(">h"),
-    "int32": struct.Struct(">i"),
-    "int64": struct.Struct(">q"),
-    "float32": struct.Struct(">f"),
-    "float64": struct.Struct(">d"),
-}
+_FORMATS: Final = {"boolean": "boolean", "int16": "short", "int32": "int", "int64": "long", "float32": "float", "float64": "double"}
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -81,16 +73,17 @@ class NumberConverter:
     type: TypeName
 
     def __init__(self, settings: NoSettings) -> None:
-        self._form = _NUMBERS[self.type]
+        self._encode, self._decode = PRIMITIVES[_FORMATS[self.type]]
         self._schema = Schema(type=self.type, is_optional=True)
 
     def read(self, topic: str, data: bytes | None, headers: Sequence[Header]) -> tuple[Any, Schema | None]:
         """See `Converter.read`."""
         if data is None:
             return None, self._schema
-        if len(data) != self._form.size:
-            raise DataError(f"{self.type} needs {self._form.size} bytes, but the data has {len(data)}")
-        return self._form.unpack(data)[0], self._schema
+        try:
+            return self._decode(data), self._schema
+        except ValueError as error:
+            raise DataError(f"the data is not a valid {self.type}: {error}") from error
 
     def write(self, topic: str, value: Any, schema: Schema | None, headers: list[Header]) -> bytes | None:
         """See `Converter.write`."""
@@ -98,9 +91,9 @@ class NumberConverter:
             return None
         try:
             if isinstance(value, bool) is not (self.type == "boolean"):
-                raise OverflowError("it has a different type")
-            return self._form.pack(value)
-        except (struct.error, OverflowError) as error:
+                raise TypeError("it has a different type")
+            return self._encode(value)
+        except TypeError as error:
             raise DataError(f"{value!r} is not a valid {self.type}: {error}") from error
 
 

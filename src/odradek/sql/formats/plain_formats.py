@@ -4,24 +4,25 @@ from __future__ import annotations
 
 import base64
 import re
-import struct
 from collections.abc import Callable, Sequence
 from typing import Any, Final
 
+from odradek.serde.primitives import NUMBERS, PRIMITIVES
 from odradek.sql.formats.scalars import Convert, scalar_text, text_parser
 from odradek.sql.types.sql_types import Row, SqlType
 
-_NUMBERS: Final = {"INTEGER": struct.Struct(">i"), "BIGINT": struct.Struct(">q"), "DOUBLE": struct.Struct(">d")}
+_FORMATS: Final = {"INTEGER": "int", "BIGINT": "long", "DOUBLE": "double", "STRING": "string", "BYTES": "bytes"}
 
 
 def kafka_reader(sql_type: SqlType) -> Callable[[bytes], Row]:
-    if sql_type.base in _NUMBERS:
-        return _NUMBERS[sql_type.base].unpack
-    return (lambda data: (str(data, "utf-8"),)) if sql_type.base == "STRING" else (lambda data: (bytes(data),))
+    name = _FORMATS[sql_type.base]
+    decode = PRIMITIVES[name].decode
+    return NUMBERS[name].unpack if name in NUMBERS else lambda data: (decode(data),)
 
 
 def kafka_writer(sql_type: SqlType) -> Callable[[Sequence[Any]], bytes | None]:
-    encode: Convert = _NUMBERS[sql_type.base].pack if sql_type.base in _NUMBERS else str.encode if sql_type.base == "STRING" else bytes
+    name = _FORMATS[sql_type.base]
+    encode: Convert = NUMBERS[name].pack if name in NUMBERS else PRIMITIVES[name].encode
     return lambda row: None if row[0] is None else encode(row[0])
 
 

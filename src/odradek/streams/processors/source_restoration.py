@@ -45,7 +45,8 @@ def as_changelog(
             if source.timestamp_extractor is not None:
                 metadata = RecordMetadata(timestamp, record.headers, topic, record.partition, record.offset)
                 timestamp = index(source.timestamp_extractor(key, value, metadata))
-            if store.value_serde is not source.value_serde:
+            # A decoder removes the schema id header that it used. A store has no headers, so it needs the id in the value.
+            if store.value_serde is not source.value_serde or len(context.headers) < len(record.headers):
                 data = None if value is None else encode_value(value)
             key_bytes = None if key is None else encode_key(key)
         except (FatalError, MemoryError):

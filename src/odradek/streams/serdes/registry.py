@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 import odradek.serde
 from odradek.serde import MissingLibrary, RegistryError, RegistryRefused
+from odradek.serde.frame import without_schema_header
 from odradek.streams.errors import FatalError
 from odradek.streams.serdes.serde import Serde, SerdeUse
 
@@ -65,6 +66,8 @@ class RegistrySerde(Serde[T]):
             except (RegistryError, MissingLibrary) as error:
                 _raise_if_fatal(error, topic)
                 raise
+            if context is not None and context.headers:
+                context.headers = without_schema_header(context.headers, is_key=is_key)
             return value
 
         return decode
