@@ -43,7 +43,7 @@ AT_THE_START = {
     "odradek.broker.metrics.quorum",
     "odradek.broker.metrics.replicas",
     "odradek.broker.metrics.request_times",
-    "odradek.broker.metrics.text",
+    "odradek.base.prometheus",
     "odradek.broker.metrics.self_balancing",
     "odradek.broker.metrics.share_groups",
     "odradek.broker.metrics.streams_groups",
@@ -63,7 +63,7 @@ AT_THE_START = {
 NOT_AT_THE_START = {
     "odradek.broker.metrics.client_subscriptions",
     "odradek.broker.metrics.pushed_metrics",
-    "odradek.broker.metrics.text",
+    "odradek.base.prometheus",
     "odradek.broker.share.path",
     "odradek.cli.node.port_owner",
     "odradek.client.connection.core.address",

@@ -11,7 +11,7 @@ import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
 from odradek.base.identifiers import TopicPartition
-from odradek.broker.metrics.text import at_hand, exposition
+from odradek.base.prometheus import at_hand, exposition
 from odradek.client.admin.admin import Admin
 from odradek.mirror.core.internal_records import place_key, place_value
 from odradek.mirror.core.topic_names import Choice

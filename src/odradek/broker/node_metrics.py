@@ -20,8 +20,8 @@ from odradek.net.listener import FrameDispatcher
 from odradek.net.turn import Turn
 
 if TYPE_CHECKING:
+    from odradek.base.prometheus import Family
     from odradek.broker.metrics.endpoint import MetricsEndpoint
-    from odradek.broker.metrics.text import Family
     from odradek.broker.quorum.balancing_driver import BalancingDriver
 
 
@@ -49,8 +49,8 @@ class NodeMetrics:
         """Wrap `dispatcher` so that its requests are counted and timed."""
         if self._endpoint is None:
             return dispatcher
+        from odradek.base.prometheus import at_hand
         from odradek.broker.metrics.request_times import RequestTimes
-        from odradek.broker.metrics.text import at_hand
 
         times = RequestTimes(dispatcher, turn)
         self._sources.append(at_hand(times.families))
@@ -60,6 +60,7 @@ class NodeMetrics:
         """Register the metrics sources and start serving."""
         if self._endpoint is None:
             return
+        from odradek.base.prometheus import at_hand, exposition
         from odradek.broker.metrics.cleaner import CleanerMetrics
         from odradek.broker.metrics.lag import LagMetrics
         from odradek.broker.metrics.process import ProcessMetrics
@@ -67,7 +68,6 @@ class NodeMetrics:
         from odradek.broker.metrics.replicas import ReplicaMetrics
         from odradek.broker.metrics.share_groups import share_group_families
         from odradek.broker.metrics.streams_groups import streams_group_families
-        from odradek.broker.metrics.text import at_hand, exposition
         from odradek.broker.metrics.topics import TopicMetrics
 
         self._sources += (

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from typing import Final, final
 
 from odradek.base.identifiers import TopicPartition
-from odradek.broker.metrics.text import COUNTER, Family, Metric, escaped
+from odradek.base.prometheus import COUNTER, Family, Metric, escaped
 
 _BY_TOPIC: Final = ("flow", "topic")
 _BY_PARTITION: Final = ("flow", "topic", "partition")

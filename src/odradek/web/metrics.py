@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Awaitable, Callable, Iterable, Iterator
 from typing import Final, final
 
-from odradek.broker.metrics.text import CONTENT_TYPE, COUNTER, GAUGE, Family, Metric, at_hand, escaped, exposition
+from odradek.base.prometheus import CONTENT_TYPE, COUNTER, GAUGE, Family, Metric, at_hand, escaped, exposition
 
 __all__ = ["CONTENT_TYPE", "COUNTER", "GAUGE", "PATH", "Family", "HttpMetrics", "Metric", "escaped"]
 

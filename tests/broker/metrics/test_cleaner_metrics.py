@@ -6,8 +6,8 @@ import asyncio
 from collections.abc import Sequence
 
 from odradek.base.clock import ManualClock
+from odradek.base.prometheus import Metric, Value
 from odradek.broker.metrics.cleaner import RECOPIED, SINCE_LAST_LOOK, UNCLEANABLE, UNCLEANABLE_BYTES, CleanerMetrics
-from odradek.broker.metrics.text import Metric, Value
 from odradek.storage.cleaner.statistics import CleaningStatistics
 from odradek.storage.log.log import Log
 from tests.storage.building import Shelf

@@ -18,10 +18,10 @@ import pytest
 from prometheus_client.parser import text_string_to_metric_families
 
 from odradek.base.errors import StartRefused
+from odradek.base.prometheus import Metric, escaped
 from odradek.broker.metrics import endpoint as metrics_endpoint
 from odradek.broker.metrics import lag as lag_metrics
 from odradek.broker.metrics.address import MetricsAddress
-from odradek.broker.metrics.text import Metric, escaped
 from tests.support.cluster_work import ClusterWork, member_name
 from tests.support.node_in_process import NodeInProcess
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from odradek.broker.metrics.text import Family
+from odradek.base.prometheus import Family
 from odradek.broker.metrics.tiering import TieringMetrics
 from tests.broker.tiering.small_tiering import INTERVAL_MS, TOPIC, SmallTiering
 

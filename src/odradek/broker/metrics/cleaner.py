@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator, Iterable
 from typing import Final, Protocol, final
 
 from odradek.base.clock import Clock
-from odradek.broker.metrics.text import Family, Metric, escaped
+from odradek.base.prometheus import Family, Metric, escaped
 from odradek.storage.cleaner.statistics import CleaningStatistics
 from odradek.storage.log.log import Log
 

@@ -17,9 +17,9 @@ from odradek.base.identifiers import Uuid
 from odradek.records.compression import Codec, decompress
 
 if TYPE_CHECKING:
+    from odradek.base.prometheus import Family
     from odradek.broker.metrics.client_subscriptions import ClientSubscriptions, Push
     from odradek.broker.metrics.pushed_metrics import PushedMetrics
-    from odradek.broker.metrics.text import Family
 
 SOFTWARE_MAX: Final = 16_384
 

@@ -14,9 +14,9 @@ from http import HTTPStatus
 from typing import Final, final
 
 from odradek.base.errors import StartRefused
+from odradek.base.prometheus import CONTENT_TYPE
 from odradek.broker.background import Tasks
 from odradek.broker.metrics.address import MetricsAddress
-from odradek.broker.metrics.text import CONTENT_TYPE
 
 log = logging.getLogger("odradek.broker.metrics_endpoint")
 

@@ -14,7 +14,7 @@ from collections.abc import AsyncIterator, Callable, Iterable, Iterator
 from itertools import groupby
 from typing import TYPE_CHECKING, Final, final
 
-from odradek.broker.metrics.text import VALUES_PER_SLICE, Family, Metric, Value, escaped
+from odradek.base.prometheus import VALUES_PER_SLICE, Family, Metric, Value, escaped
 from odradek.coordinator.group.offsets.lag import CommittedPartition, GroupLag
 
 if TYPE_CHECKING:

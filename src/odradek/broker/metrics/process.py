@@ -12,7 +12,7 @@ from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, final
 
-from odradek.broker.metrics.text import COUNTER, Family, Metric, Value, escaped
+from odradek.base.prometheus import COUNTER, Family, Metric, Value, escaped
 
 if TYPE_CHECKING:
     from odradek.storage.directories.directory_set import DirectorySet

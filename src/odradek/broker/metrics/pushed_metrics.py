@@ -13,9 +13,9 @@ from dataclasses import dataclass
 from typing import Final, final
 
 from odradek.base.identifiers import Uuid, uuid_to_text
+from odradek.base.prometheus import COUNTER, GAUGE, Family, Metric, Value, escaped
 from odradek.broker.metrics.client_subscriptions import Subscription
 from odradek.broker.metrics.otlp import points_of
-from odradek.broker.metrics.text import COUNTER, GAUGE, Family, Metric, Value, escaped
 
 SHOWN_CLIENTS_MAX: Final = 1_000
 SHOWN_NAMES_MAX: Final = 1_000

@@ -9,7 +9,7 @@ from asyncio import sleep
 from collections.abc import AsyncIterator
 from typing import TYPE_CHECKING, Final, final
 
-from odradek.broker.metrics.text import VALUES_PER_SLICE, Family, Metric
+from odradek.base.prometheus import VALUES_PER_SLICE, Family, Metric
 
 if TYPE_CHECKING:
     from odradek.broker.quorum.metadata_publisher import MetadataPublisher

@@ -9,7 +9,7 @@ from collections import Counter
 from collections.abc import AsyncIterator, Callable, Iterator
 from typing import TYPE_CHECKING, Final, final
 
-from odradek.broker.metrics.text import COUNTER, Family, Metric, Value, escaped
+from odradek.base.prometheus import COUNTER, Family, Metric, Value, escaped
 from odradek.replication.high_watermark import effective_min_in_sync
 
 if TYPE_CHECKING:

@@ -16,7 +16,7 @@ from typing import Final, Protocol, final
 
 from librt.strings import read_i16_be
 
-from odradek.broker.metrics.text import COUNTER, Family, Metric, Value
+from odradek.base.prometheus import COUNTER, Family, Metric, Value
 from odradek.net.frame_connection import FrameConnection, FrameHandler
 from odradek.net.turn import Turn
 from odradek.protocol import apis

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import TYPE_CHECKING, Final
 
-from odradek.broker.metrics.text import COUNTER, Family, Metric
+from odradek.base.prometheus import COUNTER, Family, Metric
 
 if TYPE_CHECKING:
     from odradek.broker.quorum.balancing_driver import BalancingDriver

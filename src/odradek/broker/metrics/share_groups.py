@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING, Final
 
-from odradek.broker.metrics.text import Family, Metric, escaped
+from odradek.base.prometheus import Family, Metric, escaped
 
 if TYPE_CHECKING:
     from odradek.coordinator.group.shard import GroupShard

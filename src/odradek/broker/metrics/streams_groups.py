@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Iterable, Iterator
 from typing import TYPE_CHECKING, Final
 
-from odradek.broker.metrics.text import Family, Metric
+from odradek.base.prometheus import Family, Metric
 
 if TYPE_CHECKING:
     from odradek.coordinator.group.shard import GroupShard

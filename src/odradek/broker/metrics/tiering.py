@@ -6,7 +6,7 @@ from collections import Counter
 from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Final, final
 
-from odradek.broker.metrics.text import COUNTER, Family, Metric, Value, escaped
+from odradek.base.prometheus import COUNTER, Family, Metric, Value, escaped
 from odradek.storage.tiered.copying import only_local_sizes
 from odradek.storage.tiered.remote_segment import SegmentState
 

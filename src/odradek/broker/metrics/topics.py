@@ -10,7 +10,7 @@ from collections import Counter
 from collections.abc import AsyncIterator, Callable, Iterator
 from typing import TYPE_CHECKING, Final, final
 
-from odradek.broker.metrics.text import Family, Metric, Value, escaped
+from odradek.base.prometheus import Family, Metric, Value, escaped
 
 if TYPE_CHECKING:
     from odradek.broker.quorum.metadata_publisher import MetadataPublisher

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from typing import Final
 
-from odradek.broker.metrics.text import COUNTER, Family, Metric, Value, escaped
+from odradek.base.prometheus import COUNTER, Family, Metric, Value, escaped
 from odradek.broker.share.acknowledgements import ACCEPT, REJECT, RELEASE, RENEW
 from odradek.broker.share.in_flight import ACQUIRED, ARCHIVING, BACKING_OFF, InFlightRecords
 from odradek.broker.share.leader import SharePartitionLeader

@@ -20,12 +20,12 @@ from typing import Final
 from odradek.base.errors import OdradekError
 from odradek.base.quick_dataclass import dataclass
 from odradek.cli.log.directory import segments_in
-from odradek.cli.log.record_decoding import Fields, LogKind
-from odradek.cli.log.segment import segment_batches
-from odradek.cli.log.small_files import READER_BY_NAME, READER_BY_SUFFIX
 from odradek.cli.output.report import add_output_argument
 from odradek.cli.output.table import block_lines, cell, fitting_columns, not_shown, terminal_width
 from odradek.cli.problems import CommandFailed, ExitCode
+from odradek.log_dump.record_decoding import Fields, LogKind
+from odradek.log_dump.segment import segment_batches
+from odradek.log_dump.small_files import READER_BY_NAME, READER_BY_SUFFIX
 
 # Column widths come from this many leading entries, so that a file of any size can be streamed.
 _ALIGNED_ENTRIES: Final = 200

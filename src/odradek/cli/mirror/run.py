@@ -38,8 +38,8 @@ def run(options: argparse.Namespace) -> int:
 
 async def _mirror(plan: MirrorPlan, address: MetricsAddress | None) -> None:
     """Raises Fenced if another mirror process takes over a flow."""
+    from odradek.base.prometheus import at_hand, exposition
     from odradek.broker.metrics.endpoint import MetricsEndpoint
-    from odradek.broker.metrics.text import at_hand, exposition
     from odradek.mirror.metrics import families
     from odradek.mirror.running import run_plan
 

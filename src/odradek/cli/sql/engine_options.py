@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 from collections.abc import Mapping
 from pathlib import Path
+from typing import Final
 
 from odradek.cli.common.chosen_cluster import BOOTSTRAP_SERVERS
 from odradek.cli.problems import CommandFailed, ExitCode
@@ -17,6 +18,8 @@ _SETTING_BY_OPTION = {
     "state_dir": "state.dir",
     "queries": "ksql.queries.file",
 }
+
+PORT_DEFAULT: Final = 8088
 
 
 def add_engine_arguments(parser: argparse.ArgumentParser) -> None:

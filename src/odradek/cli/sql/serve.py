@@ -14,9 +14,8 @@ from odradek.cli.node.client_listener import HOST_DEFAULT
 from odradek.cli.node.properties import port_number
 from odradek.cli.node.run import add_log_arguments, start_logging
 from odradek.cli.problems import CommandFailed
-from odradek.cli.sql.engine_options import add_engine_arguments
+from odradek.cli.sql.engine_options import PORT_DEFAULT, add_engine_arguments
 
-PORT_DEFAULT: Final = 8088
 LIBRARIES: Final = ("msgspec", "sortedcontainers", "mmh3", "starlette", "uvicorn", "hypercorn")
 
 

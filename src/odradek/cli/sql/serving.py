@@ -13,8 +13,7 @@ from odradek.base.errors import SettingError, StartRefused
 from odradek.cli.node.client_listener import HOST_DEFAULT
 from odradek.cli.node.run import print_line
 from odradek.cli.problems import ExitCode
-from odradek.cli.sql.engine_options import engine_settings, read_settings
-from odradek.cli.sql.serve import PORT_DEFAULT
+from odradek.cli.sql.engine_options import PORT_DEFAULT, engine_settings, read_settings
 from odradek.sql.engine.settings import ADVERTISED_LISTENER, LISTENERS, SERVICE_ID, SqlSettings
 from odradek.sql.rest.serving import ServerOptions, serving_sql
 from odradek.streams.assignment.task_id import HostInfo

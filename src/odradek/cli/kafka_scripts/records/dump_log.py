@@ -12,8 +12,8 @@ from typing import Final
 from odradek.base.errors import CorruptRecords
 from odradek.cli.kafka_scripts.common.script_options import OptionMistake, Options, OptionTable
 from odradek.cli.kafka_scripts.script import FAILED, Script
-from odradek.cli.log.segment import raw_batches
-from odradek.cli.log.small_files import offset_index, time_index, transaction_index
+from odradek.log_dump.segment import raw_batches
+from odradek.log_dump.small_files import offset_index, time_index, transaction_index
 from odradek.records.batch import check_crc, decode_records, iterate_batches
 from odradek.records.compression import Codec
 from odradek.records.control import ControlType, control_type_of, end_marker_of

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import BinaryIO, Final
 
 from odradek.base.errors import CorruptRecords
-from odradek.cli.log.record_decoding import Fields, LogKind, record_fields, time_text
+from odradek.log_dump.record_decoding import Fields, LogKind, record_fields, time_text
 from odradek.records.batch import check_crc, decode_records, iterate_batches
 from odradek.records.compression import Codec
 from odradek.records.header import BatchHeader

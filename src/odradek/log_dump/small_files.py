@@ -9,8 +9,8 @@ from struct import Struct
 from typing import Final
 
 from odradek.base.errors import CorruptRecords
-from odradek.cli.log.record_decoding import Fields, time_text
 from odradek.config.properties import parse_properties
+from odradek.log_dump.record_decoding import Fields, time_text
 from odradek.storage.files.names import offset_of
 from odradek.storage.producers.snapshot import decode_snapshot
 
