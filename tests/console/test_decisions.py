@@ -76,9 +76,27 @@ def test_secrets_are_hidden_by_name_type_and_position_in_a_url():
     assert redacted_config(plain) == plain
 
 
+@pytest.mark.parametrize(
+    ("file_format", "text"),
+    [
+        ("csv", 'id, name\n1, "Ada"\n'),
+        ("csv", "\ufeffsep=;\r\nid;name;;\r\n1;Ada;;\r\n"),
+        ("csv", "\nid,name\n1,Ada"),
+        ("json", '[{"id":"1","name":"Ada"}]'),
+        ("json", '{\n  "id":"1",\n  "name":"Ada"\n}\n'),
+    ],
+)
+def test_import_reads_the_files_that_produce_reads(file_format, text):
+    assert [tuple(one[:2]) for one in parse_records(text, file_format, "id")] == [(b"1", b'{"id":"1","name":"Ada"}')]
+
+
+def test_import_takes_the_key_from_a_nested_field():
+    assert [one.key for one in parse_records('{"a":{"id":7}}\n{"a":{"id":null}}', "json", "a.id")] == [b"7", None]
+
+
 def test_csv_import_makes_objects_and_names_a_bad_line():
     assert [tuple(one[:2]) for one in parse_records('id;name\r\n7;"a;b"\r\n', "csv", "id")] == [(b"7", b'{"id":"7","name":"a;b"}')]
-    with pytest.raises(Failure, match="Line 3"):
+    with pytest.raises(Failure, match="line 3"):
         list(parse_records("id\n1\n2,3\n", "csv", ""))
 
 

@@ -17,6 +17,18 @@ class Misuse(OdradekError):
     """The caller broke the contract of a function."""
 
 
+class InvalidInput(OdradekError):
+    """A user's file, filter or range cannot be used. `remedy` describes what to change."""
+
+    def __init__(self, what: str, remedy: str | None = None) -> None:
+        super().__init__(what)
+        self.remedy = remedy
+
+
+def invalid_line(file_name: str, line: int, what: str, remedy: str) -> InvalidInput:
+    return InvalidInput(f"{file_name}, line {line}: {what}", remedy)
+
+
 class StartRefused(OdradekError):
     """The node cannot start: an invalid setting, a port in use, or a locked or foreign directory. Operators read the message."""
 

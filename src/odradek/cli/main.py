@@ -12,7 +12,7 @@ import sys
 from collections.abc import Callable, Sequence
 from typing import NoReturn, cast
 
-from odradek.base.errors import OdradekError
+from odradek.base.errors import InvalidInput, OdradekError
 from odradek.cli.commands import COMMANDS
 from odradek.cli.importing import without_collector
 from odradek.cli.parser import CommandParser, examples
@@ -70,6 +70,8 @@ def _run(words: Sequence[str], *, has_process: bool = False) -> int:
         return ExitCode.DONE
     except CommandFailed as failure:
         return _report(options, failure, described(failure.what, failure.why, failure.help_line), failure.code)
+    except InvalidInput as error:
+        return _report(options, error, described(str(error), help_line=error.remedy), ExitCode.WRONG_USAGE)
     except (OdradekError, OSError) as error:
         from odradek.cli.common.chosen_cluster import failure_of
 

@@ -8,8 +8,8 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
-from odradek.cli.records.read_ahead import ReadAhead
 from odradek.cli.records.record_rate import RecordRate
+from odradek.client.files.read_ahead import ReadAhead
 
 AHEAD = 10
 

@@ -9,9 +9,9 @@ import random
 
 import pytest
 
-from odradek.cli.problems import CommandFailed
-from odradek.cli.records import record_input
-from odradek.cli.records.record_input import CSV, JSON, LINES, RAW, field_of, format_of, line_blocks, records_in
+from odradek.base.errors import InvalidInput
+from odradek.client.files import record_input
+from odradek.client.files.record_input import CSV, JSON, LINES, RAW, field_of, format_of, line_blocks, records_in
 
 TABLE = 'id,name\n007,"Müller, K."\n8,\n'
 ROWS = [{"id": "007", "name": "Müller, K."}, {"id": "8", "name": ""}]
@@ -94,7 +94,7 @@ def test_lists_in_lines_are_records_of_their_own() -> None:
     ],
 )
 def test_file_that_cannot_be_read_names_the_line_and_what_is_wrong(data: bytes, format_: str, sentence: str) -> None:
-    with pytest.raises(CommandFailed, match=sentence):
+    with pytest.raises(InvalidInput, match=sentence):
         read(data, format_)
 
 
@@ -111,9 +111,9 @@ def test_key_stands_before_its_delimiter_or_in_a_field() -> None:
 
     assert (with_delimiter.key, with_delimiter.value) == (b"k", b"v:w")
     assert field_of(with_field, "customer.id") == b"7"
-    with pytest.raises(CommandFailed, match=r"no field customer\.name: it has id"):
+    with pytest.raises(InvalidInput, match=r"no field customer\.name: it has id"):
         field_of(with_field, "customer.name")
-    with pytest.raises(CommandFailed, match="line 1: has no ':'"):
+    with pytest.raises(InvalidInput, match="line 1: has no ':'"):
         list(records_in(io.BytesIO(b"kv\n"), "file", LINES, b":"))
 
 

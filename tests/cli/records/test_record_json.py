@@ -8,11 +8,12 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from odradek.cli.problems import CommandFailed
-from odradek.cli.records import json_values, record_input
-from odradek.cli.records.record_input import CSV, JSON, RECORDS, field_of, key_delimiter_of, records_in
+from odradek.base.errors import InvalidInput
+from odradek.cli.records.produce import key_delimiter_of
 from odradek.cli.records.record_output import printer
 from odradek.client.consumer.core.fetched_part import ConsumerRecord
+from odradek.client.files import json_values, record_input
+from odradek.client.files.record_input import CSV, JSON, RECORDS, field_of, records_in
 from odradek.records.record import Header
 
 DOCUMENTS = st.recursive(
@@ -59,7 +60,7 @@ def test_edited_value_and_headers_win_over_the_raw_ones():
 
 @pytest.mark.parametrize("line", [b'{"value":{"base64":"?"}}', b'{"value":"\\ud83d"}', b'{"value":"a","headers":["odd"]}'])
 def test_record_that_has_no_bytes_is_rejected_with_its_line(line):
-    with pytest.raises(CommandFailed, match="line 1: is not a valid printed record"):
+    with pytest.raises(InvalidInput, match="line 1: is not a valid printed record"):
         read(line, RECORDS)
 
 
@@ -88,7 +89,7 @@ def test_values_are_the_same_wherever_chunks_end(indent, encoding):
     [(b"", "Expecting ',' delimiter, column 89"), (b",", "Expecting value"), (b",7]", "not an object"), (b"]\n[]", "line 2: more JSON")],
 )
 def test_long_array_that_is_cut_or_mixed_is_an_error(end, message):
-    with pytest.raises(CommandFailed, match=message):
+    with pytest.raises(InvalidInput, match=message):
         read(b"[" + b",".join([b'{"a":1}'] * 11) + end, JSON)
 
 

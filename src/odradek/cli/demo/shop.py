@@ -22,12 +22,12 @@ import odradek.sql
 from odradek.cli.demo.servers import Addresses
 from odradek.cli.node.companion_choice import CONNECT, REGISTRY, SQL
 from odradek.cli.problems import CommandFailed
-from odradek.cli.records.sample_data import samples
 from odradek.client import AcknowledgeType, Admin, NewTopic, Producer, ShareConsumer
 from odradek.client.admin.core.config_calls import Resource
 from odradek.config.resource_type import ResourceType
 from odradek.serde.avro_serde import AvroSerde
 from odradek.streams import Streams
+from odradek.values.sample_data import samples
 
 SHARE_GROUP: Final = "packers"
 DLQ: Final = "dlq.shipments"

@@ -16,7 +16,7 @@ from odradek.cli.common.durations import timestamp_ms
 from odradek.cli.common.rate_limiter import Pace
 from odradek.cli.output.binary_stdout import write_stdout
 from odradek.cli.problems import ExitCode
-from odradek.cli.records.sample_data import KINDS, Sample, samples
+from odradek.values.sample_data import KINDS, Sample, samples
 
 COUNT_DEFAULT: Final = 100
 KEYS_DEFAULT: Final = 100

@@ -4,11 +4,14 @@ from __future__ import annotations
 
 import argparse
 import asyncio
+import os
+import re
 import sys
 import time
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
+from odradek.base.errors import InvalidInput
 from odradek.cli.common.allocator_tuning import keep_freed_memory
 from odradek.cli.common.assignments import parse_assignments
 from odradek.cli.common.chosen_cluster import add_bootstrap_arguments, settings_for
@@ -16,8 +19,8 @@ from odradek.cli.common.cluster_registry import add_registry_argument, registry_
 from odradek.cli.common.durations import timestamp_ms
 from odradek.cli.common.target_topic import find_topic
 from odradek.cli.problems import CommandFailed, ExitCode
-from odradek.cli.records.record_input import FORMATS, key_delimiter_of
 from odradek.cli.records.record_writing import STANDARD_INPUT, RecordWriting
+from odradek.client.files.record_input import FORMATS
 from odradek.config.client.producer_settings import PRODUCER_SETTINGS
 
 if TYPE_CHECKING:
@@ -27,6 +30,18 @@ if TYPE_CHECKING:
 # producer splits batches for a topic with a lower limit.
 BATCH_BYTES: Final = 1_000_000
 CODECS: Final = ("none", "gzip", "snappy", "lz4", "zstd")
+_ESCAPE: Final = re.compile(r"\\(?:x[0-9a-fA-F]{2}|u[0-9a-fA-F]{4}|U[0-9a-fA-F]{8}|[0-7]{1,3}|[\\'\"abfnrtv])")
+
+
+def key_delimiter_of(text: str) -> bytes:
+    """An argparse type for `-K`: any text, with backslash escapes such as `\\t` and `\\x1f`."""
+    try:
+        delimiter = os.fsencode(_ESCAPE.sub(lambda found: found[0].encode().decode("unicode_escape"), text))
+    except ValueError as error:
+        raise argparse.ArgumentTypeError(f"{text!r} is not a valid delimiter: {error}") from error
+    if not delimiter:
+        raise argparse.ArgumentTypeError("the delimiter is empty")
+    return delimiter
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -96,6 +111,8 @@ async def _produce(options: argparse.Namespace, settings: dict[str, str], encode
         except CommandFailed as error:
             # Still flush the records before the invalid one, so that the user can fix the input and send only the rest.
             failure = error
+        except InvalidInput as error:
+            failure = CommandFailed(str(error), help_line=error.remedy, code=ExitCode.WRONG_USAGE)
         await producer.flush()
         written, lost, reason = writing.outcome()
     if failure is not None:

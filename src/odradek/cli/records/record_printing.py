@@ -11,9 +11,9 @@ from typing import Any, Final, final
 from odradek.cli.common.cluster_registry import registry_of
 from odradek.cli.output.colours import is_coloured
 from odradek.cli.output.status_line import PlainLines, StatusLine
-from odradek.cli.records.message_pack import NoMessagePack, unpacked
 from odradek.cli.records.record_output import RAW, VALUE, printer, readable, value_bytes
 from odradek.client.consumer.core.fetched_part import ConsumerRecord
+from odradek.client.display.message_pack import NoMessagePack, unpacked
 from odradek.client.display.record_json import envelope
 from odradek.client.display.shown_data import Decoded, plain
 

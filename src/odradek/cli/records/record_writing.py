@@ -15,9 +15,9 @@ from odradek.cli.common.assignments import parse_assignments
 from odradek.cli.output.status_line import status_line
 from odradek.cli.problems import CommandFailed, ExitCode
 from odradek.cli.records.input_progress import InputProgress
-from odradek.cli.records.read_ahead import ReadAhead
-from odradek.cli.records.record_input import LINES, InputRecord, field_of, format_of, line_blocks, records_in
 from odradek.client.errors import ClientError
+from odradek.client.files.read_ahead import ReadAhead
+from odradek.client.files.record_input import LINES, InputRecord, field_of, format_of, line_blocks, records_in
 from odradek.client.producer.core.line_block import LineBlock
 from odradek.client.producer.delivery import Delivery
 from odradek.client.producer.producer import BufferFull, Producer
@@ -61,7 +61,8 @@ class RecordWriting:
         """Send records until the input ends or a record fails.
 
         Raises:
-            CommandFailed: the input is unreadable or invalid.
+            CommandFailed: a file cannot be opened, or a record cannot be sent.
+            InvalidInput: a file does not match its format.
         """
         options = self._options
         formats = {options.format or format_of(name) for name in options.files}

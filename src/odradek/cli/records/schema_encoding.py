@@ -11,8 +11,8 @@ from odradek.base import long_numbers
 from odradek.base.install_hint import install_command
 from odradek.cli.common.chosen_registry import with_versions
 from odradek.cli.problems import CommandFailed, ExitCode
-from odradek.cli.records.record_input import InputRecord
 from odradek.cli.schema.file import read_schema_file
+from odradek.client.files.record_input import InputRecord
 from odradek.config.client import serde_settings as setting
 from odradek.records.record import Header
 from odradek.schema.parsed_schema import SchemaType

@@ -4,20 +4,21 @@ from __future__ import annotations
 
 import csv
 import io
-import json
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final, NamedTuple
 
+from odradek.base.errors import InvalidInput
 from odradek.client import ConsumerRecord, Header
-from odradek.client.display.record_json import json_line, printed_bytes, printed_headers, printed_value, text_of
+from odradek.client.display.record_json import json_line, text_of
 from odradek.client.display.shown_data import compact_json
+from odradek.client.files.record_input import field_of, records_in
 from odradek.console.errors import Failure
 from odradek.console.view.formats import iso_time
 
 CSV_HEADER: Final = b"partition,offset,timestamp,key,value,headers\r\n"
 # The keys are the formats of `odradek produce`.
 IMPORT_FORMATS: Final = {
-    "json": "JSON Lines: one value per line",
+    "json": "JSON Lines, or a JSON array of objects",
     "records": "JSON Lines: exported records",
     "csv": "CSV with a header row",
 }
@@ -55,42 +56,10 @@ def _cell(data: object) -> str:
 
 
 def parse_records(text: str, file_format: str, key_field: str) -> Iterator[NewRecord]:
-    """The records of an uploaded file. `key_field` names the top-level field that becomes the key. Raises Failure with a line number."""
-    text = text.removeprefix("\ufeff")
-    for number, line in _csv_objects(text) if file_format == "csv" else enumerate(text.split("\n"), 1):
-        if line.strip():
-            try:
-                yield _record(line.strip(" \t\r").encode(), file_format, key_field)
-            except (ValueError, RecursionError) as error:
-                raise Failure(f"Line {number} cannot be imported, so nothing was written", str(error)) from None
-
-
-def _record(line: bytes, file_format: str, key_field: str) -> NewRecord:
-    data = json.loads(line)
-    if file_format == "records":
-        if not isinstance(data, dict) or not {"value", "payload"} & data.keys():
-            raise ValueError('It is not an exported record, because it has no "value".')
-        time_ms = data.get("timestamp")
-        is_time = type(time_ms) is int and 0 <= time_ms < 2**63
-        return NewRecord(printed_bytes(data.get("key")), printed_value(data, line), printed_headers(data), time_ms if is_time else None)
-    if key_field and (not isinstance(data, dict) or key_field not in data):
-        raise ValueError(f"It has no field {key_field}.")
-    return NewRecord(printed_bytes(data[key_field]) if key_field else None, line)
-
-
-def _csv_objects(text: str) -> Iterator[tuple[int, str]]:
-    """Each row as a JSON object of strings, with its line number."""
-    delimiter = max(",;\t|", key=text.partition("\n")[0].count)
-    csv.field_size_limit(max(csv.field_size_limit(), len(text)))
-    rows = csv.reader(io.StringIO(text, newline=""), delimiter=delimiter, strict=True)
+    """The records of an uploaded file, as `odradek produce` reads them. `key_field` is the path of the key. Raises Failure."""
     try:
-        names = [name.strip() for name in next(rows, [])]
-        if "" in names or len(set(names)) < len(names):
-            raise csv.Error("The first row must name each column once.")
-        for cells in rows:
-            if len(cells) > len(names):
-                raise csv.Error(f"It has {len(cells)} cells, and the first row names {len(names)}.")
-            if any(cell.strip() for cell in cells):
-                yield rows.line_num, compact_json(dict(zip(names, cells, strict=False)))
-    except csv.Error as error:
-        raise Failure(f"Line {rows.line_num} is not valid CSV, so nothing was written", str(error)) from None
+        for record in records_in(io.BytesIO(text.encode(errors="surrogatepass")), "The file", file_format):
+            value = compact_json(record.fields).encode() if record.is_row else record.value
+            yield NewRecord(field_of(record, key_field) if key_field else record.key, value, record.headers, record.timestamp_ms)
+    except InvalidInput as error:
+        raise Failure("The file cannot be imported, so nothing was written", "; ".join(filter(None, (str(error), error.remedy)))) from None

@@ -55,7 +55,9 @@ async function fieldsOf(form, submitter, isDraft) {
 async function fileText(file) {
   if (file.size > FILE_BYTES_MAX) throw new RangeError("The file is larger than 16 MiB. Import it with the command line.");
   try {
-    return new TextDecoder("utf-8", { fatal: true }).decode(await file.arrayBuffer());
+    const bytes = new Uint8Array(await file.arrayBuffer());
+    const encoding = { 0xfffe: "utf-16le", 0xfeff: "utf-16be" }[(bytes[0] << 8) | bytes[1]] ?? "utf-8";
+    return new TextDecoder(encoding, { fatal: true }).decode(bytes);
   } catch {
     throw new RangeError("The file is not UTF-8 text.");
   }

@@ -5,23 +5,20 @@ Input is accepted as programs and spreadsheets save it: with a byte-order mark, 
 
 from __future__ import annotations
 
-import argparse
 import codecs
 import io
 import json
 import os
-import re
 from collections.abc import Callable, Iterator, Sequence
 from itertools import chain
 from typing import Any, BinaryIO, Final, final
 
 from odradek.base.byte_order_mark import ENCODING_BY_MARK
+from odradek.base.errors import InvalidInput, invalid_line
 from odradek.base.quick_dataclass import dataclass
-from odradek.cli.common.input_error import mistake
-from odradek.cli.problems import CommandFailed, ExitCode
-from odradek.cli.records.json_values import values_in
-from odradek.cli.records.table_rows import rows_in
 from odradek.client.display.record_json import printed_bytes, printed_headers, printed_value
+from odradek.client.files.csv_rows import rows_in
+from odradek.client.files.json_values import values_in
 from odradek.client.producer.core.line_block import LineBlock
 from odradek.records.record import Header
 
@@ -44,7 +41,6 @@ CSV: Final = "csv"
 RAW: Final = "raw"
 RECORDS: Final = "records"
 FORMATS: Final = (LINES, JSON, CSV, RAW, RECORDS)
-_ESCAPE: Final = re.compile(r"\\(?:x[0-9a-fA-F]{2}|u[0-9a-fA-F]{4}|U[0-9a-fA-F]{8}|[0-7]{1,3}|[\\'\"abfnrtv])")
 _FORMAT_BY_ENDING: Final = {"csv": CSV, "tsv": CSV, "json": JSON, "ndjson": JSON, "jsonl": JSON}
 
 
@@ -71,7 +67,7 @@ def records_in(file: BinaryIO, name: str, format_: str, key_delimiter: bytes | N
     """Yield the records of one file as it is read.
 
     Raises:
-        CommandFailed: a line does not match the format. The message names the line.
+        InvalidInput: a line does not match the format. The message names the line.
     """
     if format_ == RAW:
         yield InputRecord(file.read())
@@ -91,7 +87,7 @@ def records_in(file: BinaryIO, name: str, format_: str, key_delimiter: bytes | N
         if key_delimiter is not None:
             key, separator, value = line.partition(key_delimiter)
             if not separator:
-                raise mistake(name, number, f"has no {os.fsdecode(key_delimiter)!r} between key and value", "add it, or omit -K")
+                raise invalid_line(name, number, f"has no {os.fsdecode(key_delimiter)!r} between key and value", "add it, or omit -K")
             yield InputRecord(value, key)
         else:
             yield InputRecord(line)
@@ -99,9 +95,9 @@ def records_in(file: BinaryIO, name: str, format_: str, key_delimiter: bytes | N
 
 def _printed_record(printed: Any, line: bytes, name: str, number: int) -> InputRecord:
     """A record as `consume -o json`, `consume -o kcat` or `kcat -J` prints it."""
-    help_line = "`odradek consume TOPIC -o json` prints such records; --format json sends objects unchanged"
+    remedy = "`odradek consume TOPIC -o json` prints such records; --format json sends objects unchanged"
     if not isinstance(printed, dict) or not {"value", "payload"} & set(printed):
-        raise mistake(name, number, "is not a printed record", help_line)
+        raise invalid_line(name, number, "is not a printed record", remedy)
     timestamp_ms = printed.get("timestamp", printed.get("ts"))
     try:
         return InputRecord(
@@ -109,28 +105,17 @@ def _printed_record(printed: Any, line: bytes, name: str, number: int) -> InputR
             printed_bytes(printed.get("key")),
             printed.get("value"),
             headers=printed_headers(printed),
-            timestamp_ms=timestamp_ms if isinstance(timestamp_ms, int) and timestamp_ms >= 0 else None,
+            timestamp_ms=timestamp_ms if type(timestamp_ms) is int and 0 <= timestamp_ms < 2**63 else None,
         )
     except ValueError as error:
-        raise mistake(name, number, f"is not a valid printed record: {error}", help_line) from error
+        raise invalid_line(name, number, f"is not a valid printed record: {error}", remedy) from error
 
 
-def key_delimiter_of(text: str) -> bytes:
-    """An argparse type for `-K`: any text, with backslash escapes such as `\\t` and `\\x1f`."""
-    try:
-        delimiter = os.fsencode(_ESCAPE.sub(lambda found: found[0].encode().decode("unicode_escape"), text))
-    except ValueError as error:
-        raise argparse.ArgumentTypeError(f"{text!r} is not a valid delimiter: {error}") from error
-    if not delimiter:
-        raise argparse.ArgumentTypeError("the delimiter is empty")
-    return delimiter
-
-
-def field_of(record: InputRecord, path: str) -> bytes:
-    """The text of a field of the value. `customer.id` is the field of that name, or else the field `id` of `customer`.
+def field_of(record: InputRecord, path: str) -> bytes | None:
+    """The text of a field, or None if it is null. `customer.id` is the field of that name, or else the field `id` of `customer`.
 
     Raises:
-        CommandFailed: the value has no such field.
+        InvalidInput: the value has no such field.
     """
     found = record.fields
     if found is None and record.value is not None:
@@ -143,8 +128,10 @@ def field_of(record: InputRecord, path: str) -> bytes:
         name, _, rest = rest.partition(".")
         if not isinstance(found, dict) or name not in found:
             known = f"it has {', '.join(list(found)[:8])}" if isinstance(found, dict) else "it is not a JSON object"
-            raise CommandFailed(f"a value has no field {path}: {known}", code=ExitCode.WRONG_USAGE)
+            raise InvalidInput(f"a value has no field {path}: {known}")
         found = found[name]
+    if found[rest] is None:
+        return None
     return (found[rest] if isinstance(found[rest], str) else json.dumps(found[rest])).encode(errors="backslashreplace")
 
 
@@ -152,17 +139,17 @@ def _utf8_chunks(file: BinaryIO, name: str) -> Iterator[bytes]:
     """The file in chunks as they arrive. A byte-order mark is removed, and the encoding that it names is converted to UTF-8.
 
     Raises:
-        CommandFailed: the file is not text, or is not in the encoding of its byte-order mark.
+        InvalidInput: the file is not text, or is not in the encoding of its byte-order mark.
     """
     # On a pipe, a buffered `read` would wait for a whole block.
     read: Callable[[int], bytes] = getattr(file, "read1", file.read)
     first = read(BLOCK_BYTES)
     while first and any(len(first) < len(mark) and mark.startswith(first) for mark, _ in ENCODING_BY_MARK) and (more := read(BLOCK_BYTES)):
         first += more
-    for mark, what, help_line in _PACKED:
+    for mark, what, remedy in _PACKED:
         if first.startswith(mark):
-            help_line += "; --format raw sends it unchanged"
-            raise CommandFailed(f"{name} is {what}, not text", help_line=help_line, code=ExitCode.WRONG_USAGE)
+            remedy += "; --format raw sends it unchanged"
+            raise InvalidInput(f"{name} is {what}, not text", remedy)
     if not first:
         return
     mark, encoding = next((pair for pair in ENCODING_BY_MARK if first.startswith(pair[0])), (b"", "utf-8"))
@@ -172,7 +159,7 @@ def _utf8_chunks(file: BinaryIO, name: str) -> Iterator[bytes]:
     try:
         yield from filter(None, chunks)
     except UnicodeDecodeError as error:
-        raise CommandFailed(f"{name} is not {encoding.upper()} text", help_line="save it as UTF-8", code=ExitCode.WRONG_USAGE) from error
+        raise InvalidInput(f"{name} is not {encoding.upper()} text", "save it as UTF-8") from error
 
 
 @final
@@ -197,7 +184,7 @@ def line_blocks(file: BinaryIO, name: str, *, is_blank_kept: bool = True) -> Ite
     """The lines of a file without their line breaks, in blocks as they arrive.
 
     Raises:
-        CommandFailed: the file is not text, or is not in the encoding of its byte-order mark.
+        InvalidInput: the file is not text, or is not in the encoding of its byte-order mark.
     """
     # The start of a line, which can span many blocks.
     begun: list[bytes] = []

@@ -12,8 +12,7 @@ from collections.abc import Iterable, Iterator
 from itertools import chain
 from typing import Final
 
-from odradek.cli.common.input_error import mistake
-from odradek.cli.problems import CommandFailed, ExitCode
+from odradek.base.errors import InvalidInput, invalid_line
 
 _DELIMITERS: Final = ",;\t|"
 _QUOTED: Final = re.compile(r'"[^"]*"')
@@ -26,7 +25,7 @@ def rows_in(lines: Iterable[bytes], name: str) -> Iterator[dict[str, str]]:
     """Yield the data rows, keyed by the column names in the first row.
 
     Raises:
-        CommandFailed: a line is not a valid row.
+        InvalidInput: a line is not a valid row.
     """
     csv.field_size_limit(_CELL_CHARACTERS_MAX)
     texts = _texts(lines, name)
@@ -43,15 +42,15 @@ def rows_in(lines: Iterable[bytes], name: str) -> Iterator[dict[str, str]]:
     try:
         names = _without_empty_end(next(rows, []))
         if not names:
-            raise CommandFailed(f"{name} has no table", help_line="its first row must name the columns", code=ExitCode.WRONG_USAGE)
+            raise InvalidInput(f"{name} has no table", "its first row must name the columns")
         if len(set(names)) < len(names) or "" in names:
             what = f"the first row must name each column once, but is {head.strip()[:80]!r}"
-            raise CommandFailed(f"{name}: {what}", help_line="remove any lines above the header row", code=ExitCode.WRONG_USAGE)
+            raise InvalidInput(f"{name}: {what}", "remove any lines above the header row")
         for cells in rows:
             if len(cells) > len(names):
                 cells = cells[: max(len(names), len(_without_empty_end(cells)))]
             if len(cells) > len(names):
-                raise mistake(
+                raise invalid_line(
                     name,
                     blank_count + rows.line_num,
                     f"has {len(cells)} cells, and the first row names {len(names)}: {', '.join(names)[:80]}",
@@ -60,7 +59,7 @@ def rows_in(lines: Iterable[bytes], name: str) -> Iterator[dict[str, str]]:
             if any(cell.strip() for cell in cells):
                 yield dict(zip(names, cells, strict=False))
     except csv.Error as error:
-        raise mistake(
+        raise invalid_line(
             name, blank_count + rows.line_num, f"is not valid CSV: {error}", 'write a quote inside quotes twice: "5"" wide"'
         ) from error
 
@@ -70,7 +69,7 @@ def _texts(lines: Iterable[bytes], name: str) -> Iterator[str]:
         try:
             text = line.decode()
         except UnicodeDecodeError as error:
-            raise mistake(name, number, "is not UTF-8 text", 'save the file as "CSV UTF-8"') from error
+            raise invalid_line(name, number, "is not UTF-8 text", 'save the file as "CSV UTF-8"') from error
         if "\r" in text:
             # Classic Mac OS or mixed line endings.
             yield from (part + "\n" for part in text.split("\r"))

@@ -13,9 +13,8 @@ from io import BufferedReader
 from itertools import chain
 from typing import Final, final
 
+from odradek.base.errors import InvalidInput, invalid_line
 from odradek.base.json_value import JsonValue
-from odradek.cli.common.input_error import mistake
-from odradek.cli.problems import CommandFailed
 
 VALUE_CHARACTERS_MAX: Final = 256 << 20
 # An array of objects is split into records if it is the only value in its file. A longer array than this is split without checking.
@@ -37,7 +36,7 @@ def values_in(stream: BufferedReader, name: str) -> Iterator[Found]:
     """Yield the values of a UTF-8 stream as they arrive.
 
     Raises:
-        CommandFailed: the input is not valid JSON; the message names the line.
+        InvalidInput: the input is not valid JSON; the message names the line.
     """
     number, first = 1, stream.readline(LOOKAHEAD_BYTES)
     while first and not first.strip():
@@ -108,19 +107,19 @@ class _Scanner:
         return _is_array_of_objects(value) and not self._text[end:].strip()
 
     def _elements(self) -> Iterator[Found]:
-        help_line = "an array is split into records only if it holds objects and is alone in its file; --format lines sends whole lines"
+        remedy = "an array is split into records only if it holds objects and is alone in its file; --format lines sends whole lines"
         separator = ","
         while separator == ",":
             self._advance(self._position + 1)
             if self._peek() not in ("{", ""):
-                raise mistake(self._name, self._line, "the array has an element that is not an object", help_line)
+                raise invalid_line(self._name, self._line, "the array has an element that is not an object", remedy)
             yield self._value()
             separator = self._peek()
         if separator != "]":
             raise self._invalid(json.JSONDecodeError("Expecting ',' delimiter", self._text, self._position))
         self._advance(self._position + 1)
         if self._peek():
-            raise mistake(self._name, self._line, "more JSON follows the array", help_line)
+            raise invalid_line(self._name, self._line, "more JSON follows the array", remedy)
 
     def _peek(self) -> str:
         """Skip whitespace and return the next character, or "" at the end of the input."""
@@ -157,7 +156,7 @@ class _Scanner:
         pending = len(self._text) - self._position
         if pending > VALUE_CHARACTERS_MAX:
             what = f"the value is longer than {VALUE_CHARACTERS_MAX >> 20} MiB"
-            raise mistake(self._name, self._line, what, "write one value per line, for example with jq -c '.items[]'")
+            raise invalid_line(self._name, self._line, what, "write one value per line, for example with jq -c '.items[]'")
         line_start = self._text.rfind("\n", 0, self._position) + 1
         self._columns_dropped = self._position - line_start + (0 if line_start else self._columns_dropped)
         self._text, self._position = self._text[self._position :], 0
@@ -174,7 +173,7 @@ class _Scanner:
             line = self._line + self._text.count("\n", self._position) + error.object.count(b"\n", 0, error.start)
             raise _invalid(self._name, line, error) from error
 
-    def _invalid(self, error: json.JSONDecodeError) -> CommandFailed:
+    def _invalid(self, error: json.JSONDecodeError) -> InvalidInput:
         if error.lineno == 1:
             error.colno += self._columns_dropped
         return _invalid(self._name, self._line + self._text.count("\n", self._position, error.pos), error)
@@ -185,10 +184,10 @@ def _after_space(text: str, position: int) -> int:
     return position if found is None else found.end()
 
 
-def _invalid(name: str, line: int, error: Exception) -> CommandFailed:
+def _invalid(name: str, line: int, error: Exception) -> InvalidInput:
     if isinstance(error, UnicodeDecodeError):
-        return mistake(name, line, "is not UTF-8 text", "save the file as UTF-8")
+        return invalid_line(name, line, "is not UTF-8 text", "save the file as UTF-8")
     why = "it is nested too deeply" if isinstance(error, RecursionError) else str(error)
     if isinstance(error, json.JSONDecodeError):
         why = f"{error.msg}, column {error.colno}"
-    return mistake(name, line, f"is not valid JSON: {why}", "--format lines sends lines unchanged")
+    return invalid_line(name, line, f"is not valid JSON: {why}", "--format lines sends lines unchanged")
