@@ -8,13 +8,14 @@ from datetime import datetime, timedelta, timezone
 
 import pytest
 
-from odradek.cli.common.offset_argument import BEGINNING, END, OffsetArgument, offset_argument, utc_offset_argument
+from odradek.cli.common.offset_argument import offset_argument, utc_offset_argument
+from odradek.client.selection.position import BEGINNING, END, Position
 
 NOW = datetime(2026, 3, 2, 12, 30, tzinfo=timezone(timedelta(hours=1)))
 
 
-def moment(text: str) -> OffsetArgument:
-    return OffsetArgument(timestamp_ms=round(datetime.fromisoformat(text).timestamp() * 1000))
+def moment(text: str) -> Position:
+    return Position(timestamp_ms=round(datetime.fromisoformat(text).timestamp() * 1000))
 
 
 @pytest.mark.parametrize(
@@ -22,8 +23,8 @@ def moment(text: str) -> OffsetArgument:
     [
         ("beginning", BEGINNING),
         ("End", END),
-        ("17", OffsetArgument(offset=17)),
-        ("-10", OffsetArgument(offset=-10)),
+        ("17", Position(offset=17)),
+        ("-10", Position(offset=-10)),
         ("2h", moment("2026-03-02T10:30+01:00")),
         ("2 hours  ago", moment("2026-03-02T10:30+01:00")),
         ("yesterday 14:00", moment("2026-03-01T14:00+01:00")),
@@ -33,7 +34,7 @@ def moment(text: str) -> OffsetArgument:
         ("2026-01-31T12:00Z", moment("2026-01-31T12:00+00:00")),
     ],
 )
-def test_place_is_understood(text: str, expected: OffsetArgument) -> None:
+def test_place_is_understood(text: str, expected: Position) -> None:
     assert offset_argument(text, zone=NOW.tzinfo, now=NOW) == expected
 
 

@@ -6,7 +6,6 @@ import threading
 import pytest
 
 from odradek.client import Producer
-from odradek.sql.adhoc.record_filter import record_filter
 from odradek.sql.adhoc.running import run_query
 from odradek.sql.errors import LimitExceeded, SqlError
 from odradek.sql.formats.spec import format_spec
@@ -196,15 +195,3 @@ def test_ctes_cannot_multiply_the_plan(cluster):
 
     with pytest.raises(LimitExceeded, match="more than 500"):
         cluster.query(f"WITH t0 AS (SELECT 1 AS a), {ctes} SELECT * FROM t30")
-
-
-def test_record_filter_adapts_to_the_types_of_each_record():
-    matches = record_filter("amount > 100 AND customer.country = 'DE' OR ROWKEY = 'k' AND gone IS NULL")
-
-    assert matches({"Amount": 100.5, "customer": {"country": "DE"}})
-    assert matches({"amount": 101, "customer": {"country": "DE"}})
-    assert matches("not an object", key="k")
-    assert not matches({"amount": 1, "customer": {"country": "DE"}})
-    assert not matches({"amount": [], "customer": 3})
-    with pytest.raises(SqlError):
-        record_filter("COUNT(*) > 1")

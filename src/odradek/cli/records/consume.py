@@ -12,24 +12,28 @@ from collections.abc import Sequence
 from functools import partial
 from typing import Final
 
+from odradek.base.errors import InvalidInput
 from odradek.base.identifiers import TopicPartition
 from odradek.cli.common.allocator_tuning import keep_freed_memory
 from odradek.cli.common.assignments import parse_assignments
 from odradek.cli.common.chosen_cluster import add_bootstrap_arguments, settings_for
 from odradek.cli.common.cluster_registry import add_registry_argument
-from odradek.cli.common.offset_argument import END, offset_argument, print_zone_notes
-from odradek.cli.common.offset_lookup import rewind
+from odradek.cli.common.offset_argument import offset_argument, print_zone_notes
+from odradek.cli.common.rewind import rewind
 from odradek.cli.output.binary_stdout import write_stdout
 from odradek.cli.output.colours import AUTO, CHOICES
 from odradek.cli.output.status_line import PlainLines, StatusLine, status_line
 from odradek.cli.problems import CommandFailed, ExitCode
 from odradek.cli.records.consume_range import ConsumeRange
-from odradek.cli.records.record_filter import condition
 from odradek.cli.records.record_output import OUTPUTS, VALUE
 from odradek.cli.records.record_printing import BY_SCHEMA, DECODINGS, RecordPrinting
 from odradek.cli.records.record_rate import RecordRate
 from odradek.client.consumer.consumer import Consumer
 from odradek.client.consumer.core.fetched_part import ConsumerRecord
+from odradek.client.selection.condition import condition
+from odradek.client.selection.position import END
+from odradek.client.selection.record_filter import Predicate
+from odradek.client.selection.text_search import contains, grep
 from odradek.config.client.consumer_settings import CONSUMER_SETTINGS
 
 POLL_TIMEOUT_S: Final = 0.2
@@ -53,8 +57,10 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     which.add_argument("-p", "--partition", type=int, action="append", metavar="N", help="only this partition; can be repeated")
     which.add_argument("-g", "--group", metavar="ID", help="join this consumer group and commit offsets")
     which.add_argument("--share", metavar="ID", help="join this share group and accept each printed record")
+    which.add_argument("--contains", type=contains, metavar="TEXT", help="in the key, the value or a header, ignoring case")
     which.add_argument("--grep", type=_pattern, metavar="PATTERN", help="only values that match this regular expression")
-    which.add_argument("--where", type=condition, metavar="CONDITION", help="such as 'value.amount > 100 and key != \"test\"'")
+    which.add_argument("--where", type=_condition, metavar="CONDITION", help="such as 'value.amount > 100 and key != \"test\"'")
+    which.add_argument("--skip-errors", action="store_true", help="skip records that --where cannot evaluate")
     parser.add_argument(
         "-o", "--output", choices=OUTPUTS, default=VALUE, help="json, yaml: all fields; kcat: like kcat -J; raw: no newlines"
     )
@@ -90,10 +96,17 @@ def run(options: argparse.Namespace) -> int:
         return ExitCode.DONE
 
 
-def _pattern(text: str) -> re.Pattern[str]:
+def _condition(text: str) -> Predicate:
+    try:
+        return condition(text)
+    except InvalidInput as error:
+        raise argparse.ArgumentTypeError(str(error)) from error
+
+
+def _pattern(text: str) -> Predicate:
     """The argparse type for a regular expression."""
     try:
-        return re.compile(text)
+        return grep(re.compile(text))
     except re.error as error:
         raise argparse.ArgumentTypeError(f"{text!r} is not a valid regular expression: {error}") from error
 
@@ -115,7 +128,7 @@ async def _consume(options: argparse.Namespace) -> int:
 
 
 async def _print_records(consumer: Consumer, options: argparse.Namespace, printing: RecordPrinting, line: StatusLine | PlainLines) -> None:
-    wanted = ConsumeRange(consumer, options.begin, options.until)
+    wanted = ConsumeRange(consumer, options.begin, options.until, is_in_group=options.group is not None)
     if options.group is not None:
         await consumer.subscribe(options.topics, on_assigned=wanted.on_assigned)
     else:

@@ -8,10 +8,10 @@ from collections.abc import Collection, Sequence
 from typing import Final, final
 
 from odradek.base.identifiers import TopicPartition
-from odradek.cli.common.offset_argument import BEGINNING, END, OffsetArgument
-from odradek.cli.common.offset_lookup import offsets_of
 from odradek.client.consumer.consumer import Consumer
 from odradek.client.consumer.core.fetched_part import ConsumerRecord
+from odradek.client.selection.offset_finder import OffsetFinder
+from odradek.client.selection.position import BEGINNING, END, Position, time_window
 
 # A member without partitions waits this long before it finishes. In an incremental rebalance, its first assignment is empty, and
 # partitions follow when their owners have revoked them.
@@ -22,10 +22,17 @@ UNASSIGNED_S_MAX: Final = 15.0
 class ConsumeRange:
     """The range of offsets to print. The end of a partition is looked up once, when the partition is first assigned."""
 
-    def __init__(self, consumer: Consumer, start: OffsetArgument | None, until: OffsetArgument | None) -> None:
+    def __init__(self, consumer: Consumer, start: Position | None, until: Position | None, *, is_in_group: bool) -> None:
         self._consumer = consumer
         self._start = start
-        self._until = until
+        self._finder = OffsetFinder.of_consumer(consumer)
+        # A group would commit the later records that the window skips, so it stops at the first of them.
+        self._window = None if until is None or is_in_group else time_window(start or BEGINNING, until)
+        self._until = until if self._window is None else END
+        if is_in_group and until is not None and until.timestamp_ms is not None:
+            print(
+                "note: each partition stops at its first record at or after --until; the group's next run continues there", file=sys.stderr
+            )
         self._ends: dict[TopicPartition, int] = {}
         # The start of each partition that had not reached it yet.
         self._late_starts: dict[TopicPartition, int] = {}
@@ -63,7 +70,7 @@ class ConsumeRange:
         beyond: list[ConsumerRecord] = []
         for record in records:
             (inside if record.offset < self._ends[TopicPartition(record.topic, record.partition)] else beyond).append(record)
-        return inside, beyond
+        return inside if self._window is None else [one for one in inside if one.timestamp_ms in self._window], beyond
 
     def is_finished(self) -> bool:
         """Whether every assigned partition is at its end. A partition whose position is not known yet is not."""
@@ -83,15 +90,15 @@ class ConsumeRange:
             for one in assignment
         )
 
-    async def _seek(self, start: OffsetArgument, partitions: Collection[TopicPartition]) -> None:
-        offsets = await offsets_of(self._consumer, start, partitions)
-        # A position beyond the end would be reset to the beginning, or be committed.
-        ends = await offsets_of(self._consumer, END, partitions) if (start.offset or 0) > 0 else offsets
-        for partition, offset in offsets.items():
-            if offset > ends[partition]:
-                self._late_starts[partition] = offset
-            self._consumer.seek(partition, min(offset, ends[partition]))
+    async def _seek(self, start: Position, partitions: Collection[TopicPartition]) -> None:
+        for partition, offset in (await self._finder.offsets(start, partitions)).items():
+            # A position beyond the end would be reset to the beginning, or be committed.
+            if start.offset is not None and start.offset > offset:
+                self._late_starts[partition] = start.offset
+            self._consumer.seek(partition, offset)
 
     async def _find_ends(self, partitions: Collection[TopicPartition]) -> None:
         if self._until is not None:
-            self._ends |= await offsets_of(self._consumer, self._until, [one for one in partitions if one not in self._ends])
+            found = await self._finder.offsets(self._until, [one for one in partitions if one not in self._ends])
+            # The command waits for an offset that is not written yet.
+            self._ends |= {partition: max(offset, self._until.offset or 0) for partition, offset in found.items()}

@@ -30,6 +30,7 @@ def check_options(options: argparse.Namespace) -> None:
         (options.partition, "-p", "the group assigns the partitions"),
         (options.begin is not None, "--from", "the group has one start offset; see `odradek group reset-offsets`"),
         (options.until is not None, "--until or -e", "a queue has no fixed end; use -n"),
+        (options.contains is not None, "--contains", "the other records would be consumed unseen"),
         (options.grep is not None or options.where is not None, "--grep or --where", "the other records would be consumed unseen"),
         (options.follow, "--follow", "it keeps running anyway; `odradek group describe` shows the lag"),
     )

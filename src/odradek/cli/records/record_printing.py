@@ -3,19 +3,21 @@
 from __future__ import annotations
 
 import argparse
-import re
 import sys
-from collections.abc import Callable, Mapping, Sequence
-from typing import Any, Final, final
+from collections.abc import Callable, Sequence
+from typing import Final, final
 
+from odradek.base.errors import InvalidInput
 from odradek.cli.common.cluster_registry import registry_of
+from odradek.cli.output.binary_stdout import write_stdout
 from odradek.cli.output.colours import is_coloured
 from odradek.cli.output.status_line import PlainLines, StatusLine
-from odradek.cli.records.record_output import RAW, VALUE, printer, readable, value_bytes
+from odradek.cli.records.record_output import RAW, VALUE, printer, readable
 from odradek.client.consumer.core.fetched_part import ConsumerRecord
 from odradek.client.display.message_pack import NoMessagePack, unpacked
 from odradek.client.display.record_json import envelope
 from odradek.client.display.shown_data import Decoded, plain
+from odradek.client.selection.record_filter import RecordFilter
 
 # The choices of `--decode`.
 BY_SCHEMA: Final = "schema"
@@ -37,7 +39,8 @@ class RecordPrinting:
         is_terminal = sys.stdout.isatty()
         has_colour = is_coloured(options.color, sys.stdout)
         self._printed = printer(options.output, options.format, is_terminal=is_terminal, is_coloured=has_colour)
-        self._is_wanted = _wanted(options.grep, options.where)
+        predicates = [one for one in (options.contains, options.grep, options.where) if one is not None]
+        self._filter = RecordFilter(predicates, skips_errors=options.skip_errors) if predicates else None
         # The last filtered-out record and their count, reported only if no record matches.
         self._unwanted: ConsumerRecord | None = None
         self._unwanted_count = 0
@@ -47,7 +50,7 @@ class RecordPrinting:
         self.is_plain = (
             options.output == VALUE
             and options.format is None
-            and not (is_terminal or has_colour or self._steps or options.grep or options.where or options.count is not None)
+            and not (is_terminal or has_colour or self._steps or predicates or options.count is not None)
             and (options.until is None or options.until.is_end)
         )
 
@@ -58,7 +61,13 @@ class RecordPrinting:
             shown = record
             for step in self._steps:
                 shown = step(shown)
-            if not self._is_wanted(shown):
+            try:
+                # MessagePack is decoded for matching only. The printed record is unchanged.
+                is_wanted = self._filter is None or self._filter(_without_message_pack(shown))
+            except InvalidInput as error:
+                write_stdout(b"".join(printed))
+                raise InvalidInput(str(error), "correct the condition, or skip such records with --skip-errors") from error
+            if not is_wanted:
                 self._unwanted = shown
                 self._unwanted_count += 1
                 continue
@@ -69,7 +78,9 @@ class RecordPrinting:
         return b"".join(printed), len(printed), ()
 
     def note(self) -> str | None:
-        """Return a final note if records arrived but none matched, since a field name may be misspelled."""
+        """Return a final note if records were skipped, or if none matched, since a field name may be misspelled."""
+        if self._filter is not None and (skipped := self._filter.skipped_note()):
+            return skipped
         if self._unwanted is None or self._is_any_wanted:
             return None
         value = envelope(_without_message_pack(self._unwanted))["value"]
@@ -106,17 +117,3 @@ def _without_message_pack(record: ConsumerRecord) -> ConsumerRecord:
     except NoMessagePack:
         return record
     return ConsumerRecord(record.topic, record.partition, record.offset, record.timestamp_ms, record.key, value, record.headers)
-
-
-def _wanted(grep: re.Pattern[str] | None, where: Callable[[Mapping[str, Any]], bool] | None) -> Callable[[ConsumerRecord], bool]:
-    if grep is None and where is None:
-        return lambda record: True
-
-    def is_wanted(record: ConsumerRecord) -> bool:
-        # Decode for matching only. The printed record is unchanged.
-        record = _without_message_pack(record)
-        if grep is not None and grep.search(value_bytes(record.value).decode("utf-8", "replace")) is None:
-            return False
-        return where is None or where(envelope(record))
-
-    return is_wanted

@@ -19,7 +19,7 @@ from odradek.base.error_codes import ErrorCode
 from odradek.base.identifiers import TopicPartition
 from odradek.cli.common.chosen_cluster import BOOTSTRAP_SERVERS
 from odradek.cli.common.cluster_command import Report, add_change_arguments, add_cluster_arguments, change, failed, is_wanted, not_wanted
-from odradek.cli.common.offset_argument import BEGINNING, OffsetArgument, offset_argument, print_zone_notes
+from odradek.cli.common.offset_argument import offset_argument, print_zone_notes
 from odradek.cli.group.arguments import refused_for_members
 from odradek.cli.output.table import TABLE, lines_of
 from odradek.cli.problems import CommandFailed, ExitCode
@@ -28,7 +28,10 @@ from odradek.cli.streams.reset_plan import Evidence, looks_internal, plan_topics
 from odradek.client.admin.admin_client import AdminClient
 from odradek.client.admin.any_type import describe_groups
 from odradek.client.admin.core.group_description import STREAMS
+from odradek.client.consumer.core.fetch_calls import IsolationLevel
 from odradek.client.errors import BrokerError
+from odradek.client.selection.offset_finder import OffsetFinder
+from odradek.client.selection.position import BEGINNING, Position
 
 if TYPE_CHECKING:
     from odradek.streams.runtime.state_directory import LockedDirectory
@@ -144,7 +147,9 @@ async def _reset(admin: AdminClient, options: argparse.Namespace, app: _Applicat
     if unknown := [name for name in (*options.input_topic, *options.keep_topic) if name not in counts]:
         raise CommandFailed(f"the topic {unknown[0]} does not exist")
     inputs = options.input_topic or sources
-    offsets = await _offsets(admin, options.to, [TopicPartition(name, index) for name in sorted(inputs) for index in range(counts[name])])
+    offsets = await _offsets(
+        admin, options.to, [TopicPartition(name, index) for name in sorted(inputs) for index in range(counts[name])], options.timeout
+    )
     rows = [{"action": "rewind", "name": one.topic, "partition": one.partition, "offset": offset} for one, offset in offsets.items()]
     rows += [{"action": "delete topic", "name": name, "partition": None, "offset": None} for name in topics.deleted]
     rows += [{"action": "delete local state", "name": str(one.path), "partition": None, "offset": None} for one in state]
@@ -186,10 +191,6 @@ def _inputs(app: _Application, existing: Collection[str], committed: Collection[
     return (matching | app.inputs.intersection(existing)) - app.internal_topics
 
 
-async def _offsets(admin: AdminClient, where: OffsetArgument, partitions: list[TopicPartition]) -> dict[TopicPartition, int]:
-    if not partitions:
-        return {}
-    plan = await admin.plan_offsets(where.reset_target(), partitions, {})
-    for warning in plan.warnings:
-        print(f"warning: {warning}", file=sys.stderr)
-    return dict(plan.offsets)
+async def _offsets(admin: AdminClient, where: Position, partitions: list[TopicPartition], timeout_ms: int) -> dict[TopicPartition, int]:
+    finder = OffsetFinder(admin.requester, timeout_ms / 1_000, IsolationLevel.READ_UNCOMMITTED)
+    return await finder.offsets(where, partitions, lambda warning: print(f"warning: {warning}", file=sys.stderr))

@@ -17,8 +17,7 @@ from typing import Final
 from odradek.base.identifiers import TopicPartition
 from odradek.cli.common.chosen_cluster import BOOTSTRAP_SERVERS, add_bootstrap_arguments, settings_for, settings_of_context
 from odradek.cli.common.cluster_command import CLIENT_ID
-from odradek.cli.common.offset_argument import BEGINNING, END, offset_argument, print_zone_notes
-from odradek.cli.common.offset_lookup import offsets_of
+from odradek.cli.common.offset_argument import offset_argument, print_zone_notes
 from odradek.cli.output.status_line import status_line
 from odradek.cli.problems import CommandFailed, ExitCode
 from odradek.cli.records.steady_producer import SHOW_EVERY_S, interruption
@@ -27,6 +26,8 @@ from odradek.client.admin.core.topic_calls import NewTopic
 from odradek.client.consumer.consumer import Consumer
 from odradek.client.producer.delivery import Delivery
 from odradek.client.producer.producer import BufferFull, Producer
+from odradek.client.selection.offset_finder import OffsetFinder
+from odradek.client.selection.position import BEGINNING, END
 from odradek.config.client.admin_settings import ADMIN_SETTINGS
 from odradek.config.client.consumer_settings import CONSUMER_SETTINGS
 from odradek.config.client.producer_settings import PRODUCER_SETTINGS
@@ -68,7 +69,8 @@ async def _copy(options: argparse.Namespace, there: Mapping[str, str]) -> int:
         count = await consumer.partition_count(options.source)
         partitions = [TopicPartition(options.source, index) for index in range(count)]
         await consumer.assign(partitions)
-        begins, ends = await offsets_of(consumer, options.begin, partitions), await offsets_of(consumer, END, partitions)
+        finder = OffsetFinder.of_consumer(consumer)
+        begins, ends = await finder.offsets(options.begin, partitions), await finder.offsets(END, partitions)
         total = sum(max(0, ends[partition] - begins[partition]) for partition in partitions)
         if options.dry_run:
             print(f"{total:,} offsets of {count} partitions would be copied to {options.target}")

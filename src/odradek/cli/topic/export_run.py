@@ -19,7 +19,6 @@ from odradek.base.errors import CorruptRecords
 from odradek.base.identifiers import TopicPartition
 from odradek.cli.common.chosen_registry import chosen_registry
 from odradek.cli.common.cluster_command import Report, on_cluster
-from odradek.cli.common.offset_argument import BEGINNING, OffsetArgument
 from odradek.cli.common.partition_arguments import PartitionSelection, refuse_unusable, selected
 from odradek.cli.output.recovery_line import SHOWN_AFTER_MS, bytes_text, duration_text
 from odradek.cli.output.status_line import status_line
@@ -31,6 +30,8 @@ from odradek.client.consumer.core.fetch_calls import IsolationLevel
 from odradek.client.consumer.core.reading_plan import OffsetRange, ReadingPlan
 from odradek.client.consumer.partition_reader import PartitionReader, ReadBatches
 from odradek.client.errors import ClientError, UnsupportedByBroker
+from odradek.client.selection.offset_finder import OffsetFinder
+from odradek.client.selection.position import END, Position, time_window
 from odradek.iceberg.registered_values import RegisteredValues, with_originals
 from odradek.iceberg.truncation import validated
 from odradek.tables.destination import Destination, UnknownDestination, destination
@@ -124,7 +125,10 @@ async def _exported(
     isolation_level = IsolationLevel[options.isolation_level.upper()]
     timeout_s = options.timeout / 1_000
     reader = PartitionReader(admin.requester, timeout_s, isolation_level)
-    ranges = await _ranges(admin, options, reader, existing)
+    # `--resume` would never export the later records that a window skips, so a directory ends at the first of them.
+    window = time_window(options.begin, options.end) if target.is_file else None
+    finder = OffsetFinder(admin.requester, timeout_s, isolation_level)
+    ranges = await _ranges(admin, options, finder, options.end if window is None else END, existing)
     if existing is not None and existing.schema is not None:
         layout = Layout.of_schema(existing.schema)
     else:
@@ -134,7 +138,7 @@ async def _exported(
     plan = ReadingPlan(ranges)
     try:
         writer = _Writer(target, options.topic, layout, figures, values)
-        await _written(reader, plan, writer)
+        await _written(reader, plan, writer, window)
     except ClientError:
         # A timeout of the client is an OSError too, and is not caused by the destination.
         raise
@@ -155,14 +159,18 @@ async def _exported(
     return report
 
 
-async def _ranges(admin: AdminClient, options: argparse.Namespace, reader: PartitionReader, existing: ExistingFiles | None) -> Ranges:
+async def _ranges(
+    admin: AdminClient, options: argparse.Namespace, finder: OffsetFinder, until: Position, existing: ExistingFiles | None
+) -> Ranges:
     """Return the offset range of each partition. The end offsets are fixed now, so that the export of a busy topic terminates."""
     cluster = await admin.describe_topics([options.topic])
     partitions = selected([PartitionSelection(options.topic, options.partition)], cluster)
     refuse_unusable(partitions, cluster)
-    readable = await reader.ends(partitions)
-    begin = await _offsets(admin, options.begin, partitions)
-    end = await _offsets(admin, options.end, partitions)
+    readable = await finder.offsets(END, partitions)
+    begin = await _offsets(finder, options.begin, partitions)
+    end = await _offsets(finder, until, partitions)
+    if until.timestamp_ms is not None and any(end[one] < readable[one] for one in partitions):
+        print("note: each partition stops at its first record at or after --until; --resume continues there", file=sys.stderr)
     if existing is not None:
         await _check_not_truncated(admin, existing, readable)
         begin |= {one: existing.next_offsets[one.partition] for one in partitions if one.partition in existing.next_offsets}
@@ -189,15 +197,10 @@ async def _check_not_truncated(admin: AdminClient, existing: ExistingFiles, ends
             )
 
 
-async def _offsets(admin: AdminClient, where: OffsetArgument, partitions: Sequence[TopicPartition]) -> dict[TopicPartition, int]:
-    plan = await admin.plan_offsets(where.reset_target(), partitions, {})
-    if where.count_from_end:
-        starts = await _offsets(admin, BEGINNING, partitions)
-        return {partition: max(starts[partition], end - where.count_from_end) for partition, end in plan.offsets.items()}
-    if where.timestamp_ms is None:
-        for warning in plan.warnings:
-            print(f"warning: {warning}", file=sys.stderr)
-    return plan.offsets
+async def _offsets(finder: OffsetFinder, where: Position, partitions: Sequence[TopicPartition]) -> dict[TopicPartition, int]:
+    if where.timestamp_ms is not None:
+        return await finder.offsets(where, partitions)
+    return await finder.offsets(where, partitions, lambda warning: print(f"warning: {warning}", file=sys.stderr))
 
 
 async def _layout(options: argparse.Namespace, reader: PartitionReader, ranges: Ranges, values: RegisteredValues | None) -> Layout:
@@ -236,8 +239,8 @@ class _Writer:
         self._layout = layout
         self._values = values
 
-    def write(self, read: ReadBatches) -> None:
-        raw = as_table(read)
+    def write(self, read: ReadBatches, window: range | None) -> None:
+        raw = as_table(read, window)
         if self._values is None:
             table = self._layout.arranged(raw)
         else:
@@ -250,7 +253,7 @@ class _Writer:
         self.figures.offsets_done += next_offset - read.wanted.first
 
 
-async def _written(reader: PartitionReader, plan: ReadingPlan, writer: _Writer) -> None:
+async def _written(reader: PartitionReader, plan: ReadingPlan, writer: _Writer, window: range | None) -> None:
     """Write all ranges in the plan."""
     line = status_line()
     loop = asyncio.get_running_loop()
@@ -261,7 +264,7 @@ async def _written(reader: PartitionReader, plan: ReadingPlan, writer: _Writer) 
         with ThreadPoolExecutor(1, "export") as pool:
             async with aclosing(reader.read(plan)) as fetches:
                 async for read in fetches:
-                    await loop.run_in_executor(pool, writer.write, read)
+                    await loop.run_in_executor(pool, writer.write, read, window)
                     elapsed_ms = round((time.monotonic() - started_s) * 1_000)
                     if elapsed_ms >= SHOWN_AFTER_MS:
                         line.show(writer.figures.text(elapsed_ms))

@@ -5,11 +5,13 @@ from __future__ import annotations
 import argparse
 
 from odradek.cli.common.cluster_command import Report, add_change_arguments, add_cluster_arguments, change, is_wanted, not_wanted
-from odradek.cli.common.offset_argument import END, offset_argument, print_zone_notes
+from odradek.cli.common.offset_argument import offset_argument, print_zone_notes
 from odradek.cli.common.partition_arguments import partition_selection, refuse_unusable, selected
 from odradek.cli.topic.arguments import refused, results
 from odradek.client.admin.admin_client import AdminClient
-from odradek.client.admin.core.offset_plan import ToEarliest
+from odradek.client.consumer.core.fetch_calls import IsolationLevel
+from odradek.client.selection.offset_finder import OffsetFinder
+from odradek.client.selection.position import BEGINNING, END
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -29,17 +31,15 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def run(options: argparse.Namespace) -> int:
     print_zone_notes(options.before)
-    target = options.before.reset_target()
-    # As with `consume --from -10`, `-10` keeps the last ten offsets of each partition.
-    kept = options.before.count_from_end
+    # `-10` keeps ten committed records, and any open transaction after them. Other positions can be inside an open transaction.
+    isolation_level = IsolationLevel.READ_COMMITTED if options.before.count_from_end else IsolationLevel.READ_UNCOMMITTED
 
     async def effect(admin: AdminClient) -> Report:
         cluster = await admin.describe_topics({one.topic for one in options.topics})
         partitions = selected(options.topics, cluster)
         refuse_unusable(partitions, cluster)
-        begins = (await admin.plan_offsets(ToEarliest(), partitions, {})).offsets
-        plan = await admin.plan_offsets(target, partitions, {})
-        offsets = {partition: max(begins[partition], offset - kept) for partition, offset in plan.offsets.items()}
+        finder = OffsetFinder(admin.requester, options.timeout / 1_000, isolation_level)
+        begins, offsets = await finder.offsets(BEGINNING, partitions), await finder.offsets(options.before, partitions)
         number = sum(offset - begins[partition] for partition, offset in offsets.items())
         if number and not options.dry_run and not is_wanted(options, f"Delete {number:,} offsets of records in {len(offsets)} partitions?"):
             return not_wanted()

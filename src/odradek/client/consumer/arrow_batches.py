@@ -30,8 +30,10 @@ def joined(tables: Sequence[pa.Table]) -> pa.Table:
     return pa.concat_tables(tables) if tables else pa.schema([TOPIC_FIELD, *RAW_SCHEMA]).empty_table()
 
 
-def as_table(read: ReadBatches) -> pa.Table:
+def as_table(read: ReadBatches, timestamps: range | None = None) -> pa.Table:
     """The wanted records of a fetch, with the raw columns `partition`, `offset`, `timestamp`, `key`, `value` and `headers`.
+
+    With `timestamps`, records outside that range are omitted.
 
     Raises:
         CorruptRecords: a batch fails its checksum or is malformed.
@@ -39,4 +41,11 @@ def as_table(read: ReadBatches) -> pa.Table:
     data, wanted = read.fetched.batches, read.wanted
     found = gather(data, iterate_batches(data), first_offset=wanted.first, until_offset=wanted.until, aborted=read.fetched.aborted)
     tables = [raw_table(read.partition.partition, gathered) for gathered in found]
-    return pa.concat_tables(tables) if tables else RAW_SCHEMA.empty_table()
+    table = pa.concat_tables(tables) if tables else RAW_SCHEMA.empty_table()
+    if timestamps is None:
+        return table
+    import pyarrow.compute as pc
+
+    # A record without a timestamp has -1 in its batch.
+    times = table["timestamp"].cast(pa.int64()).fill_null(-1)
+    return table.filter(pc.and_(pc.greater_equal(times, timestamps.start), pc.less(times, timestamps.stop)))

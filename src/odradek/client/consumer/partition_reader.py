@@ -16,6 +16,7 @@ from odradek.client.consumer.core.fetch_calls import PARTITION_BYTES_MAX, FetchB
 from odradek.client.consumer.core.reading_plan import OffsetRange, ReadingPlan
 from odradek.client.errors import Refused
 from odradek.records.batch import decode_records, iterate_batches
+from odradek.records.header import CURRENT_MAGIC
 from odradek.records.record import Record
 from odradek.records.visibility import Visibility
 
@@ -37,6 +38,19 @@ class ReadBatches:
                 for record in decode_records(self.fetched.batches, position):
                     if self.wanted.first <= record.offset < self.wanted.until:
                         yield record
+
+    def offsets(self) -> Iterator[int]:
+        """The offsets of `records`. Only batches with compaction gaps are decoded."""
+        visibility, wanted = Visibility(self.fetched.aborted), self.wanted
+        for position, header in iterate_batches(self.fetched.batches):
+            if not visibility.shows(self.fetched.batches, position, header):
+                continue
+            if header.magic == CURRENT_MAGIC and header.record_count == header.last_offset_delta + 1:
+                yield from range(max(header.base_offset, wanted.first), min(header.next_offset(), wanted.until))
+            else:
+                yield from (
+                    one.offset for one in decode_records(self.fetched.batches, position) if wanted.first <= one.offset < wanted.until
+                )
 
 
 @final

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import re
 import time
 from collections.abc import AsyncGenerator, Iterator
 from contextlib import aclosing
@@ -58,7 +57,7 @@ def _consume_command(page: Page, topic: str, search: Search) -> str:
     start = {"newest": f"-{search.limit}", "oldest": None, "offset": search.position, "time": iso_time(search.position)}[search.start]
     words = [*option("--from", None if search.text and search.is_backward else start), *option("--partition", search.partition)]
     if search.text and search.mode == "text":
-        words += option("--grep", f"(?i){re.escape(search.text)}")
+        words += option("--contains", search.text)
     elif search.text and search.mode == "key":
         words += option("--where", f"key == {search.text!r}")
     elif search.text and search.mode == "header":
@@ -93,11 +92,11 @@ async def search_records(page: Page) -> Response:
 
 async def _search_events(page: Page, topic: TopicDescription, search: Search) -> AsyncGenerator[Event]:
     reader, offline = _reader(page, topic, search)
+    if reader.filter is not None:
+        # One malformed record must not hide the matches, so its error follows the page.
+        reader.filter.skips_errors = not search.is_live
     ends = await reader.ends()
     ranges = await reader.ranges(ends)
-    if search.is_live:
-        # A tail starts with the matches among the latest records instead of searching the whole topic.
-        ranges = {index: replace(one, first=max(one.first, one.until - search.limit)) for index, one in ranges.items()}
     scan = Scan(ranges, search.limit, is_backward=search.is_backward)
     started_s = reported_s = time.monotonic()
     sent = scan.rows
@@ -126,6 +125,8 @@ async def _search_events(page: Page, topic: TopicDescription, search: Search) ->
     if not search.is_live:
         searched = f" in {counted(scan.scanned, 'offset')}" if search.text else ""
         yield "status", f"{counted(len(scan.rows), 'match', 'matches') if search.text else counted(len(scan.rows), 'record')}{searched}"
+        if reader.filter is not None and (skipped_note := reader.filter.skipped_note()):
+            raise Failure("The result is incomplete", skipped_note)
         return
     yield "progress", None
     yield "status", "Live: waiting for records"
@@ -187,7 +188,7 @@ async def _once(data: bytes) -> AsyncGenerator[bytes]:
 @routes.get("/topic/{topic}/export")
 async def export(page: Page) -> Response:
     """Every matching record from the start position on, partition by partition."""
-    topic, search = await described_topic(page), parse_search(page.query)
+    topic, search = await described_topic(page), replace(parse_search(page.query), is_live=False)
     file_format = page.query.choice("format", ("jsonl", "csv"))
     reader, offline = _reader(page, topic, search)
     if offline:

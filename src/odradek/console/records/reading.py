@@ -13,14 +13,15 @@ from contextlib import aclosing
 from itertools import islice
 from typing import Final, final
 
-from odradek.base.identifiers import EARLIEST_TIMESTAMP
 from odradek.client import ConsumerRecord, TopicPartition
 from odradek.client.consumer.core.reading_plan import OffsetRange, ReadingPlan
 from odradek.client.consumer.partition_reader import PartitionReader, ReadBatches
+from odradek.client.selection.offset_finder import OffsetFinder
+from odradek.client.selection.position import BEGINNING, END, Position
 from odradek.console.cluster.access import READ_TIMEOUT_S, Access
 from odradek.console.errors import Failure
 from odradek.console.records.scan import Scan
-from odradek.console.records.search import Search, matcher_of
+from odradek.console.records.search import Search, filter_of
 from odradek.console.records.values import Decoder, Row
 from odradek.console.redaction import redacted_value
 
@@ -45,25 +46,21 @@ class TopicReader:
         self._topic = topic
         self._partitions = [TopicPartition(topic, index) for index in partitions]
         self._search = search
-        self._matches = matcher_of(search)
+        self.filter = filter_of(search)
 
     async def ends(self) -> dict[int, int]:
         """The last stable offsets."""
-        found = await PartitionReader(self._admin.requester, READ_TIMEOUT_S).ends(self._partitions)
-        return {one.partition: end for one, end in found.items()}
+        return await self._offsets(END)
 
     async def ranges(self, ends: dict[int, int]) -> dict[int, OffsetRange]:
         """The offsets that the search covers, up to `ends`."""
         search = self._search
-        starts = await self._offsets_at(EARLIEST_TIMESTAMP)
-        if search.cursor is not None:
-            given = {index: offset for index, offset in search.cursor.items() if index in ends}
-            if search.is_backward:
-                return {index: OffsetRange(starts[index], min(offset, ends[index])) for index, offset in given.items()}
-        elif search.start == "time":
-            given = {index: offset for index, offset in (await self._offsets_at(search.position)).items() if offset >= 0}
-        else:
-            given = dict.fromkeys(ends, search.position)
+        starts = await self._offsets(search.first if search.cursor is None else BEGINNING)
+        if search.cursor is None:
+            return {index: OffsetRange(offset, ends[index]) for index, offset in starts.items()}
+        given = {index: offset for index, offset in search.cursor.items() if index in ends}
+        if search.is_backward:
+            return {index: OffsetRange(starts[index], min(offset, ends[index])) for index, offset in given.items()}
         return {index: OffsetRange(max(offset, starts[index]), ends[index]) for index, offset in given.items()}
 
     async def scan(self, scan: Scan) -> AsyncGenerator[None]:
@@ -94,7 +91,7 @@ class TopicReader:
             # With more busy partitions than rows, they take turns.
             turn += TAIL_ROWS_MAX
             chosen = [grown[(turn + step) % len(grown)] for step in range(min(len(grown), TAIL_ROWS_MAX))]
-            budget = TAIL_ROWS_MAX if self._matches is None else TAIL_TESTED_MAX
+            budget = TAIL_ROWS_MAX if self.filter is None else TAIL_TESTED_MAX
             share = budget if arrived <= budget else budget // len(chosen)
             rows: list[Row] = []
             skipped = arrived
@@ -126,7 +123,7 @@ class TopicReader:
 
     def matching(self, read: ReadBatches) -> Iterator[ConsumerRecord]:
         """The records of a fetch that match, not yet decoded. This blocks."""
-        partition, matches, decode = read.partition.partition, self._matches, self.decoder.decode
+        partition, matches, decode = read.partition.partition, self.filter, self.decoder.decode
         for one in read.records():
             value = redacted_value(one.key, one.value)
             record = ConsumerRecord(self._topic, partition, one.offset, one.timestamp, one.key, value, one.headers)
@@ -138,6 +135,6 @@ class TopicReader:
         records = self.matching(read)
         return [self.decoder.row(record) for record in (deque(records, maxlen=count) if is_last else islice(records, count))]
 
-    async def _offsets_at(self, timestamp_ms: int) -> dict[int, int]:
-        found = (await self._admin.offsets_at(self._partitions, timestamp_ms, timeout_s=READ_TIMEOUT_S)).all()
+    async def _offsets(self, position: Position) -> dict[int, int]:
+        found = await OffsetFinder(self._admin.requester, READ_TIMEOUT_S).offsets(position, self._partitions)
         return {one.partition: offset for one, offset in found.items()}

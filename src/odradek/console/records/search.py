@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Final, final
 
-from odradek.client import ConsumerRecord
-from odradek.client.display.record_json import decoded, text_of
-from odradek.client.display.shown_data import Decoded
+from odradek.client.selection.position import Position
+from odradek.client.selection.record_filter import RecordFilter
+from odradek.client.selection.text_search import contains, has_header, key_is
 from odradek.console.errors import Failure
 from odradek.console.http.fields import INT64_MAX, Fields
 
@@ -19,8 +19,6 @@ VIEWS: Final = {"auto": "Auto", "text": "Text", "hex": "Hex"}
 LIMIT_DEFAULT: Final = 50
 LIMIT_MAX: Final = 500
 _CURSOR: Final = re.compile(r"[0-9]{1,9}-[0-9]{1,19}(?:_[0-9]{1,9}-[0-9]{1,19})*")
-
-Matcher = Callable[[ConsumerRecord], bool]
 
 
 @final
@@ -41,6 +39,13 @@ class Search:
     @property
     def is_backward(self) -> bool:
         return self.start == "newest"
+
+    @property
+    def first(self) -> Position:
+        """Where the searched range starts. A tail starts with the matches among the latest records."""
+        if self.is_live:
+            return Position(offset=-self.limit)
+        return Position(timestamp_ms=max(0, self.position)) if self.start == "time" else Position(offset=self.position)
 
 
 def parse_search(query: Fields) -> Search:
@@ -67,28 +72,14 @@ def cursor_text(cursor: Mapping[int, int]) -> str:
     return "_".join(f"{partition}-{offset}" for partition, offset in sorted(cursor.items()))
 
 
-def matcher_of(search: Search) -> Matcher | None:
-    """The test for decoded records, or None if every record matches. Raises an OdradekError for an invalid SQL condition."""
-    text = search.text
-    if not text:
+def filter_of(search: Search) -> RecordFilter | None:
+    """The filter for decoded records, or None if every record matches. Raises an OdradekError for an invalid SQL condition."""
+    if not search.text:
         return None
-    if search.mode == "key":
-        return lambda record: record.key is not None and _text(record.key) == text
-    if search.mode == "header":
-        name, has_value, value = text.partition("=")
-        return lambda record: any(one.key == name and (not has_value or one.value == value.encode()) for one in record.headers)
     if search.mode == "sql":
-        from odradek.sql.adhoc.record_filter import record_filter
+        from odradek.sql.adhoc.record_filter import sql_condition
 
-        matches = record_filter(text)
-        return lambda record: matches(decoded(record.value), text_of(record.key), record.partition, record.offset, record.timestamp_ms)
-    wanted = text.lower()
-    return lambda record: (
-        wanted in _text(record.value).lower()
-        or wanted in _text(record.key).lower()
-        or any(wanted in one.key.lower() or wanted in _text(one.value).lower() for one in record.headers)
-    )
-
-
-def _text(data: bytes | Decoded | None) -> str:
-    return "" if data is None else data.text() if isinstance(data, Decoded) else data.decode(errors="replace")
+        return RecordFilter([sql_condition(search.text)])
+    if search.mode == "text":
+        return RecordFilter([contains(search.text, is_hex=search.view == "hex")])
+    return RecordFilter([key_is(search.text) if search.mode == "key" else has_header(search.text)])

@@ -208,7 +208,7 @@ class _Printing:
             failed = next((index for index, record in enumerate(records) if not self._is_printed(record)), None)
             sys.stdout.buffer.flush()
             if failed is not None:
-                from odradek.cli.common.offset_lookup import rewind
+                from odradek.cli.common.rewind import rewind
 
                 rewind(consumer, records[failed:])
                 return False

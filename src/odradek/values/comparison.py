@@ -1,0 +1,91 @@
+"""Compares values whose types are known only at run time, for record filters.
+
+Integers and decimals compare exactly, and a decimal is rounded to a double only when the other value is one. Numeric text, such as a CSV
+cell, compares with a number as a number. ISO 8601 timestamps with a zone compare as instants. Values of different kinds are unequal, and
+ordering them is an error. Null, NaN and a blank cell are neither less nor greater than a number.
+"""
+
+from __future__ import annotations
+
+import re
+import reprlib
+from collections.abc import Callable
+from contextlib import suppress
+from datetime import datetime
+from decimal import Decimal, InvalidOperation
+from typing import Any, Final
+
+_INSTANT: Final = re.compile(r"(\d{4}-\d\d-\d\d[T ]\d\d:\d\d(?::\d\d)?)(\.\d+)?(Z|[+-]\d\d:?\d\d)", re.ASCII)
+
+
+class Incomparable(ValueError):
+    """An operator is not defined for the types of two values."""
+
+
+def is_number(value: object) -> bool:
+    return isinstance(value, int | float | Decimal) and not isinstance(value, bool)
+
+
+def is_instant(value: object) -> bool:
+    return isinstance(value, str) and _INSTANT.fullmatch(value) is not None
+
+
+def _as_number(value: Any) -> Any:
+    """A Decimal for numeric text, None for blank text and NaN, and any other value unchanged."""
+    if not isinstance(value, str):
+        return value
+    try:
+        number = Decimal(value)
+    except InvalidOperation:
+        return value if value.strip() else None
+    return None if number.is_nan() else number
+
+
+def equal(one: Any, other: Any) -> bool:
+    if isinstance(one, list) and isinstance(other, list):
+        return len(one) == len(other) and all(map(equal, one, other))
+    one, other = _coerced(one, other)
+    return bool(one == other)
+
+
+def ordered(relation: Callable[[Any, Any], bool], one: Any, other: Any) -> bool:
+    """Apply a relation such as `operator.lt`. Raises Incomparable if the values have no order."""
+    left, right = _coerced(one, other)
+    try:
+        return left is not None and right is not None and relation(left, right)
+    except InvalidOperation:
+        return False  # a decimal NaN
+    except TypeError:
+        raise Incomparable(f"{_shown(one)} cannot be compared with {_shown(other)}") from None
+
+
+def is_member(one: Any, many: Any) -> bool:
+    """Whether a list has the element, an object the field, or a text the substring. Raises Incomparable for other types."""
+    if isinstance(one, str) and isinstance(many, str | dict):
+        return one in many
+    if isinstance(many, list | dict):
+        return any(equal(one, member) for member in many)
+    if one is None or many is None:
+        return False
+    raise Incomparable(f"{_shown(many)} cannot contain {_shown(one)}")
+
+
+def _coerced(one: Any, other: Any) -> tuple[Any, Any]:
+    if isinstance(one, str) and isinstance(other, str):
+        if (second := _INSTANT.fullmatch(other)) and (first := _INSTANT.fullmatch(one)):
+            with suppress(ValueError):
+                return _instant(first), _instant(second)
+    elif type(one) is not type(other) and (is_number(one) or is_number(other)):
+        one, other = _as_number(one), _as_number(other)
+        if (isinstance(one, float) and isinstance(other, Decimal)) or (isinstance(one, Decimal) and isinstance(other, float)):
+            return float(one), float(other)
+    return one, other
+
+
+def _instant(found: re.Match[str]) -> tuple[datetime, Decimal]:
+    """The fraction is separate, because a datetime has no nanoseconds."""
+    return datetime.fromisoformat(found[1] + found[3]), Decimal(found[2] or 0)
+
+
+def _shown(value: object) -> str:
+    return str(value) if isinstance(value, Decimal) else reprlib.repr(value)
