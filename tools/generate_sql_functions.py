@@ -11,6 +11,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, Final
 
+from odradek.base.java.date_time_formatter import TIME_PATTERN_LENGTH_MAX
 from odradek.sql.codegen.aggregation import Aggregation, compile_aggregates
 from odradek.sql.codegen.compiler import compile_value
 from odradek.sql.codegen.table_functions import compile_table_functions
@@ -18,7 +19,6 @@ from odradek.sql.expressions.checker import type_of
 from odradek.sql.expressions.scope import Scope
 from odradek.sql.functions import limits
 from odradek.sql.functions.registry import Function, FunctionKind, Functions
-from odradek.sql.functions.time_patterns import TIME_PATTERN_LENGTH_MAX
 from odradek.sql.functions.values import to_text
 from odradek.sql.syntax.expressions import ColumnRef
 from odradek.sql.syntax.parser import parse_expression

@@ -13,6 +13,7 @@ from collections.abc import Callable, Mapping
 from typing import Final
 
 from odradek.base.errors import SettingError
+from odradek.base.java.regex import compile_pattern
 from odradek.base.secret_sources import SecretSources
 from odradek.config.properties import parse_properties
 from odradek.config.properties_file import decoded_text
@@ -40,7 +41,7 @@ def create_provider(name: str, properties: Mapping[str, str], sources: SecretSou
     kind = properties.get(f"{prefix}class", name).strip().rpartition(".")[2].removesuffix("ConfigProvider").lower()
     allowed = [sources.real_path(one).rstrip("/") + "/" for one in _entries(properties.get(f"{prefix}param.allowed.paths", ""))]
     try:
-        pattern = re.compile(properties.get(f"{prefix}param.allowlist.pattern", "").strip() or ".*")
+        pattern = compile_pattern(properties.get(f"{prefix}param.allowlist.pattern", "").strip() or ".*")
     except re.error as error:
         raise SettingError(f"{prefix}param.allowlist.pattern is not a valid regular expression: {error}") from error
 

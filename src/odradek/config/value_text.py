@@ -7,11 +7,11 @@ and CreateTopics responses.
 
 from __future__ import annotations
 
-import math
 import re
 from enum import IntEnum
 
 from odradek.base.errors import SettingError
+from odradek.base.java.numbers import format_double as format_double
 
 SettingValue = bool | int | float | str | tuple[str, ...] | None
 
@@ -116,23 +116,6 @@ def format_value(type_: SettingType, value: object) -> str | None:
     if isinstance(value, tuple):
         return ",".join(value)
     return str(value)
-
-
-def format_double(value: float) -> str:
-    """Format a double like `Double.toString`: plain between 10⁻³ and 10⁷, otherwise in scientific notation."""
-    if math.isnan(value):
-        return "NaN"
-    if math.isinf(value):
-        return "Infinity" if value > 0 else "-Infinity"
-    if value == 0 or 1e-3 <= abs(value) < 1e7:
-        plain = repr(value)
-        return plain if "e" not in plain else f"{value:.1f}"
-    # `repr` has the fewest digits that identify the value. Java uses at least two, and takes the closest such pair.
-    digits = repr(abs(value)).partition("e")[0].replace(".", "").strip("0")
-    mantissa, _, exponent = f"{value:.{1 if len(digits) == 1 else 16}e}".partition("e")
-    if len(digits) > 1:
-        mantissa = f"{'-' * (value < 0)}{digits[0]}.{digits[1:]}"
-    return f"{mantissa}E{int(exponent)}"
 
 
 def invalid_value(name: str, value: object, problem: str) -> str:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import partial
@@ -10,6 +9,7 @@ from typing import Any, Final, final
 
 from odradek.base.error_codes import ErrorCode
 from odradek.base.identifiers import TopicPartition
+from odradek.base.java.regex import compile_pattern
 from odradek.client.admin.admin import Admin
 from odradek.client.consumer.consumer import Consumer
 from odradek.client.consumer.core.fetched_part import ConsumerRecord
@@ -83,7 +83,7 @@ async def _partitions(client: ClientSettings, settings: SinkSettings) -> list[To
     async with Admin(settings=client.admin()) as admin:
         described = (await admin.describe_topics(None if settings.topics_regex else settings.topics)).topics
     there = {name: topic for name, topic in described.items() if topic.error_code == ErrorCode.NONE}
-    wanted = [name for name in there if not settings.topics_regex or re.fullmatch(settings.topics_regex, name)]
+    wanted = [name for name in there if not settings.topics_regex or compile_pattern(settings.topics_regex).fullmatch(name)]
     if not wanted:
         raise ConnectError(f"no topic matches {settings.topics_regex or ', '.join(settings.topics)} yet")
     return [TopicPartition(name, index) for name in sorted(wanted) for index in range(len(there[name].partitions))]

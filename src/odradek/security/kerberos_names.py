@@ -12,6 +12,7 @@ from collections.abc import Callable, Sequence
 from typing import Final, final
 
 from odradek.base.errors import Misuse
+from odradek.base.java.regex import compile_pattern, expand
 
 _PRINCIPAL: Final = re.compile(r"([^/@]*)(?:/([^/@]*))?@([^/@]*)")
 _RULE: Final = re.compile(
@@ -74,21 +75,14 @@ def _rule(text: str, default_realm: str) -> Rule:
         if wanted is not None and wanted.fullmatch(name) is None:
             return None
         if pattern is not None:
-            name = pattern.sub(lambda match: _replaced(match, replacement), name, count=count)
+            name = pattern.sub(lambda match: expand(match, replacement, is_strict=False), name, count=count)
         return name.lower() if case == "L" else name.upper() if case == "U" else name
 
     return apply
 
 
-def _replaced(match: re.Match[str], replacement: str) -> str:
-    def part(mark: re.Match[str]) -> str:
-        return mark[2] if mark[1] is None else match[int(mark[1])] or ""
-
-    return _REPLACED.sub(part, replacement)
-
-
 def _compiled(text: str | None) -> re.Pattern[str] | None:
     try:
-        return None if text is None else re.compile(text, re.ASCII)  # as in Java, `\w` and `\d` cover ASCII only
+        return None if text is None else compile_pattern(text)
     except re.error as error:
         raise Misuse(f"{text!r} is not a valid regular expression: {error}") from error

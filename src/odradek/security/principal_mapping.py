@@ -8,15 +8,13 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable
-from functools import partial
 from typing import Final, final
 
 from odradek.base.errors import Misuse
+from odradek.base.java.regex import compile_pattern, expand
 
 _PART: Final = r"((?:\\.|[^\\/])*)"
 _RULE: Final = re.compile(rf"\s*(?:(DEFAULT)|RULE:{_PART}/{_PART}/([LU]?))\s*(?:,|\Z)")
-# In a Java replacement, `$1` is a group and a backslash escapes the next character.
-_REFERENCE: Final = re.compile(r"\$(\d)|\\(.)")
 
 
 @final
@@ -43,21 +41,14 @@ class PrincipalMapping:
 
 def _rule(pattern_text: str, replacement: str, letter_case: str) -> Callable[[str], str | None]:
     try:
-        pattern = re.compile(pattern_text, re.ASCII)  # as in Java, `\w` and `(?i)` cover ASCII only
+        pattern = compile_pattern(pattern_text)
     except re.error as error:
         raise Misuse(f"{pattern_text!r} is not a valid regular expression: {error}") from error
 
     def apply(subject: str) -> str | None:
         if (found := pattern.fullmatch(subject)) is None:
             return None
-        name = _REFERENCE.sub(partial(_expanded, found), replacement)
+        name = expand(found, replacement, is_strict=False)
         return name.lower() if letter_case == "L" else name.upper() if letter_case == "U" else name
 
     return apply
-
-
-def _expanded(found: re.Match[str], reference: re.Match[str]) -> str:
-    if reference[1] is None:
-        return reference[2]
-    number = int(reference[1])
-    return found[number] or "" if number <= found.re.groups else reference[0]

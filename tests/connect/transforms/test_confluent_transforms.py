@@ -31,6 +31,7 @@ def filter_of(condition, part="Value", **settings):
         ("$[?(@.product =~ /.*Stout/)]", True),
         ("$[?(@.product =~ /Stout/)]", False),
         ("$[?(@.product =~ /.*STOUT/i)]", True),
+        (r"$[?(@.product =~ /.*\p{Lu}[a-z&&[^b]]+/)]", True),
         ("$[?(@.text =~ /a.b/)]", False),
         ("$[?(@.product > 'Oat')]", True),
         ("$[?(@.id == 9007199254740992)]", False),
@@ -74,7 +75,7 @@ def test_filter_uses_the_schema_for_floats_and_defaults():
 @pytest.mark.parametrize(
     "condition",
     ["$.a", "$..a[?(@.b)]", "$[?(@.a.length() > 1)]", "$[?(@.a size 1)]", "$[?(@.a == @.b)]", "$[?(@.a === 1)]", "$[?(@.a)].b",
-     "$[?(@.a =~ /[a-z&&[^b]]/)]", r"$[?(@.a =~ /\p{L}/)]", "$[?(@.a =~ /a/x)]", "$[?(" + "(" * 999],
+     r"$[?(@.a =~ /\p{Unknown}/)]", "$[?(@.a =~ /a/x)]", "$[?(" + "(" * 999],
 )  # fmt: skip
 def test_filter_rejects_what_it_cannot_evaluate(condition):
     with pytest.raises(SettingError, match=r"filter\.condition"):

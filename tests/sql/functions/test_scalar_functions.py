@@ -54,6 +54,7 @@ def test_reference():
     ARRAY_SORT(ARRAY[1e0, SQRT(-1), 3e0], 'DESC') ==> [NaN, 3.0, 1.0]
     GREATEST(DATE '2020-01-01', NULL, '2022-06-14') ==> 2022-06-14
     REDUCE(ARRAY[1.25, 1.25], 0.00, (s, x) => s + x) ==> 2.50
+    REGEXP_REPLACE('abc', '[a-z&&[^b]]', '') ==> b
     REGEXP_REPLACE('a&&[b', '[[:alpha:]&]|[[]', '-') ==> -----
     JSON_CONCAT('[1]', '{"a": 2}', '3') ==> [1,{"a":2},3]
     TO_JSON_STRING(MAP('b' := DATE '2020-01-02', 'a' := NULL)) ==> {"a":null,"b":"2020-01-02"}
@@ -77,8 +78,6 @@ def test_edge_cases(sql, expected):
     CAST(9.99 AS DECIMAL(2, 1)) ==> Numeric field overflow
     CAST('1_0' AS INT) ==> For input string
     REGEXP_LIKE('a', '(?=a)') ==> Lookaround
-    REGEXP_REPLACE('abc', '[a-z&&[^b]]', '') ==> Nested character classes
-    REGEXP_REPLACE('abc', '[a[bc]]', '') ==> Nested character classes
     ENCODE('X''', 'hex', 'utf8') ==> Error computing
     LTRIM('a', REPEAT('b', 100000)) ==> at most
     INSTR(REPEAT('a', 200000), REPEAT('a', 100000), 1, 100000) ==> exceeds the limit

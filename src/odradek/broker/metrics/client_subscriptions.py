@@ -7,13 +7,13 @@ changed subscription is detected at the next push. A request before the interval
 
 from __future__ import annotations
 
-import re
 from collections import OrderedDict
 from collections.abc import Mapping
 from typing import Final, final
 
 from odradek.base.error_codes import ErrorCode
 from odradek.base.identifiers import ZERO_UUID, Uuid
+from odradek.base.java.regex import compile_pattern
 from odradek.base.quick_dataclass import dataclass
 from odradek.config.client_metrics.table import CLIENT_METRICS_SETTINGS, INTERVAL_MS, MATCH, METRICS
 from odradek.config.settings import Settings
@@ -147,7 +147,7 @@ def _refusal(client: _Client, push: Push, now_ms: int, size_max: int) -> ErrorCo
 
 def _is_about(patterns: tuple[str, ...], attributes: Mapping[str, str]) -> bool:
     parts = (pattern.partition("=") for pattern in patterns)
-    return all(re.fullmatch(expression.strip(), attributes.get(name.strip(), "")) for name, _, expression in parts)
+    return all(compile_pattern(expression.strip()).fullmatch(attributes.get(name.strip(), "")) for name, _, expression in parts)
 
 
 def _subscription_id(client_id: Uuid, names: list[str], interval_ms: int) -> int:

@@ -12,6 +12,7 @@ from collections.abc import Mapping
 
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import RequestRefused, SettingError
+from odradek.base.java.regex import compile_pattern
 from odradek.config.client_metrics import settings as client_metrics_settings
 from odradek.config.client_metrics.settings import *
 from odradek.config.setting import Setting
@@ -64,8 +65,7 @@ def _check_pattern(pattern: str) -> None:
     is_read = len(parts) == 2 and parts[0].strip() in _MATCHED and parts[1] != ""
     if is_read:
         try:
-            # Java and Python regular expressions differ only in corner cases. Validate with the engine that does the matching.
-            re.compile(parts[1].strip())
+            compile_pattern(parts[1].strip())
         except re.error:
             is_read = False
     if not is_read:

@@ -10,6 +10,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Final, final
 
+from odradek.base.java.regex import compile_pattern, compile_subscription
 from odradek.config.setting import Importance
 from odradek.config.validators import NonEmptyText
 from odradek.config.value_text import SettingType, invalid_value
@@ -35,7 +36,7 @@ class _RegularExpression:
 
     def complaint(self, name: str, value: object) -> str | None:
         try:
-            re.compile(str(value))
+            compile_subscription(str(value))
         except re.error as error:
             return invalid_value(name, value, f"Invalid regular expression: {error}")
         return None
@@ -176,7 +177,9 @@ def problems_in(config: Mapping[str, str], *, is_sink: bool) -> dict[str, str]:
     elif not topics and not pattern:
         problems["topics"] = "Must configure one of topics or topics.regex"
     elif (
-        letters and "topics.regex" not in problems and (letters in re.split(r"\s*,\s*", topics) or re.fullmatch(pattern or "(?!)", letters))
+        letters
+        and "topics.regex" not in problems
+        and (letters in re.split(r"\s*,\s*", topics) or compile_pattern(pattern or "(?!)").fullmatch(letters))
     ):
         problems[LETTERS_TOPIC] = (
             f"The DLQ topic '{letters}' may not be included in the list of topics "

@@ -8,11 +8,11 @@ from __future__ import annotations
 
 import asyncio
 import logging
-import re
 from collections.abc import Awaitable, Collection, Mapping, Sequence
 from typing import Any, Final, Protocol, final
 
 from odradek.base.identifiers import TopicPartition
+from odradek.base.java.regex import compile_subscription
 from odradek.client.consumer.consumer import Consumer
 from odradek.client.consumer.core.fetched_part import ConsumerRecord
 from odradek.client.errors import ClientError
@@ -96,7 +96,7 @@ class SinkTask:
             self._consumer = consumer = Consumer(settings=self._plan.client.consumer(needed))
             await consumer.start()
             try:
-                topics = re.compile(self._settings.topics_regex) if self._settings.topics_regex else self._settings.topics
+                topics = compile_subscription(self._settings.topics_regex) if self._settings.topics_regex else self._settings.topics
                 await consumer.subscribe(topics, on_assigned=self._assigned, on_revoked=self._revoked, on_lost=self._lost)
                 self._host.on_running()
                 await self._move()

@@ -9,6 +9,7 @@ from typing import Final, final
 
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import SettingError
+from odradek.base.java.regex import compile_pattern
 from odradek.client.admin.admin import Admin
 from odradek.client.admin.core.topic_calls import NewTopic
 from odradek.client.errors import Refused
@@ -64,7 +65,9 @@ class TopicRules:
 def _matches(settings: Mapping[str, str], name: str) -> bool:
     """`include` and `exclude` are comma-separated lists of regular expressions."""
     included, excluded = (settings.get(key, "").split(",") for key in ("include", "exclude"))
-    return any(re.fullmatch(one.strip(), name) for one in included) and not any(re.fullmatch(one.strip(), name) for one in excluded)
+    return any(compile_pattern(one.strip()).fullmatch(name) for one in included) and not any(
+        compile_pattern(one.strip()).fullmatch(name) for one in excluded
+    )
 
 
 @final

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import base64
 import math
-import struct
 from collections.abc import Callable
 from dataclasses import dataclass
 from datetime import date, datetime, time
@@ -15,6 +14,7 @@ from decimal import Decimal
 from typing import Any, ClassVar, Final, cast, final
 
 from odradek.base.errors import SettingError
+from odradek.base.java.numbers import format_double, format_float, to_float32
 from odradek.connect.converters.header_text import text_of
 from odradek.connect.data.errors import DataError
 from odradek.connect.data.logical_types import as_base
@@ -54,6 +54,8 @@ def _text(value: Any) -> str:
     match value:
         case bool():
             return "true" if value else "false"
+        case float():
+            return format_double(value)
         case bytes():
             return base64.b64encode(value).decode()
         case datetime() | date() | time():
@@ -65,18 +67,9 @@ def _boolean(value: Any) -> bool:
     return value.lower() == "true" if isinstance(value, str) else int(value) != 0
 
 
-def _float32(value: Any) -> float:
-    number = float(value)
-    try:
-        found: float = struct.unpack(">f", struct.pack(">f", number))[0]
-    except OverflowError:
-        found = math.copysign(math.inf, number)
-    return found
-
-
 _CASTS: Final[dict[TypeName, Callable[[Any], Any]]] = {
     **{cast(TypeName, kind): _integer(bits) for kind, bits in INTEGER_BITS.items()},
-    "float32": _float32,
+    "float32": lambda value: to_float32(float(value)),
     "float64": float,
     "boolean": _boolean,
     "string": _text,
@@ -88,7 +81,9 @@ def cast_value(value: Any, schema: Schema | None, kind: TypeName) -> Any:
     """Raises DataError if the value cannot be cast to the type."""
     if value is None:
         return None
-    if schema is not None and kind != "string" and not isinstance(value, Decimal):
+    if schema is not None and schema.type == "float32" and isinstance(value, float):
+        value = format_float(value) if kind == "string" else to_float32(value)
+    elif schema is not None and kind != "string" and not isinstance(value, Decimal):
         value = as_base(schema, value)
     if not isinstance(value, _ACCEPTED) or (isinstance(value, bytes) and kind != "string"):
         raise DataError(f"a value of type {type(value).__name__} cannot be cast to {kind}")

@@ -31,7 +31,6 @@ _STEP: Final = re.compile(r"""\.([\w-]+)|\.?\['([^'\\]+)'\]|\.?\["([^"\\]+)"\]|\
 _STRING: Final = r"""'(?:[^'\\]|\\['"\\])*'|"(?:[^"\\]|\\['"\\])*\""""
 _WORDS: Final[Mapping[str, bool | None]] = {"true": True, "false": False, "null": None}
 _ORDERS: Final[Mapping[str, Callable[[Any, Any], bool]]] = {"<": operator.lt, "<=": operator.le, ">": operator.gt, ">=": operator.ge}
-_PATTERN_TOKEN: Final = re.compile(r"\\.|\[(?:\\.|[^\]\\])*\]|\.", re.DOTALL)
 
 
 def condition_of(text: str) -> Test:
@@ -139,18 +138,7 @@ class _Parser:
 
     def _pattern(self) -> re.Pattern[str]:
         body, _, flags = self._expect(r"/(?:[^/\\]|\\.)+/i?", "/REGEX/")[1:].rpartition("/")
-
-        def translate(token: re.Match[str]) -> str:
-            # Java's dot excludes more line terminators than Python's.
-            if token[0] == ".":
-                return "[^\n\r\x85\u2028\u2029]"
-            if re.search(r"&&|\\[vZ0]|^\[.*(?<!\\)\[", token[0]):
-                raise self._unsupported(f"{token[0]} has a special meaning in Java's regular expressions")
-            return token[0]
-
-        if re.search(r"\(\?[-a-zA-Z]", body):
-            raise self._unsupported("the regular expression has inline flags")
-        return java_pattern("filter.condition", f"(?a{flags}){_PATTERN_TOKEN.sub(translate, body)}")
+        return java_pattern("filter.condition", f"(?i){body}" if flags else body)
 
 
 def _combine(results: Iterable[bool | None], *, decisive: bool) -> bool | None:

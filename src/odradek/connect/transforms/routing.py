@@ -5,10 +5,11 @@ from __future__ import annotations
 import re
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import Any, ClassVar, Final, final
+from typing import Any, ClassVar, final
 
 from odradek.base.errors import SettingError
-from odradek.base.java_dates import JavaDateFormat
+from odradek.base.java.regex import compile_pattern, expand
+from odradek.base.java.simple_date_format import SimpleDateFormat
 from odradek.connect.converters.header_text import value_in_text
 from odradek.connect.data.errors import DataError
 from odradek.connect.data.logical_types import timestamp_of
@@ -17,13 +18,11 @@ from odradek.connect.data.schema import Schema, replace_schema
 from odradek.connect.plugin.settings import NoSettings, setting
 from odradek.connect.transforms.part import BySchema, Part, PartChange, fields_in, schema_of_field, with_defaults
 
-_GROUP: Final = re.compile(r"\\(.)|\$(\d)|\$\{(\w+)\}", re.DOTALL)
-
 
 def java_pattern(name: str, text: str) -> re.Pattern[str]:
     """Compile a regular expression in Java's syntax. Raises SettingError if it is invalid."""
     try:
-        return re.compile(re.sub(r"\(\?<(?![=!])", "(?P<", text))
+        return compile_pattern(text)
     except re.error as error:
         raise SettingError(f"{name}={text} is not a valid regular expression: {error}") from None
 
@@ -44,6 +43,7 @@ class RegexRouter:
 
     def __init__(self, settings: RegexRouterSettings) -> None:
         self._pattern = java_pattern("regex", settings.regex)
+        self._regex = settings.regex
         self._replacement = settings.replacement
         self._names: dict[str, str] = {}
 
@@ -61,9 +61,9 @@ class RegexRouter:
         if found is None:
             return topic
         try:
-            return _GROUP.sub(lambda part: part[1] or found[int(part[2]) if part[2] else part[3]] or "", self._replacement)
-        except IndexError:
-            raise DataError(f"replacement={self._replacement} names a group that {self._pattern.pattern} does not have") from None
+            return expand(found, self._replacement)
+        except ValueError:
+            raise DataError(f"replacement={self._replacement} names a group that {self._regex} does not have") from None
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -82,7 +82,7 @@ class TimestampRouter:
 
     def __init__(self, settings: TimestampRouterSettings) -> None:
         self._topic_format = settings.topic_format
-        self._format = JavaDateFormat(settings.timestamp_format)
+        self._format = SimpleDateFormat(settings.timestamp_format)
 
     def apply(self, record: ConnectRecord) -> ConnectRecord | None:
         """Route the record to the topic for its timestamp."""

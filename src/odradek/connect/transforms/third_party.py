@@ -14,7 +14,7 @@ from datetime import datetime
 from typing import Any, ClassVar, Final, final
 
 from odradek.base.errors import SettingError
-from odradek.base.java_dates import JavaDateFormat
+from odradek.base.java.simple_date_format import SimpleDateFormat
 from odradek.connect.data.errors import DataError
 from odradek.connect.data.logical_types import TIMESTAMP, milliseconds_of, timestamp_of
 from odradek.connect.data.record import ConnectRecord
@@ -263,8 +263,8 @@ class MessageTimestampRouter:
         if not settings.message_timestamp_keys:
             raise SettingError("message.timestamp.keys must name a field")
         self._settings = settings
-        self._parser = JavaDateFormat(settings.message_timestamp_format) if settings.message_timestamp_format else None
-        self._format = JavaDateFormat(settings.topic_timestamp_format)
+        self._parser = SimpleDateFormat(settings.message_timestamp_format) if settings.message_timestamp_format else None
+        self._format = SimpleDateFormat(settings.topic_timestamp_format)
 
     def apply(self, record: ConnectRecord) -> ConnectRecord | None:
         """The record for the topic of its timestamp."""

@@ -7,7 +7,7 @@ from datetime import UTC, date, datetime, time
 from typing import Any, ClassVar, Final, final
 
 from odradek.base.errors import SettingError
-from odradek.base.java_dates import JavaDateFormat
+from odradek.base.java.simple_date_format import SimpleDateFormat
 from odradek.connect.data.errors import DataError
 from odradek.connect.data.logical_types import DATE, DATE_NAME, TIME, TIME_NAME, TIMESTAMP, TIMESTAMP_NAME, milliseconds_of, timestamp_of
 from odradek.connect.data.record import ConnectRecord
@@ -45,7 +45,7 @@ class TimestampConverter(PartChange):
         self._target = settings.target_type.lower()
         if self._target == "string" and not settings.format.strip():
             raise SettingError("TimestampConverter requires format option to be specified when using string timestamps")
-        self._format = JavaDateFormat(settings.format) if settings.format.strip() else None
+        self._format = SimpleDateFormat(settings.format) if settings.format.strip() else None
         self._units = _PRECISIONS[settings.unix_precision.lower()]
         self._schemas = BySchema(self._changed_schema)
 
@@ -111,7 +111,7 @@ class TimestampConverter(PartChange):
         raise DataError(f"TimestampConverter does not support {type(value).__name__} as a timestamp")
 
 
-def parse_timestamp(date_format: JavaDateFormat, text: str) -> datetime:
+def parse_timestamp(date_format: SimpleDateFormat, text: str) -> datetime:
     """Raises DataError if the text does not match the format."""
     try:
         return date_format.parse(text)

@@ -6,6 +6,7 @@ import re
 from dataclasses import dataclass, replace
 from typing import Final, final
 
+from odradek.base.java.regex import compile_pattern
 from odradek.mirror.core.clusters import MirroredCluster
 from odradek.mirror.core.topic_names import Choice, Naming, is_copied
 
@@ -18,7 +19,7 @@ def expressions(text: str) -> tuple[re.Pattern[str], ...]:
     Raises:
         re.error: an expression is invalid.
     """
-    return tuple(re.compile(one.strip()) for one in text.split(",") if one.strip())
+    return tuple(compile_pattern(one.strip()) for one in text.split(",") if one.strip())
 
 
 TOPICS_EXCLUDED: Final = r"mm2.*\.internal,.*\.replica,__.*"

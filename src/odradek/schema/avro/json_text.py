@@ -9,10 +9,10 @@ from __future__ import annotations
 import json
 import re
 import sys
-from decimal import Decimal
-from math import isinf, isnan
+from math import isfinite
 from typing import NoReturn
 
+from odradek.base.java.numbers import format_double
 from odradek.schema.parsed_schema import InvalidSchema
 
 JsonValue = None | bool | int | float | str | list["JsonValue"] | dict[str, "JsonValue"]
@@ -129,7 +129,7 @@ def _write(value: JsonValue, parts: list[str]) -> None:
     elif isinstance(value, int):
         parts.append(str(value))
     elif isinstance(value, float):
-        parts.append(_float_text(value))
+        parts.append(format_double(value) if isfinite(value) else f'"{format_double(value)}"')
     elif isinstance(value, list):
         separator = "["
         for inner in value:
@@ -148,21 +148,3 @@ def _write(value: JsonValue, parts: list[str]) -> None:
 
 def _escape(match: re.Match[str]) -> str:
     return _ESCAPES.get(match[0]) or f"\\u{ord(match[0]):04X}"
-
-
-def _float_text(value: float) -> str:
-    """Formats like Java's `Double.toString`: always with a decimal point, and with an exponent outside 0.001 to 10,000,000."""
-    if isnan(value):
-        return '"NaN"'
-    if isinf(value):
-        return '"Infinity"' if value > 0 else '"-Infinity"'
-    sign, digits, _ = Decimal(repr(value)).normalize().as_tuple()
-    exponent = Decimal(repr(value)).adjusted() if value else 0
-    text = "".join(map(str, digits))
-    if exponent < -3 or exponent >= 7:
-        number = f"{text[0]}.{text[1:] or '0'}E{exponent}"
-    elif exponent < 0:
-        number = f"0.{'0' * (-exponent - 1)}{text}"
-    else:
-        number = f"{text[: exponent + 1].ljust(exponent + 1, '0')}.{text[exponent + 1 :] or '0'}"
-    return f"-{number}" if sign else number

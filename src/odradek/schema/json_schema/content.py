@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import re
 from functools import lru_cache
 from typing import TypeAlias
 
 import re2
 
+from odradek.base.java.regex import translate
 from odradek.schema.json_schema.finding import Compare, Findings, Found
 from odradek.schema.json_schema.node import Kind, Nodes
 from odradek.schema.json_schema.scalar_rules import in_capitals
@@ -69,6 +71,6 @@ def _compiled(pattern: str) -> re2._Regexp | None:
     options = re2.Options()
     options.log_errors = False
     try:
-        return re2.compile(pattern, options)
-    except re2.error:
+        return re2.compile(translate(pattern, for_re2=True), options)
+    except (re.error, re2.error, UnicodeEncodeError):
         return None

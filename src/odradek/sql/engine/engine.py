@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Final, Self, final
 
 from odradek.base.errors import StartRefused
+from odradek.base.java.regex import compile_pattern
 from odradek.sql.engine.client_queries import ClientQueries
 from odradek.sql.engine.cluster import as_sql_errors
 from odradek.sql.engine.peers import Peers
@@ -128,7 +129,7 @@ class Engine:
     async def terminate_cluster(self, topic_patterns: list[str]) -> Outcome:
         """End all queries on all servers, and delete the command topic and the matching topics that queries wrote. Raises SqlError."""
         try:
-            patterns = [re.compile(one) for one in topic_patterns]
+            patterns = [compile_pattern(one) for one in topic_patterns]
         except re.error as error:
             raise SqlError(f"Invalid pattern in deleteTopicList: {error}") from error
         services = self.services

@@ -12,6 +12,7 @@ from collections.abc import Mapping
 from typing import Final, TypeVar, final
 
 from odradek.base.errors import SettingError
+from odradek.base.java.regex import compile_pattern
 from odradek.config.broker.unknown_names import meant_by
 from odradek.config.declaration import INERT, REFUSED, boolean, integer, listing, long, optional_string, password, string
 from odradek.config.setting import Setting
@@ -196,7 +197,7 @@ class SqlSettings:
             raise SettingError(f"ksql.service.id={self[SERVICE_ID]} is invalid: use up to 100 letters, digits, '.', '_' and '-'")
         for setting in (HIDDEN_TOPICS, READ_ONLY_TOPICS):
             try:
-                re.compile("|".join(self[setting]))
+                compile_pattern("|".join(self[setting]))
             except re.error as error:
                 raise SettingError(f"{setting.name} has an invalid regular expression: {error}") from error
         self.validated_streams = StreamsSettings("sql", self.streams)
@@ -205,7 +206,7 @@ class SqlSettings:
         return self._values[setting]
 
     def matches(self, patterns: Setting[tuple[str, ...]], topic: str) -> bool:
-        return any(re.fullmatch(pattern, topic) for pattern in self[patterns])
+        return any(compile_pattern(pattern).fullmatch(topic) for pattern in self[patterns])
 
     @property
     def starts_at_latest(self) -> bool:

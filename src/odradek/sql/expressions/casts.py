@@ -7,10 +7,12 @@ from decimal import ROUND_HALF_UP, Context, Decimal
 from functools import partial
 from typing import Any, Final
 
+from odradek.base.java.calendar import (
+    DAY_MS,
+)
 from odradek.sql.errors import SqlError
 from odradek.sql.expressions.typed import Constant, Operation, Typed, folded
 from odradek.sql.functions import iso_time, java_numbers
-from odradek.sql.functions.iso_time import DAY_MS
 from odradek.sql.functions.java_numbers import BIGINT_MAX, BIGINT_MIN, INT_MAX, INT_MIN, SPACES, wrap_bigint, wrap_int
 from odradek.sql.functions.values import parse_base64, text_converter, to_text
 from odradek.sql.types.sql_types import (

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 from typing import Final
 
+from odradek.base.java.calendar import (
+    DAY_MS,
+)
 from odradek.sql.errors import SqlError
 from odradek.sql.expressions.casts import cast
 from odradek.sql.expressions.coercion import as_decimal, common_type, is_string_literal, parsed_literal
 from odradek.sql.expressions.typed import Constant, Operation, Typed, call
 from odradek.sql.functions import java_numbers
-from odradek.sql.functions.iso_time import DAY_MS
 from odradek.sql.functions.java_numbers import EXACT
 from odradek.sql.functions.limits import checked
 from odradek.sql.types.sql_types import (

@@ -9,7 +9,11 @@ from datetime import UTC, date, datetime, time, timedelta
 from decimal import Decimal
 from typing import Any, Final
 
-from odradek.sql.functions import iso_time
+from odradek.base.java.calendar import (
+    calendar_date,
+    epoch_days,
+    time_of_day,
+)
 from odradek.sql.functions.java_numbers import BIGINT_MAX, BIGINT_MIN, INT_MAX, INT_MIN, fit_decimal
 from odradek.sql.types.sql_types import ArrayType, DecimalType, MapType, SqlType, StructType
 
@@ -17,7 +21,7 @@ _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 _MILLISECOND: Final = timedelta(milliseconds=1)
 
 _TO_PYTHON: Final[dict[str, Callable[[Any], Any]]] = {
-    "DATE": lambda days: date(*iso_time.calendar_date(days)),
+    "DATE": lambda days: date(*calendar_date(days)),
     "TIME": lambda ms: (_EPOCH + ms * _MILLISECOND).time(),
     "TIMESTAMP": lambda ms: _EPOCH + ms * _MILLISECOND,
 }
@@ -96,7 +100,7 @@ _FROM_PYTHON: Final[dict[str, tuple[tuple[type, ...], Callable[[Any], Any]]]] = 
     # `str()` would return the name of an enum member instead of its value.
     "STRING": ((str,), str.__str__),
     "BYTES": ((bytes, bytearray, memoryview), bytes),
-    "DATE": ((date,), lambda value: iso_time.epoch_days(value.year, value.month, value.day)),
-    "TIME": ((time,), lambda value: iso_time.time_of_day(value.hour, value.minute, value.second, value.microsecond // 1000)),
+    "DATE": ((date,), lambda value: epoch_days(value.year, value.month, value.day)),
+    "TIME": ((time,), lambda value: time_of_day(value.hour, value.minute, value.second, value.microsecond // 1000)),
     "TIMESTAMP": ((datetime,), lambda value: ((value if value.tzinfo else value.replace(tzinfo=UTC)) - _EPOCH) // _MILLISECOND),
 }

@@ -9,20 +9,20 @@ from typing import Any, Final
 
 import re2
 
+from odradek.base.java.regex import translate
 from odradek.sql.functions.limits import PATTERN_LENGTH_MAX
 
 _PROGRAM_BYTES_MAX: Final = 1024 * 1024
-_TOKEN: Final = re.compile(r"\\Q.*?(?:\\E|\Z)|\\[pP]\{\w+\}|\\u[0-9A-Fa-f]{4}|\\.|\[:\^?[a-z]+:\]|\[\^?\]?|\]|&&", re.DOTALL)
-_POSIX_CLASSES: Final = frozenset(
-    {"Lower", "Upper", "ASCII", "Alpha", "Digit", "Alnum", "Punct", "Graph", "Print", "Blank", "Cntrl", "XDigit", "Space"}
-)
 
 
 @lru_cache(maxsize=128)
 def compiled(pattern: str) -> Any:
     """Compile a pattern in Java's syntax. Raises ValueError if it is invalid or needs backtracking."""
     _check_length(pattern)
-    return _compile(_re2_syntax(pattern), pattern)
+    try:
+        return _compile(translate(pattern, for_re2=True), pattern)
+    except re.error as error:
+        raise ValueError(f"Invalid regular expression pattern: {pattern[:200]} ({error})") from None
 
 
 def _check_length(pattern: str) -> None:
@@ -42,35 +42,6 @@ def _compile(expression: str, shown: str) -> Any:
             f"Invalid regular expression pattern: {shown[:200]} ({reason[:200]}). "
             "Lookaround, backreferences and possessive quantifiers are not supported."
         ) from None
-
-
-def _re2_syntax(pattern: str) -> str:
-    is_in_class = False
-
-    def translate(found: re.Match[str]) -> str:
-        nonlocal is_in_class
-        token = found[0]
-        if token == "&&" or token.startswith("["):
-            is_posix = token.startswith("[:")
-            if is_in_class and not is_posix and token != "[]":
-                # RE2 would read these as plain characters and match other text than Java does.
-                raise ValueError(f"Invalid regular expression pattern: {pattern[:200]}. Nested character classes and && are not supported.")
-            if token != "&&" and not is_posix:
-                is_in_class = not is_in_class
-        elif token == "]":
-            is_in_class = False
-        elif token[1] == "u" and len(token) == 6:
-            return rf"\x{{{token[2:]}}}"
-        elif token == r"\h":
-            return r"\t\p{Zs}" if is_in_class else r"[\t\p{Zs}]"
-        elif token[1] in "pP" and token[3:-1] in _POSIX_CLASSES:
-            posix = f"[:{'^' if token[1] == 'P' else ''}{token[3:-1].lower()}:]"
-            return posix if is_in_class else f"[{posix}]"
-        elif token[1] in "pP" and token[3:5] == "Is":
-            return token[:3] + token[5:]
-        return token
-
-    return _TOKEN.sub(translate, pattern)
 
 
 def matches(pattern: str, text: str) -> Iterator[Any]:

@@ -8,7 +8,7 @@ import math
 from collections.abc import Callable, Hashable
 from typing import Any, Final
 
-from odradek.config.value_text import format_double
+from odradek.base.java.numbers import format_double
 from odradek.sql.functions import iso_time
 from odradek.sql.functions.limits import checked
 from odradek.sql.types.sql_types import ArrayType, MapType, SqlType, StructType

@@ -6,11 +6,11 @@ import re
 from collections.abc import Mapping, Sequence
 from typing import Final, cast
 
+from odradek.base.java.date_time_formatter import timestamp_parser
 from odradek.sql.catalog.model import TimestampColumn, WindowInfo, WindowType
 from odradek.sql.errors import SqlError, nearest
 from odradek.sql.formats.generated_schemas import avro_key_name
 from odradek.sql.formats.spec import FormatSpec, format_spec
-from odradek.sql.functions.time_patterns import timestamp_parser
 from odradek.sql.planner.environment import Facts, is_true
 from odradek.sql.syntax.queries import UNIT_MS
 from odradek.sql.syntax.statements import Properties

@@ -6,11 +6,11 @@ import struct
 from collections.abc import Callable, Collection, Sequence
 from typing import Any
 
+from odradek.base.java.date_time_formatter import timestamp_parser
 from odradek.client import Header
 from odradek.sql.catalog.model import PSEUDO_COLUMNS, WINDOW_COLUMNS, Source
 from odradek.sql.errors import FormatError
 from odradek.sql.formats.codecs import Formats
-from odradek.sql.functions.time_patterns import timestamp_parser
 from odradek.sql.types.schema import Column
 from odradek.sql.types.sql_types import Row
 from odradek.streams.records import RawRecord

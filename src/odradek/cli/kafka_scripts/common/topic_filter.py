@@ -5,6 +5,8 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Iterator
 
+from odradek.base.java.regex import compile_subscription
+
 
 def chosen(names: Iterable[str], pattern: str | None) -> Iterator[str]:
     """Return the matching names, or all if `pattern` is None. Raises ValueError if the pattern is invalid."""
@@ -18,6 +20,6 @@ def topic_expression(pattern: str) -> re.Pattern[str]:
     """Compile a topic pattern. Raises ValueError if it is invalid."""
     text = "|".join(part.strip().strip("\"'") for part in pattern.strip().split(","))
     try:
-        return re.compile(text)
+        return compile_subscription(text)
     except re.error as error:
         raise ValueError(f"{text} is an invalid regex.") from error

@@ -11,7 +11,7 @@ from datetime import datetime
 from typing import TYPE_CHECKING, Final, final
 
 from odradek.base.errors import SettingError
-from odradek.base.java_dates import JavaDateFormat
+from odradek.base.java.simple_date_format import SimpleDateFormat
 from odradek.cli.kafka_scripts.common.client_counters import print_counters
 from odradek.cli.kafka_scripts.common.client_properties import pairs, renamed
 from odradek.cli.kafka_scripts.common.cluster_access import BOOTSTRAP, known_settings, properties_in
@@ -117,7 +117,7 @@ class _Test:
         self._interval_s = (options.number("reporting-interval") or 5_000) / 1_000
         self._is_detailed = options.has("show-detailed-stats")
         try:
-            self._date_format = JavaDateFormat(options.value("date-format") or DATE_FORMAT)
+            self._date_format = SimpleDateFormat(options.value("date-format") or DATE_FORMAT)
         except SettingError as error:
             raise OptionMistake(str(error)) from None
         now_s = time.time()

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterable, Iterator, Mapping
 from itertools import combinations
 from typing import Final, NamedTuple, final
 
 from odradek.base.errors import Misuse
+from odradek.base.java.regex import compile_pattern
 from odradek.cli.kafka_scripts.common.client_properties import is_true
 
 _SEPARATORS: Final = {"headers.delimiter": "\t", "headers.separator": ",", "headers.key.separator": ":"}
@@ -67,7 +67,7 @@ class LineReader:
     def _headers(self, text: str | None, number: int) -> Iterator[tuple[str, bytes | None]]:
         if text is None or text == self._null:
             return
-        for pair in re.split(self._headers_separator, text):
+        for pair in compile_pattern(self._headers_separator).split(text):
             name, found, value = pair.partition(self._header_key_separator)
             if not found and not self._is_lenient:
                 raise Misuse(f"No header key separator found in pair '{pair}' on line number {number}")

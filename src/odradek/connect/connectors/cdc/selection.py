@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import Final, NamedTuple, final
 
 from odradek.base.errors import SettingError
+from odradek.base.java.regex import UNICODE_WORDS, compile_pattern
 from odradek.connect.connectors.cdc.settings import CdcSettings
 
 _ASTERISKS: Final = re.compile(r"column\.mask\.with\.(\d{1,6})\.chars")
@@ -123,10 +124,9 @@ def _matches(pattern: re.Pattern[str], lineage: Sequence[Table], column: str) ->
 
 
 def _compiled(setting: str, patterns: Iterable[str]) -> re.Pattern[str]:
-    # `(?i)` is redundant, and Python only allows it at the start of the whole expression.
-    alternatives = "|".join(f"(?:{one.strip().removeprefix('(?i)')})" for one in patterns)
+    alternatives = "|".join(f"(?:{one.strip()})" for one in patterns)
     try:
-        return re.compile(alternatives or "(?!)", re.IGNORECASE | re.DOTALL)
+        return compile_pattern(alternatives or "(?!)", UNICODE_WORDS + "is")
     except re.error as error:
         raise InvalidSelection(setting, f"invalid regular expression: {error.msg}") from error
 

@@ -7,6 +7,7 @@ import re
 from collections.abc import Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
+from odradek.base.java.regex import UNICODE_WORDS, compile_pattern
 from odradek.connect.connectors.cdc.selection import Table
 
 WINDOW_OPEN: Final = "snapshot-window-open"
@@ -131,7 +132,7 @@ def _matches(pattern: str, schema: str, name: str) -> bool:
     if pattern.replace('"', "") == f"{schema}.{name}":
         return True
     try:
-        return re.fullmatch(pattern, f"{schema}.{name}", re.IGNORECASE) is not None
+        return compile_pattern(pattern, UNICODE_WORDS + "i").fullmatch(f"{schema}.{name}") is not None
     except re.error as error:
         raise InvalidSignal(f"{pattern} is not a valid regular expression: {error.msg}") from None
 

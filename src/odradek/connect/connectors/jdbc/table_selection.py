@@ -7,6 +7,7 @@ from collections.abc import Iterable, Sequence
 from typing import NamedTuple, final
 
 from odradek.base.errors import SettingError
+from odradek.base.java.regex import UNICODE_WORDS, compile_pattern
 from odradek.connect.connectors.jdbc.settings import JdbcSourceSettings
 from odradek.connect.plugin.errors import ConnectError
 
@@ -84,7 +85,9 @@ class TableSelection:
         return [str(table), f"{self._catalog}.{table}"] if table.schema else [table.name, f"{self._catalog}.{table.name}"]
 
     def _matches(self, patterns: Iterable[str], table: TableName) -> bool:
-        return any(re.fullmatch(pattern.strip(), name) for pattern in patterns for name in self._qualified_names(table))
+        return any(
+            compile_pattern(pattern.strip(), UNICODE_WORDS).fullmatch(name) for pattern in patterns for name in self._qualified_names(table)
+        )
 
 
 def check_patterns(setting: str, entries: Iterable[str]) -> None:
@@ -94,6 +97,6 @@ def check_patterns(setting: str, entries: Iterable[str]) -> None:
         if not pattern:
             raise SettingError(f"{setting}: {entry} must have the format regex:column or regex:[column|column]")
         try:
-            re.compile(pattern)
+            compile_pattern(pattern)
         except re.error as error:
             raise SettingError(f"{setting}: {pattern} is not a valid regular expression: {error.msg}") from error

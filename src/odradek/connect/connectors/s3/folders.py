@@ -8,7 +8,7 @@ from datetime import UTC, datetime, time, timedelta
 from typing import Any, Final, final
 
 from odradek.base.errors import SettingError
-from odradek.base.java_dates import JavaDateFormat
+from odradek.base.java.simple_date_format import JODA_LETTERS, SimpleDateFormat
 from odradek.connect.connectors.jdbc.values import zone_named
 from odradek.connect.connectors.s3.settings import S3Settings
 from odradek.connect.data.errors import DataError
@@ -42,7 +42,7 @@ class Folders:
         if kind in formats:
             if not formats[kind]:
                 raise SettingError("partitioner.class=TimeBasedPartitioner needs path.format")
-            self._format = JavaDateFormat(formats[kind])
+            self._format = SimpleDateFormat(formats[kind], JODA_LETTERS)
         elif kind == "field" and not settings.partition_field_name:
             raise SettingError("partitioner.class=FieldPartitioner needs partition.field.name")
         elif kind not in ("field", "default"):

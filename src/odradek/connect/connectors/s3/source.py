@@ -17,6 +17,7 @@ from itertools import islice
 from typing import Any, ClassVar, Final, NamedTuple, final
 
 from odradek.base.errors import SettingError
+from odradek.base.java.regex import UNICODE_WORDS, compile_pattern
 from odradek.connect.connectors.s3.assumed_role import assume_role_arguments
 from odradek.connect.connectors.s3.formats import format_named
 from odradek.connect.connectors.s3.object_reading import values_in
@@ -221,6 +222,6 @@ def _topic_rules(settings: S3SourceSettings) -> list[tuple[str, re.Pattern[str]]
     if bool(parts) != (settings.mode.upper() == "GENERIC") or not all(topic and pattern for topic, _, pattern in parts):
         raise SettingError("mode=GENERIC needs topic.regex.list=TOPIC:REGEX,..., and the other mode does not use it")
     try:
-        return [(topic, re.compile(pattern)) for topic, _, pattern in parts]
+        return [(topic, compile_pattern(pattern, UNICODE_WORDS)) for topic, _, pattern in parts]
     except re.error as error:
         raise SettingError(f"topic.regex.list has an invalid regular expression: {error.msg}") from error

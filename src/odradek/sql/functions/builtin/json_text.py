@@ -11,7 +11,7 @@ from functools import lru_cache
 from json.encoder import encode_basestring
 from typing import Any, Final, NoReturn
 
-from odradek.config.value_text import format_double
+from odradek.base.java.numbers import format_double
 from odradek.sql.functions.limits import PATTERN_LENGTH_MAX, check_length, checked
 from odradek.sql.functions.signatures import CallSite, Library
 from odradek.sql.functions.values import to_text

@@ -2,18 +2,16 @@
 
 from __future__ import annotations
 
-import re
 from functools import lru_cache
 from itertools import islice
 from typing import Final
 
+from odradek.base.java.regex import replacement_parts
 from odradek.sql.functions.limits import ELEMENTS_MAX, TEXT_LENGTH_MAX, check_elements, check_length, checked
 from odradek.sql.functions.regexes import compiled, matches
 from odradek.sql.functions.signatures import Library
 
 library: Final = Library("REGULAR EXPRESSION")
-
-_REPLACEMENT_TOKEN: Final = re.compile(r"\\(.)|\$(\d{1,9})|\$\{(\w+)\}|([^\\$]+)|.", re.DOTALL | re.ASCII)
 
 
 @library.declare(
@@ -64,19 +62,7 @@ def _replace(text: str, pattern: str, replacement: str) -> str:
 def _replacement_parts(pattern: str, replacement: str) -> list[str | int]:
     """Split a replacement into literal text and group numbers."""
     expression = compiled(pattern)
-    parts: list[str | int] = []
-    for escaped, digits, name, literal in _REPLACEMENT_TOKEN.findall(replacement):
-        if escaped or literal:
-            parts.append(escaped or literal)
-        elif name in expression.groupindex:
-            parts.append(expression.groupindex[name])
-        elif digits and int(digits[0]) <= expression.groups:
-            # As in Java, `$12` is group 1 followed by a 2 unless there are 12 groups.
-            length = max(length for length in range(1, len(digits) + 1) if int(digits[:length]) <= expression.groups)
-            parts += [int(digits[:length]), digits[length:]]
-        else:
-            raise ValueError(f"Illegal group reference or escape in the replacement '{replacement[:100]}'")
-    return parts
+    return replacement_parts(replacement, expression.groups, expression.groupindex)
 
 
 @library.declare("REGEXP_SPLIT_TO_ARRAY", "STRING input, STRING pattern -> ARRAY<STRING>", "REGEXP_SPLIT_TO_ARRAY('a, b;c', '[,;] *')")

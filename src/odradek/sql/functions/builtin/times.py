@@ -6,8 +6,16 @@ import time
 from collections.abc import Callable
 from typing import Final
 
-from odradek.sql.functions import time_patterns
-from odradek.sql.functions.iso_time import DAY_MS, UNIT_MS, calendar_date, day_of_week, epoch_days, offset_ms, time_zone
+from odradek.base.java import date_time_formatter
+from odradek.base.java.calendar import (
+    DAY_MS,
+    calendar_date,
+    day_of_week,
+    epoch_days,
+    offset_ms,
+    time_zone,
+)
+from odradek.sql.functions.iso_time import UNIT_MS
 from odradek.sql.functions.java_numbers import divide_integers, wrap_bigint, wrap_int
 from odradek.sql.functions.signatures import Library
 
@@ -56,32 +64,32 @@ library.declare(
     "TIMESTAMP timestamp, STRING pattern, STRING zone? -> STRING",
     f"FORMAT_TIMESTAMP({_EXAMPLE}, 'd MMM yyyy HH:mm z', 'Europe/Prague')",
     description="Formats a timestamp with a pattern, in UTC or in a time zone.",
-)(time_patterns.format_timestamp)
+)(date_time_formatter.format_timestamp)
 library.declare(
     "FORMAT_DATE",
     "DATE date, STRING pattern -> STRING",
     "FORMAT_DATE(DATE '2024-05-17', 'EEEE')",
     description="Formats a date with a pattern that has no time fields.",
-)(time_patterns.format_date)
+)(date_time_formatter.format_date)
 library.declare(
     "FORMAT_TIME",
     "TIME time, STRING pattern -> STRING",
     "FORMAT_TIME(TIME '14:30', 'h:mm a')",
     description="Formats a time with a pattern that has no date fields.",
-)(time_patterns.format_time)
+)(date_time_formatter.format_time)
 library.declare(
     "PARSE_TIMESTAMP",
     "STRING input, STRING pattern, STRING zone? -> TIMESTAMP",
     "PARSE_TIMESTAMP('17.5.2024 14:30', 'd.M.yyyy HH:mm', 'Europe/Prague')",
     description="Parses a timestamp with a pattern. The zone, UTC by default, applies if the input has none.",
-)(time_patterns.parse_timestamp)
+)(date_time_formatter.parse_timestamp)
 
 
 @library.declare("PARSE_DATE", "STRING input, STRING pattern -> DATE", "PARSE_DATE('17/05/2024', 'dd/MM/yyyy')")
 def _parse_date(text: str, pattern: str) -> int:
     """Parses a date with a pattern and ignores trailing text. A time other than midnight is an error. As in ksqlDB, a two-digit year
     is at most 80 years ago, and February 30 rolls over into March."""
-    days, ms, _ = time_patterns.parse(text, pattern, lenient=True)
+    days, ms, _ = date_time_formatter.parse(text, pattern, lenient=True)
     if ms:
         raise ValueError("Date format contains time field.")
     return days or 0
@@ -90,7 +98,7 @@ def _parse_date(text: str, pattern: str) -> int:
 @library.declare("PARSE_TIME", "STRING input, STRING pattern -> TIME", "PARSE_TIME('2:30 PM', 'h:mm a')")
 def _parse_time(text: str, pattern: str) -> int:
     """Parses a time with a pattern that has no date fields."""
-    days, ms, _ = time_patterns.parse(text, pattern)
+    days, ms, _ = date_time_formatter.parse(text, pattern)
     if days is not None or ms is None:
         raise ValueError("The pattern of a time must have time fields and no date fields.")
     return ms % DAY_MS
@@ -101,25 +109,25 @@ library.declare(
     "BIGINT milliseconds, STRING pattern, STRING zone? -> STRING",
     "TIMESTAMPTOSTRING(0, 'yyyy-MM-dd HH:mm')",
     description="Like FORMAT_TIMESTAMP, for milliseconds since 1970.",
-)(time_patterns.format_timestamp)
+)(date_time_formatter.format_timestamp)
 library.declare(
     "STRINGTOTIMESTAMP",
     "STRING input, STRING pattern, STRING zone? -> BIGINT",
     "STRINGTOTIMESTAMP('1970-01-02', 'yyyy-MM-dd')",
     description="Like PARSE_TIMESTAMP, but returns milliseconds since 1970.",
-)(time_patterns.parse_timestamp)
+)(date_time_formatter.parse_timestamp)
 library.declare(
     "DATETOSTRING",
     "INTEGER days, STRING pattern -> STRING",
     "DATETOSTRING(31, 'yyyyMMdd')",
     description="Like FORMAT_DATE, for days since 1970.",
-)(time_patterns.format_date)
+)(date_time_formatter.format_date)
 
 
 @library.declare("STRINGTODATE", "STRING input, STRING pattern -> INTEGER", "STRINGTODATE('19700201', 'yyyyMMdd')")
 def _string_to_date(text: str, pattern: str) -> int:
     """Parses a date with a pattern and returns days since 1970."""
-    if (days := time_patterns.parse(text, pattern).days) is None:
+    if (days := date_time_formatter.parse(text, pattern).days) is None:
         raise ValueError("The pattern of a date must have date fields.")
     return wrap_int(days)
 

@@ -1,6 +1,6 @@
 import pytest
 
-from odradek.config.value_text import format_double
+from odradek.base.java.numbers import format_double
 
 
 @pytest.mark.parametrize(
