@@ -10,7 +10,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from odradek.base.errors import SettingError
-from odradek.config.value_text import SettingType, SettingValue, format_double, format_value, parse_value
+from odradek.base.java.numbers import format_double
+from odradek.config.value_text import SettingType, SettingValue, format_value, parse_value
 
 
 @pytest.mark.parametrize(

@@ -127,6 +127,7 @@ def test_transformation_treats_a_tombstone_as_kafka_does(type_: str, settings: d
         ("12", "int16", 12),
         (True, "int32", 1),
         (True, "string", "true"),
+        (12345678.9, "string", "1.23456789E7"),
         ("TRUE", "boolean", True),
         (b"\x00", "string", "AA=="),
         (Decimal("1.50"), "string", "1.50"),

@@ -29,6 +29,8 @@ _ZONE_REGIONS: Final = {
     )
     for name in names.split()
 }  # fmt: skip
+_DATE_FIELDS: Final = frozenset(DATE_LETTERS)
+_TIME_FIELDS: Final = frozenset(TIME_LETTERS + "l")
 _ZONE_ABBREVIATIONS: Final = {full.upper(): short for short, (_, full) in ZONE_NAMES.items()}
 
 
@@ -49,13 +51,22 @@ def parser_of(tokens: tuple[Token, ...], *, lenient: bool, checks_day: bool = Fa
     """
     fields = [token for token in tokens if token.width and token.text.isalpha()]
     expression = re.compile("".join(_expression_parts(tokens, lenient)), re.IGNORECASE | re.ASCII)
+    # Most fields are plain numbers, which need no rule of their own.
+    numbers = [(index, one.text) for index, one in enumerate(fields) if _is_plain_number(one)]
+    others = [(index, one) for index, one in enumerate(fields) if not _is_plain_number(one)]
 
     def parse(text: str) -> Parsed:
         if (found := expression.match(text) if lenient else expression.fullmatch(text)) is None:
             raise ValueError("the text does not match")
-        return _resolved([pair for pair in zip(fields, found.groups(), strict=True) if pair[1] is not None], lenient, checks_day)
+        texts = found.groups()
+        values = {letter: int(texts[index]) for index, letter in numbers if texts[index]}
+        return _resolved(values, [(one, texts[index]) for index, one in others if texts[index]], lenient, checks_day)
 
     return parse
+
+
+def _is_plain_number(token: Token) -> bool:
+    return token.width > 2 if token.text == "y" else token.text in "MdHmsl" and not field_names(*token)
 
 
 def _expression_parts(tokens: Sequence[Token], lenient: bool) -> Iterator[str]:
@@ -99,8 +110,7 @@ def _zone_expression(letter: str, width: int, lenient: bool) -> str:
     return rf"[+-]\d\d{minutes}{seconds}" + ("|Z" if letter == "X" or (letter == "Z" and width == 5) else "")
 
 
-def _resolved(parts: Sequence[tuple[Token, str]], lenient: bool, checks_day: bool) -> Parsed:
-    values: dict[str, int] = {}
+def _resolved(values: dict[str, int], parts: Sequence[tuple[Token, str]], lenient: bool, checks_day: bool) -> Parsed:
     zone: tzinfo | None = None
     for (letter, width), text in parts:
         if letter in ZONE_LETTERS:
@@ -114,7 +124,7 @@ def _resolved(parts: Sequence[tuple[Token, str]], lenient: bool, checks_day: boo
             values["E"] = int(text)
         elif letter == "S":
             values[letter] = fraction_ms(text)
-        elif lenient and letter in "yY" and width <= 2 and len(text) == 2:
+        elif lenient and letter in "yY" and width <= 2 and len(text) <= 2:
             earliest = datetime.now(UTC).year - 80
             values[letter] = earliest + (int(text) - earliest) % 100
         else:
@@ -122,7 +132,7 @@ def _resolved(parts: Sequence[tuple[Token, str]], lenient: bool, checks_day: boo
     if lenient and 12 < values.get("h", 0) < 24 and values.get("a") != 2:
         # `hh` in place of `HH` is a common error in patterns, which Java's lenient calendar hides.
         values["H"] = values.pop("h")
-    has_date, has_time = (any(letter in letters for letter in values) for letters in (DATE_LETTERS, TIME_LETTERS + "l"))
+    has_date, has_time = not _DATE_FIELDS.isdisjoint(values), not _TIME_FIELDS.isdisjoint(values)
     return Parsed(
         _resolved_date(values, lenient, checks_day) if has_date else None,
         _resolved_time(values) + values.get("l", 0) if has_time else None,
@@ -130,6 +140,7 @@ def _resolved(parts: Sequence[tuple[Token, str]], lenient: bool, checks_day: boo
     )
 
 
+@lru_cache(maxsize=256)
 def _parsed_zone(text: str, lenient: bool) -> tzinfo:
     name = _ZONE_ABBREVIATIONS.get(text.upper(), text.upper())
     if lenient and text.upper() == "IST":
@@ -145,22 +156,22 @@ def _parsed_zone(text: str, lenient: bool) -> tzinfo:
 def _resolved_date(values: dict[str, int], lenient: bool, checks_day: bool) -> int:
     if "g" in values:
         return values["g"] - 40_587
-    year = next((values[letter] for letter in "uyY" if letter in values), 1970)
+    year = values.get("u", values.get("y", values.get("Y", 1970)))
     if values.get("G") == 2:
         year = 1 - year
     if abs(year) > 200_000_000:
         raise ValueError(f"the year {year} is out of range")
-    january_first = epoch_days(year, 1, 1)
     weekday = values["E"] % 7 + 1 if "E" in values else values.get("e", values.get("c"))
     if "D" in values:
-        days = january_first + values["D"] - 1
+        days = epoch_days(year, 1, 1) + values["D"] - 1
         if calendar_date(days)[0] != year:
             raise ValueError(f"{year} has no day {values['D']}")
     elif "w" in values and "d" not in values:
         if not 1 <= values["w"] <= 53:
             raise ValueError(f"{values['w']} is not a valid week")
+        january_first = epoch_days(year, 1, 1)
         days = january_first - day_of_week(january_first) % 7 + (values["w"] - 1) * 7 + (weekday or 1) - 1
-    elif values.keys() & {"W", "F"} and "d" not in values:
+    elif "d" not in values and values.keys() & {"W", "F"}:
         first = epoch_days(year, values.get("M", values.get("L", 1)), 1)
         shift = (weekday or 1) - 1 - day_of_week(first) % 7
         days = first + (shift + (values["W"] - 1) * 7 if "W" in values else shift % 7 + (values["F"] - 1) * 7)
@@ -169,7 +180,7 @@ def _resolved_date(values: dict[str, int], lenient: bool, checks_day: bool) -> i
         if not 1 <= month <= 12 or not 1 <= day <= 31:
             raise ValueError(f"month {month} and day {day} are not a valid date")
         days = epoch_days(year, month, 1) + day - 1
-        if checks_day and calendar_date(days)[2] != day:
+        if checks_day and day > 28 and calendar_date(days)[2] != day:
             raise ValueError(f"month {month} has no day {day}")
         if not lenient:
             # Java's default resolver moves February 30 to the last day of the month.

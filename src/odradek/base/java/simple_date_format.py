@@ -9,7 +9,7 @@ from typing import Final, final
 
 from odradek.base.errors import SettingError
 from odradek.base.java.calendar import DAY_MS, from_local
-from odradek.base.java.date_fields import Token, format_tokens
+from odradek.base.java.date_fields import ZONE_LETTERS, Token, field_names, format_tokens
 from odradek.base.java.date_parsing import parser_of
 
 # The field of each pattern letter.
@@ -19,6 +19,7 @@ JODA_LETTERS: Final = LETTERS | {"Y": "y", "x": "J", "w": "I", "e": "i"}
 # More letters than these mean the same here, and something else in `DateTimeFormatter`.
 _WIDTH_MAX: Final = {"G": 1, "Z": 1, "X": 3, "M": 4, "L": 4, "E": 4}
 _TOKEN: Final = re.compile(r"''|'((?:[^']|'')*+)'|([a-zA-Z])\2*|[^a-zA-Z']+")
+_ARGUMENTS: Final = {"y": "0.year", "M": "0.month", "d": "0.day", "H": "0.hour", "m": "0.minute", "s": "0.second", "l": "1"}
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 _MS: Final = timedelta(milliseconds=1)
 
@@ -31,10 +32,13 @@ class SimpleDateFormat:
         """Raises SettingError if the pattern has an unknown letter or an unterminated quote."""
         self.pattern = pattern
         self._tokens = tuple(_tokens(pattern, letters))
+        self._template = _utc_template(self._tokens)
         self._parse = parser_of(self._tokens, lenient=True, checks_day=True)
 
     def format(self, moment: datetime, *, in_own_zone: bool = False) -> str:
         """Format a datetime in UTC, or in its own time zone. A naive datetime is treated as UTC."""
+        if self._template is not None and not in_own_zone:
+            return self._template.format(moment.astimezone(UTC) if moment.tzinfo else moment, moment.microsecond // 1_000)
         ms = ((moment if moment.tzinfo else moment.replace(tzinfo=UTC)) - _EPOCH) // _MS
         if not in_own_zone:
             return format_tokens(self._tokens, ms, ms, "UTC")
@@ -49,6 +53,19 @@ class SimpleDateFormat:
             return _EPOCH + (local_ms if zone is None else from_local(local_ms, zone)) * _MS
         except (ValueError, OverflowError):
             raise ValueError(f"Could not parse timestamp: value ({text}) does not match pattern ({self.pattern})") from None
+
+
+def _utc_template(tokens: tuple[Token, ...]) -> str | None:
+    """A faster equivalent of a numeric pattern: a format string for a datetime in UTC and its milliseconds."""
+    parts = []
+    for token in tokens:
+        if not token.width or token.text in ZONE_LETTERS:
+            parts.append(format_tokens([token], 0, 0, "UTC").replace("{", "{{").replace("}", "}}"))
+        elif token.text in _ARGUMENTS and token != ("y", 2) and not field_names(*token):
+            parts.append(f"{{{_ARGUMENTS[token.text]}:0{token.width}}}")
+        else:
+            return None
+    return "".join(parts)
 
 
 def _tokens(pattern: str, letters: Mapping[str, str]) -> Iterator[Token]:

@@ -61,10 +61,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     which.add_argument("--grep", type=_pattern, metavar="PATTERN", help="only values that match this regular expression")
     which.add_argument("--where", type=_condition, metavar="CONDITION", help="such as 'value.amount > 100 and key != \"test\"'")
     which.add_argument("--skip-errors", action="store_true", help="skip records that --where cannot evaluate")
-    parser.add_argument(
-        "-o", "--output", choices=OUTPUTS, default=VALUE, help="json, yaml: all fields; kcat: like kcat -J; raw: no newlines"
-    )
-    parser.add_argument("-f", "--format", metavar="FORMAT", help="kcat's tokens: %%t %%p %%o %%k %%s %%h %%T and \n")
+    parser.add_argument("-o", "--output", choices=OUTPUTS, default=VALUE, help="json, yaml: all fields; kcat: its -J; raw: no newlines")
+    parser.add_argument("-f", "--format", metavar="FORMAT", help="kcat's tokens: %%t %%p %%o %%k %%s %%h %%T and \\n")
     add_registry_argument(parser, "decodes values with a schema")
     parser.add_argument("--decode", choices=DECODINGS, default=BY_SCHEMA, help="msgpack: decode MessagePack; none: raw bytes")
     parser.add_argument("--color", choices=CHOICES, default=AUTO, help="default: on a terminal, unless NO_COLOR is set")
