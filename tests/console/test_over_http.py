@@ -46,6 +46,15 @@ def test_record_that_only_resembles_a_task_configuration_is_exported_unchanged(k
     assert session.client.get("topic/chores/export").json()["value"] == value
 
 
+def test_search_shows_its_matches_and_the_record_that_it_cannot_evaluate(kafka, session):
+    write(kafka.bootstrap, "mixed", ['{"amount":"many"}', '{"amount":4711}'], key="k")
+
+    rows, _, failure = session.client.get("topic/mixed/search", params={"mode": "sql", "q": "amount > 1"}).text.partition("event: failure")
+
+    assert "4711" in rows
+    assert "cannot be evaluated for 1 record, first for offset 0" in failure
+
+
 def test_redacted_configuration_is_not_written_back(kafka, session):
     write(kafka.bootstrap, "configs", ['{"properties":{"connector.class":"A","password":"hunter2"}}'], key="connector-a")
     exported = session.client.get("topic/configs/export")

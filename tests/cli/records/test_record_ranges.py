@@ -98,3 +98,13 @@ def test_record_that_fails_the_filter_is_reported_and_not_committed(odradek, nod
     assert (failed.out, skipped.out.split()[-1]) == ("7\n", "8")
     assert "'many' cannot be compared with 1" in failed.err
     assert "for 1 record, first for offset 1" in skipped.err
+
+
+def test_last_records_exclude_compaction_gaps(odradek, node, work, topic):
+    work.set_topic(topic, "cleanup.policy", "compact")
+    with Producer(f"127.0.0.1:{node.port}", {"linger.ms": 1_000}) as producer:
+        for key in "abc" + "d" * 50:
+            producer.send(topic, key.encode(), key=key.encode())
+    odradek("topic", "compact", topic, "--yes")
+
+    assert odradek("consume", topic, "-3", "-e").out.split() == ["b", "c", "d"]

@@ -148,3 +148,10 @@ def test_long_lines_are_found_one_by_one_as_all_at_once(monkeypatch: pytest.Monk
     assert found(always, is_blank_kept=True) == found(never, is_blank_kept=True) == expected, f"seed {seed}"
     without_blank = [line for line in expected if line.strip()]
     assert found(always, is_blank_kept=False) == found(never, is_blank_kept=False) == without_blank, f"seed {seed}"
+
+
+@pytest.mark.parametrize("line_end", ["\n", "\r\n", "\r"])
+def test_quoted_cell_keeps_its_line_breaks(line_end):
+    text = f'a,b{line_end}"w\r\nx\ny\rz",1{line_end}'
+
+    assert [one.fields for one in records_in(io.BytesIO(text.encode()), "file", CSV)] == [{"a": "w\r\nx\ny\rz", "b": "1"}]

@@ -65,16 +65,12 @@ def rows_in(lines: Iterable[bytes], name: str) -> Iterator[dict[str, str]]:
 
 
 def _texts(lines: Iterable[bytes], name: str) -> Iterator[str]:
-    for number, line in enumerate(lines, 1):
+    # Classic Mac OS ends lines with a carriage return. Line ends are kept, because they can be part of a quoted cell.
+    for number, line in enumerate((part for one in lines for part in one.splitlines(keepends=True)), 1):
         try:
-            text = line.decode()
+            yield line.decode()
         except UnicodeDecodeError as error:
             raise invalid_line(name, number, "is not UTF-8 text", 'save the file as "CSV UTF-8"') from error
-        if "\r" in text:
-            # Classic Mac OS or mixed line endings.
-            yield from (part + "\n" for part in text.split("\r"))
-        else:
-            yield text + "\n"
 
 
 def _next_line(texts: Iterator[str]) -> tuple[int, str]:

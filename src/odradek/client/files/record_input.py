@@ -73,15 +73,14 @@ def records_in(file: BinaryIO, name: str, format_: str, key_delimiter: bytes | N
         yield InputRecord(file.read())
         return
     if format_ in (JSON, RECORDS):
-        for number, text, parsed in values_in(io.BufferedReader(_ChunkStream(_utf8_chunks(file, name)), BLOCK_BYTES), name):
+        for number, text, parsed in values_in(_utf8_stream(file, name), name):
             yield InputRecord(text, fields=parsed) if format_ == JSON else _printed_record(parsed, text, name, number)
         return
-    lines = chain.from_iterable(line_blocks(file, name))
     if format_ == CSV:
-        for fields in rows_in(lines, name):
+        for fields in rows_in(_utf8_stream(file, name), name):
             yield InputRecord(json.dumps(fields, ensure_ascii=False).encode(), fields=fields, is_row=True)
         return
-    for number, line in enumerate(lines, 1):
+    for number, line in enumerate(chain.from_iterable(line_blocks(file, name)), 1):
         if not line.strip():
             continue
         if key_delimiter is not None:
@@ -133,6 +132,10 @@ def field_of(record: InputRecord, path: str) -> bytes | None:
     if found[rest] is None:
         return None
     return (found[rest] if isinstance(found[rest], str) else json.dumps(found[rest])).encode(errors="backslashreplace")
+
+
+def _utf8_stream(file: BinaryIO, name: str) -> io.BufferedReader:
+    return io.BufferedReader(_ChunkStream(_utf8_chunks(file, name)), BLOCK_BYTES)
 
 
 def _utf8_chunks(file: BinaryIO, name: str) -> Iterator[bytes]:
