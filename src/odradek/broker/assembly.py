@@ -411,7 +411,9 @@ class NodeRun:
         conversions = Conversions(self._loop, self._conversion_pool, pausing, self._settings[OPENED_BATCH_MAX_BYTES])
         paths = frame_paths(node, parts, conversions)
         dispatching = self._dispatcher(node, paths, tasks)
-        points = node.trace_points = TracePoints(paths, dispatching.use_paths, node.produce_path, self._turn, self._purgatory, self._loop)
+        points = node.trace_points = TracePoints(
+            paths, dispatching.use_paths, node.produce_path, self._turn, self._purgatory, self._server.waiting_requests, self._loop
+        )
 
         def on_quotas(is_any_set: bool) -> None:
             metered = metered_paths(paths, quotas, dispatching.serve_by_handler, self._loop.call_later) if is_any_set else paths

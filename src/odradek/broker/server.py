@@ -34,6 +34,7 @@ from odradek.config.broker.table import (
 from odradek.config.settings import Settings
 from odradek.net.addresses import number_of
 from odradek.net.connection_limits import UNLIMITED, ConnectionCounter, ConnectionLimits, ListenerLimits
+from odradek.net.frame_connection import WaitingRequest
 from odradek.net.listener import FrameDispatcher, Listener, ListenerOptions, TlsTerms
 from odradek.net.readiness import Readiness
 from odradek.net.receive_budget import ReceiveBudget
@@ -243,6 +244,11 @@ class Server:
     def drop_unused_buffers(self) -> int:
         """As `ReceiveBudget.drop_unused`."""
         return self._budget.drop_unused()
+
+    def waiting_requests(self) -> list[WaitingRequest]:
+        """The requests of all connections that are waiting for their response."""
+        found = (transport.connection.waiting_request for listener in self._listeners for transport in listener.transports)
+        return [request for request in found if request is not None]
 
     def connections_by_listener(self) -> dict[str, int]:
         """Return the number of open connections by listener name."""

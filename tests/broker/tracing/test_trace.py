@@ -308,3 +308,17 @@ def test_follower_wait_then_leader_change_and_truncation():
 
     with KafkaCluster(3, {"min.insync.replicas": 1}) as cluster:
         asyncio.run(run(cluster))
+
+
+def test_follower_that_was_waiting_before_the_trace_started_is_traced():
+    async def run(cluster, topic):
+        async with admin_of(cluster) as admin:
+            trace = RequestTrace(admin, topic.name)
+            samples = await trace.poll()
+            topic.send("traced")
+            return await collect(trace, samples, kind="replica-fetch")
+
+    with KafkaCluster(2, settings={"replica.fetch.wait.max.ms": "20000"}) as cluster:
+        topic = cluster.create_topic()
+        topic.send("before the trace")
+        assert asyncio.run(run(cluster, topic))["partitions"][0]["offset"] == 1

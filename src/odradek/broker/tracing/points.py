@@ -11,6 +11,7 @@ if TYPE_CHECKING:
     from odradek.broker.produce.path import ProducePath
     from odradek.broker.requests.frame_path import FramePath
     from odradek.broker.requests.purgatory import Purgatory
+    from odradek.net.frame_connection import WaitingRequest
     from odradek.net.turn import Turn
 
     Paths = Mapping[int, FramePath]
@@ -20,7 +21,7 @@ if TYPE_CHECKING:
 class TracePoints:
     """Owns the dispatcher's fast paths, which client quotas replace and a tracer wraps, in either order."""
 
-    __slots__ = ("_install", "_paths", "_wrap", "loop", "produce", "purgatory", "turn")
+    __slots__ = ("_install", "_paths", "_wrap", "loop", "produce", "purgatory", "turn", "waiting_requests")
 
     def __init__(
         self,
@@ -29,6 +30,7 @@ class TracePoints:
         produce: ProducePath,
         turn: Turn,
         purgatory: Purgatory,
+        waiting_requests: Callable[[], list[WaitingRequest]],
         loop: asyncio.AbstractEventLoop,
     ) -> None:
         self._paths = paths
@@ -37,6 +39,7 @@ class TracePoints:
         self.produce = produce
         self.turn = turn
         self.purgatory = purgatory
+        self.waiting_requests = waiting_requests
         self.loop = loop
 
     def use_paths(self, paths: Paths) -> None:

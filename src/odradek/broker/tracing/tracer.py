@@ -16,6 +16,7 @@ from typing import Final, final
 from odradek.base.clock import Clock
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import RequestRefused
+from odradek.broker.fetch.parked import ParkedFetch
 from odradek.broker.produce.request import ProduceFrame
 from odradek.broker.replicas.registry import PartitionRegistry
 from odradek.broker.requests.frame_path import CallbackPath, FramePath
@@ -94,6 +95,10 @@ class Tracer:
         self._points.turn.is_timing_reads = True
         self._points.produce.append_hook = self._append
         self._points.wrap_paths(self._wrapped)
+        # A long poll that is already waiting would deliver the next records untraced. Ending it makes its client fetch again.
+        for request in self._points.waiting_requests():
+            if isinstance(request, ParkedFetch):
+                request.hurry()
 
     def _detach(self) -> None:
         self._points.turn.is_timing_reads = False
