@@ -161,6 +161,10 @@ class ClusterClient(SimulatedClient):
         if found is None:
             raise NoResponse(f"{partition} is not known: {ErrorCode(response.topics[0].error_code).name}")
         leadership = self._view.learn(partition, Leadership(found.leader_id, found.leader_epoch))
+        # A reader that alternates between topic names and ids must not take the new leader's offsets to the old one.
+        described = response.topics[0]
+        for alias in (_led(described.name, ZERO_UUID, found.partition_index), _led("", described.topic_id, found.partition_index)):
+            self._view.learn(alias, leadership)
         if leadership.node_id < 0:
             raise NoResponse(f"nobody leads {partition}")
         self._view.doubted.discard(partition)
