@@ -10,7 +10,7 @@ import asyncio
 from collections import Counter
 from collections.abc import Awaitable, Mapping, Sequence
 from dataclasses import dataclass, replace
-from typing import TypeVar, final
+from typing import Final, TypeVar, final
 
 from odradek.base.identifiers import LATEST_TIMESTAMP, TopicPartition
 from odradek.client import AdminClient, ClientError
@@ -22,6 +22,9 @@ from odradek.client.connection.core.cluster import NO_LEADER, Cluster
 
 T = TypeVar("T")
 
+# Identifies a running Streams application that uses the classic protocol.
+STREAMS_ASSIGNOR: Final = "stream"
+
 
 @final
 @dataclass(frozen=True, slots=True)
@@ -32,6 +35,7 @@ class GroupSample:
     members: int | None
     lag_by_topic: Mapping[str, int]
     position: int
+    is_streams: bool = False
 
     @property
     def lag(self) -> int | None:
@@ -129,6 +133,7 @@ class _Committed:
     members: int | None
     offsets: Mapping[TopicPartition, int]
     lags: Mapping[TopicPartition, int | None]
+    is_streams: bool
 
     def against(self, ends: Mapping[TopicPartition, int]) -> GroupSample:
         by_topic: dict[str, int] = {}
@@ -136,12 +141,12 @@ class _Committed:
             if partition in ends:
                 lag = self.lags.get(partition)
                 by_topic[partition.topic] = by_topic.get(partition.topic, 0) + max(0, ends[partition] - offset if lag is None else lag)
-        return GroupSample(self.listing, self.members, by_topic, sum(self.offsets.values()))
+        return GroupSample(self.listing, self.members, by_topic, sum(self.offsets.values()), self.is_streams)
 
 
 async def _groups(admin: AdminClient) -> list[_Committed]:
     listed = await admin.list_groups()
-    members = await _member_counts(admin, listed)
+    members, assignors = await _members_and_assignors(admin, listed)
     committed = (await admin.committed_offsets([one.group_id for one in listed if one.type != SHARE])).done
     starts = (await admin.share_groups.starts([one.group_id for one in listed if one.type == SHARE])).done
     found = []
@@ -150,17 +155,19 @@ async def _groups(admin: AdminClient) -> list[_Committed]:
         offsets = {partition: one.offset for partition, one in committed.get(group.group_id, {}).items()}
         offsets |= {partition: one.offset for partition, one in started.items()}
         count = 0 if group.state == EMPTY else members.get(group.group_id)
-        found.append(_Committed(group, count, offsets, {partition: one.lag for partition, one in started.items()}))
+        is_streams = group.type == STREAMS or assignors.get(group.group_id) == STREAMS_ASSIGNOR
+        found.append(_Committed(group, count, offsets, {partition: one.lag for partition, one in started.items()}, is_streams))
     return found
 
 
-async def _member_counts(admin: AdminClient, listed: Sequence[GroupListing]) -> dict[str, int]:
+async def _members_and_assignors(admin: AdminClient, listed: Sequence[GroupListing]) -> tuple[dict[str, int], dict[str, str]]:
     active = [one for one in listed if one.state != EMPTY]
     consumers = await admin.describe_groups([one.group_id for one in active if one.type not in (SHARE, STREAMS)])
     shares = await admin.share_groups.describe([one.group_id for one in active if one.type == SHARE])
     streams = await admin.streams_groups.describe([one.group_id for one in active if one.type == STREAMS])
-    return (
+    counts = (
         {name: len(group.members) for name, group in consumers.done.items()}
         | {name: len(group.members) for name, group in shares.done.items()}
         | {name: len(group.members) for name, group in streams.done.items()}
     )
+    return counts, {name: group.assignor for name, group in consumers.done.items()}

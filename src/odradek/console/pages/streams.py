@@ -10,7 +10,6 @@ from typing import Any, Final
 
 from starlette.responses import Response
 
-from odradek.client.admin.core.group_description import STREAMS
 from odradek.console.cluster.counters import Counters
 from odradek.console.cluster.services import Service
 from odradek.console.errors import Failure
@@ -68,7 +67,7 @@ async def applications(page: Page) -> Response:
         failures=failures,
         parts=[(part, layout(part["nodes"]), _rate(own, part["id"])) for part in topology],
         topic_rates=page.access.monitor.history.rate_by_topic,
-        groups=[group for group in sample.groups.values() if group.listing.type == STREAMS][:50],
+        groups=[group for group in sample.groups.values() if group.is_streams][:50],
     )
 
 
