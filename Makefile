@@ -8,11 +8,17 @@ PORT ?= 9092
 # Workers get files in the order that tests/conftest.py sets. Tests that start processes wait half of the time, so three workers suit two cores.
 PYTEST_ARGUMENTS ?= -n 3 --dist loadfile --no-loadscope-reorder --durations=30
 
+ifeq ($(MAKECMDGOALS),test)
+MAKEFLAGS += --jobs=2
+endif
+
 BIN := $(VENV)/bin
 # The tests start thousands of processes, which need the bytecode cache.
 unexport PYTHONDONTWRITEBYTECODE
 HOT_LIST := src/odradek/compiled_modules.txt
 HOT_SOURCES := $(wildcard $(addsuffix .py,$(addprefix src/,$(subst .,/,$(shell grep -v '^\#' $(HOT_LIST))))))
+COMPILED_FROM := setup.py $(HOT_LIST) $(HOT_SOURCES)
+SHARED_LIBRARY := $(wildcard src/odradek__mypyc.*.so)
 ifdef SAMPLE
 export ODRADEK_SAMPLE := $(SAMPLE)
 endif
@@ -22,14 +28,15 @@ ROOMS := $(shell cd tests && find . -name 'test_*.py' | awk -F/ '{ room = $$2; f
 endif
 GENERATORS := tools.generate_protocol tools.generate_compatibility tools.generate_settings tools.generate_connectors tools.generate_reference tools.generate_sql_functions
 # The slowest comes first, so that `make -j2` runs the others alongside it.
-CHECKS := check-types check-layers check-generated check-format check-lint
+CHECKS := check-types check-types-darwin check-layers check-generated check-format check-lint
 
 .PHONY: help audit run test known-room simulate seeds planted-bugs torture torture-cluster churn exactly-once generations migration elasticity large-cluster integrations faults check $(CHECKS) format compile wheel benchmark pure clean
 .DEFAULT_GOAL := help
 
 help:
-	@echo 'make run              install into $(VENV) and start a node at $(HOST):$(PORT), with its data in ./data, and the console'
-	@echo 'make test             run the checks and the tests, with a sample of the long ones (SAMPLE=all takes an hour or two)'
+	@echo 'make run              install into $(VENV) and start a node at $(HOST):$(PORT), with its data in ./data,'
+	@echo '                      and the registry, Connect, SQL and the console; UP_ARGUMENTS= passes options to odradek up'
+	@echo 'make test             run the checks and a fixed selection of the tests; SAMPLE=SEED runs a wider one, and SAMPLE=all every test'
 	@echo '                      ROOM=storage or ROOM=coordinator/group selects one folder of tests'
 	@echo 'make check            formatting, lint, types, import layers and generated files'
 	@echo 'make format           format the sources'
@@ -53,18 +60,23 @@ help:
 	@echo 'make benchmark        rewrite docs/performance.md (about half an hour); ROWS=produce-16k,start only prints those rows'
 	@echo 'make clean            remove build output; keeps data and $(VENV)'
 
-# The first start does not wait for the compiler. Existing compiled modules are rebuilt, because Python prefers them to their source.
-run: $(VENV)/.installed $(wildcard $(VENV)/.compiled)
-	@[ -e $(VENV)/.compiled ] || echo 'This node runs interpreted. Run `make compile` for full speed.'
+# The start never waits for the compiler. Without the shared library, outdated compiled modules are ignored until they are rebuilt.
+run: $(VENV)/.installed
 	@echo 'Try this in a second terminal:'
 	@echo '  . $(BIN)/activate'
 	@echo '  echo "hello, world" | odradek produce greetings -b $(HOST):$(PORT)'
 	@echo '  odradek consume greetings -e -b $(HOST):$(PORT)'
-	@exec $(BIN)/odradek up --console --host '$(HOST)' --port '$(PORT)' --data '$(DATA)'
+	@if [ -n '$(SHARED_LIBRARY)' ] && [ -e $(VENV)/.compiled ] && [ -z "$$(find $(COMPILED_FROM) -newer $(VENV)/.compiled)" ]; then \
+	  $(BIN)/odradek version; \
+	else \
+	  rm -f $(SHARED_LIBRARY) $(VENV)/.compiled; \
+	  $(BIN)/python tools/background_build.py $$$$ $(MAKE_COMMAND) VENV='$(VENV)' $(VENV)/.compiled & \
+	fi; \
+	exec $(BIN)/odradek up --all --host '$(HOST)' --port '$(PORT)' --data '$(DATA)' $(UP_ARGUMENTS)
 
-# Only system tests need third-party clients. If a toolchain is missing, the setup reports it and those tests are skipped.
-test: known-room check
-ifeq ($(filter-out system%,$(ROOM)),)
+# Only the wider selection and the system tests prepare third-party clients and servers. A test that lacks one is skipped with the reason.
+test: known-room $(VENV)/.compiled check
+ifneq ($(if $(ROOM),$(filter system%,$(ROOM)),$(SAMPLE)),)
 	@PYTHON='$(abspath $(BIN)/python)' bash tests/system/conformance/setup
 endif
 	$(BIN)/pytest $(PYTEST_ARGUMENTS) $(addprefix tests/,$(ROOM))
@@ -130,10 +142,16 @@ integrations: $(VENV)/.development $(VENV)/.compiled
 
 check: $(CHECKS)
 
-$(CHECKS): $(VENV)/.development $(VENV)/.compiled
+$(CHECKS): $(VENV)/.development
+
+# The generators import the code, which must not be replaced meanwhile.
+check-generated: $(VENV)/.compiled
 
 check-types:
 	$(BIN)/mypy
+
+check-types-darwin:
+	$(BIN)/mypy --platform darwin --cache-dir .mypy_cache/darwin
 
 check-layers:
 	$(BIN)/lint-imports
@@ -162,7 +180,7 @@ benchmark: $(VENV)/.development $(VENV)/.compiled
 	$(BIN)/python -m $(if $(ROWS),benchmarks.compare --rows '$(ROWS)',benchmarks.publish) --odradek $(BIN)/odradek $(BENCHMARK_ARGUMENTS)
 
 # The wheel is specific to this system and Python version.
-wheel: $(VENV)/.compiler
+wheel: $(VENV)/.installed
 	@$(BIN)/python setup.py -q bdist_wheel
 	@ls dist/*.whl
 
@@ -178,7 +196,7 @@ clean:
 
 # Uses the first Python that is new enough and has venv. PYTHON=... takes precedence.
 $(BIN)/python:
-	@for candidate in $(PYTHON) python3 python3.13 python3.12 python3.11; do \
+	@for candidate in $(PYTHON) python3 python3.14 python3.13 python3.12 python3.11; do \
 	  if "$$candidate" -c 'import ensurepip, sys; sys.exit(sys.version_info < (3, 11))' 2>/dev/null; then \
 	    echo "$$candidate -m venv $(VENV)"; exec "$$candidate" -m venv '$(VENV)'; \
 	  fi; \
@@ -188,23 +206,21 @@ $(BIN)/python:
 	exit 1
 
 # An editable install. Compiling is a separate step, so that it shows progress and is not repeated when libraries are added.
-INSTALL := ODRADEK_COMPILE=later $(BIN)/python -m pip install --quiet --disable-pip-version-check --editable
+# Most modules of the libraries are never imported, so pip does not byte-compile them.
+INSTALL := ODRADEK_COMPILE=later $(BIN)/python -m pip install --quiet --disable-pip-version-check --no-compile --editable
 
 $(VENV)/.installed: pyproject.toml | $(BIN)/python
 	@echo 'Installing into $(VENV).'
-	@$(INSTALL) '.[console]'
+	@$(INSTALL) '.[all,build]'
 	@touch $@
 
-$(VENV)/.compiler: pyproject.toml | $(BIN)/python
-	@$(INSTALL) '.[build]'
-	@touch $@ $(VENV)/.installed
-
-# Ordered after .compiler, so that `make -j2` never runs two installs in one environment. Most modules of these libraries are never
-# imported, so pip does not byte-compile them.
-$(VENV)/.development: pyproject.toml | $(VENV)/.compiler
-	$(INSTALL) '.[dev]' --no-compile
+# Ordered after .installed, so that `make -j2` never runs two installs in one environment.
+$(VENV)/.development: pyproject.toml | $(VENV)/.installed
+	$(INSTALL) '.[dev]'
 	@touch $@
 
-$(VENV)/.compiled: setup.py $(HOT_LIST) $(HOT_SOURCES) | $(VENV)/.compiler
+# The stamp gets the library's time, which is the start of the build. If nothing was compiled there is none, so the next call tries again.
+$(VENV)/.compiled: $(COMPILED_FROM) | $(VENV)/.installed
+	@rm -f $@
 	@$(BIN)/python setup.py -q build_ext --inplace
-	@touch $@
+	@find src -maxdepth 1 -name 'odradek__mypyc.*.so' -exec touch -r {} $@ ';'

@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import os
 import re
+import shutil
 import subprocess
 import sys
 import sysconfig
@@ -18,6 +19,7 @@ import tempfile
 import time
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any, Final
 
@@ -50,7 +52,11 @@ class WithExtensions(Distribution):
 
 
 class BuildCompiled(build_ext):
-    """Compiles all modules or none, because they share one library."""
+    """Compiles all modules or none, because they share one library.
+
+    Odradek ignores compiled modules unless that library exists (`base/source_finder.py`). It is removed first and published last, so a
+    checkout works during a build and after an interrupted one.
+    """
 
     def run(self) -> None:
         if os.environ.get("ODRADEK_COMPILE") == "later":
@@ -59,17 +65,20 @@ class BuildCompiled(build_ext):
             if not note.exists():
                 note.write_text("interpreted, because nothing has been compiled yet: run `make compile`\n", encoding="utf-8")
             return
+        with only_build():
+            self.replace_compiled()
+
+    def replace_compiled(self) -> None:
+        self.started_s = time.time()
         self.is_for_checkout = bool(self.inplace)
         self.links: dict[str, str] = {}
         target = ROOT / SOURCE if self.is_for_checkout else Path(self.build_lib)
         remove_compiled(target)
+        store_note(target, "interpreted, because the build has not finished; if it was interrupted, run `make compile`")
         for name in sorted(set(listed_modules()) - set(hot_modules())):
             print(f"odradek: {name} is listed for compilation but has no source file; skipping it")
         try:
             self.compile()
-            # An unchanged source is not compiled again, but its library must still look newer than the source.
-            for library in libraries_in(target):
-                os.utime(library)
             outcome = f"compiled: {', '.join(hot_modules())}"
         except NotCompiled as reason:
             remove_compiled(target)
@@ -91,6 +100,8 @@ class BuildCompiled(build_ext):
         # Finalize again now that the extensions exist. The first pass turned this option into a value that is not valid input.
         self.swig_opts = None
         self.parallel = True
+        # Always link, because an interrupted link leaves a file that looks up to date. `file_by_file` still keeps finished objects.
+        self.force = True
         self.finalize_options()
         try:
             super().run()
@@ -107,9 +118,35 @@ class BuildCompiled(build_ext):
 
     def copy_extensions_to_source(self) -> None:
         """Copy the build into the checkout. The remaining small modules become hard links, which the system loads only once."""
-        super().copy_extensions_to_source()
+        for extension in self.extensions:
+            if extension.name != SHARED_LIBRARY:
+                self.publish(extension.name)
         for name, target in self.links.items():
             self.copy_file(self.get_ext_fullpath(target), self.get_ext_fullpath(name), link="hard")
+        self.publish(SHARED_LIBRARY)
+
+    def publish(self, name: str) -> None:
+        """Copy one file atomically. It gets the build's start time, so that a source edited during the build counts as newer."""
+        target = self.get_ext_fullpath(name)
+        partial = shutil.copy(os.path.join(self.build_lib, self.get_ext_filename(name)), f"{target}.tmp")
+        os.utime(partial, (self.started_s, self.started_s))
+        os.replace(partial, target)
+
+
+@contextmanager
+def only_build() -> Iterator[None]:
+    """Wait for any other build in this checkout, such as the one that `make run` starts in the background."""
+    C_FILES.parent.mkdir(exist_ok=True)
+    with (C_FILES.parent / "lock").open("w") as lock:
+        if sys.platform != "win32":
+            import fcntl
+
+            try:
+                fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            except BlockingIOError:
+                print("odradek: waiting for another build in this checkout", flush=True)
+                fcntl.flock(lock, fcntl.LOCK_EX)
+        yield
 
 
 def file_by_file(compile_in_a_row: Callable[..., list[str]], objects_of: Callable[..., list[str]]) -> Callable[..., list[str]]:
@@ -119,9 +156,16 @@ def file_by_file(compile_in_a_row: Callable[..., list[str]], objects_of: Callabl
         began_s = time.monotonic()
         objects = objects_of(sources, output_dir=output_dir)
         stale = [source for source, made in zip(sources, objects, strict=True) if not is_fresh(made, source)]
+
+        def compile_one(source: str) -> None:
+            # An object gets its final name only when it is complete.
+            (partial,) = compile_in_a_row([source], output_dir=f"{output_dir}.partial", **options)
+            made = Path(objects[sources.index(source)])
+            made.parent.mkdir(parents=True, exist_ok=True)
+            os.replace(partial, made)
+
         with ThreadPoolExecutor(os.cpu_count()) as threads:
-            compiled = threads.map(lambda source: compile_in_a_row([source], output_dir=output_dir, **options), stale)
-            for count, _ in enumerate(compiled, start=1):
+            for count, _ in enumerate(threads.map(compile_one, stale), start=1):
                 if len(stale) > 1:
                     print(f"odradek: {count} of {len(stale)} C files compiled after {time.monotonic() - began_s:.0f} s", flush=True)
         return objects
@@ -260,11 +304,10 @@ def write_unit(name: str, text: str) -> str:
 
 
 def libraries_in(target: Path) -> Iterator[Path]:
-    """Every compiled file in `target`, for any Python version."""
-    for name in [*hot_modules(), SHARED_LIBRARY]:
-        path = target / Path(*name.split("."))
+    """Every compiled file in `target`, for any Python version and also of modules that are no longer listed. The shared one comes first."""
+    for pattern in (SHARED_LIBRARY, "odradek/**/*"):
         for suffix in ("so", "pyd"):
-            yield from path.parent.glob(f"{path.name}.*{suffix}")
+            yield from target.glob(f"{pattern}.*.{suffix}")
 
 
 def remove_compiled(target: Path) -> None:
@@ -286,6 +329,10 @@ def write_note(target: Path, outcome: str) -> None:
         print(f"odradek: WARNING: the hot modules are {outcome}. Everything works, only slower.")
     if not is_compiled and os.environ.get("ODRADEK_REQUIRE_COMPILED") == "1":
         raise SystemExit("odradek: ODRADEK_REQUIRE_COMPILED=1 was set, so this is a failure")
+    store_note(target, outcome)
+
+
+def store_note(target: Path, outcome: str) -> None:
     note = target / "odradek" / "compilation.txt"
     note.parent.mkdir(parents=True, exist_ok=True)
     note.write_text(f"{outcome}\n", encoding="utf-8")

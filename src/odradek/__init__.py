@@ -1,4 +1,3 @@
-import os
+from odradek.base.source_finder import choose_module_kind
 
-if os.environ.get("ODRADEK_PURE") == "1":
-    __import__("odradek.base.interpreted", fromlist=["prefer_source"]).prefer_source()
+choose_module_kind()

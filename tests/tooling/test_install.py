@@ -244,3 +244,30 @@ def test_wheel_is_built_and_carries_the_reason_when_there_is_no_compiler(tree: T
     assert (unpacked / "odradek" / "compilation.txt").read_text(encoding="utf-8").startswith("interpreted, because")
     assert (unpacked / "odradek" / "compiled_modules.txt").is_file()
     assert (unpacked / "odradek" / "wire" / "doubling.py").is_file()
+
+
+@needs_compiler
+def test_process_stays_interpreted_when_a_build_finishes_while_it_runs(tree):
+    build = "subprocess.run([sys.executable, 'setup.py', 'build_ext', '--inplace'], capture_output=True, check=True)"
+
+    printed = tree.run(f"import odradek, subprocess, sys; {build}; import {HOT_MODULE} as module; print(module.__file__)")
+
+    assert printed.endswith("doubling.py\n")
+    assert tree.doubled() == (42, ".so")
+
+    # This is what a build leaves if it is killed while it publishes its files.
+    next((tree.root / "src").glob("odradek__mypyc.*")).unlink()
+    assert tree.doubled() == (42, ".py")
+
+
+@needs_compiler
+def test_killed_build_leaves_a_working_install_and_the_next_build_completes(tree):
+    kill = 'for word; do [ "$last" = -o ] && echo torn >"$word"; last=$word; done; kill -9 $PPID'
+    killed = tree.build(environment={"CC": tree.script(f'case "$*" in *build/mypyc*) {kill};; *) exec cc "$@";; esac')})
+
+    assert killed.returncode == -9
+    assert tree.doubled() == (42, ".py")
+    assert "has not finished" in tree.note()
+
+    tree.build()
+    assert tree.doubled() == (42, ".so")

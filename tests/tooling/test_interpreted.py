@@ -8,7 +8,8 @@ from pathlib import Path
 import pytest
 
 from odradek.base import interpreted
-from odradek.base.interpreted import INSTALL_MOMENT_S, SourceFinder, hot_modules, is_compiled, stale_modules
+from odradek.base.interpreted import INSTALL_MOMENT_S, hot_modules, is_compiled, stale_modules
+from odradek.base.source_finder import SourceFinder
 
 
 def test_finder_finds_source_files_of_the_project() -> None:

@@ -18,7 +18,7 @@ pytestmark = pytest.mark.skipif(shutil.which("make") is None, reason="there is n
 
 def planned(*arguments: str, goal: str = "test") -> subprocess.CompletedProcess[str]:
     # A make above this one would hand down its own room, and have folders printed.
-    environment = {name: value for name, value in os.environ.items() if name != "ROOM" and not name.startswith(("MAKE", "MFLAGS"))}
+    environment = {name: value for name, value in os.environ.items() if not name.startswith(("ROOM", "SAMPLE", "MAKE", "MFLAGS"))}
     command = ["make", "-n", goal, *arguments]
     return subprocess.run(command, cwd=PROJECT, env=environment, capture_output=True, text=True, check=False)
 
@@ -32,10 +32,11 @@ def test_make_test_runs_the_checks_and_one_folder_when_a_room_is_given(room: str
     assert (SETUP in plan) == room.startswith("system")
 
 
-def test_make_test_runs_every_test_when_no_room_is_given() -> None:
+def test_make_test_prepares_third_party_clients_only_for_the_wider_selection() -> None:
     plan = planned().stdout
 
-    assert SETUP in plan
+    assert SETUP not in plan
+    assert SETUP in planned("SAMPLE=all").stdout
     assert "tests/" not in plan.splitlines()[-1]
 
 
@@ -47,20 +48,12 @@ def test_make_test_refuses_an_unknown_room_with_the_list() -> None:
     assert "coordinator/group" in plan.split("exit 1")[0]
 
 
-def test_make_run_starts_a_node_without_compiling_when_nothing_was_compiled(tmp_path: Path) -> None:
-    plan = planned(f"VENV={tmp_path / 'venv'}", goal="run").stdout
-
-    assert "pip install" in plan
-    assert "build_ext" not in plan
-    assert "odradek up" in plan
-
-
-def test_make_run_compiles_again_what_was_compiled_from_older_sources(tmp_path: Path) -> None:
-    """Python prefers a compiled module to its source, however old it is."""
+def test_make_run_does_not_wait_for_the_compiler_when_the_build_is_outdated(tmp_path: Path) -> None:
     compiled = tmp_path / ".compiled"
     compiled.touch()
     os.utime(compiled, (0, 0))
 
     plan = planned(f"VENV={tmp_path}", goal="run").stdout
 
-    assert plan.index("build_ext") < plan.index("odradek up")
+    assert "build_ext" not in plan
+    assert plan.index("pip install") < plan.index("background_build.py") < plan.index("odradek up --all")

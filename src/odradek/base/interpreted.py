@@ -1,44 +1,19 @@
-"""Reports which modules run compiled, and can force them to run from source.
+"""Reports which modules run compiled.
 
-Installation compiles the modules in `compiled_modules.txt` and keeps their source next to the extension modules. Python prefers the
-extension. With `ODRADEK_PURE=1`, this module's finder takes precedence and loads only source files, so a debugger can step through every
-module. A test runs both variants and compares their output.
-
-`odradek/__init__.py` calls `prefer_source` before any other import, because it cannot affect modules that are already loaded.
+Installation compiles the modules in `compiled_modules.txt` and keeps their source next to the extension modules. `source_finder` decides
+which kind a process loads. A test runs both variants and compares their output.
 """
 
 from __future__ import annotations
 
 import sys
-from collections.abc import Sequence
-from importlib.machinery import SOURCE_SUFFIXES, FileFinder, ModuleSpec, PathFinder, SourceFileLoader
+from importlib.machinery import SOURCE_SUFFIXES, PathFinder
 from pathlib import Path
-from types import ModuleType
 from typing import Final
 
-PACKAGE: Final = "odradek"
+from odradek.base.source_finder import SourceFinder
+
 _PACKAGE_DIRECTORY: Final = Path(__file__).resolve().parent.parent
-
-
-class SourceFinder:
-    """Finds the project's modules as source files, never as extension modules."""
-
-    @classmethod
-    def find_spec(cls, fullname: str, path: Sequence[str] | None, target: ModuleType | None = None) -> ModuleSpec | None:
-        """Return the spec of a source module, or None to defer to Python's finders (other packages, namespace packages)."""
-        if path is None or not fullname.startswith(f"{PACKAGE}."):
-            return None
-        for entry in path:
-            specification = FileFinder(entry, (SourceFileLoader, SOURCE_SUFFIXES)).find_spec(fullname, target)
-            if specification is not None and specification.loader is not None:
-                return specification
-        return None
-
-
-def prefer_source() -> None:
-    """Load every module of the project that is not loaded yet from its source."""
-    if SourceFinder not in sys.meta_path:
-        sys.meta_path.insert(0, SourceFinder)
 
 
 def hot_modules() -> list[str]:
