@@ -8,7 +8,26 @@ from __future__ import annotations
 
 import re
 import sys
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import contextmanager
+from typing import Final
+
+# The standard modules that nodes and Streams need, and Windows lacks.
+POSIX_MODULES: Final = ("fcntl", "resource")
+WINDOWS_HINT: Final = "use WSL; only the client, the commands that use it and the Streams test driver work on Windows itself"
+
+
+@contextmanager
+def import_hint(feature: str, extra: str) -> Iterator[None]:
+    """Add what the user can do to a ModuleNotFoundError from the imports in this block."""
+    try:
+        yield
+    except ModuleNotFoundError as error:
+        library = (error.name or "odradek").partition(".")[0]
+        if library == "odradek":
+            raise
+        problem = f"does not run on Windows: {WINDOWS_HINT}" if library in POSIX_MODULES else f"needs {library}: {install_command(extra)}"
+        raise ModuleNotFoundError(f"{feature} {problem}", name=error.name) from None
 
 
 def install_command(*extras: str) -> str:
@@ -29,8 +48,17 @@ def command_for(extras: Iterable[str], requirements: Iterable[str], python: str,
 
     wanted = sorted(extras)
     parts = (re.fullmatch(r"""(.*?)\s*;\s*extra == ["']([\w-]+)["']""", line) for line in requirements)
-    libraries = list(dict.fromkeys(found[1] for found in parts if found and found[2] in wanted))
+    libraries = list(dict.fromkeys(_libraries(wanted, [(found[1], found[2]) for found in parts if found])))
     installer = [python, "-m", "pip", "install"] if has_pip else ["uv", "pip", "install", "--python", python]
     if not libraries:
         return f"in the Odradek checkout, run {shlex.join([*installer, '.[' + ','.join(wanted) + ']'])}"
     return shlex.join([*installer, *libraries])
+
+
+def _libraries(extras: Sequence[str], requirements: Sequence[tuple[str, str]]) -> Iterator[str]:
+    """`requirements` are pairs of a requirement and its extra. An extra that includes others is replaced by their libraries."""
+    for requirement in (requirement for requirement, extra in requirements if extra in extras):
+        if included := re.fullmatch(r"odradek\[(.*)\]", requirement):
+            yield from _libraries(included[1].replace(" ", "").split(","), requirements)
+        else:
+            yield requirement

@@ -4,16 +4,23 @@ from __future__ import annotations
 
 import sys
 from collections.abc import Callable, Mapping
+from contextlib import nullcontext
 from importlib import import_module
 
+from odradek.base.install_hint import import_hint
 
-def lazy_exports(package: str, module_by_name: Mapping[str, str]) -> Callable[[str], object]:
-    """Return a module-level `__getattr__` for `package` that imports each name from its module."""
+
+def lazy_exports(package: str, module_by_name: Mapping[str, str], *, extra: str | None = None) -> Callable[[str], object]:
+    """Return a module-level `__getattr__` for `package` that imports each name from its module.
+
+    If a library is missing, the error has the command that installs `extra`.
+    """
 
     def export(name: str) -> object:
         if name not in module_by_name:
             raise AttributeError(f"module {package!r} has no attribute {name!r}")
-        value = getattr(import_module(module_by_name[name]), name)
+        with nullcontext() if extra is None else import_hint(package, extra):
+            value = getattr(import_module(module_by_name[name]), name)
         setattr(sys.modules[package], name, value)
         return value
 

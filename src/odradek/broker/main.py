@@ -21,12 +21,10 @@ from odradek.broker.ready_report import ReadyReport
 from odradek.broker.spare_memory import SurvivorFreezer
 from odradek.config.broker.roles import is_broker
 from odradek.config.settings import Settings
+from odradek.net.turn_loop import TurnLoop
 from odradek.storage.files.closing import LargeFileCloser
 from odradek.storage.files.descriptors import DescriptorReserve, raise_descriptor_limit
 from odradek.storage.files.filesystem import RealFileSystem, SystemCalls
-
-if sys.platform == "linux":
-    from odradek.net.turn_loop import TurnLoop
 
 log = logging.getLogger("odradek.broker.main")
 

@@ -13,6 +13,7 @@ from collections.abc import Callable, Sequence
 from typing import NoReturn, cast
 
 from odradek.base.errors import InvalidInput, OdradekError
+from odradek.base.install_hint import POSIX_MODULES, WINDOWS_HINT
 from odradek.cli.commands import COMMANDS
 from odradek.cli.importing import without_collector
 from odradek.cli.parser import CommandParser, examples
@@ -47,6 +48,10 @@ def _run(words: Sequence[str], *, has_process: bool = False) -> int:
             options = parser.parse_whole(words)
     except SystemExit as stop:
         return stop.code if isinstance(stop.code, int) else ExitCode.WRONG_USAGE
+    except ModuleNotFoundError as error:
+        if error.name not in POSIX_MODULES:
+            raise
+        return _report_unexpected(argparse.Namespace(), error)
     run = cast("Callable[[argparse.Namespace], int]", options.run)
     try:
         if hasattr(options, "context"):
@@ -78,8 +83,14 @@ def _run(words: Sequence[str], *, has_process: bool = False) -> int:
         told = failure_of(error)
         return _report(options, error, described(told.what, told.why, told.help_line), told.code)
     except Exception as error:
-        what = f"internal error: {type(error).__name__}: {error}"
-        return _report(options, error, described(what, help_line="run it again with --debug and report what it prints"), ExitCode.REFUSED)
+        return _report_unexpected(options, error)
+
+
+def _report_unexpected(options: argparse.Namespace, error: Exception) -> int:
+    if isinstance(error, ModuleNotFoundError) and error.name in POSIX_MODULES:
+        return _report(options, error, described("this command does not run on Windows", help_line=WINDOWS_HINT), ExitCode.REFUSED)
+    what = f"internal error: {type(error).__name__}: {error}"
+    return _report(options, error, described(what, help_line="run it again with --debug and report what it prints"), ExitCode.REFUSED)
 
 
 def _run_script(name: str, words: Sequence[str]) -> int:

@@ -42,6 +42,10 @@ class Settings:
         values = {name: table[name].parse(text) for name, text in given.items() if name in table}
         return cls(values, given, provided)
 
+    def __reduce__(self) -> tuple[type[Settings], tuple[object, ...]]:
+        # A mapping proxy cannot be pickled.
+        return Settings, (self._values, dict(self._given), self._provided)
+
     def __getitem__(self, setting: Setting[T]) -> T:
         # A value enters this mapping only through the same setting's `parse`, so it has the setting's type.
         return self._values.get(setting.name, setting.default)  # type: ignore[return-value]

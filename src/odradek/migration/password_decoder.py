@@ -10,6 +10,8 @@ import hashlib
 from collections.abc import Mapping, Sequence
 from typing import Final
 
+from odradek.base.install_hint import install_command
+
 _CBC: Final = "AES/CBC/PKCS5PADDING"
 _GCM: Final = "AES/GCM/NOPADDING"
 _KEY_DERIVATION: Final = "pbkdf2withhmac"
@@ -42,7 +44,7 @@ def decode_password(value: str, secrets: Sequence[str]) -> str:
         except (KeyError, ValueError):
             continue
         except ImportError as error:
-            raise UndecodablePassword("the cryptography library of the `security` extra is not installed") from error
+            raise UndecodablePassword(f"the cryptography library is not installed: {install_command('security')}") from error
     raise UndecodablePassword("password.encoder.secret is missing or wrong")
 
 

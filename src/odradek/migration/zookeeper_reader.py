@@ -12,6 +12,7 @@ from kazoo.client import KazooClient
 from kazoo.exceptions import AuthFailedError, KazooException, NoAuthError, NoNodeError
 from kazoo.handlers.threading import KazooTimeoutError
 
+from odradek.base.install_hint import install_command
 from odradek.migration.findings import MigrationFailed
 from odradek.migration.znodes import BROKER_IDS, CONSUMERS, CONTROLLER_EPOCH, NOTIFICATIONS, SUBTREES, TOPICS, Tree, Znode, state_path
 
@@ -85,7 +86,7 @@ def _client(ensemble: Ensemble, warning: logging.Handler) -> KazooClient:
     sasl = None
     if ensemble.sasl_user is not None:
         if importlib.util.find_spec("puresasl") is None:
-            raise MigrationFailed("--sasl-user needs the pure-sasl library", "install the `zookeeper` extra; see docs/install.md")
+            raise MigrationFailed("--sasl-user needs the pure-sasl library", install_command("zookeeper"))
         sasl = {"mechanism": "DIGEST-MD5", "username": ensemble.sasl_user, "password": ensemble.password}
     servers, slash, chroot = ensemble.connect.partition("/")
     try:

@@ -283,16 +283,16 @@ class Listener:
         if early_ms > 0:
             self._turn_away(accepted, early_ms)
             return
-        accepted.setblocking(False)
-        accepted.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        accepted.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-        if self.options.send_buffer_size > 0:
-            accepted.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, self.options.send_buffer_size)
-        if self.options.receive_buffer_size > 0:
-            accepted.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, self.options.receive_buffer_size)
         try:
+            accepted.setblocking(False)
+            accepted.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            accepted.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+            if self.options.send_buffer_size > 0:
+                accepted.setsockopt(socket.SOL_SOCKET, socket.SO_SNDBUF, self.options.send_buffer_size)
+            if self.options.receive_buffer_size > 0:
+                accepted.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, self.options.receive_buffer_size)
             dialled = accepted.getsockname()
-        except OSError:
+        except OSError:  # macOS rejects socket options once the client has reset the connection
             accepted.close()
             return
         assert self._handler is not None

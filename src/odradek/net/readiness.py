@@ -20,9 +20,7 @@ from typing import Final, Protocol, final
 
 from odradek.net.busy_poll import AWAKE_S_MAX, StayingAwake
 from odradek.net.turn import Turn
-
-if sys.platform == "linux":
-    from odradek.net.turn_loop import TurnLoop
+from odradek.net.turn_loop import TurnLoop
 
 HAS_EPOLL: bool = hasattr(select, "epoll")
 # Linux's values. The `select` constants do not exist on systems without epoll.
@@ -72,6 +70,12 @@ def readiness_of(loop: asyncio.AbstractEventLoop, turn: Turn) -> Readiness:
     return EpollReadiness(loop, turn) if HAS_EPOLL else loop
 
 
+def _system_epoll() -> Epoll:
+    if sys.platform == "linux":
+        return select.epoll()
+    raise NotImplementedError("only Linux has epoll")
+
+
 @final
 class EpollReadiness:
     """A node's epoll. Callers must remove a descriptor before closing it."""
@@ -83,7 +87,7 @@ class EpollReadiness:
         self._loop = loop
         self._turn = turn
         self._awake = StayingAwake()
-        self._epoll: Epoll = select.epoll() if epoll is None else epoll
+        self._epoll: Epoll = _system_epoll() if epoll is None else epoll
         self._readers: dict[int, Callback] = {}
         self._writers: dict[int, Callback] = {}
         # Whether the event loop has work other than its descriptors.

@@ -12,6 +12,7 @@ from typing import Any, Protocol, final
 
 from odradek.net.addresses import addresses_of, family_of
 from odradek.net.network import Network, SystemNetwork
+from odradek.net.port_overlap import reject_overlap
 
 
 class ReservedPort(Protocol):
@@ -48,6 +49,7 @@ class SystemServerNetwork(SystemNetwork):
             if error.errno != errno.EADDRINUSE:
                 raise
         # Connections of the previous run may still be in TIME_WAIT.
+        reject_overlap(host, port)
         return _bound(host, port, reuses_address=True)
 
 

@@ -4,14 +4,13 @@ asyncio's path from a ready descriptor to its callback and back costs as much as
 request pays all of that. The loop's `select` is therefore delegated to a `Waiter`, which waits for both the node's sockets and asyncio's
 selector. It runs turn after turn until asyncio has work: a ready descriptor, a newly scheduled callback or a due timer.
 
-A node embedded in another loop nests its epoll in that loop instead (`readiness`). This module requires epoll.
+A node embedded in another loop nests its epoll in that loop instead (`readiness`). Nodes use this loop only on Linux.
 """
 
 from __future__ import annotations
 
 import asyncio
 import selectors
-import sys
 from collections.abc import Callable
 from contextvars import Context
 from typing import Protocol, TypeVarTuple, Unpack
@@ -30,52 +29,51 @@ class Waiter(Protocol):
         ...
 
 
-if sys.platform == "linux":
+class TurnSelector(selectors.DefaultSelector):
+    """asyncio's selector, which delegates waiting to a waiter that watches its epoll descriptor."""
 
-    class TurnSelector(selectors.EpollSelector):
-        """asyncio's selector, which delegates waiting to a waiter that watches its epoll descriptor."""
+    def __init__(self) -> None:
+        super().__init__()
+        self.waiter: Waiter | None = None
 
-        def __init__(self) -> None:
-            super().__init__()
-            self.waiter: Waiter | None = None
+    def select(self, timeout: float | None = None) -> list[tuple[selectors.SelectorKey, int]]:
+        if self.waiter is None:
+            return super().select(timeout)
+        return super().select(0) if self.waiter.serve(-1.0 if timeout is None else max(timeout, 0.0)) else []
 
-        def select(self, timeout: float | None = None) -> list[tuple[selectors.SelectorKey, int]]:
-            if self.waiter is None:
-                return super().select(timeout)
-            return super().select(0) if self.waiter.serve(-1.0 if timeout is None else max(timeout, 0.0)) else []
 
-    class TurnLoop(asyncio.SelectorEventLoop):
-        """An event loop that accepts one waiter."""
+class TurnLoop(asyncio.SelectorEventLoop):
+    """An event loop that accepts one waiter."""
 
-        def __init__(self) -> None:
-            self._turn_selector = TurnSelector()
-            super().__init__(self._turn_selector)
+    def __init__(self) -> None:
+        self._turn_selector = TurnSelector()
+        super().__init__(self._turn_selector)
 
-        @property
-        def waiter(self) -> Waiter | None:
-            return self._turn_selector.waiter
+    @property
+    def waiter(self) -> Waiter | None:
+        return self._turn_selector.waiter
 
-        @waiter.setter
-        def waiter(self, waiter: Waiter | None) -> None:
-            self._turn_selector.waiter = waiter
+    @waiter.setter
+    def waiter(self, waiter: Waiter | None) -> None:
+        self._turn_selector.waiter = waiter
 
-        def selector_descriptor(self) -> int:
-            """Return the descriptor that is readable when any of asyncio's descriptors is ready."""
-            return self._turn_selector.fileno()
+    def selector_descriptor(self) -> int:
+        """Return the descriptor that is readable when any of asyncio's descriptors is ready."""
+        return self._turn_selector.fileno()
 
-        def call_soon(
-            self, callback: Callable[[Unpack[Arguments]], object], *args: *Arguments, context: Context | None = None
-        ) -> asyncio.Handle:
-            self._wake()
-            return super().call_soon(callback, *args, context=context)
+    def call_soon(
+        self, callback: Callable[[Unpack[Arguments]], object], *args: *Arguments, context: Context | None = None
+    ) -> asyncio.Handle:
+        self._wake()
+        return super().call_soon(callback, *args, context=context)
 
-        def call_at(
-            self, when: float, callback: Callable[[Unpack[Arguments]], object], *args: *Arguments, context: Context | None = None
-        ) -> asyncio.TimerHandle:
-            self._wake()
-            return super().call_at(when, callback, *args, context=context)
+    def call_at(
+        self, when: float, callback: Callable[[Unpack[Arguments]], object], *args: *Arguments, context: Context | None = None
+    ) -> asyncio.TimerHandle:
+        self._wake()
+        return super().call_at(when, callback, *args, context=context)
 
-        def _wake(self) -> None:
-            waiter = self._turn_selector.waiter
-            if waiter is not None:
-                waiter.is_wanted = True
+    def _wake(self) -> None:
+        waiter = self._turn_selector.waiter
+        if waiter is not None:
+            waiter.is_wanted = True

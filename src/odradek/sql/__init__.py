@@ -23,6 +23,7 @@ else:
             "scalar_function": "odradek.sql.functions.user_functions",
             "table_function": "odradek.sql.functions.user_functions",
         },
+        extra="sql",
     )
 
 __all__ = ["Connection", "Result", "SqlError", "Tombstone", "aggregate_function", "connect", "scalar_function", "table_function"]

@@ -7,6 +7,7 @@ from contextlib import contextmanager
 from contextvars import ContextVar
 from typing import TYPE_CHECKING, Any
 
+from odradek.base.install_hint import import_hint
 from odradek.streams.dsl.builder import StreamsBuilder
 from odradek.streams.testing.driver import TestDriver
 
@@ -31,7 +32,8 @@ class Streams(StreamsBuilder):
         """
         if _IS_INTERCEPTING.get():
             raise RunIntercepted(self)
-        from odradek.streams.runtime.launcher import run
+        with import_hint("a Streams application", "streams"):
+            from odradek.streams.runtime.launcher import run
 
         run(self.start())
 
@@ -42,11 +44,14 @@ class Streams(StreamsBuilder):
         """
         if _IS_INTERCEPTING.get():
             raise RunIntercepted(self)
-        from odradek.streams.runtime.clients import Environment
-        from odradek.streams.runtime.instance import Instance
-        from odradek.streams.settings import StreamsSettings
+        with import_hint("a Streams application", "streams"):
+            from odradek.storage.files.descriptors import raise_descriptor_limit
+            from odradek.streams.runtime.clients import Environment
+            from odradek.streams.runtime.instance import Instance
+            from odradek.streams.settings import StreamsSettings
 
         settings = StreamsSettings(self.application_id, self.settings)
+        raise_descriptor_limit()
         instance = Instance(self.topology(), settings, Environment(connector=connector, token=token))
         if settings.query_listener is not None:
             from odradek.streams.query.server import serving_queries

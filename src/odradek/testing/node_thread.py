@@ -16,6 +16,7 @@ from typing import Final, final
 from odradek.broker.assembly import NodeRun
 from odradek.broker.ready_report import ReadyReport
 from odradek.config.broker.settings_file import load_broker_settings
+from odradek.storage.files.descriptors import DESCRIPTORS_MAX_DEFAULT, raise_descriptor_limit
 from odradek.storage.files.filesystem import FileSystem
 from odradek.testing.faults import Faults
 from odradek.testing.moved_time import MovedClock, TimeShift, moved_loop
@@ -113,6 +114,7 @@ class NodeThread:
             self._filesystem,
             MovedClock(self._shift),
             random.Random(),
+            descriptors_max=min(raise_descriptor_limit(), DESCRIPTORS_MAX_DEFAULT),
             before_dispatch=lambda dispatcher: self._faults.before(dispatcher, CLIENT_LISTENER),
         )
         await node.run(self._stop, self._on_ready)

@@ -21,6 +21,7 @@ import uvicorn
 from starlette.types import ASGIApp
 
 from odradek.base.errors import StartRefused
+from odradek.net.port_overlap import reject_overlap
 from odradek.web.fast_path import AtOnce, with_answers_at_once
 from odradek.web.joined_writes import with_joined_writes
 
@@ -146,6 +147,7 @@ def bound_sockets(address: ServerAddress) -> list[socket.socket]:
             one.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
             if family == socket.AF_INET6:
                 one.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 1)
+            reject_overlap(str(where[0]), port)
             one.bind((where[0], port, *where[2:]))
             one.listen(CONNECTIONS_WAITING_MAX)
         except OSError as error:

@@ -17,6 +17,7 @@ from odradek.base.errors import StartRefused
 from odradek.base.prometheus import CONTENT_TYPE
 from odradek.broker.background import Tasks
 from odradek.broker.metrics.address import MetricsAddress
+from odradek.net.port_overlap import reject_overlap
 
 log = logging.getLogger("odradek.broker.metrics_endpoint")
 
@@ -45,6 +46,7 @@ class MetricsEndpoint:
         self._host = address.host
         try:
             family, _, _, _, where = socket.getaddrinfo(address.host, address.port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)[0]
+            reject_overlap(str(where[0]), address.port)
             self._socket = socket.create_server(where[:2], family=family)
         except OSError as error:
             reason = (error.strerror or str(error)).lower()

@@ -22,7 +22,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 def run(options: argparse.Namespace) -> int:
     if missing := [name for name in LIBRARIES if find_spec(name) is None]:
-        raise CommandFailed(f"the demo needs libraries that are not installed: {', '.join(missing)}", help_line=install_command("all"))
+        hint = install_command("connect", "console", "sql")
+        raise CommandFailed(f"the demo needs libraries that are not installed: {', '.join(missing)}", help_line=hint)
     from odradek.cli.demo.session import run_demo
 
     return run_demo(rate=options.rate, free_ports=options.free_ports)

@@ -18,6 +18,7 @@ from odradek.base.own_program import own_program
 from odradek.cli.node.client_listener import HOST_DEFAULT, PORT_DEFAULT
 from odradek.cli.node.companion_choice import CONSOLE, KINDS, ServerKind
 from odradek.cli.problems import CommandFailed
+from odradek.net.port_overlap import reject_overlap
 
 STOP_S: Final = 30.0
 LOG_LINES_SHOWN: Final = 10
@@ -47,6 +48,7 @@ def choose_addresses(*, free_ports: bool) -> Addresses:
         def choose(default: int) -> int:
             for port in [*([] if free_ports else [default]), *random.sample(SPARE_PORTS, PORT_ATTEMPTS)]:
                 with suppress(OSError):
+                    reject_overlap(HOST_DEFAULT, port)
                     held.enter_context(socket.create_server((HOST_DEFAULT, port)))
                     return port
             raise CommandFailed(f"no free port was found on {HOST_DEFAULT}", help_line="check that programs may listen on loopback")

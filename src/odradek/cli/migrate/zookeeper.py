@@ -14,6 +14,7 @@ from typing import Final
 
 from odradek.base.clock import SystemClock
 from odradek.base.errors import SettingError
+from odradek.base.install_hint import install_command
 from odradek.cli.common.assignments import parse_assignments
 from odradek.cli.common.password_input import add_password_arguments, given_password
 from odradek.cli.migrate.broker_file import read_broker_file
@@ -119,7 +120,7 @@ def _read(options: argparse.Namespace, files: Sequence[Mapping[str, str]]) -> Tr
     try:
         from odradek.migration.zookeeper_reader import Ensemble, read_tree
     except ImportError as error:
-        raise CommandFailed("the kazoo library is not installed", help_line="install the `zookeeper` extra; see docs/install.md") from error
+        raise CommandFailed("the kazoo library is not installed", help_line=install_command("zookeeper")) from error
     connect = options.zookeeper or next((resolved(file)["zookeeper.connect"] for file in files if "zookeeper.connect" in file), None)
     if connect is None:
         raise _wrong("--zookeeper is required, because no --config has zookeeper.connect")

@@ -4,7 +4,7 @@ The processes are forked from a supervisor that has imported the broker and has 
 shares the memory of the imported modules. Each node has its own process group, so Ctrl-C reaches only the supervisor, which stops the nodes
 gracefully. The nodes hold the read end of a pipe (`lifeline`) whose write end only the supervisor has, so they stop if it is killed.
 
-`node_supervision` decides what happens when a node exits.
+`node_process` is the node's side, and `broker.supervision` decides what happens when a node exits.
 """
 
 from __future__ import annotations
@@ -16,36 +16,20 @@ import os
 import select
 import signal
 import sys
-import threading
 import time
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from typing import Final, NoReturn, Protocol, assert_never, final
 
-from odradek.base.errors import OdradekError
-from odradek.broker.main import SIGNAL_EXIT_CODE_BASE, STOP_SIGNALS, serve
-from odradek.broker.metrics.address import MetricsAddress
-from odradek.broker.ready_report import ReadyReport
+from odradek.broker.main import SIGNAL_EXIT_CODE_BASE, STOP_SIGNALS
 from odradek.broker.supervision import Effect, NodeSupervision, SayEnded, SayServing, SayServingAgain, StartNode, StopNodes
+from odradek.cli.node.node_process import NodePlan, execute_planned_node, run_planned_node
 from odradek.cli.node.run import end_line
-from odradek.cli.problems import CommandFailed, ExitCode, described
-from odradek.config.settings import Settings
+from odradek.cli.problems import ExitCode
 
 log = logging.getLogger("odradek.cli")
 
 _REPORT_BYTES_MAX: Final = 1 << 16
-
-
-@final
-@dataclass(frozen=True, slots=True)
-class NodePlan:
-    """A node's settings, its metrics address, and a function that its process calls before every start."""
-
-    settings: Settings
-    metrics: MetricsAddress | None
-    prepare: Callable[[], None]
-    # Runs in the node's process once it serves. Threads belong there, because the supervisor forks.
-    on_ready: Callable[[ReadyReport], None] | None = None
 
 
 @final
@@ -198,7 +182,6 @@ class ClusterRun:
 
     def _become_node(self, node_id: int, report: int) -> NoReturn:
         """Run a node in the forked child. This must never return."""
-        code = int(ExitCode.REFUSED)
         try:
             os.setpgid(0, 0)
             signal.set_wakeup_fd(-1)
@@ -209,33 +192,12 @@ class ClusterRun:
             for descriptor in (self._own_end, self._woken, self._waker, *(other.report for other in self._processes.values())):
                 if descriptor >= 0:
                     os.close(descriptor)
-            plan = self._plans[node_id]
-            plan.prepare()
-            threading.Thread(target=_end_with, args=(self._lifeline,), name="odradek-lifeline", daemon=True).start()
-            code = serve(plan.settings, ready=lambda ready: _report(report, ready, plan), metrics=plan.metrics)
-        except CommandFailed as failure:
-            print(f"node {node_id}  {described(failure.what, failure.why, failure.help_line)}", file=sys.stderr)
-        except (OdradekError, OSError) as error:
-            print(f"node {node_id}  {described(str(error))}", file=sys.stderr)
+            run = run_planned_node if sys.platform == "linux" else execute_planned_node
+            run(node_id, self._plans[node_id], self._lifeline, report)
         except BaseException:
             log.critical("node failed", exc_info=True)
         finally:
-            logging.shutdown()
-            sys.stderr.flush()
-            os._exit(code)
-
-
-def _report(descriptor: int, ready: ReadyReport, plan: NodePlan) -> None:
-    with os.fdopen(descriptor, "w") as report:
-        json.dump({"client_addresses": ready.client_addresses, "metrics_address": ready.metrics_address}, report)
-    if plan.on_ready is not None:
-        plan.on_ready(ready)
-
-
-def _end_with(lifeline: int) -> None:
-    """Stop this process gracefully when the supervisor has exited."""
-    os.read(lifeline, 1)
-    os.kill(os.getpid(), signal.SIGTERM)
+            os._exit(ExitCode.REFUSED)
 
 
 def _ended_sentence(end: SayEnded) -> str:

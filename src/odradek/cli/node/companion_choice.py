@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import logging
 from importlib import import_module
 from pathlib import Path
 from typing import Final, final
@@ -12,10 +13,15 @@ from odradek.cli.connect import PORT_DEFAULT as CONNECT_PORT_DEFAULT
 from odradek.cli.connect import run as connect_run
 from odradek.cli.node.client_listener import HOST_DEFAULT
 from odradek.cli.node.properties import port_number
-from odradek.cli.node.run import refuse_ports_in_use
+from odradek.cli.node.run import is_port_in_use, refuse_ports_in_use
 from odradek.cli.problems import CommandFailed, ExitCode
 from odradek.cli.registry import run as registry
 from odradek.config.broker.listeners import Endpoint
+
+log = logging.getLogger("odradek.cli")
+
+# A server whose default port is busy tries that port plus each of these. The results differ for all servers, and repeat on the next start.
+FALLBACK_PORT_STEPS: Final = range(100, 1_000, 100)
 
 
 @final
@@ -109,20 +115,26 @@ def chosen_ports(options: argparse.Namespace) -> dict[ServerKind, int]:
 
 
 def check_companions(options: argparse.Namespace) -> None:
-    """Validate the options before anything is written.
+    """Validate the options before anything is written, and replace default ports that are busy.
 
     Raises:
-        CommandFailed: a library is missing, or a port is in use.
+        CommandFailed: a library is missing, or a port that the options name is in use.
     """
     ports = chosen_ports(options)
     if options.users is not None and not ports.keys() - {CONSOLE}:
         raise CommandFailed("--users applies only to --registry, --connect and --sql", code=ExitCode.WRONG_USAGE)
+    host = (options.host or HOST_DEFAULT).strip("[]")
     for kind, port in ports.items():
         if kind is CONNECT:
             registry.require_libraries("--connect", connect_run.EXTRA)
         else:
             import_module(kind.options_module).require_libraries(f"--{kind.name}")
         try:
-            refuse_ports_in_use([Endpoint(kind.listener, (options.host or HOST_DEFAULT).strip("[]"), port)])
+            refuse_ports_in_use([Endpoint(kind.listener, host, port)])
         except CommandFailed as failure:
-            raise CommandFailed(failure.what, help_line=f"stop it, or choose another port with --{kind.name}-port") from failure
+            if getattr(options, f"{kind.name}_port") is not None:
+                raise CommandFailed(failure.what, help_line=f"stop it, or choose another port with --{kind.name}-port") from failure
+            candidates = (port + step for step in FALLBACK_PORT_STEPS if port + step not in (options.port, *ports.values()))
+            fallback = next((one for one in candidates if not is_port_in_use(host, one)), 0)
+            setattr(options, f"{kind.name}_port", fallback)
+            log.warning(f"the {kind.title} uses another port; give its clients the address printed below", extra={"reason": failure.what})

@@ -28,6 +28,7 @@ from odradek.cli.problems import CommandFailed, ExitCode
 from odradek.config.broker.listeners import WILDCARD_HOSTS, Endpoint, listeners
 from odradek.config.broker.settings_file import start_notice
 from odradek.config.settings import Settings
+from odradek.net.port_overlap import reject_overlap
 
 log = logging.getLogger("odradek.cli")
 
@@ -47,6 +48,11 @@ def add_log_arguments(parser: argparse.ArgumentParser, *, level_default: str) ->
         help=f"{', '.join(LEVEL_BY_NAME)}; for one logger: odradek.net=DEBUG; default: {level_default}",
     )
     parser.set_defaults(log_level_default=level_default)
+
+
+def log_options(options: argparse.Namespace) -> argparse.Namespace:
+    """The options that `start_logging` reads. Unlike the others, they can be passed to another process."""
+    return argparse.Namespace(log_format=options.log_format, log_level=options.log_level, log_level_default=options.log_level_default)
 
 
 def start_logging(options: argparse.Namespace) -> None:
@@ -148,7 +154,7 @@ def refuse_ports_in_use(endpoints: Iterable[Endpoint]) -> None:
         CommandFailed: a port is in use.
     """
     for endpoint in endpoints:
-        if endpoint.port == 0 or not any(_is_in_use(host, endpoint.port) for host in hosts_to_bind(endpoint.host)):
+        if not is_port_in_use(endpoint.host, endpoint.port):
             continue
         from odradek.cli.node.port_owner import owner_of
 
@@ -196,9 +202,15 @@ def end_line() -> None:
         os.write(sys.stderr.fileno(), b"\n")
 
 
+def is_port_in_use(host: str, port: int) -> bool:
+    """Whether another socket has the port on an address that a listener on `host` would bind."""
+    return port != 0 and any(_is_in_use(address, port) for address in hosts_to_bind(host))
+
+
 def _is_in_use(host: str, port: int) -> bool:
     family = socket.AF_INET6 if ":" in host else socket.AF_INET
     try:
+        reject_overlap(host, port)
         with socket.socket(family, socket.SOCK_STREAM) as probe:
             # As the node does: connections of an earlier node in TIME_WAIT do not count as "in use".
             probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)

@@ -17,12 +17,13 @@ from odradek.base.structured_log import LogFormat
 from odradek.broker.metrics.address import MetricsAddress
 from odradek.broker.ready_report import ReadyReport
 from odradek.cli.node.cluster_folder import described_cluster, format_nodes, has_fixed_voters, refuse_other_data
-from odradek.cli.node.cluster_run import ClusterRun, NodePlan, ServingNode
+from odradek.cli.node.cluster_run import ClusterRun, ServingNode
 from odradek.cli.node.growth_marker import growth_marker
 from odradek.cli.node.local_cluster import cluster_properties
 from odradek.cli.node.log_lines import name_node_in_log
+from odradek.cli.node.node_process import NodePlan
 from odradek.cli.node.properties import SINGLE_NODE_PROPERTIES, data_directory_default
-from odradek.cli.node.run import print_line, refuse_ports_in_use, start_logging, take_metrics_setting
+from odradek.cli.node.run import log_options, print_line, refuse_ports_in_use, start_logging, take_metrics_setting
 from odradek.cli.node.secured_node import how_clients_connect, is_secured, secured
 from odradek.cli.node.security_folder import SecurityFolder
 from odradek.cli.node.up_companions import Companions, bootstrap_of, companions_of
@@ -67,7 +68,9 @@ def run_cluster(options: argparse.Namespace, file: PropertiesFile, assignments: 
     has_grown = before is not None and before.nodes_count < FULL_REPLICATION_FACTOR <= options.nodes
     _format(folder, settings_by_node)
     plans = {
-        node_id: NodePlan(settings, _metrics_of(metrics, node_id), partial(_prepare, options, folder, settings_by_node, node_id))
+        node_id: NodePlan(
+            settings, _metrics_of(metrics, node_id), partial(_prepare, log_options(options), folder, settings_by_node, node_id)
+        )
         for node_id, settings in settings_by_node.items()
     }
     companions = companions_of(options, settings_by_node[1], logins, folder)

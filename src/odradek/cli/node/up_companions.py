@@ -21,10 +21,11 @@ from odradek.base.own_program import own_program
 from odradek.broker.authentication.own_clients import own_client_settings
 from odradek.broker.metrics.address import MetricsAddress
 from odradek.broker.ready_report import ReadyReport
-from odradek.cli.node.cluster_run import ClusterRun, NodePlan, ServingNode
+from odradek.cli.node.cluster_run import ClusterRun, ServingNode
 from odradek.cli.node.companion_choice import REGISTRY
 from odradek.cli.node.companion_plan import ServerPlan, plan_servers
-from odradek.cli.node.run import print_line, ready_line, start_logging
+from odradek.cli.node.node_process import NodePlan
+from odradek.cli.node.run import log_options, print_line, ready_line, start_logging
 from odradek.cli.node.secured_node import how_clients_connect
 from odradek.cli.node.security_folder import SecurityFolder
 from odradek.config.broker.listeners import broker_listeners
@@ -150,11 +151,14 @@ def run_with_companions(
             last += f"\n{how_clients_connect(logins, node.client_addresses[0])}"
         companions.start(bootstrap_of(settings, node.client_addresses), (first, last))
 
-    def grow_quorum(report: ReadyReport) -> None:
-        from odradek.cli.node.quorum_growth import grow_quorum_beside
-
-        grow_quorum_beside(settings, bootstrap_of(settings, report.client_addresses))
-
     # The thread that grows the quorum runs in the node's process, because this process forks again when the node restarts.
-    plan = NodePlan(settings, metrics, partial(start_logging, options), grow_quorum if grows_quorum else None)
+    plan = NodePlan(
+        settings, metrics, partial(start_logging, log_options(options)), partial(_grow_quorum, settings) if grows_quorum else None
+    )
     return ClusterRun({node_id: plan}, on_serving, companions).run()
+
+
+def _grow_quorum(settings: Settings, report: ReadyReport) -> None:
+    from odradek.cli.node.quorum_growth import grow_quorum_beside
+
+    grow_quorum_beside(settings, bootstrap_of(settings, report.client_addresses))

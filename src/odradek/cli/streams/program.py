@@ -11,6 +11,7 @@ from pathlib import Path
 from types import ModuleType
 from typing import TYPE_CHECKING
 
+from odradek.base.install_hint import install_command
 from odradek.cli.common.assignments import parse_assignments
 from odradek.cli.common.chosen_cluster import BOOTSTRAP_SERVERS, settings_for
 from odradek.cli.problems import CommandFailed, ExitCode
@@ -53,7 +54,7 @@ def _imported(text: str) -> Streams:
     try:
         from odradek.streams.application import RunIntercepted, Streams, intercepting_run
     except ModuleNotFoundError as error:
-        raise CommandFailed(f"streams need the package {error.name}", help_line="install the streams extra; see docs/install.md") from error
+        raise CommandFailed(f"streams need the package {error.name}", help_line=install_command("streams")) from error
     if not is_program(text):
         raise CommandFailed(f"{text!r} is not a program", help_line="write FILE.py, FILE.py:NAME or MODULE:NAME", code=ExitCode.WRONG_USAGE)
     source, _, name = text.partition(":")

@@ -12,6 +12,7 @@ from collections.abc import AsyncGenerator, Callable
 from typing import TYPE_CHECKING
 
 from odradek.base.errors import Misuse
+from odradek.base.install_hint import install_command
 from odradek.client.consumer.core.fetched_part import ConsumerRecord, FetchedPart
 from odradek.client.consumer.errors import ConsumerClosed
 from odradek.client.consumer.record_delivery import RecordDelivery
@@ -154,7 +155,7 @@ class RecordStream(ABC):
         try:
             from odradek.client.consumer.arrow_batches import joined
         except ImportError as error:
-            raise Misuse("get_table needs pyarrow: install the extra `tables` (see docs/install.md)") from error
+            raise Misuse(f"get_table needs pyarrow: {install_command('tables')}") from error
 
         deadline_s = self._begin_poll(timeout_s)
         tables: list[pa.Table] = []

@@ -61,7 +61,7 @@ class ConnectorSettings:
         default=None, one_of=ISOLATIONS, importance=LOW, group=COMMON,
     )  # fmt: skip
     tasks_memory_max_bytes: int = setting(
-        "The memory limit of a task that runs in a separate process.", default=1 << 30, minimum=64 << 20, type_=SettingType.LONG,
+        "The memory limit of a task in a separate process, on Linux.", default=1 << 30, minimum=64 << 20, type_=SettingType.LONG,
         importance=LOW, group=COMMON,
     )  # fmt: skip
     key_converter: str | None = setting(

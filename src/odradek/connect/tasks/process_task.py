@@ -9,6 +9,7 @@ import asyncio
 import logging
 import os
 import random
+import sys
 import threading
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
@@ -56,6 +57,8 @@ async def _run(plan: TaskPlan, host: _WorkerHost) -> None:
     host.listen(signals)
     plan = plan.resolved()
     bytes_max = settings_from(ConnectorSettings, plan.config).tasks_memory_max_bytes
+    if sys.platform != "linux" and "tasks.memory.max.bytes" in plan.config:
+        raise ConnectError("tasks.memory.max.bytes can be enforced only on Linux; remove it from the connector's configuration")
     _limit_memory(bytes_max)
     try:
         await run_task(plan, host, signals, random.Random())
@@ -64,10 +67,11 @@ async def _run(plan: TaskPlan, host: _WorkerHost) -> None:
 
 
 def _limit_memory(bytes_max: int) -> None:
-    try:
-        import resource
-    except ImportError:  # not on Windows
+    # macOS rejects a limit of this size, and Windows has none.
+    if sys.platform != "linux":
         return
+    import resource
+
     _, hard = resource.getrlimit(resource.RLIMIT_DATA)
     limit = bytes_max if hard == resource.RLIM_INFINITY else min(bytes_max, hard)
     resource.setrlimit(resource.RLIMIT_DATA, (limit, hard))

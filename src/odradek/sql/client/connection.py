@@ -6,6 +6,7 @@ from collections.abc import Callable, Mapping
 from typing import Protocol, Self, final
 
 from odradek.base.errors import Misuse
+from odradek.base.install_hint import import_hint
 from odradek.config.value_text import given_text
 from odradek.sql.client.result import Result
 from odradek.sql.errors import SqlError
@@ -48,7 +49,8 @@ def connect(
             raise Misuse("bootstrap and run_all_queries apply only without a server")
         properties = {name: given_text(name, value) for name, value in (settings or {}).items()}
         return Connection(Remote(server, properties, user=user, token=token, tls_ca=tls_ca))
-    from odradek.sql.client.embedded import Embedded
+    with import_hint("the SQL engine", "sql"):
+        from odradek.sql.client.embedded import Embedded
 
     if (user, token, tls_ca) != (None, None, None):
         raise Misuse("user, token and tls_ca apply only to a server; put Kafka's security settings in `settings`")

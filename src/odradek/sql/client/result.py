@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Sequence
 from typing import TYPE_CHECKING, Any, Self, final
 
+from odradek.base.install_hint import import_hint
 from odradek.sql.json_values import row_to_python
 from odradek.sql.results import Answer, Tombstone
 from odradek.sql.types.schema import Column
@@ -76,7 +77,8 @@ class Result:
 
     def to_arrow(self) -> pa.Table:
         """Return all rows except tombstones. This needs pyarrow."""
-        import pyarrow as pa
+        with import_hint("to_arrow", "tables"):
+            import pyarrow as pa
 
         schema = pa.schema([(column.name, _arrow_type(column.type)) for column in self.columns])
         tables = [schema.empty_table()]

@@ -22,6 +22,7 @@ from typing import Final, Protocol, TypeVar, final
 
 from odradek.storage.files import bulk_sync
 from odradek.storage.files.descriptors import DescriptorReserve
+from odradek.storage.files.exclusive_lock import lock_exclusively
 
 Outcome = TypeVar("Outcome")
 
@@ -281,7 +282,7 @@ class RealFile:
 
 
 class RealLock:
-    """`flock` on a file, as Kafka's `.lock` (Java's `FileChannel.tryLock` is POSIX, see `RealFileSystem.lock`)."""
+    """Holds the lock of `exclusive_lock` until it is released."""
 
     __slots__ = ("_descriptor",)
 
@@ -426,12 +427,9 @@ class RealFileSystem:
         self.fsync(path or ".")
 
     def lock(self, path: str) -> FileLock | None:
-        # Take both kinds of lock. flock excludes another Odradek node, even in this process. The POSIX lock, which Java uses, keeps Odradek
-        # and Apache Kafka out of each other's directories.
         descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o644)
         try:
-            fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
-            fcntl.lockf(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            lock_exclusively(descriptor)
         except OSError as error:
             os.close(descriptor)
             if error.errno in (errno.EAGAIN, errno.EACCES, errno.EWOULDBLOCK):

@@ -14,6 +14,7 @@ from contextlib import closing, suppress
 from typing import final
 
 from odradek.base.errors import SettingError
+from odradek.base.install_hint import install_command
 from odradek.client import TopicPartition
 from odradek.streams.backends.database import CorruptDatabase, Database, OpenDatabase
 from odradek.streams.errors import StoreError
@@ -37,7 +38,7 @@ def database_kind(settings: StreamsSettings) -> OpenDatabase:
     try:
         from odradek.streams.backends.rocksdb import RocksDatabase
     except ImportError as error:
-        raise SettingError("state.backend=rocksdb needs rocksdict: install the extra `rocksdb` (see docs/install.md)") from error
+        raise SettingError(f"state.backend=rocksdb needs rocksdict: {install_command('rocksdb')}") from error
     return RocksDatabase
 
 

@@ -8,6 +8,7 @@ from decimal import Decimal
 from functools import cache
 from typing import TYPE_CHECKING, Any, Final, final
 
+from odradek.base.install_hint import install_command
 from odradek.connect.connectors.debezium_types import VARIABLE_SCALE_DECIMAL
 from odradek.connect.connectors.jdbc.address import parse_address, shown_address
 from odradek.connect.connectors.jdbc.connecting import Connections
@@ -56,7 +57,7 @@ class Database:
         try:
             self.connections = Connections(address if tls_over is None else address._replace(tls=tls_over(address.tls)))
         except ModuleNotFoundError as error:
-            raise ConnectError(f"the driver {address.driver} is missing: {error}; install Odradek's `connect` extra") from error
+            raise ConnectError(f"the driver {address.driver} is missing: {error}; {install_command('connect')}") from error
         self.engine: Engine = self.connections.engine
         self.kind = self.engine.dialect.name
         self.is_mysql = self.kind in ("mysql", "mariadb")
