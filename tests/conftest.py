@@ -3,10 +3,9 @@
 A compiled module wins over its source. Tests of a source that was changed after it was compiled would check something else than what one
 reads, so such a run is refused.
 
-A test that waits for other processes, or for a node in real time, is repeated once when it fails (`repeating`). What passed only then is
-listed at the end of the run with its first failure: it is a fault until its cause is known.
+A failed test is never run again (`support/setup_retries.py`).
 
-Of the long searches a whole run has a sample (`sampling`).
+`sampling.py` selects the tests of a run.
 
 `make test` gives whole files to its workers in the order of collection. Tests of the whole system come first, because one of their files
 takes minutes; the thousands of short tests behind them keep every worker busy until the end.
@@ -16,7 +15,8 @@ from __future__ import annotations
 
 import logging
 import os
-from collections.abc import Iterator, Sequence
+from collections import Counter
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
@@ -25,7 +25,8 @@ from hypothesis import HealthCheck, settings
 
 from odradek.base.interpreted import stale_modules
 from odradek.base.structured_log import ROOT_LOGGER_NAME
-from tests import repeating, sampling
+from tests import sampling
+from tests.support.setup_retries import SetupRetry
 
 # Each run draws others, so that many runs have seen what one with many more would.
 EXAMPLES_MAX: Final = 100 if os.environ.get(sampling.SEED_VARIABLE) == sampling.ALL else 40
@@ -41,13 +42,11 @@ TESTS: Final = Path(__file__).parent
 LONG_FILES: Final = f"{TESTS}/system/"
 # Each of these files starts Apache Kafka several times.
 BESIDE_KAFKA: Final = f"{LONG_FILES}interop/"
-# Of the first failure of a repeated test, the end: that is where the assertion and the node's log are.
-FIRST_FAILURE_LINES_MAX: Final = 60
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    config.addinivalue_line("markers", f"{repeating.MARK}: waits for other processes; repeated once when it fails")
-    sampling.choose_seed(config)
+    config.addinivalue_line("markers", "processes: unused")
+    sampling.configure(config)
 
 
 @pytest.hookimpl(trylast=True)
@@ -56,29 +55,17 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
         if str(item.path).startswith(BESIDE_KAFKA):
             item.add_marker(pytest.mark.sampled_files(one_in=3))
     sampling.sample(config, items)
-    repeating.mark_those_that_wait(items, TESTS)
     items.sort(key=lambda item: not str(item.path).startswith(LONG_FILES))
 
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, config: pytest.Config) -> None:
-    """List what passed only when it was repeated, and show the end of each first failure, which says more than the second."""
-    failed = {report.nodeid for report in terminalreporter.getreports("failed")}
-    first_failures = terminalreporter.getreports("rerun")
-    _show(terminalreporter, "failed twice: the first time", [report for report in first_failures if report.nodeid in failed])
-    title = "passed only when repeated: a fault each, until its cause is known"
-    _show(terminalreporter, title, [report for report in first_failures if report.nodeid not in failed])
-    if sampling.is_sampled(config) and any(Path(word).is_dir() for word in config.args):
-        terminalreporter.write_line(sampling.summary())
-
-
-def _show(terminalreporter: pytest.TerminalReporter, title: str, first_failures: Sequence[pytest.TestReport]) -> None:
-    if not first_failures:
-        return
-    terminalreporter.section(f"{len(first_failures)} {title}")
-    for report in first_failures:
-        terminalreporter.write_line(f"--- {report.nodeid}")
-        for line in report.longreprtext.splitlines()[-FIRST_FAILURE_LINES_MAX:]:
-            terminalreporter.write_line(f"    {line}")
+    skipped = Counter(report.longrepr[2].removeprefix("Skipped: ") for report in terminalreporter.getreports("skipped"))
+    for reason, count in skipped.most_common():
+        terminalreporter.write_line(f"skipped {count}: {reason}")
+    retries = [one for one in terminalreporter.stats.get("warnings", []) if SetupRetry.__name__ in one.message]
+    terminalreporter.write_line(f"server starts retried after a timeout or a port clash: {len(retries)}")
+    if sampling.is_sampled(config):
+        terminalreporter.write_line(sampling.summary(config))
 
 
 def pytest_sessionstart(session: pytest.Session) -> None:

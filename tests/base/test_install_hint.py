@@ -2,9 +2,12 @@
 
 import re
 import shlex
+import subprocess
 import sys
 import tomllib
 from pathlib import Path
+
+import pytest
 
 from odradek.base.install_hint import command_for, install_command
 
@@ -28,6 +31,22 @@ def test_command_points_to_the_checkout_when_odradek_is_not_installed():
 
 
 def test_extra_all_has_every_extra_that_installs_without_system_libraries():
-    (requirement,) = EXTRAS["all"]
+    included = ",".join(re.search(r"\[(.*)\]", requirement)[1] for requirement in EXTRAS["all"])
 
-    assert set(re.findall(r"\w+", requirement)) == {"odradek", *EXTRAS} - {"all", "build", "dev", "kerberos"}
+    assert set(included.split(",")) == set(EXTRAS) - {"all", "build", "dev", "kerberos"}
+
+
+def test_command_replaces_included_extras_with_their_libraries():
+    libraries = shlex.split(install_command("sql"))[4:]
+
+    assert {"hypercorn", "msgspec", "fastavro", "starlette"} <= {re.match(r"[\w-]+", library)[0] for library in libraries}
+    assert [library for library in libraries if "odradek" in library] == []
+
+
+@pytest.mark.parametrize(("statement", "extra"), [("import odradek.streams", "streams"), ("from odradek.sql import connect", "sql")])
+def test_import_without_its_extra_prints_the_command(statement, extra):
+    program = f"import sys; sys.modules['msgspec'] = None; {statement}"
+
+    error = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True).stderr.splitlines()[-1]
+
+    assert error == f"ModuleNotFoundError: odradek.{extra} needs msgspec: {install_command(extra)}"

@@ -90,7 +90,7 @@ def scenario(seed: int, kills: int, directory: Path) -> None:
         broker.kill()
 
 
-@pytest.mark.processes
+@pytest.mark.always
 @pytest.mark.timeout(400)
 @pytest.mark.skipif(missing_reason() is not None, reason=str(missing_reason()))
 def test_every_record_arrives_once_whatever_is_killed(tmp_path: Path) -> None:

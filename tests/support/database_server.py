@@ -18,6 +18,8 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final, Self
 
+from tests.support.setup_retries import should_retry_start
+
 USER: Final = "tester"
 START_ATTEMPTS_MAX: Final = 3
 _POSTGRESQL: Final = Path("/usr/lib/postgresql")
@@ -54,6 +56,8 @@ class DatabaseServer:
             for _ in range(START_ATTEMPTS_MAX):
                 if self._come_up():
                     return self
+                if not should_retry_start(self._kind, self._log()):
+                    break
             raise RuntimeError(f"{self._kind} did not start: {self._log()}")
         except BaseException:
             self.__exit__()

@@ -9,6 +9,8 @@ import tempfile
 from pathlib import Path
 from typing import Final, Self
 
+from tests.support.setup_retries import should_retry_start
+
 START_ATTEMPTS_MAX: Final = 3
 
 
@@ -35,8 +37,10 @@ class RedisServer:
             # Another process may take the port before the server does.
             if self.start():
                 return self
+            if not should_retry_start("Redis", self._log):
+                break
         shutil.rmtree(self._directory, ignore_errors=True)
-        raise RuntimeError("Redis did not start")
+        raise RuntimeError(f"Redis did not start: {self._log}")
 
     def __exit__(self, *reason: object) -> None:
         self.kill()
@@ -55,7 +59,12 @@ class RedisServer:
         self._process = process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, text=True)
         assert process.stdout is not None, "it was asked for"
         # What it says later fits into the pipe.
-        return any("Ready to accept connections" in line for line in process.stdout)
+        self._log = ""
+        for line in process.stdout:
+            self._log += line
+            if "Ready to accept connections" in line:
+                return True
+        return False
 
     def kill(self) -> None:
         """End it without a chance to say goodbye."""

@@ -18,12 +18,15 @@ import socket
 import subprocess
 import tempfile
 import threading
+import time
 import uuid
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
 from typing import Final
+
+from tests.support.setup_retries import should_retry_start
 
 KAFKA_VERSION: Final = "4.3.1"
 JAVA_VERSION_MIN: Final = 17
@@ -173,9 +176,12 @@ class ReferenceNode:
             self._write_properties()
             if not (self.data_directory / "meta.properties").exists():
                 self._format()
+            started_s = time.monotonic()
             if self._come_up():
                 return
-            if attempt == START_ATTEMPTS_MAX:
+            log = (self._directory / "server.log").read_text(errors="replace")
+            has_timed_out = time.monotonic() - started_s >= START_SECONDS_MAX
+            if attempt == START_ATTEMPTS_MAX or not should_retry_start("Apache Kafka", log, has_timed_out=has_timed_out):
                 raise ReferenceFailure(f"Apache Kafka did not start: {self.log_tail()}")
 
     def prepare(self) -> tuple[list[str], int]:

@@ -176,3 +176,18 @@ def test_cancel_keeps_a_new_replica_that_is_in_sync_in_place_of_an_original_one(
 
         assert error in str(failed[admin.partition]) if error else not failed
         assert bool(admin.cancelled) == (not error and not is_dry_run)
+
+
+def test_replication_factor_waits_for_a_new_broker_that_the_bootstrap_broker_still_sees_as_fenced(operator, create, run, monkeypatch):
+    create("orders", [1])
+    layout = operator(replica_layout)
+    stale = iter([replace(layout, brokers=replace(layout.brokers, fenced=frozenset({3})))])
+
+    async def lagging(admin):
+        return next(stale, None) or await replica_layout(admin)
+
+    monkeypatch.setattr(f"{operations.layout_after_joins.__module__}.replica_layout", lagging)
+
+    run("topic", "alter", "orders", "--replication-factor", "3", "--wait", "--yes")
+
+    assert operator.replicas("orders") == [{1, 2, 3}]

@@ -133,22 +133,12 @@ def java() -> Callable[[], ToolServer]:
 
 
 @pytest.fixture
-def start_node(request: pytest.FixtureRequest, nodes: Nodes, target: str) -> Callable[[str], Node]:
+def start_node(nodes: Nodes, target: str) -> Callable[[str], Node]:
     """A node of the target, in the flavour that is asked for."""
     reason = reference_kafka.missing_reason() if target == APACHE_KAFKA else None
     if reason:
         _absent(reason)
-    # A scenario that is repeated would find the topics and groups of its first run in the node that all share.
-    is_repeated = getattr(request.node, "execution_count", 1) > 1
-    renewed: set[str] = set()
-
-    def start(flavour: str) -> Node:
-        if is_repeated and flavour not in renewed:
-            nodes.forget(target, flavour)
-            renewed.add(flavour)
-        return nodes.running(target, flavour)
-
-    return start
+    return lambda flavour: nodes.running(target, flavour)
 
 
 @pytest.fixture

@@ -120,7 +120,6 @@ class Nodes:
     def __init__(self, directory: Path) -> None:
         self._directory = directory
         self._nodes: dict[tuple[str, str], Node] = {}
-        self._forgotten_count = 0
 
     def running(self, target: str, flavour: str = PLAIN) -> Node:
         """Raises OdradekFailure or ReferenceFailure when the node does not start."""
@@ -128,19 +127,12 @@ class Nodes:
         if node is None:
             own = _SETTINGS_OF_APACHE_KAFKA if target == APACHE_KAFKA else _SETTINGS_OF_ODRADEK
             settings = {**_SETTINGS_BY_FLAVOUR[flavour], **own.get(flavour, {})}
-            node = make_node(target, self._directory / f"{target}-{flavour}-{self._forgotten_count}", settings)
+            node = make_node(target, self._directory / f"{target}-{flavour}", settings)
             node.start()
             self._nodes[target, flavour] = node
         elif not node.is_running:
             node.start()
         return node
-
-    def forget(self, target: str, flavour: str) -> None:
-        """The next one that is asked for starts with nothing: no topic, no group."""
-        node = self._nodes.pop((target, flavour), None)
-        if node is not None:
-            node.stop()
-            self._forgotten_count += 1
 
     def stop_all(self) -> None:
         for node in self._nodes.values():

@@ -156,6 +156,9 @@ class Scenario:
             others=others,
             rest_seconds=REST_SECONDS if seconds > WITHOUT_REST_SECONDS_MAX else 0,
         )
+        for account in load.accounts:
+            # librdkafka limits requests in flight per connection. A batch to a new leader can overtake one that waits at the old leader.
+            account.keeps_order = account.is_idempotent
         companion = Companion(self._bootstrap, self._partitions)
         load.start()
         companion.start()

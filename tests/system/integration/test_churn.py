@@ -15,7 +15,7 @@ SECONDS = 22
 SCENARIO_SECONDS_MAX = 240
 
 
-@pytest.mark.sampled(one_in=2)
+@pytest.mark.always
 @pytest.mark.timeout(SCENARIO_SECONDS_MAX)
 @pytest.mark.parametrize("protocol", [CLASSIC, CONSUMER])
 def test_nothing_is_lost_and_nobody_shares_a_partition_while_members_come_go_die_and_fall_silent(tmp_path: Path, protocol: str) -> None:

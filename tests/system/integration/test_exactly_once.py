@@ -24,7 +24,7 @@ def seed() -> int:
     return int(os.environ.get("EXACTLY_ONCE_SEED", random.randrange(1_000_000)))
 
 
-@pytest.mark.sampled(one_in=2)
+@pytest.mark.always
 @pytest.mark.timeout(SCENARIO_SECONDS_MAX)
 def test_every_record_is_copied_once_and_in_order_though_copiers_and_node_are_killed(tmp_path: Path, seed: int) -> None:
     """Consume, transform, produce and commit the offsets in the transaction; every operation is held to what transactions promise."""
@@ -37,7 +37,7 @@ def test_every_record_is_copied_once_and_in_order_though_copiers_and_node_are_ki
     assert outcome.aborted_records > 0, "there was nothing that readers of committed records must not see"
 
 
-@pytest.mark.sampled(one_in=2)
+@pytest.mark.always
 @pytest.mark.timeout(SCENARIO_SECONDS_MAX)
 def test_java_copies_every_record_once_and_in_order_though_copiers_and_node_are_killed(tmp_path: Path, seed: int) -> None:
     """Producers of transactions version 2 (KIP-890): their epoch grows with each transaction."""

@@ -96,7 +96,7 @@ class Group:
         return [f"{self.topic}: {fault}" for fault in verdict_on(self.notes, expected).faults]
 
 
-@pytest.mark.sampled(one_in=2)
+@pytest.mark.always
 @pytest.mark.timeout(SCENARIO_SECONDS_MAX)
 @pytest.mark.parametrize("ending", ["kill", "stop"])
 def test_groups_go_on_from_their_commits_with_the_same_members_when_the_node_comes_back(tmp_path: Path, ending: str) -> None:

@@ -27,7 +27,7 @@ ACKNOWLEDGED_MIN = 2000
 PARTITION = TopicPartition("t", 0)
 
 
-@pytest.mark.sampled(one_in=3)
+@pytest.mark.always
 @pytest.mark.timeout(SCENARIO_SECONDS_MAX)
 @pytest.mark.parametrize("directory_count", [1, 2])
 def test_nothing_acknowledged_is_lost_and_nothing_doubled_when_the_node_is_killed_under_load(tmp_path: Path, directory_count: int) -> None:
@@ -42,7 +42,7 @@ def test_nothing_acknowledged_is_lost_and_nothing_doubled_when_the_node_is_kille
     assert outcome.verdict.acknowledged > ACKNOWLEDGED_MIN
 
 
-@pytest.mark.sampled(one_in=3)
+@pytest.mark.always
 @pytest.mark.timeout(SCENARIO_SECONDS_MAX)
 def test_not_even_plain_producers_double_anything_when_the_node_is_only_stopped_under_load(tmp_path: Path) -> None:
     """A node that stops in good order has answered whatever it has taken, what waits for the disk too."""

@@ -188,7 +188,6 @@ async def test_memory_stays_bounded_with_state_much_larger_than_the_cache(deploy
     assert sum(path.stat().st_size for path in deployment.directory.rglob("state.sqlite")) > 90_000_000
 
 
-@pytest.mark.sampled(one_in=2)
 @in_loop
 async def test_counts_are_exact_while_instances_and_the_broker_come_and_go(deployment, node):
     settings = {"session.timeout.ms": 4_000, "num.standby.replicas": 1}

@@ -20,7 +20,7 @@ SEED_OF_A_PULL = 3
 PROJECT = Path(__file__).resolve().parents[4]
 
 
-@pytest.mark.sampled(one_in=2)
+@pytest.mark.always
 @pytest.mark.timeout(SCENARIO_SECONDS_MAX)
 def test_nothing_acknowledged_is_lost_when_nodes_of_a_cluster_are_killed_under_load(tmp_path: Path) -> None:
     seed = int(os.environ.get("TORTURE_SEED", random.randrange(1_000_000)))
@@ -32,7 +32,7 @@ def test_nothing_acknowledged_is_lost_when_nodes_of_a_cluster_are_killed_under_l
 
 
 @pytest.mark.skipif(missing_reason() is not None, reason=str(missing_reason()))
-@pytest.mark.sampled(one_in=2)
+@pytest.mark.always
 @pytest.mark.timeout(SCENARIO_SECONDS_MAX)
 def test_nothing_acknowledged_is_lost_when_the_cable_of_a_node_is_pulled() -> None:
     """The node goes on and hears nobody: it must not acknowledge, and the others elect leaders without it."""
