@@ -59,11 +59,13 @@ class Platform:
         assert done.returncode == 0, f"{command}: {done.stderr.decode()}"
         return done.stdout
 
-    @contextmanager
     def started(self, command):
         """Run a command in the background. It is stopped gracefully at the end."""
-        words = [sys.executable, "-m", "odradek", *command.split()]
-        with subprocess.Popen(words, stdout=subprocess.PIPE, text=True, **self._process_options) as process:
+        return self.started_python("-m", "odradek", *command.split())
+
+    @contextmanager
+    def started_python(self, *arguments):
+        with subprocess.Popen([sys.executable, *arguments], stdout=subprocess.PIPE, text=True, **self._process_options) as process:
             try:
                 yield process
             finally:
@@ -79,8 +81,14 @@ class Platform:
         ports = f"--port {self.port} --registry-port {self.registry_port} --connect-port {self.connect_port}"
         with self.started(f"up --nodes 3 --data data {ports} {settings}") as process:
             assert self.bootstrap in process.stdout.readline()
-            until(lambda: _is_serving(f"{self.registry}/subjects") and _is_serving(f"{self.connect}/connectors"), bool)
+            until(lambda: is_serving(f"{self.registry}/subjects") and is_serving(f"{self.connect}/connectors"), bool)
             yield
+
+    def archive(self, path):
+        path.parent.mkdir(exist_ok=True)
+        with tarfile.open(path, "w:xz") as archive:
+            for entry in sorted(self.folder.iterdir()):
+                archive.add(entry, entry.name)
 
     def values(self, topic):
         return self.run(f"consume {topic} -e -b {self.bootstrap}").splitlines()
@@ -119,7 +127,7 @@ class Platform:
         return sorted(row["value"]["id"] for row in catalog.load_table("kafka.orders").scan().to_arrow().to_pylist())
 
 
-def _is_serving(url):
+def is_serving(url):
     with suppress(httpx.TransportError):
         return httpx.get(url, timeout=30).is_success
     return False
@@ -157,10 +165,7 @@ def main(checkout, name):
         os.chdir(folder)
         with platform.up():
             _fill(platform)
-        archive_path.parent.mkdir(exist_ok=True)
-        with tarfile.open(archive_path, "w:xz") as archive:
-            for entry in sorted(folder.iterdir()):
-                archive.add(entry, entry.name)
+        platform.archive(archive_path)
 
 
 if __name__ == "__main__":

@@ -9,6 +9,7 @@ from tests.support.odradek_node import SOURCE
 from tests.system.interop.platform_release import PLATFORM_RELEASES, SCHEMA, TIERED_VALUES, Platform
 
 
+@pytest.mark.always
 @pytest.mark.timeout(300)
 @pytest.mark.parametrize("archive", sorted(PLATFORM_RELEASES.glob("*.tar.xz")), ids=lambda archive: archive.name.partition(".")[0])
 def test_services_resume_without_loss_or_duplicates_after_an_upgrade(archive, tmp_path, monkeypatch):

@@ -19,6 +19,8 @@ from tests.system.interop.keep_release import METRICS_SETTING, OFFERED, RELEASES
 from tests.system.interop.offered import offered_by
 from tests.system.interop.rich_scenario import LASTING_SETTINGS
 
+pytestmark = pytest.mark.always
+
 # The data are from another day: nothing may be too old by now.
 YEARS_MS = str(2**40)
 SETTINGS = LASTING_SETTINGS | {
