@@ -90,12 +90,15 @@ class Outcome:
     left: int = 0
     processes_killed: int = 0
     processes_stopped: int = 0
+    # The node has one thread, and the members have hundreds. If it waits for a CPU most of the time, heartbeats outlast the sessions:
+    # live members are evicted, and the verdict reports partitions without an owner.
+    node_cpu_wait_s: float = 0.0
     verdict: Verdict = field(default_factory=Verdict)
 
     def __str__(self) -> str:
         return (
             f"{self.joined} members joined, {self.left} left, {self.processes_killed} processes killed, "
-            f"{self.processes_stopped} made to stand still; {self.verdict}"
+            f"{self.processes_stopped} made to stand still; the node waited {self.node_cpu_wait_s:.0f} s for a CPU; {self.verdict}"
         )
 
 
@@ -212,6 +215,8 @@ class Churn:
         writer.settle()
         self._await_all_read(writer.written)
         ends_ms = now_ms()
+        if (statistics := Path(f"/proc/{self._node.process_id}/schedstat")).exists():
+            self._outcome.node_cpu_wait_s = int(statistics.read_text().split()[1]) / 1e9
         for crowd in self._crowds:
             crowd.begin_end()
         while self._crowds:
