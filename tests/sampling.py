@@ -5,7 +5,7 @@
 - `all`: every test.
 
 A sample has one in so many of a file's tests with the mark `sampled`. With `sampled_files` it has one in so many files, for tests that
-share an expensive start. The mark `always` overrides all of this, as does naming a file, a test or a keyword.
+share an expensive start; the fixed selection has none of those. The mark `always` overrides all of this, as does naming a file or a test.
 """
 
 from __future__ import annotations
@@ -62,7 +62,8 @@ def selected(items: Sequence[pytest.Item], seed: str | None) -> set[str]:
     """The ids of the fixed selection, and with a seed those of the wider one too."""
     always = {item.nodeid for item in items if item.get_closest_marker(ALWAYS_MARK)}
     others = [item for item in items if item.nodeid not in always]
-    fixed = always | _drawn([item for item in others if not item.nodeid.startswith(WIDER)], FIXED)
+    quick = [item for item in others if not item.nodeid.startswith(WIDER) and not item.get_closest_marker(FILES_MARK)]
+    fixed = always | _drawn(quick, FIXED)
     return fixed if seed is None else fixed | _drawn(others, seed)
 
 

@@ -39,7 +39,7 @@ def test_every_seed_includes_the_fixed_selection_and_the_wider_one():
 
     fixed = selected([*items, slow, kill], None)
 
-    assert (len(fixed), kill.nodeid in fixed, slow.nodeid in fixed) == (5, True, False)
+    assert (len(fixed), kill.nodeid in fixed, slow.nodeid in fixed) == (3, True, False)
     assert all(selected([*items, slow, kill], str(seed)) >= {*fixed, slow.nodeid} for seed in range(20))
 
 
