@@ -107,3 +107,18 @@ def test_delayed_write_does_not_lower_the_start_offset():
 
 def test_topic_deleted_while_unloaded_loses_its_state():
     assert len(Coordinator(initialized().log, image=EMPTY_IMAGE).shard) == 0
+
+
+def test_recreated_state_accepts_no_write_until_a_leader_has_read_it():
+    coordinator, key = initialized(), KEYS[0]
+    coordinator.apply(coordinator.shard.delete(1, key))
+    coordinator.apply(coordinator.shard.initialize(1, key, 1, -1, coordinator.now))
+    reloaded = Coordinator(coordinator.log)
+
+    def start_offset_after_writing(offset):
+        reloaded.apply(reloaded.shard.write(1, key, StateUpdate(1, 0, offset, 0, ()), reloaded.now))
+        return reloaded.states()[0].start_offset
+
+    assert start_offset_after_writing(19) == -1
+    reloaded.apply(reloaded.shard.read(1, key, 0, reloaded.now))
+    assert start_offset_after_writing(3) == 3
