@@ -53,7 +53,7 @@ class Throttle:
         self._path = _state_path(cluster_id)
         self._changes = _load(self._path)
         self._is_saved = True
-        self._lock: BinaryIO | None = None
+        self._lock = _FileLock(self._path, ".lock")
 
     @property
     def is_set(self) -> bool:
@@ -61,9 +61,7 @@ class Throttle:
 
     def close(self) -> None:
         """Release the lock, so that another command can remove the throttle."""
-        if self._lock is not None:
-            self._lock.close()
-            self._lock = None
+        self._lock.release()
 
     async def apply(self, moves: Sequence[Move], disk_moves: Sequence[DiskMove], broker_ids: Collection[int], bytes_per_s: int) -> None:
         """Limit the replication traffic of `moves`, and the disk traffic of `disk_moves`, on each broker.
@@ -71,8 +69,16 @@ class Throttle:
         Raises:
             ClientError: a broker or the controller rejected the change.
         """
-        while not self._try_lock(fcntl.LOCK_SH):
-            await asyncio.sleep(SETTLE_PAUSE_S)
+        await self._lock.acquire(fcntl.LOCK_SH)
+        # Each command reads the settings and the file and writes them back, so only one may do that at a time.
+        editing = _FileLock(self._path, ".edit-lock")
+        try:
+            await editing.acquire(fcntl.LOCK_EX)
+            await self._apply(moves, disk_moves, broker_ids, bytes_per_s)
+        finally:
+            editing.release()
+
+    async def _apply(self, moves: Sequence[Move], disk_moves: Sequence[DiskMove], broker_ids: Collection[int], bytes_per_s: int) -> None:
         copying = {str(move.broker_id) for move in disk_moves}
         current = {
             broker: {name: value for name, value in found.items() if name != _DISK_RATE_NAME or broker in copying}
@@ -96,7 +102,7 @@ class Throttle:
             self._reload()
             if self._changes.is_empty:
                 return []
-            if not self._try_lock(fcntl.LOCK_EX):
+            if not self._lock.try_acquire(fcntl.LOCK_EX):
                 return ["the throttle stays because another running command uses it; that command removes it"]
             self._reload()
             return await self._undo(self._changes)
@@ -146,20 +152,6 @@ class Throttle:
                 return
             await asyncio.sleep(SETTLE_PAUSE_S)
 
-    def _try_lock(self, mode: int) -> bool:
-        """Returns False only if another command holds the lock. `_save` warns about a folder that is not writable."""
-        if self._path is None:
-            return True
-        with suppress(OSError):
-            if self._lock is None:
-                self._path.parent.mkdir(parents=True, exist_ok=True)
-                self._lock = self._path.with_suffix(".lock").open("a+b")
-            try:
-                fcntl.flock(self._lock, mode | fcntl.LOCK_NB)
-            except BlockingIOError:
-                return False
-        return True
-
     def _reload(self) -> None:
         if self._is_saved:
             self._changes = _load(self._path)
@@ -172,6 +164,38 @@ class Throttle:
             self._is_saved = False
             if not self._changes.is_empty:
                 self._on_warning(f"if this command is interrupted, remove its throttle by hand: it cannot be saved: {error}")
+
+
+@final
+class _FileLock:
+    """A lock next to the state file. It never blocks if that folder is not writable, which `Throttle._save` warns about."""
+
+    def __init__(self, state_path: Path | None, suffix: str) -> None:
+        self._path = None if state_path is None else state_path.with_suffix(suffix)
+        self._file: BinaryIO | None = None
+
+    async def acquire(self, mode: int) -> None:
+        while not self.try_acquire(mode):
+            await asyncio.sleep(SETTLE_PAUSE_S)
+
+    def try_acquire(self, mode: int) -> bool:
+        """Returns False only if another command holds the lock."""
+        if self._path is None:
+            return True
+        with suppress(OSError):
+            if self._file is None:
+                self._path.parent.mkdir(parents=True, exist_ok=True)
+                self._file = self._path.open("a+b")
+            try:
+                fcntl.flock(self._file, mode | fcntl.LOCK_NB)
+            except BlockingIOError:
+                return False
+        return True
+
+    def release(self) -> None:
+        if self._file is not None:
+            self._file.close()
+            self._file = None
 
 
 def _of_existing(outcomes: Outcomes[Resource, V]) -> dict[Resource, V]:

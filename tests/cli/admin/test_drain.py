@@ -146,6 +146,22 @@ def test_throttle_stays_until_the_last_concurrent_command_has_finished(operator)
     assert operator.own_settings(ResourceType.BROKER, "2") == {}
 
 
+def test_commands_that_start_together_keep_both_throttles(operator):
+    operator.create("together", [1, 2], [1, 2])
+
+    async def overlap(admin):
+        throttles = [Throttle(admin, "cluster", pytest.fail) for _ in range(2)]
+        moves = [Move(TopicPartition("together", index), (1, 2), (1, 3)) for index in range(2)]
+        await asyncio.gather(*(throttle.apply([move], [], [2], 7_000_000) for throttle, move in zip(throttles, moves, strict=True)))
+        during = await asyncio.to_thread(operator.own_settings, ResourceType.TOPIC, "together")
+        for throttle in throttles:
+            await throttle.remove()
+        await admin.delete_topics(["together"])
+        return during
+
+    assert sorted(operator(overlap)["follower.replication.throttled.replicas"].split(",")) == ["0:3", "1:3"]
+
+
 def test_rates_are_restored_if_the_topic_cannot_be_throttled(operator, monkeypatch):
     operator.create("denied", [1, 3])
     write = Throttle._write
