@@ -30,11 +30,14 @@ class PlacementRefused(Exception):
 
 
 def usable_brokers(brokers: Iterable[BrokerRegistration]) -> list[UsableBroker]:
-    """Return the brokers that have an uncordoned log directory and are not in controlled shutdown."""
+    """Return the brokers that have an uncordoned log directory and are not shutting down.
+
+    A broker that has finished its controlled shutdown keeps the flag, but is fenced, and counts like any other stopped broker.
+    """
     return [
         UsableBroker(broker.node_id, broker.rack, broker.is_fenced)
         for broker in brokers
-        if not broker.in_controlled_shutdown and has_uncordoned_directory(broker)
+        if (broker.is_fenced or not broker.in_controlled_shutdown) and has_uncordoned_directory(broker)
     ]
 
 
