@@ -299,9 +299,11 @@ class NodeRun:
     ) -> None:
         """Run a controller-only node until `stop` is set."""
         self._control.begin(foundation, tasks)
+        await self._metrics.open(foundation.node, self._server, None, tasks, self._control.balancing)
         self._probes.is_serving = True
         ready(self._report(foundation))
         await stop.wait()
+        self._metrics.close()
         log.info("stopping", extra={"node": self._settings[setting.NODE_ID]})
         await self._leave_quorum(foundation)
 

@@ -1,6 +1,6 @@
 """A node's HTTP endpoints: metrics and health probes. Both ports are bound at startup.
 
-Metrics are served while the broker runs, and stop first at shutdown. Probes are also served during recovery and shutdown. A node without
+Metrics are served while the node runs, and stop first at shutdown. Probes are also served during recovery and shutdown. A node without
 these addresses does not import the endpoint or its sources.
 """
 
@@ -56,32 +56,42 @@ class NodeMetrics:
         self._sources.append(at_hand(times.families))
         return times
 
-    async def open(self, node: Node, server: Server, upkeep: Upkeep, tasks: Background, balancing: BalancingDriver | None) -> None:
-        """Register the metrics sources and start serving."""
+    async def open(self, node: Node, server: Server, upkeep: Upkeep | None, tasks: Background, balancing: BalancingDriver | None) -> None:
+        """Register the metrics sources and start serving. `upkeep` is None on a controller-only node."""
         if self._endpoint is None:
             return
         from odradek.base.prometheus import at_hand, exposition
-        from odradek.broker.metrics.cleaner import CleanerMetrics
-        from odradek.broker.metrics.lag import LagMetrics
         from odradek.broker.metrics.process import ProcessMetrics
         from odradek.broker.metrics.quorum import QuorumMetrics
-        from odradek.broker.metrics.replicas import ReplicaMetrics
-        from odradek.broker.metrics.share_groups import share_group_families
-        from odradek.broker.metrics.streams_groups import streams_group_families
-        from odradek.broker.metrics.topics import TopicMetrics
 
         self._sources += (
-            LagMetrics(node.partitions, node.groups.loaded_shards).families,
-            ReplicaMetrics(node.partitions, upkeep.fetchers, upkeep.proposals).families,
-            TopicMetrics(node.partitions, node.metadata, node.node_id).families,
             QuorumMetrics(node.quorum, node.metadata, node.node_id).families,
-            CleanerMetrics(upkeep.cleaner, node.clock).families,
             at_hand(ProcessMetrics(server.connections_by_listener, node.logs.directories).families),
         )
         if balancing is not None:
             from odradek.broker.metrics.self_balancing import self_balancing_families
 
             self._sources.append(at_hand(lambda: self_balancing_families(balancing)))
+        if upkeep is not None:
+            self._add_broker_sources(node, upkeep)
+        await self._endpoint.open(tasks, lambda: exposition(self._sources))
+
+    def _add_broker_sources(self, node: Node, upkeep: Upkeep) -> None:
+        from odradek.base.prometheus import at_hand
+        from odradek.broker.metrics.cleaner import CleanerMetrics
+        from odradek.broker.metrics.high_watermarks import RemoteHighWatermarks
+        from odradek.broker.metrics.lag import LagMetrics
+        from odradek.broker.metrics.replicas import ReplicaMetrics
+        from odradek.broker.metrics.share_groups import share_group_families
+        from odradek.broker.metrics.streams_groups import streams_group_families
+        from odradek.broker.metrics.topics import TopicMetrics
+
+        self._sources += (
+            LagMetrics(node.partitions, node.groups.loaded_shards, RemoteHighWatermarks(node.metadata, node.brokers)).families,
+            ReplicaMetrics(node.partitions, upkeep.fetchers, upkeep.proposals).families,
+            TopicMetrics(node.partitions, node.metadata, node.node_id).families,
+            CleanerMetrics(upkeep.cleaner, node.clock).families,
+        )
         if node.tiered is not None:
             from odradek.broker.metrics.tiering import TieringMetrics
 
@@ -91,7 +101,6 @@ class NodeMetrics:
         self._sources.append(at_hand(lambda: _share_families(node)))
         node.telemetry.is_receiving = True
         self._sources.append(at_hand(lambda: node.telemetry.families(node.clock.monotonic_ms())))
-        await self._endpoint.open(tasks, lambda: exposition(self._sources))
 
     def close(self) -> None:
         """Stop serving."""

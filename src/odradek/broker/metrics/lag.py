@@ -1,7 +1,7 @@
 """Consumer lag metrics, under kafka_exporter's names.
 
-A node reports only the groups that it coordinates and the partitions that it leads. In a larger cluster, the nodes together cover all
-groups, but a lag is reported only if the coordinator is also the partition's leader.
+A node reports the groups that it coordinates, and requests the high watermarks of their partitions from the other leaders. So the nodes
+together report each lag exactly once.
 
 The cost is bounded. Metrics are read and written in slices, and requests are served in between. Group partitions beyond
 `GROUP_PARTITIONS_MAX` appear only in the per-topic sums, and a metric counts them.
@@ -11,6 +11,7 @@ from __future__ import annotations
 
 from asyncio import sleep
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator
+from dataclasses import replace
 from itertools import groupby
 from typing import TYPE_CHECKING, Final, final
 
@@ -18,6 +19,7 @@ from odradek.base.prometheus import VALUES_PER_SLICE, Family, Metric, Value, esc
 from odradek.coordinator.group.offsets.lag import CommittedPartition, GroupLag
 
 if TYPE_CHECKING:
+    from odradek.broker.metrics.high_watermarks import RemoteHighWatermarks
     from odradek.broker.replicas.partition import Partition
     from odradek.broker.replicas.registry import PartitionRegistry
     from odradek.coordinator.group.shard import GroupShard
@@ -33,7 +35,7 @@ CURRENT_OFFSET: Final = Metric(
 LAG: Final = Metric(
     "kafka_consumergroup_lag",
     ("consumergroup", "topic", "partition"),
-    "Lag of a consumer group relative to the high watermark, for groups that this node coordinates and partitions that it leads.",
+    "Lag of a consumer group relative to the high watermark, for groups that this node coordinates.",
 )
 CURRENT_OFFSET_SUM: Final = Metric(
     "kafka_consumergroup_current_offset_sum",
@@ -43,7 +45,7 @@ CURRENT_OFFSET_SUM: Final = Metric(
 LAG_SUM: Final = Metric(
     "kafka_consumergroup_lag_sum",
     ("consumergroup", "topic"),
-    "Total lag of a consumer group in a topic, for groups that this node coordinates and partitions that it leads.",
+    "Total lag of a consumer group in a topic, for groups that this node coordinates.",
 )
 MEMBERS: Final = Metric(
     "kafka_consumergroup_members",
@@ -60,6 +62,11 @@ OLDEST_OFFSET: Final = Metric(
     ("topic", "partition"),
     "Log start offset of a partition that this node leads.",
 )
+UNKNOWN: Final = Metric(
+    "odradek_consumergroup_partitions_without_lag",
+    (),
+    "Number of group partitions that are missing from the lag and its sums, because their leader returned no high watermark.",
+)
 OMITTED: Final = Metric(
     "odradek_consumergroup_partitions_omitted",
     (),
@@ -71,12 +78,13 @@ OMITTED: Final = Metric(
 class LagMetrics:
     """The lag metrics of one node. `loaded_shards()` returns its active group shards."""
 
-    def __init__(self, partitions: PartitionRegistry, loaded_shards: Callable[[], list[GroupShard]]) -> None:
+    def __init__(self, partitions: PartitionRegistry, loaded_shards: Callable[[], list[GroupShard]], remote: RemoteHighWatermarks) -> None:
+        self._remote = remote
         self._partitions = partitions
         self._loaded_shards = loaded_shards
 
     async def families(self) -> AsyncIterator[Family]:
-        groups = [group async for group in self._groups()]
+        groups, unknown_count = await self._groups()
         shown, omitted_count = _within_limit(groups)
         families: list[Family] = [
             (CURRENT_OFFSET, _by_partition(shown, lambda partition: partition.committed_offset)),
@@ -87,19 +95,27 @@ class LagMetrics:
             (END_OFFSET, self._led(lambda partition: partition.high_watermark)),
             (OLDEST_OFFSET, self._led(lambda partition: partition.log.log_start_offset)),
             (OMITTED, [((), omitted_count)]),
+            (UNKNOWN, [((), unknown_count)]),
         ]
         for family in families:
             yield family
 
-    async def _groups(self) -> AsyncIterator[GroupLag]:
-        read_count = 0
-        for shard in self._loaded_shards():
-            for group in shard.lags(self._log_end_offset_of):
-                yield group
-                read_count += 1 + len(group.partitions)
-                if read_count >= VALUES_PER_SLICE:
-                    read_count = 0
-                    await sleep(0)
+    async def _groups(self) -> tuple[list[GroupLag], int]:
+        """Also returns the number of unknown lags. The commits are read first, so that a later commit cannot make a lag negative."""
+        local = (group for shard in self._loaded_shards() for group in shard.lags(self._log_end_offset_of))
+        groups = [group async for group in _in_slices(local)]
+        missing = {(one.topic, one.partition) async for group in _in_slices(groups) for one in group.partitions if one.lag is None}
+        if not missing:
+            return groups, 0
+        ends = await self._remote.of(missing)
+        completed, unknown_count = [], 0
+        async for group in _in_slices(groups):
+            partitions = tuple(
+                replace(one, log_end_offset=ends.get((one.topic, one.partition), one.log_end_offset)) for one in group.partitions
+            )
+            completed.append(replace(group, partitions=partitions))
+            unknown_count += sum(one.lag is None for one in partitions)
+        return completed, unknown_count
 
     def _log_end_offset_of(self, topic: str, index: int) -> int | None:
         partition = self._partitions.get(topic, index)
@@ -109,6 +125,16 @@ class LagMetrics:
         for partition in self._partitions:
             if partition.is_leader:
                 yield (escaped(partition.topic), str(partition.index)), value_of(partition)
+
+
+async def _in_slices(groups: Iterable[GroupLag]) -> AsyncIterator[GroupLag]:
+    read_count = 0
+    for group in groups:
+        yield group
+        read_count += 1 + len(group.partitions)
+        if read_count >= VALUES_PER_SLICE:
+            read_count = 0
+            await sleep(0)
 
 
 def _within_limit(groups: Iterable[GroupLag]) -> tuple[list[GroupLag], int]:
