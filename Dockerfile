@@ -32,6 +32,7 @@ USER 1000:0
 WORKDIR /var/lib/odradek
 VOLUME /var/lib/kafka/data
 EXPOSE 9092
+# A command without the health port, such as a registry, has no probe to check.
 HEALTHCHECK --interval=10s --timeout=5s --start-period=60s \
-    CMD ["python", "-c", "import urllib.request as r; r.build_opener(r.ProxyHandler({})).open('http://127.0.0.1:9405/readyz')"]
+    CMD ["python", "-c", "import urllib.request as r; '9405' in open('/proc/1/cmdline').read() and r.build_opener(r.ProxyHandler({})).open('http://127.0.0.1:9405/readyz')"]
 CMD ["odradek", "start", "--from-env", "--health-port", "9405"]

@@ -40,6 +40,7 @@ metrics:
   enabled: false
 
 storage:
+  # An upgrade alone cannot change this; see docs/deployment.md.
   size: 20Gi
   # Empty selects the default storage class.
   className: ""
@@ -51,6 +52,10 @@ resources:
 
 logFormat: json
 terminationGracePeriodSeconds: 120
+# Upgrade although a pod is not ready, for example to correct the setting that stops it.
+allowUnreadyUpgrade: false
+# Replaces the default, which is user and group 1000. For OpenShift: {runAsNonRoot: true, seccompProfile: {type: RuntimeDefault}}
+podSecurityContext: {}
 podAnnotations: {}
 nodeSelector: {}
 tolerations: []

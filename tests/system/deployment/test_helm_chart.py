@@ -58,9 +58,21 @@ def test_chart_passes_lint(values):
     assert result.returncode == 0, result.stdout
 
 
-@pytest.mark.parametrize(("values", "message"), [("controllers=2", "1, 3 or 5"), ("external.enabled=true", "requires auth.enabled")])
+@pytest.mark.parametrize(
+    ("values", "message"),
+    [
+        ("controllers=2", "1, 3 or 5"),
+        ("external.enabled=true", "requires auth.enabled"),
+        (f"{EVERYTHING},external.serviceType=NodePort", "cannot be NodePort"),
+    ],
+)
 def test_unsafe_values_are_rejected(values, message):
     assert message in helm("template", CHART, "--kube-version", "1.31.0", "--set", values).stderr
+
+
+def test_pod_security_context_can_leave_the_user_to_the_platform():
+    (pool,) = of_kind(render("--set", "podSecurityContext.runAsNonRoot=true"), "StatefulSet")
+    assert pool["spec"]["template"]["spec"]["securityContext"] == {"runAsNonRoot": True}
 
 
 def test_resizing_the_quorum_changes_an_immutable_field():

@@ -4,7 +4,18 @@
 {{- if and .Values.external.enabled (not (and .Values.auth.enabled .Values.tls.existingSecret .Values.external.domain)) }}
 {{- fail "external.enabled requires auth.enabled, tls.existingSecret and external.domain" }}
 {{- end }}
+{{- if and .Values.external.enabled (eq .Values.external.serviceType "NodePort") }}
+{{- fail "external.serviceType cannot be NodePort: the brokers advertise port 9094, which is not a node port; use LoadBalancer" }}
+{{- end }}
 {{- range $role, $pool := include "odradek.pools" . | fromYaml }}
+{{- /* With the Parallel policy, Kubernetes replaces a pod even while another one is down. Disruption budgets do not limit updates. */}}
+{{- if and $.Release.IsUpgrade (not $.Values.allowUnreadyUpgrade) }}
+{{- with lookup "apps/v1" "StatefulSet" $.Release.Namespace $pool.name }}
+{{- if lt (int .status.readyReplicas) (int .spec.replicas) }}
+{{- fail (printf "only %d of the %d pods of %s are ready, so an upgrade could cost the quorum; repair them first, or set allowUnreadyUpgrade=true" (int .status.readyReplicas) (int .spec.replicas) $pool.name) }}
+{{- end }}
+{{- end }}
+{{- end }}
 {{- $settings := include "odradek.settings" (dict "root" $ "isController" (eq $role "controller")) | fromYaml }}
 {{- range $name, $value := $.Values.config }}
 {{- $_ := set $settings $name $value }}
@@ -22,6 +33,8 @@ spec:
     start: {{ $pool.first }}
   # No node becomes ready without a quorum, so the pods must start together. Updates still replace one pod at a time.
   podManagementPolicy: Parallel
+  # A replaced pod's old address can stay in DNS caches for 30 seconds. The next pod must not hand it leaderships before that.
+  minReadySeconds: 35
   selector:
     matchLabels:
       {{- include "odradek.selector" $ | nindent 6 }}
@@ -52,12 +65,16 @@ spec:
                   matchLabels: {{- include "odradek.selector" $ | nindent 20 }}
         {{- end }}
       securityContext:
+        {{- if $.Values.podSecurityContext }}
+        {{- toYaml $.Values.podSecurityContext | nindent 8 }}
+        {{- else }}
         runAsNonRoot: true
         runAsUser: 1000
         runAsGroup: 1000
         fsGroup: 1000
         fsGroupChangePolicy: OnRootMismatch
         seccompProfile: {type: RuntimeDefault}
+        {{- end }}
       containers:
         - name: odradek
           image: {{ printf "%s:%s" $.Values.image.repository (toString ($.Values.image.tag | default $.Chart.AppVersion)) | quote }}
@@ -129,6 +146,7 @@ spec:
           volumeMounts:
             - {name: data, mountPath: /var/lib/kafka/data}
             - {name: tmp, mountPath: /tmp}
+            - {name: home, mountPath: /var/lib/odradek}
             {{- if $.Values.tls.existingSecret }}
             - {name: tls, mountPath: /etc/kafka/secrets, readOnly: true}
             {{- end }}
@@ -137,6 +155,8 @@ spec:
             {{- end }}
       volumes:
         - name: tmp
+          emptyDir: {}
+        - name: home
           emptyDir: {}
         {{- if $.Values.tls.existingSecret }}
         - name: tls
