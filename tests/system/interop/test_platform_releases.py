@@ -1,10 +1,9 @@
 """A cluster written by an earlier release opens whole, and its services resume where they stopped (see `platform_release.py`)."""
 
-import tarfile
-
 import httpx
 import pytest
 
+from tests.support.archives import unpack
 from tests.support.odradek_node import SOURCE
 from tests.system.interop.platform_release import PLATFORM_RELEASES, SCHEMA, TIERED_VALUES, Platform
 
@@ -13,8 +12,7 @@ from tests.system.interop.platform_release import PLATFORM_RELEASES, SCHEMA, TIE
 @pytest.mark.timeout(300)
 @pytest.mark.parametrize("archive", sorted(PLATFORM_RELEASES.glob("*.tar.xz")), ids=lambda archive: archive.name.partition(".")[0])
 def test_services_resume_without_loss_or_duplicates_after_an_upgrade(archive, tmp_path, monkeypatch):
-    with tarfile.open(archive) as opened:
-        opened.extractall(tmp_path, filter="data")
+    unpack(archive, tmp_path)
     monkeypatch.chdir(tmp_path)
     platform = Platform(SOURCE, tmp_path)
 

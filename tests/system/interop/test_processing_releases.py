@@ -1,11 +1,11 @@
 """Format 3: share groups, Streams, SQL and CDC continue from the state that a release stored (see `processing_release.py`)."""
 
 import shutil
-import tarfile
 
 import pytest
 
 from odradek.client import AcknowledgeType
+from tests.support.archives import unpack
 from tests.support.database_server import missing_reason
 from tests.support.odradek_node import SOURCE
 from tests.support.sql_server import eventually
@@ -16,8 +16,7 @@ pytestmark = [pytest.mark.always, pytest.mark.timeout(400)]
 
 @pytest.fixture(params=sorted(stored.PROCESSING_RELEASES.glob("*.tar.xz")), ids=lambda archive: archive.name.partition(".")[0])
 def platform(request, tmp_path):
-    with tarfile.open(request.param) as opened:
-        opened.extractall(tmp_path, filter="data")
+    unpack(request.param, tmp_path)
     return stored.Processing(SOURCE, tmp_path)
 
 

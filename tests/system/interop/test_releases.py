@@ -6,13 +6,13 @@
 from __future__ import annotations
 
 import json
-import tarfile
 from pathlib import Path
 from typing import Any
 
 import pytest
 
 from odradek.cli.main import main
+from tests.support.archives import unpack
 from tests.support.odradek_node import SOURCE, OdradekNode, free_port
 from tests.system.integration.cluster.test_up_cluster import START_S_MAX, running_up, until
 from tests.system.interop.keep_release import METRICS_SETTING, OFFERED, RELEASES, SHOWN, shown_by
@@ -38,8 +38,7 @@ EACH_RELEASE = pytest.mark.parametrize("archive", sorted(RELEASES.glob("*.tar.xz
 
 def unpacked(archive: Path, folder: Path, about: str) -> dict[str, Any]:
     """What the release has noted in the file `about`; its directory `data` is now in the folder."""
-    with tarfile.open(archive) as opened:
-        opened.extractall(folder, filter="data")
+    unpack(archive, folder)
     noted: dict[str, Any] = json.loads((folder / about).read_text())
     return noted
 
