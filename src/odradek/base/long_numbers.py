@@ -46,4 +46,4 @@ def dumps(value: Any) -> str:
         return "{" + ",".join(f"{dumps(name)}:{dumps(one)}" for name, one in value.items()) + "}"
     if isinstance(value, list):
         return "[" + ",".join(map(dumps, value)) + "]"
-    return value.text if isinstance(value, LongNumber) else json.dumps(value, ensure_ascii=False, allow_nan=False)
+    return str(value) if isinstance(value, LongNumber | Decimal) else json.dumps(value, ensure_ascii=False, allow_nan=False)

@@ -6,7 +6,6 @@ The registry's own parser reads the text and inlines its references, so the seri
 from __future__ import annotations
 
 import json
-import math
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import replace
 from typing import Any, Final, NamedTuple
@@ -23,6 +22,7 @@ from odradek.serde.avro_defaults import Defaults
 from odradek.serde.avro_fit import fit_check
 from odradek.serde.avro_writing import Prepare, preparation
 from odradek.serde.errors import SerdeError
+from odradek.values.avro import is_invalid_decimal
 
 _JAVA_PROPERTIES: Final = frozenset({"avro.java.string", "java-class", "java-key-class", "java-element-class"})
 
@@ -93,16 +93,6 @@ def _types_in(schema: Any) -> Iterator[dict[str, Any]]:
     elif isinstance(schema, dict):
         yield schema
         yield from _types_in([schema.get("items"), schema.get("values"), *(field["type"] for field in schema.get("fields", ()))])
-
-
-def is_invalid_decimal(attributes: Mapping[str, Any], fixed_size: int | None) -> bool:
-    """Whether a type claims to be a decimal with a precision or scale that the specification does not allow."""
-    if attributes.get("logicalType") != "decimal":
-        return False
-    precision, scale = attributes.get("precision"), attributes.get("scale", 0)
-    if not isinstance(precision, int) or not isinstance(scale, int) or not 0 <= scale <= precision or not precision:
-        return True
-    return fixed_size is not None and precision > (8 * fixed_size - 1) * math.log10(2)
 
 
 def _loaded(text: str) -> Any:

@@ -34,7 +34,8 @@ from odradek.schema.avro.nodes import (
     resolved,
 )
 from odradek.serde.avro_defaults import Defaults, is_named
-from odradek.serde.avro_parsing import ParsedAvro, is_invalid_decimal
+from odradek.serde.avro_parsing import ParsedAvro
+from odradek.values.avro import is_invalid_decimal
 
 Convert = Callable[[Any], Any]
 

@@ -98,7 +98,7 @@ class AvroSerde:
         if parsed.is_bytes:
             return self._choice.framed(registered, bytes(data), headers, is_key=is_key)
         try:
-            payload = _encoded(parsed, data)
+            payload = encoded(parsed, data)
         except (ValueError, TypeError, LookupError, OverflowError, AttributeError) as error:
             raise SerdeError(f"{topic}: the value cannot be written as {parsed.name or 'its schema'}: {error}") from error
         return self._choice.framed(registered, payload, headers, is_key=is_key)
@@ -143,7 +143,7 @@ class AvroSerde:
         """
         parsed = self._schemas.parsed(wanted.schema)
         try:
-            payload = _encoded(parsed, value)
+            payload = encoded(parsed, value)
             result = self._reader(wanted.schema, wanted.schema, names_records=False)(payload)
             _check_not_coerced(value, result)
             if self._class is not None and self._schemas.own is not None:
@@ -197,7 +197,7 @@ def _check_not_coerced(given: Any, read: Any) -> None:
         raise ValueError(f"{given!r} would become {read!r}")
 
 
-def _encoded(parsed: ParsedAvro, value: Any) -> bytes:
+def encoded(parsed: ParsedAvro, value: Any) -> bytes:
     out = io.BytesIO()
     fastavro.schemaless_writer(out, parsed.schema, value if parsed.prepare is None else parsed.prepare(value))
     return out.getvalue()

@@ -75,6 +75,19 @@ def read_frame(data: bytes, headers: Iterable[Header], *, is_key: bool, has_inde
     return Frame(schema_id, data if in_header is not None else data[position:], indexes)
 
 
+def find_frame(data: bytes | None, headers: Iterable[Header], *, is_key: bool) -> Frame | None:
+    """Like `read_frame`, for data that may have no schema id."""
+    try:
+        return None if data is None else read_frame(data, headers, is_key=is_key)
+    except SerdeError:
+        return None
+
+
+def payload_of(data: bytes, headers: Sequence[Header], is_key: bool) -> bytes:
+    """A faster `read_frame` for a JSON payload, which can be read without its schema."""
+    return data[_ID_SIZE:] if not headers and data[:1] == b"\0" else read_frame(data, headers, is_key=is_key).payload
+
+
 def without_schema_header(headers: Sequence[Header], *, is_key: bool) -> Sequence[Header]:
     """Return `headers` itself if it has no schema header. Forwarded with other bytes, that header would name the wrong schema."""
     name = KEY_HEADER if is_key else VALUE_HEADER

@@ -139,6 +139,12 @@ class JsonSchemaSerde:
             self._check(topic, self._schemas.parsed(schema), value)
         return value if self._class is None else instance_of(self._class, value, topic)
 
+    def validate(self, schema: Schema, value: Any) -> None:
+        """Raises UnfitValue if parsed JSON does not match `schema`, unless the settings disable validation."""
+        if self._is_checking:
+            parsed = self._schemas.parsed(schema)
+            self._check(parsed.name or "the value", parsed, value)
+
     def _check(self, topic: str, schema: _Parsed, value: Any) -> None:
         try:
             error = best_match(schema.validator.iter_errors(value))

@@ -95,11 +95,6 @@ def _descriptor(schema: ProtobufSchema, name: str) -> Any:
     return file
 
 
-def is_repeated(field: Any) -> bool:
-    # `label` is deprecated, but protobuf releases before 6 have no `is_repeated`.
-    return bool(field.is_repeated) if hasattr(field, "is_repeated") else field.label == 3
-
-
 def field_parameters(field: Any) -> Mapping[str, str]:
     """The `params` of a field's `confluent.field_meta` option, such as the scale of a decimal."""
     return dict(_options_class().FromString(field.GetOptions().SerializeToString()).meta.params)

@@ -6,26 +6,23 @@ The reason for a failure is reported once per schema. An unreachable registry is
 from __future__ import annotations
 
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from typing import Any, Final, final
 from uuid import UUID
 
 from odradek.base.errors import OdradekError
 from odradek.client.consumer.core.fetched_part import ConsumerRecord
-from odradek.client.display.shown_data import Decoded, plain
-from odradek.records.record import Header
+from odradek.client.display.shown_data import Decoded
 from odradek.schema.parsed_schema import SchemaType
 from odradek.serde.errors import RegistryRefused, RegistryUnreachable, SerdeError
 from odradek.serde.frame import KEY_HEADER, VALUE_HEADER, Frame, read_frame
+from odradek.serde.reader import RecordReader
 from odradek.serde.registry_client import RegistryClient
-from odradek.serde.schema_choice import SchemaChoice
+from odradek.values.text import DISPLAY
 
 ASK_AGAIN_S: Final = 30.0
 REASONS_MAX: Final = 10
 REFUSED_MAX: Final = 10_000
-
-# Deserializes a payload. The arguments are the topic, the data, whether it is a key, and the headers.
-Reader = Callable[[str, bytes, bool, Sequence[Header]], Any]
 
 
 @final
@@ -41,12 +38,10 @@ class SchemaDecoder:
         now_s: Callable[[], float] = time.monotonic,
     ) -> None:
         """With `is_expected`, a value without a schema is also reported."""
-        self._registry = registry
-        self._choice = SchemaChoice(registry, None, subject=None, rules=None)
         self._tell = tell
         self._is_expected = is_expected
         self._now_s = now_s
-        self._readers: dict[SchemaType, Reader] = {}
+        self._readers = {is_key: RecordReader(registry, lambda codec: codec.renderer(DISPLAY), is_key=is_key) for is_key in (True, False)}
         self._told: set[object] = set()
         self._refused: set[int | UUID] = set()
         self._asks_from_s = 0.0
@@ -85,26 +80,11 @@ class SchemaDecoder:
         return data
 
     def _read(self, record: ConsumerRecord, data: bytes, frame: Frame, *, is_key: bool) -> Any:
-        kind = self._choice.written_with(frame, record.topic, is_key=is_key).schema.schema_type
-        if kind is SchemaType.JSON:
+        reader = self._readers[is_key]
+        if reader.schema_of(record.topic, frame).schema_type is SchemaType.JSON:
+            # The original text keeps the digits of its numbers.
             return frame.payload
-        reader = self._readers.get(kind)
-        if reader is None:
-            reader = self._readers[kind] = self._reader_of(kind)
-        return Decoded(reader(record.topic, data, is_key, record.headers))
-
-    def _reader_of(self, kind: SchemaType) -> Reader:
-        if kind is SchemaType.AVRO:
-            from odradek.serde.avro_serde import AvroSerde
-
-            avro = AvroSerde(self._registry)
-            return lambda topic, data, is_key, headers: plain(avro.deserialize(topic, data, is_key=is_key, headers=headers))
-        # Import this module first, because its ImportError names what to install.
-        from odradek.serde.protobuf_serde import ProtobufSerde  # isort: skip
-        from odradek.serde.protobuf_data import message_data
-
-        protobuf = ProtobufSerde(self._registry)
-        return lambda topic, data, is_key, headers: message_data(protobuf.deserialize(topic, data, is_key=is_key, headers=headers))
+        return Decoded(reader.read(record.topic, data, record.headers))
 
     def _say(self, about: object, record: ConsumerRecord, error: Exception) -> None:
         if about not in self._told and len(self._told) < REASONS_MAX:

@@ -143,7 +143,7 @@ class SchemaEncoder:
         return lambda data, headers: serde.serialize(self._topic, reading.value(data), headers=headers)
 
     def _protobuf_writer(self, registered: RegisteredSchema) -> Writer:
-        from odradek.serde.protobuf_data import message_of
+        from odradek.serde.formats.protobuf_json import message_of
         from odradek.serde.protobuf_files import FileOfMessages
         from odradek.serde.protobuf_serde import ProtobufSerde
 

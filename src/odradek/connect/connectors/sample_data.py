@@ -181,8 +181,8 @@ def _custom(settings: SampleSettings) -> tuple[Schema, Generate] | None:
     if settings.schema_string and settings.schema_filename:
         raise SettingError("set only one of schema.string and schema.filename")
     try:
-        avro = read_json(settings.schema_string or Path(settings.schema_filename).read_bytes().decode())
-        schema = schema_of_avro(avro)
+        text = settings.schema_string or Path(settings.schema_filename).read_bytes().decode()
+        avro, schema = read_json(text), schema_of_avro(text)
         if schema is None or schema.type != "struct":
             raise SettingError("the schema must be an Avro record, without recursion and without unions of several types")
         generate = generator_of(avro, schema, {})

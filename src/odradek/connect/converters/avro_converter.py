@@ -2,17 +2,17 @@
 
 from __future__ import annotations
 
-import json
 from typing import Any, final
-from uuid import UUID
 
-from odradek.connect.converters.avro_schemas import avro_of, schema_of_avro, value_changes
-from odradek.connect.converters.registry_converter import Change, ReadSchema, RegistryConverter, Serde
+from odradek.connect.converters.avro_schemas import annotated, avro_of, is_map, value_changes
+from odradek.connect.converters.registry_converter import Decoder, RegistryConverter, connect_decoder
 from odradek.connect.data.errors import DataError
 from odradek.connect.data.schema import Schema
+from odradek.connect.data.value_types import connect_schema, read_rule
 from odradek.schema.parsed_schema import SchemaType
-from odradek.serde import registered_schema
 from odradek.serde.avro_serde import AvroSerde
+from odradek.serde.formats.codec import Codec, Serde
+from odradek.values.conversion import Convert, entries_to_map
 
 
 @final
@@ -21,15 +21,17 @@ class AvroConverter(RegistryConverter):
 
     schema_type = SchemaType.AVRO
 
-    def _serde(self, schema: Schema | None) -> Serde:
-        return AvroSerde(self._registry, None if schema is None else avro_of(schema), self._settings)
+    def _serde(self, schema: Schema) -> Serde:
+        return AvroSerde(self._registry, avro_of(schema), self._settings)
 
-    def _read_schema(self, registered: registered_schema.Schema) -> ReadSchema:
-        schema = None if registered.references else schema_of_avro(json.loads(registered.text))
-        change = None if schema is None else value_changes(schema, is_reading=True)
-        return ReadSchema(schema, _without_uuids if change is None else lambda value: _without_uuids(change(value)))
+    def _schema_of(self, codec: Codec) -> Schema | None:
+        return None if codec.schema.references else connect_schema(codec.type, annotated)
 
-    def _change_for_writing(self, schema: Schema) -> Change:
+    def _decoder(self, codec: Codec) -> Decoder:
+        schema = self._schema_of(codec)
+        return connect_decoder(codec, schema, lambda type_: entries_to_map if schema and is_map(type_) else read_rule(type_))
+
+    def _change_for_writing(self, schema: Schema) -> Convert:
         change = value_changes(schema, is_reading=False)
 
         def changed(value: Any) -> Any:
@@ -38,14 +40,3 @@ class AvroConverter(RegistryConverter):
             return value if change is None else change(value)
 
         return changed
-
-
-def _without_uuids(value: Any) -> Any:
-    """Convert UUIDs to strings, because Connect has no UUID type."""
-    if isinstance(value, UUID):
-        return str(value)
-    if isinstance(value, dict) and any(isinstance(one, UUID | dict | list) for one in value.values()):
-        return {name: _without_uuids(one) for name, one in value.items()}
-    if isinstance(value, list) and any(isinstance(one, UUID | dict | list) for one in value):
-        return [_without_uuids(one) for one in value]
-    return value

@@ -6,18 +6,18 @@ number with all its digits, which `float` would round.
 
 from __future__ import annotations
 
-import base64
 import json
 import math
 import re
 from collections.abc import Callable
-from datetime import UTC, date, datetime, time
+from datetime import date, time
 from decimal import Decimal
 from typing import Any, Final
 from uuid import UUID, uuid4
 
 from odradek.base import long_numbers
 from odradek.connect.data.errors import DataError
+from odradek.values.text import DOCUMENTS, plain
 
 try:
     import orjson
@@ -29,12 +29,6 @@ except ImportError:
 _MARK: Final = f"decimal {uuid4()} "
 _MARK_BYTES: Final = _MARK.encode()
 _MARKED: Final = re.compile(f'"{_MARK}([^"]*)"')
-
-
-def iso_text(moment: datetime) -> str:
-    """Format as `2023-11-14T22:13:20.123Z`. A naive datetime is treated as UTC."""
-    in_utc = moment.replace(tzinfo=UTC) if moment.tzinfo is None else moment.astimezone(UTC)
-    return in_utc.isoformat(timespec="microseconds" if in_utc.microsecond % 1_000 else "milliseconds").removesuffix("+00:00") + "Z"
 
 
 def number_of(value: Decimal) -> object:
@@ -53,18 +47,12 @@ def with_decimals(text: str) -> str:
 
 def _foreign(value: Any) -> object:
     match value:
-        case bytes() | bytearray() | memoryview():
-            return base64.b64encode(value).decode()
-        case datetime():
-            return iso_text(value)
-        case date() | time():
-            return value.isoformat()
+        case date() | time() | bytes() | bytearray() | memoryview() | UUID():
+            return plain(value, DOCUMENTS)
         case Decimal():
             return number_of(value)
         case long_numbers.LongNumber():
             return float(value)  # orjson rejects subclasses
-        case UUID():
-            return str(value)
         case set() | frozenset():
             return list(value)
     raise TypeError(f"{type(value).__name__} cannot be represented in JSON")

@@ -5,20 +5,26 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any, Final, Self, final
 
-from odradek.connect.converters.protobuf_schemas import fill_message, proto_text_of, schema_of_message, struct_of_message
+from odradek.connect.converters.protobuf_schemas import proto_text_of, write_rule
 from odradek.connect.converters.registered_types import RegisteredTypes
-from odradek.connect.converters.registry_converter import converter_error
+from odradek.connect.converters.registry_converter import connect_decoder, converter_error
 from odradek.connect.converters.registry_settings import RegistrySettings, registry_settings
+from odradek.connect.data.errors import DataError
 from odradek.connect.data.inference import inferred_schema
 from odradek.connect.data.schema import Schema
+from odradek.connect.data.value_types import connect_schema
 from odradek.records.record import Header
 from odradek.schema.parsed_schema import SchemaType
+from odradek.schema.protobuf.message_indexes import FIRST_MESSAGE
 from odradek.serde import registered_schema
 from odradek.serde.bounded_cache import BoundedCache
 from odradek.serde.errors import SerdeError
-from odradek.serde.protobuf_files import FileOfMessages
+from odradek.serde.formats.codec import Codec, UnknownMessage
+from odradek.serde.formats.protobuf import ProtobufCodec
 from odradek.serde.protobuf_serde import ProtobufSerde
+from odradek.serde.reader import RecordReader
 from odradek.serde.schema_choice import SchemaChoice
+from odradek.values.conversion import Convert, conversion, nullable
 
 SCHEMAS_MAX: Final = 1_000
 
@@ -31,13 +37,17 @@ class ProtobufConverter:
         self._registry, self._settings = settings
         self._is_key = is_key
         self._serde = ProtobufSerde(self._registry, settings=self._settings)
-        self._known: BoundedCache[Any, Schema | None] = BoundedCache(SCHEMAS_MAX)
-        self._classes: BoundedCache[Schema, Any] = BoundedCache(SCHEMAS_MAX)
-        self._given: BoundedCache[tuple[registered_schema.Schema, Schema], Any] = BoundedCache(SCHEMAS_MAX)
-        self._choice = SchemaChoice(self._registry, self._settings, subject=None, rules=None)
-        self._types = RegisteredTypes(
-            self._choice, lambda registered, own: schema_of_message(self._registered_class(registered, own).DESCRIPTOR), is_key=is_key
+        self._reader = RecordReader(
+            self._registry,
+            lambda codec: connect_decoder(codec, _schema_of(codec)),
+            is_key=is_key,
+            settings=self._settings,
+            only=SchemaType.PROTOBUF,
         )
+        self._own: BoundedCache[Schema, tuple[str, Convert]] = BoundedCache(SCHEMAS_MAX)
+        self._given: BoundedCache[tuple[registered_schema.Schema, Schema], Convert] = BoundedCache(SCHEMAS_MAX)
+        self._choice = SchemaChoice(self._registry, self._settings, subject=None, rules=None)
+        self._types = RegisteredTypes(self._choice, lambda registered, own: _schema_of(self._codec(registered, own)), is_key=is_key)
 
     @classmethod
     def from_config(cls, config: Mapping[str, str], *, is_key: bool) -> Self:
@@ -49,11 +59,9 @@ class ProtobufConverter:
         if data is None:
             return None, None
         try:
-            message = self._serde.deserialize(topic, data, is_key=self._is_key, headers=headers)
+            return self._reader.read(topic, data, headers)
         except SerdeError as error:
             raise converter_error(error) from error
-        descriptor = message.DESCRIPTOR
-        return struct_of_message(message), self._known.get(descriptor, lambda: schema_of_message(descriptor))
 
     def write(self, topic: str, value: Any, schema: Schema | None, headers: list[Header]) -> bytes | None:
         """See `Converter.write`."""
@@ -69,19 +77,34 @@ class ProtobufConverter:
             raise converter_error(error) from error
 
     def _message(self, topic: str, value: Any, schema: Schema) -> Any:
-        own = self._classes.get(schema, lambda: _class_of(schema))
-        if not self._choice.is_given_by_registry:
-            return fill_message(own(), schema, value)
-        # The record will carry the id of the registry's schema, so it must have that schema's field numbers and types.
-        registered = self._choice.for_writing(self._choice.subject(topic, self._is_key, own.DESCRIPTOR.full_name), None).schema
-        return fill_message(self._given.get((registered, schema), lambda: self._registered_class(registered, schema))(), schema, value)
+        name, build = self._own.get(schema, lambda: _own_builder(schema))
+        if self._choice.is_given_by_registry:
+            # The record will carry the id of the registry's schema, so it must have that schema's field numbers and types.
+            registered = self._choice.for_writing(self._choice.subject(topic, self._is_key, name), None).schema
+            build = self._given.get((registered, schema), lambda: _builder(self._codec(registered, schema)))
+        try:
+            return build(value)
+        except (TypeError, ValueError, AttributeError) as error:
+            raise DataError(f"the value does not fit the Protobuf message: {error}") from error
 
-    def _registered_class(self, registered: registered_schema.Schema, schema: Schema) -> Any:
+    def _codec(self, registered: registered_schema.Schema, schema: Schema) -> ProtobufCodec:
         """The message with the name of `schema`, or else the first message of the file."""
-        file = FileOfMessages(registered, self._registry.referenced(registered))
-        return file.class_of(file.full_name_of(proto_text_of(schema)[1]) or file.message_at((0,)))
+        referenced = self._registry.referenced(registered)
+        try:
+            return ProtobufCodec(registered, referenced, proto_text_of(schema)[1])
+        except UnknownMessage:
+            return ProtobufCodec(registered, referenced, FIRST_MESSAGE)
 
 
-def _class_of(schema: Schema) -> type:
+def _schema_of(codec: Codec) -> Schema | None:
+    return connect_schema(codec.type, lambda _, schema: schema)
+
+
+def _own_builder(schema: Schema) -> tuple[str, Convert]:
     text, name = proto_text_of(schema)
-    return FileOfMessages(registered_schema.Schema(text, SchemaType.PROTOBUF), {}).class_of(name)
+    return name, _builder(ProtobufCodec(registered_schema.Schema(text, SchemaType.PROTOBUF), {}, name))
+
+
+def _builder(codec: ProtobufCodec) -> Convert:
+    build, change = codec.builder(writes_precision=False), nullable(conversion(codec.type, write_rule, is_writing=True))
+    return lambda value: build(change(value))

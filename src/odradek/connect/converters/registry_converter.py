@@ -3,42 +3,34 @@
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Iterable, Mapping, Sequence
-from typing import Any, ClassVar, Final, NamedTuple, Protocol, Self
-from uuid import UUID
+from collections.abc import Callable, Mapping, Sequence
+from typing import Any, ClassVar, Final, Self
 
 from odradek.connect.converters.registered_types import RegisteredTypes
 from odradek.connect.converters.registry_settings import WITHOUT_EFFECT, RegistrySettings, registry_definitions, registry_settings
 from odradek.connect.data.errors import DataError
 from odradek.connect.data.inference import inferred_schema
 from odradek.connect.data.schema import Schema
+from odradek.connect.data.value_types import read_rule
 from odradek.connect.plugin.errors import RetriableError
 from odradek.records.record import Header
 from odradek.schema.parsed_schema import SchemaType
 from odradek.serde import registered_schema
 from odradek.serde.bounded_cache import BoundedCache
 from odradek.serde.errors import RegistryUnreachable, SerdeError
-from odradek.serde.frame import read_frame
+from odradek.serde.formats.codec import Codec, Serde, open_codec
+from odradek.serde.reader import RecordReader
 from odradek.serde.schema_choice import SchemaChoice
+from odradek.values.conversion import Convert, Rule, conversion, nullable
 
 SCHEMAS_MAX: Final = 1_000
 
-Change = Callable[[Any], Any]
+Decoder = Callable[[bytes], tuple[Any, Schema | None]]
 
 
-class ReadSchema(NamedTuple):
-    """A registry schema as a Connect schema (None if inexpressible), and the function that converts deserialized values."""
-
-    schema: Schema | None
-    change: Change
-
-
-class Serde(Protocol):
-    """The interface of the serdes in `odradek.serde`."""
-
-    def serialize(self, topic: str, data: Any, *, is_key: bool = False, headers: list[Header] | None = None) -> bytes | None: ...
-
-    def deserialize(self, topic: str, data: bytes | None, *, is_key: bool = False, headers: Iterable[Header] = ()) -> Any: ...
+def connect_decoder(codec: Codec, schema: Schema | None, rule: Rule = read_rule) -> Decoder:
+    decode, change = codec.decoder(), nullable(conversion(codec.type, rule))
+    return lambda payload: (change(decode(payload)), schema)
 
 
 def converter_error(error: SerdeError) -> Exception:
@@ -56,9 +48,8 @@ class RegistryConverter(ABC):
     def __init__(self, settings: RegistrySettings, *, is_key: bool) -> None:
         self._registry, self._settings = settings
         self._is_key = is_key
-        self._reader = self._serde(None)
-        self._known: BoundedCache[int | UUID, ReadSchema] = BoundedCache(SCHEMAS_MAX)
-        self._writers: BoundedCache[Schema, tuple[Serde, Change]] = BoundedCache(SCHEMAS_MAX)
+        self._reader = RecordReader(self._registry, self._decoder, is_key=is_key, settings=self._settings, only=self.schema_type)
+        self._writers: BoundedCache[Schema, tuple[Serde, Convert]] = BoundedCache(SCHEMAS_MAX)
         choice = SchemaChoice(self._registry, self._settings, subject=None, rules=None)
         self._types = RegisteredTypes(choice, self._connect_schema, is_key=is_key)
 
@@ -68,31 +59,34 @@ class RegistryConverter(ABC):
         return cls(registry_settings(config), is_key=is_key)
 
     @abstractmethod
-    def _serde(self, schema: Schema | None) -> Serde:
-        """Create a serde that writes values of `schema`. With None, create one that reads any schema."""
+    def _serde(self, schema: Schema) -> Serde:
+        """Create a serde that writes values of `schema`."""
 
     @abstractmethod
-    def _read_schema(self, registered: registered_schema.Schema) -> ReadSchema:
-        """Translate a registry schema for reading."""
+    def _schema_of(self, codec: Codec) -> Schema | None:
+        """Translate a registry schema, or return None if Connect cannot express it."""
 
     @abstractmethod
-    def _change_for_writing(self, schema: Schema) -> Change:
+    def _decoder(self, codec: Codec) -> Decoder:
+        """Return the function that reads the payloads of a registry schema."""
+
+    @abstractmethod
+    def _change_for_writing(self, schema: Schema) -> Convert:
         """Return the function that converts Connect values to the serde's input."""
 
     def _connect_schema(self, registered: registered_schema.Schema, _: Schema) -> Schema | None:
-        return self._read_schema(registered).schema if registered.schema_type is self.schema_type else None
+        if registered.schema_type is not self.schema_type:
+            return None
+        return self._schema_of(open_codec(registered, self._registry.referenced(registered)))
 
     def read(self, topic: str, data: bytes | None, headers: Sequence[Header]) -> tuple[Any, Schema | None]:
         """See `Converter.read`."""
         if data is None:
             return None, None
         try:
-            value = self._reader.deserialize(topic, data, is_key=self._is_key, headers=headers)
-            schema_id = read_frame(data, headers, is_key=self._is_key).schema_id
-            known = self._known.get(schema_id, lambda: self._read_schema(self._registry.schema(schema_id).schema))
+            return self._reader.read(topic, data, headers)
         except SerdeError as error:
             raise converter_error(error) from error
-        return known.change(value), known.schema
 
     def write(self, topic: str, value: Any, schema: Schema | None, headers: list[Header]) -> bytes | None:
         """See `Converter.write`."""

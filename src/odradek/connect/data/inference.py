@@ -2,26 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
-from datetime import date, datetime, time
-from decimal import Decimal
+import sys
+from functools import lru_cache
 from typing import Any, Final
 
 from odradek.connect.data.errors import DataError
-from odradek.connect.data.logical_types import DATE, TIME, TIMESTAMP, decimal_schema
-from odradek.connect.data.schema import BOOLEAN, BYTES, FLOAT64, INT64, OPTIONAL_STRING, STRING, Schema, array_of, map_of, struct_of
+from odradek.connect.data.logical_types import decimal_schema
+from odradek.connect.data.schema import OPTIONAL_STRING, Schema, array_of, map_of, struct_of
+from odradek.connect.data.value_types import scalar_schema
+from odradek.values.inference import Inference
+from odradek.values.model import INT64, Type
 
-# The order matters, because bool is a subclass of int and datetime is a subclass of date.
-_TYPES: Final = (
-    (bool, BOOLEAN),
-    (int, INT64),
-    (float, FLOAT64),
-    (str, STRING),
-    (bytes, BYTES),
-    (datetime, TIMESTAMP),
-    (date, DATE),
-    (time, TIME),
-)
+# Every integer is an int64. The format or the database reports one that is out of range.
+_INFERENCE: Final = Inference(depth_max=200, fields_max=sys.maxsize, integer_digits_max=0, long_integers=INT64)
 
 
 def inferred_schema(value: Any) -> Schema:
@@ -30,28 +23,27 @@ def inferred_schema(value: Any) -> Schema:
     Raises:
         DataError: the value has a type that Connect does not support.
     """
-    if value is None:
-        return OPTIONAL_STRING
-    if isinstance(value, dict):
-        if all(isinstance(name, str) for name in value):
-            return struct_of({name: inferred_schema(one) for name, one in value.items()}, is_optional=True)
-        return map_of(_common(value.keys()), _common(value.values()), is_optional=True)
-    if isinstance(value, list | tuple):
-        return array_of(_common(value), is_optional=True)
-    if isinstance(value, Decimal):
-        exponent = value.as_tuple().exponent
-        return decimal_schema(max(0, -exponent) if isinstance(exponent, int) else 0, is_optional=True)
-    for kind, schema in _TYPES:
-        if isinstance(value, kind):
-            return schema.as_optional()
-    raise DataError(f"a value of type {type(value).__name__} has no schema")
+    return _schema(_INFERENCE.type_of([value]))
 
 
-def _common(values: Iterable[Any]) -> Schema:
-    """Infer the schema common to all values. A mix of integers and floats is float64."""
-    found = {inferred_schema(one) for one in values if one is not None}
-    if len(found) > 1 and found <= {INT64.as_optional(), FLOAT64.as_optional()}:
-        return FLOAT64.as_optional()
-    if len(found) > 1:
-        raise DataError("a list has values of different types, so no schema can be inferred")
-    return found.pop() if found else OPTIONAL_STRING
+def _schema(type_: Type) -> Schema:
+    match type_.kind:
+        case "struct":
+            return struct_of({one.name: _schema(one.type) for one in type_.fields}, is_optional=True)
+        case "list":
+            return array_of(_schema(type_.item), is_optional=True)
+        case "map":
+            return map_of(_schema(type_.key), _schema(type_.item), is_optional=True)
+        case "decimal":
+            return decimal_schema(type_.scale or 0, is_optional=True)
+        case "any":
+            raise DataError(
+                "no schema can be inferred: a list has values of different types, or a value is not of a Connect type, "
+                f"or has more than {_INFERENCE.depth_max} levels"
+            )
+    return _scalar(type_)
+
+
+@lru_cache(maxsize=16)
+def _scalar(type_: Type) -> Schema:
+    return OPTIONAL_STRING if type_.kind == "null" else scalar_schema(type_).as_optional()

@@ -7,11 +7,12 @@ the bytes of an unscaled integer, days, milliseconds since midnight, and millise
 from __future__ import annotations
 
 from datetime import UTC, date, datetime, time, timedelta
-from decimal import Context, Decimal
+from decimal import Decimal
 from typing import Any, Final
 
 from odradek.connect.data.errors import DataError
 from odradek.connect.data.schema import Schema
+from odradek.values.scalars import decimal_from_bytes, decimal_to_bytes
 
 _PACKAGE: Final = "org.apache.kafka.connect.data."
 DECIMAL_NAME: Final = f"{_PACKAGE}Decimal"
@@ -34,8 +35,6 @@ DAY_MS: Final = 86_400_000
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 _FIRST_DAY: Final = _EPOCH.date()
 _MILLISECOND: Final = timedelta(milliseconds=1)
-# Enough precision for any database number. Python's default of 28 digits would round.
-_EXACT: Final = Context(prec=150_000)
 
 
 def decimal_schema(scale: int, *, is_optional: bool = False, precision: int | None = None) -> Schema:
@@ -74,7 +73,7 @@ def as_logical(schema: Schema, value: Any) -> Any:
     try:
         match schema.name:
             case "org.apache.kafka.connect.data.Decimal":
-                return Decimal(int.from_bytes(value, "big", signed=True)).scaleb(-scale_of(schema), _EXACT)
+                return decimal_from_bytes(value, scale_of(schema))
             case "org.apache.kafka.connect.data.Date":
                 return value if value in INFINITE_DATES.values() else _FIRST_DAY + timedelta(days=value)
             case "org.apache.kafka.connect.data.Time":
@@ -83,7 +82,7 @@ def as_logical(schema: Schema, value: Any) -> Any:
                 return (_EPOCH + value * _MILLISECOND).time()
             case "org.apache.kafka.connect.data.Timestamp":
                 return value if value in INFINITE_TIMESTAMPS.values() else timestamp_of(value)
-    except (TypeError, OverflowError) as error:
+    except (TypeError, ValueError, OverflowError) as error:
         raise DataError(f"{value!r} is not a valid {schema.name}: {error}") from None
     return value
 
@@ -118,8 +117,7 @@ def unscaled_bytes(value: Decimal, scale: int) -> bytes:
     Raises:
         DataError: the value has more than `scale` fraction digits, or is not finite.
     """
-    scaled = value.scaleb(scale, _EXACT) if value.is_finite() else value
-    if not value.is_finite() or scaled != scaled.to_integral_value():
-        raise DataError(f"{value} does not fit a decimal with scale {scale}")
-    number = int(scaled)
-    return number.to_bytes((number + (number < 0)).bit_length() // 8 + 1, "big", signed=True)
+    try:
+        return decimal_to_bytes(value, scale)
+    except ValueError as error:
+        raise DataError(str(error)) from None

@@ -10,7 +10,7 @@ from odradek.console.errors import Failure
 from odradek.serde import AvroSerde, JsonSchemaSerde, ProtobufSerde, RegistryClient
 from odradek.serde.avro_json import AvroFromJson
 from odradek.serde.avro_parsing import parse_avro
-from odradek.serde.protobuf_data import message_of
+from odradek.serde.formats.protobuf_json import message_of
 from odradek.serde.protobuf_files import FileOfMessages
 from odradek.serde.registered_schema import Refusal
 from odradek.serde.registry_client import registry_path

@@ -128,7 +128,7 @@ class DeclaredSource:
                 try:
                     if record.key is None:
                         raise FormatError("a table's record needs a key")
-                    key, row = hashable(read_key(record.key)), read(record)
+                    key, row = hashable(read_key(record.key, record.headers)), read(record)
                 except FormatError as error:
                     self._skip(record, error.message)
                     continue

@@ -12,6 +12,7 @@ from typing import Any, Final, NamedTuple, final
 import msgspec
 
 from odradek.client.consumer.core.fetched_part import ConsumerRecord
+from odradek.serde.frame import find_frame
 from odradek.sql.adhoc.conditions import Bounds
 from odradek.sql.adhoc.json_columns import DECODE_ERRORS, batch_decoder, fields_of
 from odradek.sql.adhoc.names import unique_names
@@ -21,6 +22,7 @@ from odradek.sql.adhoc.sources import Scan
 from odradek.sql.adhoc.topics import Topics, offset_count
 from odradek.sql.errors import FormatError
 from odradek.sql.formats.codecs import Formats
+from odradek.sql.formats.registered_formats import FORMAT_NAMES, subject_of
 from odradek.sql.formats.spec import format_spec
 from odradek.sql.types.schema import Column
 from odradek.sql.types.sql_types import BIGINT, BYTES, HEADERS_TYPE, INTEGER, STRING
@@ -34,7 +36,6 @@ _METADATA: Final[dict[Column, Callable[[ConsumerRecord], Any]]] = {
     Column("ROWHEADERS", HEADERS_TYPE): lambda record: [{"KEY": key, "VALUE": value} for key, value in record.headers],
 }
 _RESERVED: Final = (*(column.name for column in _METADATA), "ROWVALUE")
-_FORMAT_BY_SCHEMA_TYPE: Final = {"AVRO": "AVRO", "JSON": "JSON_SR", "PROTOBUF": "PROTOBUF"}
 _MISFIT_HINT: Final = "ROWVALUE has each record's value as it is, and CREATE STREAM declares the types."
 
 
@@ -44,6 +45,8 @@ class _Part(NamedTuple):
     format: str
     columns: Sequence[Column]
     decoder: Callable[[Sequence[int]], Decoder]
+    # The decoder takes whole records, because a header may have the schema id.
+    takes_records: bool = False
 
 
 @final
@@ -58,9 +61,9 @@ class TopicSource:
         sample = topics.sample(topic)
         keys = [record.key for record in sample if record.key is not None]
         values = [record.value for record in sample if record.value is not None]
-        self._key = self._registered(keys, is_key=True) or self._raw("ROWKEY", keys)
+        self._key = self._registered(sample, is_key=True) or self._raw("ROWKEY", keys)
         self._raw_value = self._raw("ROWVALUE", values)
-        self._value = self._registered(values, is_key=False) or self._json(values)
+        self._value = self._registered(sample, is_key=False) or self._json(values)
         value_columns = () if self._value is None else self._value.columns
         names = unique_names([*_RESERVED, *(column.name for column in (*value_columns, *self._key.columns))])[len(_RESERVED) :]
         names = names[len(value_columns) :] + names[: len(value_columns)]
@@ -71,11 +74,11 @@ class TopicSource:
 
     def scan(self, used: Sequence[int], bounds: Bounds) -> Scan:
         ranges = self._topics.ranges(self._topic, bounds)
-        decoders: list[tuple[bool, Decoder]] = []
+        decoders: list[tuple[_Part, Decoder]] = []
         start = 0
         for part in filter(None, (self._key, self._value, self._raw_value)):
             if indexes := [index - start for index in used if start <= index < start + len(part.columns)]:
-                decoders.append((part is self._key, part.decoder(indexes)))
+                decoders.append((part, part.decoder(indexes)))
             start += len(part.columns)
         getters = [_METADATA[self.columns[index]] for index in used if index >= start]
 
@@ -85,13 +88,17 @@ class TopicSource:
 
         def from_records() -> Iterator[Batch]:
             for records in self._topics.records(ranges, bounds.timestamps):
-                parts = [decode([record.key if is_key else record.value for record in records]) for is_key, decode in decoders]
+                parts = [
+                    decode(records if part.takes_records else [one.key if part is self._key else one.value for one in records])
+                    for part, decode in decoders
+                ]
                 if getters:
                     parts.append(list(zip(*(map(getter, records) for getter in getters), strict=True)))
                 yield _side_by_side(parts, len(records))
 
         label = f"scan topic {self._topic} as {(self._value or self._raw_value).format}: {self._topics.describe(self._topic, ranges)}"
-        return Scan(label, from_records if getters or any(is_key for is_key, _ in decoders) else from_values, offset_count(ranges))
+        needs_records = getters or any(part is self._key or part.takes_records for part, _ in decoders)
+        return Scan(label, from_records if needs_records else from_values, offset_count(ranges))
 
     def _on_misfit(self, detail: str) -> None:
         self._run.report(f"Records of {self._topic} that do not fit the inferred schema and have NULL instead", detail, _MISFIT_HINT)
@@ -104,28 +111,31 @@ class TopicSource:
         hint = "Read them with EXTRACTJSONFIELD(ROWVALUE, '$.object.name')."
         self._run.report(f"Nested objects in {self._topic} with fields that the sample did not have", repr(key), hint)
 
-    def _registered(self, sample: Sequence[bytes], *, is_key: bool) -> _Part | None:
+    def _registered(self, sample: Sequence[ConsumerRecord], *, is_key: bool) -> _Part | None:
         """Use the topic's subject, or else the newest schema id in the sample, if the records are in the registry's wire format."""
         registry = self._formats.registry
-        ids = [int.from_bytes(data[1:5]) for data in sample if len(data) >= 5 and data[0] == 0]
-        if registry is None or 2 * len(ids) < len(sample):
+        frames = [find_frame(data, one.headers, is_key=is_key) for one in sample if (data := one.key if is_key else one.value) is not None]
+        ids = [frame.schema_id for frame in frames if frame is not None]
+        if registry is None or 2 * len(ids) < len(frames):
             return None
-        latest = registry.latest(f"{self._topic}-{'key' if is_key else 'value'}")
+        latest = registry.latest(subject_of(self._topic, is_key))
+        # GUIDs have no order, so the last one counts.
+        newest = max(reversed(ids), key=lambda one: one if isinstance(one, int) else 0, default=0)
         # A key that is an 8-byte number starts with zeros too, so only a subject identifies keys.
-        schema = (
-            latest.schema if latest is not None else registry.schema(max(ids)) if not is_key and 0 < max(ids, default=0) < 2**31 else None
-        )
+        is_usable = not is_key and (not isinstance(newest, int) or 0 < newest < 2**31)
+        schema = latest.schema if latest is not None else registry.schema(newest) if is_usable else None
         if schema is None:
             return None
-        spec = format_spec(_FORMAT_BY_SCHEMA_TYPE[schema.schema_type.name], {} if latest else {"schemaId": str(max(ids))}, is_key=is_key)
-        columns, spec = self._formats.infer(spec, self._topic, is_key)
+        spec = format_spec(FORMAT_NAMES[schema.schema_type], is_key=is_key)
+        columns, spec = self._formats.infer(spec, self._topic, is_key, None if latest else schema)
 
         def decoder(indexes: Sequence[int]) -> Decoder:
             read = self._formats.reader(spec, columns, self._topic, is_key, {columns[index].name for index in indexes})
 
-            def decode(data: bytes | None) -> tuple[Any, ...]:
+            def decode(record: ConsumerRecord) -> tuple[Any, ...]:
+                data = record.key if is_key else record.value
                 try:
-                    row = None if data is None else read(data)
+                    row = None if data is None else read(data, record.headers)
                 except FormatError as error:
                     self._on_misfit(error.message)
                     row = None
@@ -133,7 +143,7 @@ class TopicSource:
 
             return lambda values: list(map(decode, values))
 
-        return _Part(spec.name, columns, decoder)
+        return _Part(spec.name, columns, decoder, takes_records=True)
 
     def _json(self, sample: Sequence[bytes]) -> _Part | None:
         objects = [value for value in map(_json_or_none, sample) if type(value) is dict]

@@ -4,18 +4,22 @@ from __future__ import annotations
 
 import asyncio
 import datetime
-from collections.abc import AsyncGenerator, Callable
+from collections.abc import AsyncGenerator, Callable, Sequence
 from contextlib import suppress
 from typing import Final, final
+from uuid import UUID
 
 import msgspec
 
 from odradek.base.errors import OdradekError
 from odradek.base.identifiers import LATEST_TIMESTAMP
-from odradek.client import ConsumerRecord
+from odradek.client import ConsumerRecord, Header
+from odradek.serde.frame import find_frame
+from odradek.serde.registered_schema import Schema
 from odradek.sql.engine.cluster import as_sql_errors
 from odradek.sql.engine.push import IDLE_S
 from odradek.sql.engine.services import Services
+from odradek.sql.formats.registered_formats import FORMAT_NAMES
 from odradek.sql.formats.spec import FormatSpec
 from odradek.sql.json_values import encode, row_to_json
 from odradek.sql.results import Rows
@@ -24,7 +28,6 @@ from odradek.sql.types.schema import Column
 from odradek.sql.types.sql_types import STRING, Row
 
 _RECORDS_PER_BATCH: Final = 500
-_FRAME_BYTES: Final = 5
 _SCHEMAS_MAX: Final = 100
 _INTEGERS: Final = {4: "KAFKA_INT", 8: "KAFKA_BIGINT"}
 
@@ -43,7 +46,7 @@ async def _lines(services: Services, statement: Print) -> AsyncGenerator[list[Ro
 
     def formatted(records: list[ConsumerRecord]) -> list[Row]:
         lines = [
-            f"rowtime: {_time(one.timestamp_ms)}, key: {keys.text(one.key)}, value: {values.text(one.value)}, partition: {one.partition}"
+            f"rowtime: {_time(one.timestamp_ms)}, key: {keys.text(one)}, value: {values.text(one)}, partition: {one.partition}"
             for one in records
         ]
         return [(line,) for line in (*keys.news(), *values.news(), *lines)]
@@ -83,23 +86,24 @@ class _Guesser:
         self._is_key = is_key
         self._format = "unknown, no data processed"
         self._announced = ""
-        self._readers: dict[int, tuple[str, Callable[[bytes], str]] | None] = {}
+        self._readers: dict[int | UUID, tuple[str, Callable[[bytes, Sequence[Header]], str]] | None] = {}
 
     def news(self) -> list[str]:
         """The line that names the format, if that has changed."""
         before, self._announced = self._announced, self._format
         return [] if before == self._format else [f"{'Key' if self._is_key else 'Value'} format: {self._format}"]
 
-    def text(self, data: bytes | None) -> str:
+    def text(self, record: ConsumerRecord) -> str:
+        data = record.key if self._is_key else record.value
         if data is None:
             return "<null>"
-        self._format, text = self._guess(data)
+        self._format, text = self._guess(data, record.headers)
         return text
 
-    def _guess(self, data: bytes) -> tuple[str, str]:
-        if len(data) > _FRAME_BYTES and data[0] == 0 and (reader := self._reader(int.from_bytes(data[1:_FRAME_BYTES]))):
+    def _guess(self, data: bytes, headers: Sequence[Header]) -> tuple[str, str]:
+        if (frame := find_frame(data, headers, is_key=self._is_key)) and (reader := self._reader(frame.schema_id)):
             with suppress(OdradekError):
-                return reader[0], reader[1](data)
+                return reader[0], reader[1](data, headers)
         with suppress(UnicodeError):
             if (text := " ".join(data.decode().splitlines())).expandtabs().isprintable():
                 with suppress(msgspec.DecodeError, RecursionError):
@@ -110,22 +114,21 @@ class _Guesser:
             return _INTEGERS[len(data)], str(int.from_bytes(data, signed=True))
         return "BYTES", "".join(chr(byte) if chr(byte).isascii() and chr(byte).isprintable() else f"\\x{byte:02X}" for byte in data)
 
-    def _reader(self, schema_id: int) -> tuple[str, Callable[[bytes], str]] | None:
-        if schema_id not in self._readers and schema_id and self._services.registry is not None and len(self._readers) < _SCHEMAS_MAX:
+    def _reader(self, schema_id: int | UUID) -> tuple[str, Callable[[bytes, Sequence[Header]], str]] | None:
+        if schema_id not in self._readers and schema_id and len(self._readers) < _SCHEMAS_MAX:
             self._readers[schema_id] = None
-            for name in ("AVRO", "PROTOBUF", "JSON_SR"):
-                with suppress(OdradekError):
-                    self._readers[schema_id] = name, self._new_reader(FormatSpec(name, {"schemaId": str(schema_id)}))
-                    break
+            with suppress(OdradekError):
+                if (registry := self._services.formats.registry) and (schema := registry.schema(schema_id)):
+                    self._readers[schema_id] = FORMAT_NAMES[schema.schema_type], self._new_reader(schema)
         return self._readers.get(schema_id)
 
-    def _new_reader(self, spec: FormatSpec) -> Callable[[bytes], str]:
+    def _new_reader(self, schema: Schema) -> Callable[[bytes, Sequence[Header]], str]:
         formats = self._services.formats
-        columns, spec = formats.infer(spec, self._topic, self._is_key)
+        columns, spec = formats.infer(FormatSpec(FORMAT_NAMES[schema.schema_type]), self._topic, self._is_key, schema)
         read, convert = formats.reader(spec, columns, self._topic, self._is_key), row_to_json(columns)
 
-        def text(data: bytes) -> str:
-            values = convert(read(data) or [None] * len(columns))
+        def text(data: bytes, headers: Sequence[Header]) -> str:
+            values = convert(read(data, headers) or [None] * len(columns))
             return encode(values[0] if spec.unwrap else {one.name: value for one, value in zip(columns, values, strict=True)}).decode()
 
         return text

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from typing import Final, final
+from uuid import UUID
 
 from odradek.serde.registered_schema import RegisteredSchema, Schema
 from odradek.sql.formats.registry import SchemaRegistry
@@ -24,8 +25,8 @@ class PrivateRegistry:
         self._shared = shared
         self._schemas: list[Schema] = []
 
-    def schema(self, schema_id: int) -> Schema | None:
-        index = _FIRST_ID - schema_id
+    def schema(self, schema_id: int | UUID) -> Schema | None:
+        index = _FIRST_ID - schema_id if isinstance(schema_id, int) else -1
         return self._schemas[index] if 0 <= index < len(self._schemas) else self._shared.schema(schema_id)
 
     def latest(self, subject: str) -> RegisteredSchema | None:

@@ -2,17 +2,14 @@
 
 from __future__ import annotations
 
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
-from odradek.sql.errors import LimitExceeded
-from odradek.sql.formats.scalars import INTEGER_RANGES, Convert, fit_decimal, in_range, nullable, scalar_text
+from odradek.sql.formats.scalars import INTEGER_RANGES, fit_decimal, in_range, scalar_text
 from odradek.sql.types.sql_types import STRING, ArrayType, DecimalType, Field, MapType, Primitive, SqlType, StructType
+from odradek.values.conversion import Convert, nullable
 
 # The type of a part of a schema that SQL cannot represent, such as a record that contains itself.
 UNSUPPORTED: Final = Primitive("UNSUPPORTED")
-# A schema can use a named type many times, so a short one could expand to a huge SQL type.
-MAX_SCHEMA_PARTS: Final = 20_000
-MAX_SCHEMA_DEPTH: Final = 64
 
 
 class OpenDecimalType(DecimalType):
@@ -21,26 +18,6 @@ class OpenDecimalType(DecimalType):
 
 class UnsignedType(Primitive):
     """A schema's integer that can exceed its base type. It equals no declared type, so `adapter` checks the values that a column reads."""
-
-
-class WireSchema(NamedTuple):
-    """A registered schema. `decode` and `encode` convert between a payload and a value of `type`, whose field names keep their case."""
-
-    type: SqlType
-    decode: Convert
-    encode: Convert
-
-
-class Budget:
-    """Limits the expansion of one schema."""
-
-    def __init__(self) -> None:
-        self._parts = 0
-
-    def spend(self, depth: int) -> None:
-        self._parts += 1
-        if self._parts > MAX_SCHEMA_PARTS or depth > MAX_SCHEMA_DEPTH:
-            raise LimitExceeded(f"The schema has more than {MAX_SCHEMA_PARTS:,} fields, or more than {MAX_SCHEMA_DEPTH} levels.")
 
 
 def declarable(sql_type: SqlType, *, fold_names: bool) -> SqlType | None:

@@ -4,22 +4,24 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Callable, Collection, Sequence
-from typing import Any, TypeAlias
+from typing import Any, Protocol, TypeAlias
 
-from odradek.serde.errors import RegistryError
+from odradek.records.record import Header
+from odradek.serde.errors import RegistryError, SerdeError
+from odradek.serde.formats.codec import Codec, open_codec
+from odradek.serde.frame import payload_of
+from odradek.serde.registered_schema import Schema
 from odradek.sql.errors import FormatError, SqlError
-from odradek.sql.formats.adaptation import WireSchema
 from odradek.sql.formats.generated_schemas import generated_schema
 from odradek.sql.formats.json_format import bare_json_reader, json_reader, json_writer
 from odradek.sql.formats.plain_formats import delimited_reader, delimited_writer, kafka_reader, kafka_writer
-from odradek.sql.formats.registered_formats import RegisteredFormat, open_schema
+from odradek.sql.formats.registered_formats import RegisteredFormat
 from odradek.sql.formats.registry import SchemaRegistry
-from odradek.sql.formats.scalars import Convert
+from odradek.sql.formats.schema_types import decoder_of, encoder_of
 from odradek.sql.formats.spec import CONTAINER_TYPES, KAFKA_TYPES, FormatSpec
 from odradek.sql.types.schema import Column
 from odradek.sql.types.sql_types import STRING, Field, MapType, Row, SqlType, StructType, backquoted, nested_types
 
-Reader: TypeAlias = Callable[[bytes], Row | None]
 Writer: TypeAlias = Callable[[Sequence[Any]], bytes | None]
 
 _STRING_KEYS_ONLY = {
@@ -27,6 +29,12 @@ _STRING_KEYS_ONLY = {
     **dict.fromkeys(("JSON", "JSON_SR"), "JSON only supports MAP types with STRING keys"),
     **dict.fromkeys(("PROTOBUF", "PROTOBUF_NOSR"), "PROTOBUF format only supports MAP types with STRING keys"),
 }
+
+
+class Reader(Protocol):
+    """Pass the headers of a topic's record, which may have its schema id. Only the contents of a state store have none."""
+
+    def __call__(self, data: bytes, headers: Sequence[Header] = (), /) -> Row | None: ...
 
 
 class Formats:
@@ -52,11 +60,11 @@ class Formats:
                 hint=error.hint,
             ) from error
 
-    def infer(self, spec: FormatSpec, topic: str, is_key: bool) -> tuple[tuple[Column, ...], FormatSpec]:
-        """Read the columns from the schema with the configured id, or from the latest schema of the topic's subject."""
+    def infer(self, spec: FormatSpec, topic: str, is_key: bool, schema: Schema | None = None) -> tuple[tuple[Column, ...], FormatSpec]:
+        """Read the columns from `schema`, from the schema with the configured id, or from the latest schema of the topic's subject."""
         if is_key:
             spec = FormatSpec(spec.name, spec.properties, unwrap=spec.supports_wrapping(False))
-        return self._registered(spec, topic, is_key).columns(), spec
+        return self._registered(spec, topic, is_key).columns(schema), spec
 
     def register(
         self, spec: FormatSpec, columns: Sequence[Column], topic: str, is_key: bool, dry_run: bool = False, if_absent: bool = False
@@ -69,29 +77,31 @@ class Formats:
         """Return the function that converts bytes to a row, or to None if they encode null. Columns that are not `used` may be None."""
 
         def fail(error: Exception) -> Exception:
+            if isinstance(error, SerdeError) and isinstance(error.__cause__, ValueError):
+                error = error.__cause__
             reason = "the record is nested too deeply" if isinstance(error, RecursionError) else str(error) or type(error).__name__
             return FormatError(f"Failed to deserialize {'key' if is_key else 'value'} from topic: {topic}. {reason}")
 
         if not columns:
-            return lambda _: ()
+            return lambda data, headers=(): ()
         types = [column.type for column in columns]
         if spec.name in ("JSON", "JSON_SR"):
             read = _guarded(bare_json_reader(types[0]), fail) if spec.unwrap else json_reader(columns, used, fail)
-            return read if spec.name == "JSON" else _after_schema_id(read, fail)
+            return read if spec.name == "JSON" else _after_schema_id(read, is_key, fail)
         if spec.name == "KAFKA":
             return _guarded(kafka_reader(types[0]), fail)
         if spec.name == "DELIMITED":
             return _guarded(delimited_reader(types, spec.properties.get("delimiter", ",")), fail)
-        if spec.uses_registry:
-            decode = self._registered(spec, topic, is_key).decoder(_record_type(spec, columns))
-        else:
-            decode = _own_schema(spec, columns).decode
+        if not spec.uses_registry:
+            decode_payload = decoder_of(_own_schema(spec, columns), _record_type(spec, columns))
+            return _guarded(lambda data: tuple(decode_payload(data).values()), fail)
+        decode = self._registered(spec, topic, is_key).decoder(_record_type(spec, columns))
 
-        def read_row(data: bytes) -> Row | None:
-            value = decode(data)
+        def read_row(data: bytes, headers: Sequence[Header]) -> Row | None:
+            value = decode(data, headers)
             return None if value is None else (value,) if spec.unwrap else tuple(value.values())
 
-        return _guarded(read_row, fail)
+        return _guarded(read_row, fail, takes_headers=True)
 
     def writer(self, spec: FormatSpec, columns: Sequence[Column], topic: str, is_key: bool, use_latest: bool = False) -> Writer:
         """Return the function that converts a row to bytes. With `use_latest`, it uses the subject's schema instead of registering one."""
@@ -111,17 +121,17 @@ class Formats:
         if spec.uses_registry:
             encode = self._registered(spec, topic, is_key).encoder(_record_type(spec, columns), use_latest=use_latest)
         else:
-            encode = _own_schema(spec, columns).encode
+            encode = encoder_of(_own_schema(spec, columns), _record_type(spec, columns))
         if spec.unwrap:
             return _guarded(lambda row: None if row[0] is None else encode(row[0]), fail)
         names = [column.name for column in columns]
         return _guarded(lambda row: encode(dict(zip(names, row, strict=True))), fail)
 
 
-def _guarded(convert: Convert, fail: Callable[[Exception], Exception]) -> Convert:
-    def guarded(value: Any) -> Any:
+def _guarded(convert: Callable[..., Any], fail: Callable[[Exception], Exception], *, takes_headers: bool = False) -> Callable[..., Any]:
+    def guarded(value: Any, headers: Sequence[Header] = ()) -> Any:
         try:
-            return convert(value)
+            return convert(value, headers) if takes_headers else convert(value)
         except (RegistryError, ImportError, MemoryError, OSError):
             raise
         except struct.error as error:
@@ -133,11 +143,14 @@ def _guarded(convert: Convert, fail: Callable[[Exception], Exception]) -> Conver
     return guarded
 
 
-def _after_schema_id(read: Reader, fail: Callable[[Exception], Exception]) -> Reader:
-    def read_payload(data: bytes) -> Row | None:
-        if data[:1] != b"\0":
-            raise fail(ValueError("Unknown magic byte! If the records have no schema id, declare the format as JSON, not JSON_SR."))
-        return read(data[5:])
+def _after_schema_id(read: Reader, is_key: bool, fail: Callable[[Exception], Exception]) -> Reader:
+    def read_payload(data: bytes, headers: Sequence[Header] = ()) -> Row | None:
+        try:
+            return read(payload_of(data, headers, is_key))
+        except SerdeError:
+            raise fail(
+                ValueError("Unknown magic byte! If the records have no schema id, declare the format as JSON, not JSON_SR.")
+            ) from None
 
     return read_payload
 
@@ -146,8 +159,8 @@ def _record_type(spec: FormatSpec, columns: Sequence[Column]) -> SqlType:
     return columns[0].type if spec.unwrap else StructType(tuple(Field(column.name, column.type) for column in columns))
 
 
-def _own_schema(spec: FormatSpec, columns: Sequence[Column]) -> WireSchema:
-    return open_schema(generated_schema(spec, _record_type(spec, columns)), {})[0]
+def _own_schema(spec: FormatSpec, columns: Sequence[Column]) -> Codec:
+    return open_codec(generated_schema(spec, _record_type(spec, columns)), {})
 
 
 def _listed(columns: Sequence[Column]) -> str:

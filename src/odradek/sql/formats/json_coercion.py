@@ -8,11 +8,12 @@ from typing import Any, Final
 
 import msgspec
 
-from odradek.sql.formats.scalars import INTEGER_RANGES, Convert, fit_decimal, in_range, text_parser
+from odradek.sql.formats.scalars import INTEGER_RANGES, fit_decimal, in_range, text_parser
 from odradek.sql.types.sql_types import ArrayType, DecimalType, MapType, SqlType, StructType
+from odradek.values.conversion import Convert
+from odradek.values.json_schema import UNION_FIELD
 
 # A JSON Schema union becomes a struct with one such field per alternative.
-UNION_FIELD: Final = "connect_union_field_"
 _UNION_FIELD_NAME: Final = re.compile(rf"(?:{UNION_FIELD}|io\.confluent\.connect\.json\.OneOf\.field\.)[0-9]+", re.IGNORECASE)
 _JSON_KINDS: Final = {bool: "boolean", int: "number", Decimal: "number", str: "string", list: "array", dict: "object"}
 _encode: Final = msgspec.json.Encoder(decimal_format="number").encode

@@ -16,9 +16,10 @@ import msgspec
 
 from odradek.config.value_text import format_double
 from odradek.sql.formats.json_coercion import at_path, coercion
-from odradek.sql.formats.scalars import INTEGER_RANGES, Convert, nullable
+from odradek.sql.formats.scalars import INTEGER_RANGES
 from odradek.sql.types.schema import Column
 from odradek.sql.types.sql_types import ArrayType, Field, MapType, Row, SqlType, StructType, nested_types
+from odradek.values.conversion import Convert, nullable
 
 # Beyond these limits the reader stops learning, and records with new fields stay on the slow path.
 _MAX_LEARNED_FIELDS: Final = 1000
@@ -107,12 +108,12 @@ def _reject(_: Any) -> Any:
     raise ValueError("no fields have been learned")
 
 
-def json_reader(columns: Sequence[Column], used: Collection[str] | None, fail: Callable[[Exception], Exception]) -> Convert:
+def json_reader(columns: Sequence[Column], used: Collection[str] | None, fail: Callable[[Exception], Exception]) -> Callable[..., Any]:
     """Return the reader of JSON objects. It has its own error handling, through `fail`, to save a call per record."""
     reader = _RecordReader(columns, used)
     decode, to_row = reader.decode, reader.to_row
 
-    def read(data: bytes) -> Any:
+    def read(data: bytes, headers: object = ()) -> Any:
         nonlocal decode, to_row
         try:
             return to_row(decode(data))

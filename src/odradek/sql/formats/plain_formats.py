@@ -8,8 +8,9 @@ from collections.abc import Callable, Sequence
 from typing import Any, Final
 
 from odradek.serde.primitives import NUMBERS, PRIMITIVES
-from odradek.sql.formats.scalars import Convert, scalar_text, text_parser
+from odradek.sql.formats.scalars import scalar_text, text_parser
 from odradek.sql.types.sql_types import Row, SqlType
+from odradek.values.conversion import Convert
 
 _FORMATS: Final = {"INTEGER": "int", "BIGINT": "long", "DOUBLE": "double", "STRING": "string", "BYTES": "bytes"}
 

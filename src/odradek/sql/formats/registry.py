@@ -4,19 +4,21 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from typing import Any, Protocol, final
+from uuid import UUID
 
 from odradek.schema import avro, json_schema, protobuf
 from odradek.schema.parsed_schema import InvalidSchema, ParsedSchema, SchemaType
 from odradek.serde.errors import RegistryRefused
-from odradek.serde.registered_schema import Refusal, RegisteredSchema, Schema, registered_schema_of
+from odradek.serde.registered_schema import Refusal, RegisteredSchema, Schema
 from odradek.serde.registry_client import RegistryClient, registry_path
+from odradek.serde.writer import latest_schema
 from odradek.sql.errors import SqlError
 
 
 class SchemaRegistry(Protocol):
     """A lookup returns None only if the registry reports that there is no such schema. Any other failure raises `RegistryError`."""
 
-    def schema(self, schema_id: int) -> Schema | None: ...
+    def schema(self, schema_id: int | UUID) -> Schema | None: ...
 
     def latest(self, subject: str) -> RegisteredSchema | None: ...
 
@@ -58,7 +60,7 @@ class HttpRegistry:
             return None
         raise RegistryRefused(f"the schema registry rejected {method} {path}", response)
 
-    def schema(self, schema_id: int) -> Schema | None:
+    def schema(self, schema_id: int | UUID) -> Schema | None:
         try:
             return self._client.schema(schema_id).schema
         except RegistryRefused as error:
@@ -67,8 +69,7 @@ class HttpRegistry:
             raise
 
     def latest(self, subject: str) -> RegisteredSchema | None:
-        response = self._request("GET", registry_path("subjects", subject, "versions", "latest"))
-        return None if response is None else registered_schema_of(response)
+        return latest_schema(self._client, subject)
 
     def referenced(self, schema: Schema) -> Mapping[str, Schema]:
         return self._client.referenced(schema)
@@ -104,8 +105,8 @@ class MemoryRegistry:
         self._schemas: dict[int, Schema] = {}
         self._subjects: dict[str, list[int]] = {}
 
-    def schema(self, schema_id: int) -> Schema | None:
-        return self._schemas.get(schema_id)
+    def schema(self, schema_id: int | UUID) -> Schema | None:
+        return self._schemas.get(schema_id) if isinstance(schema_id, int) else None
 
     def latest(self, subject: str) -> RegisteredSchema | None:
         ids = self._subjects.get(subject)

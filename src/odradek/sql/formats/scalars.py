@@ -5,14 +5,12 @@ from __future__ import annotations
 import base64
 import decimal
 import re
-from collections.abc import Callable
 from decimal import Decimal
-from typing import Any, Final, TypeAlias
+from typing import Final
 
 from odradek.config.value_text import format_double
 from odradek.sql.types.sql_types import MAX_DECIMAL_PRECISION, DecimalType, SqlType
-
-Convert: TypeAlias = Callable[[Any], Any]
+from odradek.values.conversion import Convert
 
 INTEGER_RANGES: Final = {
     "INTEGER": (-(2**31), 2**31 - 1),
@@ -46,18 +44,6 @@ def fit_decimal(value: Decimal, sql_type: DecimalType) -> Decimal:
     except decimal.DecimalException:
         raise ValueError(f"Cannot fit the decimal into {sql_type} without rounding") from None
     return fitted if fitted else fitted.copy_abs()
-
-
-def decimal_from_bytes(data: bytes, scale: int) -> Decimal:
-    """Decode the two's complement unscaled value that Avro and Protobuf use."""
-    if len(data) > MAX_DECIMAL_PRECISION or abs(scale) > MAX_DECIMAL_PRECISION:
-        raise ValueError("the decimal has too many digits")
-    return Decimal(f"{int.from_bytes(data, 'big', signed=True)}E{-scale}")
-
-
-def decimal_to_bytes(value: Decimal, sql_type: DecimalType, size: int | None = None) -> bytes:
-    unscaled = int(fit_decimal(value, sql_type).scaleb(sql_type.scale, _EXACT))
-    return unscaled.to_bytes(size or (unscaled + (unscaled < 0)).bit_length() // 8 + 1, "big", signed=True)
 
 
 def text_parser(sql_type: SqlType) -> Convert:
@@ -98,10 +84,3 @@ def scalar_text(value: object) -> str:
     if isinstance(value, bool):
         return "true" if value else "false"
     return format_double(value) if isinstance(value, float) else str(value)
-
-
-def nullable(convert: Convert | None) -> Convert:
-    """Extend a conversion to NULL. None stands for the conversion that changes nothing."""
-    if convert is None:
-        return lambda value: value
-    return lambda value: None if value is None else convert(value)

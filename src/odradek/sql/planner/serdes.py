@@ -9,6 +9,7 @@ from typing import Any, Optional, TypedDict
 
 import msgspec
 
+from odradek.serde.frame import without_schema_header
 from odradek.sql.catalog.model import WindowInfo
 from odradek.sql.formats.codecs import Formats
 from odradek.sql.formats.spec import FormatSpec
@@ -35,15 +36,32 @@ class FormatSerde(Serde[Any]):
         if use.is_key and use.context is None and self.spec.name != "KAFKA":
             # A store needs bytes even for a key that was read as a null column.
             return lambda key: write(key) or b""
-        return write
+        if (context := use.context) is None or not self.spec.uses_registry:
+            return write
+
+        def encode(row: Row) -> bytes | None:
+            if context.headers:
+                context.headers = without_schema_header(context.headers, is_key=use.is_key)
+            return write(row)
+
+        return encode
 
     def decoder(self, use: SerdeUse) -> Callable[[bytes], Row | None]:
-        if use.is_key and not self.columns:
-            return _ignore
-        return self.formats.reader(self.spec, self.columns, use.topic, use.is_key, self.used)
+        context, is_ignored = use.context, use.is_key and not self.columns
+        read = _ignore if is_ignored else self.formats.reader(self.spec, self.columns, use.topic, use.is_key, self.used)
+        if context is None or not (self.spec.uses_registry or is_ignored):
+            return read
+
+        def decode(data: bytes) -> Row | None:
+            if headers := context.headers:
+                # The output inherits the headers, but has another schema.
+                context.headers = without_schema_header(headers, is_key=use.is_key)
+            return None if is_ignored else read(data, headers)
+
+        return decode
 
 
-def _ignore(data: object) -> None:
+def _ignore(data: object, headers: object = ()) -> None:
     return None
 
 

@@ -48,18 +48,18 @@ def timestamp_converter(source: Source) -> Callable[[Any], int]:
     return convert
 
 
-def key_reader(source: Source, formats: Formats) -> Callable[[bytes | None], Row]:
-    """Return the function from a record's key to the key columns and the window bounds. It raises FormatError."""
+def key_reader(source: Source, formats: Formats) -> Callable[[bytes | None, Sequence[Header]], Row]:
+    """Return the function from a record's key and headers to the key columns and the window bounds. It raises FormatError."""
     keys, window = source.schema.keys, source.window
     nulls = (None,) * len(keys)
     if not keys:
-        return lambda data: ()
+        return lambda data, headers: ()
     read = formats.reader(source.key_format, keys, source.topic, True)
     if window is None:
-        return lambda data: nulls if data is None else read(data) or nulls
+        return lambda data, headers: nulls if data is None else read(data, headers) or nulls
     size_ms, length = window.size_ms, 16 if window.size_ms is None else 8
 
-    def read_windowed(data: bytes | None) -> Row:
+    def read_windowed(data: bytes | None, headers: Sequence[Header]) -> Row:
         if data is None:
             return (*nulls, None, None)
         if len(data) < length:
@@ -69,7 +69,7 @@ def key_reader(source: Source, formats: Formats) -> Callable[[bytes | None], Row
         else:
             (start,) = _START.unpack(data[-8:])
             end = start + size_ms
-        return (*(read(data[:-length]) or nulls), start, end)
+        return (*(read(data[:-length], headers) or nulls), start, end)
 
     return read_windowed
 
@@ -88,9 +88,9 @@ def record_reader(source: Source, formats: Formats, used: Collection[str] | None
     convert = int if timestamp is None else timestamp_converter(source)
 
     def read(record: RawRecord) -> Row | None:
-        if record.value is None or (value := read_value(record.value)) is None:
+        if record.value is None or (value := read_value(record.value, record.headers)) is None:
             return None
-        row = read_key(record.key) + value
+        row = read_key(record.key, record.headers) + value
         if headers:
             row += tuple([header(record.headers) for header in headers])
         try:

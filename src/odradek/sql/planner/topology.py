@@ -170,7 +170,7 @@ def _deserialization_handler(
         is_key = False
         try:
             if record.topic in key_readers:
-                key_readers[record.topic](record.key)
+                key_readers[record.topic](record.key, record.headers)
         except FormatError:
             is_key = True
         message, data = (

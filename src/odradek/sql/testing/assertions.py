@@ -57,7 +57,9 @@ class Assertions:
         row = record_reader(replace(source, timestamp=None), self._engine.formats)(record)
         if row is not None:
             return dict(zip(names, row, strict=True)), False
-        return dict(zip(names, key_reader(source, self._engine.formats)(record.key), strict=False), ROWTIME=record.timestamp_ms), True
+        return dict(
+            zip(names, key_reader(source, self._engine.formats)(record.key, record.headers), strict=False), ROWTIME=record.timestamp_ms
+        ), True
 
     def check_source(self, statement: CreateSource) -> None:
         """Compare a source's columns, and those of its properties that the statement lists."""

@@ -16,12 +16,13 @@ from typing import Any, Final, NamedTuple, final
 from uuid import uuid4
 
 from odradek.connect.connectors.elasticsearch.settings import ElasticsearchSettings
-from odradek.connect.converters.json_text import document_bytes, iso_text, json_bytes
+from odradek.connect.converters.json_text import document_bytes, json_bytes
 from odradek.connect.data.errors import DataError
 from odradek.connect.data.logical_types import TIME_NAME, as_base, timestamp_of
 from odradek.connect.data.record import ConnectRecord
 from odradek.connect.data.schema import Schema
 from odradek.connect.transforms.part import BySchema
+from odradek.values.text import iso_text
 
 INDEX_NAME_MAX: Final = 255
 RETRIES_ON_CONFLICT: Final = 5

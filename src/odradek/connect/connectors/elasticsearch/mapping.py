@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from odradek.connect.converters.json_text import iso_text
 from odradek.connect.data.logical_types import DATE_NAME, DECIMAL_NAME, TIME_NAME, TIMESTAMP_NAME
 from odradek.connect.data.schema import Schema
+from odradek.values.text import iso_text
 
 KEYWORD_LENGTH_MAX: Final = 256
 _LOGICAL: Final = {DECIMAL_NAME: "double", DATE_NAME: "date", TIME_NAME: "date", TIMESTAMP_NAME: "date"}

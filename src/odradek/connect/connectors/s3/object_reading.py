@@ -40,7 +40,7 @@ def _avro(content: bytes) -> list[tuple[Any, Schema | None]]:
     import fastavro
 
     reader = fastavro.reader(io.BytesIO(content))
-    schema = schema_of_avro(parsed_json(reader.metadata["avro.schema"].encode()))
+    schema = schema_of_avro(reader.metadata["avro.schema"])
     change = None if schema is None else value_changes(schema, is_reading=True)
     return [(value if change is None else change(value), schema) for value in reader]
 

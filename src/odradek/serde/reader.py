@@ -1,0 +1,132 @@
+"""The reader of keys and values that have a schema id, as a prefix or in a header.
+
+A tool passes a function that builds its decoder from a `Codec`. The reader calls that function once per schema. Headers are a required
+argument, so that no tool can miss the ids in them.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from typing import Final, Generic, Protocol, TypeVar, final
+from uuid import UUID
+
+from odradek.base.errors import OdradekError, ProtocolViolation
+from odradek.config.client.load import Given
+from odradek.records.record import Header
+from odradek.schema.parsed_schema import SchemaType
+from odradek.serde.bounded_cache import BoundedCache
+from odradek.serde.errors import SerdeError
+from odradek.serde.formats.codec import Codec, MessageChoice, Serde, open_codec
+from odradek.serde.frame import Frame, read_frame
+from odradek.serde.registered_schema import Schema
+from odradek.serde.registry_client import RegistryClient
+from odradek.serde.schema_choice import SchemaChoice
+
+T = TypeVar("T")
+SCHEMAS_MAX: Final = 1_000
+# Errors that already have a message, or that are not caused by the record.
+_PASSED_ON: Final = (OdradekError, ImportError, MemoryError, OSError)
+
+
+class SchemaSource(Protocol):
+    def schema(self, schema_id: int | UUID) -> Schema | None: ...
+
+    def referenced(self, schema: Schema) -> Mapping[str, Schema]: ...
+
+
+@final
+class RecordReader(Generic[T]):
+    """Reads either keys or values. It is thread-safe, and blocks on the registry for each new schema."""
+
+    def __init__(
+        self,
+        registry: RegistryClient | SchemaSource,
+        decoder_of: Callable[[Codec], Callable[[bytes], T]],
+        *,
+        is_key: bool,
+        settings: Given | None = None,
+        only: SchemaType | None = None,
+    ) -> None:
+        """With a `RegistryClient`, the serde `settings` and the rules of data contracts apply. `only` rejects the other formats."""
+        self._registry, self._decoder_of, self._is_key, self._settings, self._only = registry, decoder_of, is_key, settings, only
+        self._source = SchemaChoice(registry, settings, subject=None, rules=None) if isinstance(registry, RegistryClient) else registry
+        self._frame = self._source.frame if isinstance(self._source, SchemaChoice) else read_frame
+        self._writers: BoundedCache[tuple[str, int | UUID], tuple[Schema, bool]] = BoundedCache(SCHEMAS_MAX)
+        self._decoders: BoundedCache[tuple[Schema, MessageChoice], tuple[Codec, Callable[[bytes], T]]] = BoundedCache(SCHEMAS_MAX)
+        self._serdes: BoundedCache[SchemaType, Serde] = BoundedCache(len(SchemaType))
+        # The topic, prefix and decoder of the last record without headers. Most records have the schema of the previous one.
+        self._last: tuple[str, bytes, Callable[[bytes], T]] | None = None
+
+    def schema_of(self, topic: str, frame: Frame) -> Schema:
+        """Return the writer's schema. Raises SerdeError."""
+        return self._writer(topic, frame)[0]
+
+    def read(self, topic: str, data: bytes, headers: Sequence[Header]) -> T:
+        """Decode a key or value.
+
+        Raises:
+            SerdeError: the data has no schema id, or is corrupt.
+            RegistryError: the registry does not know the schema, or cannot be reached.
+            ImportError: the format's library is not installed.
+        """
+        try:
+            if not headers and (last := self._last) is not None and last[0] == topic and data.startswith(last[1]):
+                return last[2](data[len(last[1]) :])
+            frame = self._frame(data, headers, is_key=self._is_key, has_indexes=self._only is SchemaType.PROTOBUF)
+            schema, is_direct = self._writer(topic, frame)
+            if self._only is None and schema.schema_type is SchemaType.PROTOBUF:
+                frame = self._frame(data, headers, is_key=self._is_key, has_indexes=True)
+            codec, decode = self._decoder(schema, frame.indexes)
+            if not is_direct:
+                return self._resolved(topic, data, headers, frame, codec)
+            if not headers:
+                self._last = topic, data[: len(data) - len(frame.payload)], decode
+            return decode(frame.payload)
+        except Exception as error:
+            if isinstance(error, _PASSED_ON) and not isinstance(error, ProtocolViolation):
+                raise
+            # The libraries raise many undocumented kinds of error for corrupt data.
+            reason = "the record is nested too deeply" if isinstance(error, RecursionError) else str(error) or "it ends too soon"
+            schema_id = self._frame(data, headers, is_key=self._is_key).schema_id
+            raise SerdeError(f"{topic}: a record with schema {schema_id} cannot be decoded: {reason}") from error
+
+    def _writer(self, topic: str, frame: Frame) -> tuple[Schema, bool]:
+        """Return the writer's schema, and whether its payloads are decoded without rules and without a reader's schema."""
+
+        def load() -> tuple[Schema, bool]:
+            if isinstance(source := self._source, SchemaChoice):
+                written = source.written_with(frame, topic, is_key=self._is_key)
+                schema, is_direct = written.schema, not written.rule_set and not source.is_given_by_registry
+            elif (found := source.schema(frame.schema_id)) is not None:
+                schema, is_direct = found, True
+            else:
+                raise SerdeError(f"the registry has no schema with id {frame.schema_id}")
+            if self._only not in (None, schema.schema_type):
+                raise SerdeError(f"the type of schema {frame.schema_id} is {schema.schema_type}, not {self._only}")
+            return schema, is_direct
+
+        return self._writers.get((topic, frame.schema_id), load)
+
+    def _decoder(self, schema: Schema, message: MessageChoice) -> tuple[Codec, Callable[[bytes], T]]:
+        def load() -> tuple[Codec, Callable[[bytes], T]]:
+            codec = open_codec(schema, self._registry.referenced(schema), message)
+            return codec, self._decoder_of(codec)
+
+        return self._decoders.get((schema, message), load)
+
+    def _resolved(self, topic: str, data: bytes, headers: Sequence[Header], frame: Frame, codec: Codec) -> T:
+        """Let the format's serde apply the rules and the reader's schema, and decode its result with the schema that it then has."""
+        choice, schema = self._source, codec.schema
+        assert isinstance(choice, SchemaChoice)
+        written = choice.written_with(frame, topic, is_key=self._is_key)
+        wanted = choice.for_reading(topic, written, codec.name, is_key=self._is_key)
+        is_migrated = wanted is not None and bool(wanted.migrations)
+        # Without migration rules, only Avro resolves a value to another schema.
+        if wanted is not None and (is_migrated or schema.schema_type is SchemaType.AVRO):
+            schema = wanted.schema.schema
+        if schema == codec.schema and not (is_migrated or written.rule_set or (wanted and wanted.schema.rule_set)):
+            return self._decoder(schema, frame.indexes)[1](frame.payload)
+        serde = self._serdes.get(codec.schema.schema_type, lambda: codec.serde(choice.registry, self._settings))
+        value = serde.deserialize(topic, data, is_key=self._is_key, headers=headers)
+        target, decode = self._decoder(schema, codec.message_of(value))
+        return decode(target.payload_of(value))

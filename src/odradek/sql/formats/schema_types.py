@@ -1,0 +1,157 @@
+"""The SQL type of each value type, and the conversions of values in both directions. These are ksqlDB's rules.
+
+SQL's times have milliseconds. Avro's other time types are therefore BIGINT in their own unit, and Protobuf's are truncated with a warning.
+"""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Iterable
+from functools import partial
+from typing import Any, Final
+
+from odradek.serde.formats.codec import Codec
+from odradek.serde.formats.json_schema import JsonSchemaCodec
+from odradek.sql.errors import LimitExceeded
+from odradek.sql.formats.adaptation import UNSUPPORTED, OpenDecimalType, UnsignedType, adapter
+from odradek.sql.formats.json_format import encode_json, with_java_doubles
+from odradek.sql.formats.scalars import fit_decimal, in_range
+from odradek.sql.types import sql_types as t
+from odradek.values.conversion import Convert, chained, conversion, entries_to_map, map_to_entries
+from odradek.values.model import DEFAULT_PRECISION, Expansion, Field, Type, TypeTooLarge
+
+log = logging.getLogger("odradek.sql")
+
+_SCALARS: Final = {"boolean": t.BOOLEAN, "float": t.DOUBLE, "string": t.STRING, "bytes": t.BYTES, "date": t.DATE}
+_NANOS_PER_MS: Final = 10**6
+
+
+def sql_type_of(codec: Codec) -> t.SqlType:
+    """Field names keep their case. Raises LimitExceeded."""
+    expansion = Expansion()
+
+    def struct(fields: Iterable[Field], enclosing: tuple[int, ...]) -> tuple[t.Field, ...]:
+        return tuple(t.Field(one.name, of(one.type, enclosing)) for one in fields)
+
+    def of(type_: Type, enclosing: tuple[int, ...]) -> t.SqlType:
+        expansion.count(len(enclosing))
+        if type_.fields and id(type_.fields) in enclosing:
+            return UNSUPPORTED
+        inside = (*enclosing, id(type_.fields))
+        match type_.kind:
+            case "struct" | "union":
+                groups = (t.Field(name, t.StructType(struct(fields, inside))) for name, fields in _oneofs(type_).items())
+                return t.StructType((*groups, *struct((one for one in type_.fields if one.oneof is None), inside)))
+            case "list":
+                item = of(type_.item, inside)
+                parts = dict(item.fields) if type_.is_entries and isinstance(item, t.StructType) else {}
+                return t.MapType(parts["key"], parts["value"]) if parts else t.ArrayType(item)
+            case "map" if type_.properties.get("type") != "array":
+                return t.MapType(of(type_.key, inside), of(type_.item, inside))
+        return _scalar(type_)
+
+    try:
+        return of(codec.type, ())
+    except TypeTooLarge as error:
+        raise LimitExceeded(str(error)) from None
+
+
+def _scalar(type_: Type) -> t.SqlType:
+    match type_.kind:
+        case "int" if type_.is_unsigned:
+            return t.BIGINT if type_.bits < 64 else UnsignedType("BIGINT")
+        case "int":
+            return t.INTEGER if type_.bits < 64 else t.BIGINT
+        case "decimal":
+            return _decimal(type_)
+        case "uuid":
+            return t.STRING if type_.size is None else t.BYTES
+        case "time" | "timestamp":
+            return t.PRIMITIVES[type_.kind.upper()] if type_.name or (type_.unit == "ms" and not type_.is_local) else t.BIGINT
+    return _SCALARS.get(type_.kind, UNSUPPORTED)
+
+
+def _decimal(type_: Type) -> t.DecimalType:
+    return (OpenDecimalType if type_.scale is None else t.DecimalType)(type_.precision or DEFAULT_PRECISION, type_.scale or 0)
+
+
+def _oneofs(struct: Type) -> dict[str, list[Field]]:
+    """Each oneof becomes a struct, whose name ends with its index."""
+    names = dict.fromkeys(one.oneof for one in struct.fields if one.oneof)
+    return {f"{name}_{index}": [one for one in struct.fields if one.oneof == name] for index, name in enumerate(names)}
+
+
+def decoder_of(codec: Codec, declared: t.SqlType) -> Convert:
+    """Return the function from a payload to a value of the declared type."""
+    adapt = adapter(sql_type_of(codec), declared)
+    read = chained(chained(codec.decoder(), conversion(codec.type, partial(_read_rule, codec))), adapt)
+    assert read is not None
+    return read
+
+
+def encoder_of(codec: Codec, declared: t.SqlType) -> Convert:
+    """Return the function from a non-null value of the declared type to a payload."""
+    adapt = adapter(declared, sql_type_of(codec), is_writing=True)
+    write = chained(adapt, conversion(codec.type, _write_rule, is_writing=True))
+    encode = codec.encoder(lambda data: encode_json(with_java_doubles(data))) if isinstance(codec, JsonSchemaCodec) else codec.encoder()
+    return encode if write is None else lambda value: encode(write(value))
+
+
+def _read_rule(codec: Codec, type_: Type) -> Convert | None:
+    match type_.kind:
+        case "union":
+            nulls = dict.fromkeys(one.name for one in type_.fields)
+            return lambda branch: nulls | branch
+        case "struct" if oneofs := _oneofs(type_):
+            return partial(_grouped, oneofs)
+        case "decimal" if type_.name and type_.scale is not None:
+            # A Protobuf value has its own scale.
+            return partial(fit_decimal, sql_type=_decimal(type_))
+        case "time" | "timestamp" if type_.name:
+            return _to_milliseconds(type_.kind.upper(), codec.name)
+    return entries_to_map if type_.is_entries else None
+
+
+def _grouped(oneofs: dict[str, list[Field]], struct: dict[str, Any]) -> dict[str, Any]:
+    groups = {name: {one.name: struct.pop(one.name) for one in fields} for name, fields in oneofs.items()}
+    return {name: group if any(one is not None for one in group.values()) else None for name, group in groups.items()} | struct
+
+
+def _to_milliseconds(base: str, schema_name: str | None) -> Convert:
+    has_warned = False
+
+    def convert(nanos: int) -> int:
+        nonlocal has_warned
+        if not has_warned and nanos % _NANOS_PER_MS:
+            has_warned = True
+            log.warning("times are truncated to milliseconds", extra={"schema": schema_name})
+        return in_range(nanos // _NANOS_PER_MS, base)
+
+    return convert
+
+
+def _write_rule(type_: Type) -> Convert | None:
+    match type_.kind:
+        case "union":
+            return lambda struct: _chosen(struct) or None
+        case "struct" if oneofs := _oneofs(type_):
+            return partial(_flattened, oneofs)
+        case "decimal":
+            return partial(fit_decimal, sql_type=_decimal(type_))
+        case "time" | "timestamp" if type_.name:
+            return lambda milliseconds: milliseconds * _NANOS_PER_MS
+    return map_to_entries if type_.is_entries else None
+
+
+def _flattened(oneofs: Iterable[str], struct: dict[str, Any]) -> dict[str, Any]:
+    result = dict(struct)
+    for name in oneofs:
+        result |= _chosen(result.pop(name, None) or {})
+    return result
+
+
+def _chosen(alternatives: dict[str, Any]) -> dict[str, Any]:
+    chosen = {name: value for name, value in alternatives.items() if value is not None}
+    if len(chosen) > 1:
+        raise ValueError(f"only one of the fields {', '.join(chosen)} may be set, because they belong to one union or oneof")
+    return chosen
