@@ -61,6 +61,8 @@ AT_THE_START = {
 }
 # What few nodes ever need, and each would pay for with its start and its memory.
 NOT_AT_THE_START = {
+    "odradek.serde",
+    "odradek.values",
     "odradek.broker.metrics.client_subscriptions",
     "odradek.broker.metrics.pushed_metrics",
     "odradek.base.prometheus",

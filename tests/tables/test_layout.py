@@ -19,7 +19,7 @@ from odradek.tables.gathering import gather
 from odradek.tables.json_values import _parsed_one_by_one, struct_column, struct_type
 from odradek.tables.layout import Form, Layout, NoObjects, misfit_count
 from odradek.tables.record_columns import RAW_SCHEMA, raw_table
-from tests.tables.test_json_shape import json_values
+from tests.values.test_inference import json_values
 
 
 def raw(records: list[Record], partition: int = 0) -> pa.Table:

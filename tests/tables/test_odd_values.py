@@ -15,7 +15,7 @@ pytest.importorskip("sqlalchemy")
 from pyarrow import parquet
 
 from odradek.tables.destination import destination
-from odradek.tables.json_shape import DEPTH_MAX
+from odradek.tables.json_limits import DEPTH_MAX
 from odradek.tables.layout import Form, Layout
 from odradek.tables.log_position import LogPosition
 from odradek.tables.parquet_file import ParquetFile

@@ -33,6 +33,7 @@ from odradek.iceberg.topic_writer import TopicKeeping
 from odradek.serde.registry_client import RegistryClient
 from odradek.tables.catalog import catalog_properties
 from odradek.tables.iceberg_table import IcebergTable, OffsetsMoved
+from odradek.tables.layout import Form
 
 log = logging.getLogger("odradek.tables")
 
@@ -51,6 +52,7 @@ class KeeperOptions:
     namespace: str
     interval_ms: int
     registry: str
+    has_schema_types: bool
 
 
 @final
@@ -119,7 +121,8 @@ class Keeper:
                 self._pool, IcebergTable, properties, options.namespace, topic, topic_id
             )
             reader = PartitionReader(self._admin.requester, TIMEOUT_S)
-            self._opened[key] = TopicKeeping(topic, self._admin, reader, table, self._pool, self._values)
+            form = Form.SCHEMA if options.has_schema_types else Form.AUTO
+            self._opened[key] = TopicKeeping(topic, self._admin, reader, table, self._pool, self._values, form)
         return self._opened[key]
 
 

@@ -24,7 +24,7 @@ from odradek.client.admin.core.offset_plan import ToEarliest
 from odradek.client.consumer.arrow_batches import as_table
 from odradek.client.consumer.core.reading_plan import OffsetRange, ReadingPlan
 from odradek.client.consumer.partition_reader import PartitionReader
-from odradek.iceberg.registered_values import RegisteredValues, with_originals
+from odradek.iceberg.registered_values import RegisteredValues
 from odradek.iceberg.truncation import epoch_ends, validated
 from odradek.tables.iceberg_table import IcebergTable
 from odradek.tables.layout import Form, Layout
@@ -75,10 +75,12 @@ class TopicKeeping:
         table: IcebergTable,
         pool: Executor,
         values: RegisteredValues | None = None,
+        form: Form = Form.AUTO,
     ) -> None:
-        """With `values`, the fields of registered schemas become columns."""
+        """With `values`, the fields of registered schemas become columns. `form` applies to the keys and values of a new table."""
         self._topic = topic
         self._values = values
+        self._form = form
         self._admin = admin
         self._reader = reader
         self._table = table
@@ -162,20 +164,19 @@ class TopicKeeping:
 
     def _append(self, tables: Sequence[pa.Table], expected: Mapping[int, LogPosition], positions: Mapping[int, LogPosition]) -> None:
         raw = pa.concat_tables(tables)
-        plain = self._as_json(raw)
-        layout = self._table.layout or self._first_layout(tables)
-        rows = layout.arranged(plain)
-        grown = layout.grown(rows)
-        if grown != layout:
-            rows = grown.arranged(plain)
-        self._table.append(rows if self._values is None else with_originals(rows, raw), expected, positions)
+        layout = self._table.layout or self._first_layout(_sample(tables))
+        if self._values is not None:
+            rows = self._values.arranged(self._topic, layout, raw, may_grow=True)
+        elif layout.typed or self._form is Form.SCHEMA:
+            raise OdradekError("column types from schemas need a registry: set odradek.iceberg.registry")
+        else:
+            rows = layout.arranged(raw, may_grow=True)
+        self._table.append(rows, expected, positions)
 
-    def _first_layout(self, tables: Sequence[pa.Table]) -> Layout:
-        sample = list(map(self._as_json, _sample(tables)))
+    def _first_layout(self, sample: Sequence[pa.Table]) -> Layout:
+        if self._values is not None:
+            return self._values.layout(self._topic, sample, keys=self._form, values=self._form, is_iceberg=True)
         return Layout.chosen(keys=Form.AUTO, values=Form.AUTO, sample=sample).without_case_clashes(sample)
-
-    def _as_json(self, raw: pa.Table) -> pa.Table:
-        return raw if self._values is None else self._values.as_json(self._topic, raw)
 
     async def _blocking(self, work: Callable[[], Result]) -> Result:
         return await asyncio.get_running_loop().run_in_executor(self._pool, work)

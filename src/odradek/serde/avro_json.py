@@ -94,7 +94,7 @@ class AvroFromJson:
             for branch in branches:
                 if _name_of(branch) == name:
                     found, fits = self._converted(branch, inner)
-                    if not fits and self._converted(branch, data)[1]:
+                    if (not fits or name == "null") and any(self._converted(one, data)[1] for one in branches):
                         break  # not a tag, but a key or field with the name of the branch
                     return ({**found, TYPE_HINT: name} if isinstance(found, dict) and name in self._named else found), fits
         found, last = None, data

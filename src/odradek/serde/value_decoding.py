@@ -55,9 +55,9 @@ class SchemaDecoder:
         headers = [header for header in record.headers if header.key not in done]
         return ConsumerRecord(record.topic, record.partition, record.offset, record.timestamp_ms, key, value, headers)
 
-    def _decoded(self, record: ConsumerRecord, data: bytes | None, *, is_key: bool) -> Any:
-        if data is None:
-            return None
+    def _decoded(self, record: ConsumerRecord, data: bytes | Decoded | None, *, is_key: bool) -> Any:
+        if data is None or isinstance(data, Decoded):
+            return data
         try:
             frame = read_frame(data, record.headers, is_key=is_key)
         except SerdeError as error:

@@ -13,7 +13,7 @@ from typing import Final
 
 import pyarrow as pa
 
-from odradek.tables.json_shape import COLUMNS_MAX
+from odradek.tables.json_limits import COLUMNS_MAX
 
 _ELEMENT: Final = ".element"
 # A name with a dot, or one that looks escaped.

@@ -26,8 +26,9 @@ from odradek.base.errors import OdradekError
 from odradek.tables.catalog import CATALOG_NAME, LOCAL_SCHEME
 from odradek.tables.durable_file_io import DURABLE_IO_PROPERTIES
 from odradek.tables.durable_files import make_directories, publish
-from odradek.tables.layout import Layout
+from odradek.tables.layout import TYPED_PROPERTY, Layout
 from odradek.tables.log_position import LogPosition
+from odradek.tables.typed_columns import with_types_replaced
 
 NEXT_OFFSET_PROPERTY: Final = "odradek.next-offset."
 LEADER_EPOCHS_PROPERTY: Final = "odradek.leader-epochs."
@@ -86,7 +87,10 @@ class IcebergTable:
         if self.table is None:
             return None
         schema = schema_to_pyarrow(self.table.schema(), include_field_ids=False)
-        return Layout.of_schema(pa.schema([field.with_type(_with_short_offsets(field.type)) for field in schema]))
+        # pyiceberg returns the large Arrow types, which have 64-bit offsets.
+        regular = {pa.large_string(): pa.string(), pa.large_binary(): pa.binary()}
+        fields = [field.with_type(with_types_replaced(field.type, regular)) for field in schema]
+        return Layout.of_schema(pa.schema(fields, {TYPED_PROPERTY: self.table.properties.get(TYPED_PROPERTY, "")}))
 
     def append(self, rows: pa.Table, expected: Mapping[int, LogPosition], positions: Mapping[int, LogPosition]) -> None:
         """Add rows, and any new columns, and advance some partitions to `positions`. `expected` are the table's previous positions.
@@ -99,6 +103,8 @@ class IcebergTable:
         for _ in range(ATTEMPTS_MAX):
             table = self.table or self._created(rows.schema)
             known = self._checked_positions(table)
+            if set(table.properties.get(TYPED_PROPERTY, "").split()) != Layout.of_schema(rows.schema).typed:
+                raise OffsetsMoved(f"another writer has created {self._name} with other column types")
             moved = [partition for partition in positions if known.get(partition) != expected.get(partition)]
             if moved:
                 raise OffsetsMoved(f"another writer has added records of partitions {', '.join(map(str, sorted(moved)))} to {self._name}")
@@ -118,6 +124,7 @@ class IcebergTable:
 
     def _created(self, schema: pa.Schema) -> Table:
         properties = TABLE_PROPERTIES | {TOPIC_ID_PROPERTY: self._topic_id}
+        properties |= {name.decode(): text.decode() for name, text in (schema.metadata or {}).items()}
         self.table = self._catalog.create_table_if_not_exists(self._identifier, schema, properties=properties)
         return self.table
 
@@ -167,15 +174,6 @@ def _write_version_hint(table: Table) -> None:
         return
     with table.io.new_output(f"{directory}/{HINT_FILE}").create(overwrite=True) as stream:
         stream.write(hint)
-
-
-def _with_short_offsets(column_type: pa.DataType) -> pa.DataType:
-    """Convert pyiceberg's large Arrow types, which have 64-bit offsets, to the regular types that layouts use."""
-    if pa.types.is_struct(column_type):
-        return pa.struct([field.with_type(_with_short_offsets(field.type)) for field in column_type])
-    if pa.types.is_large_list(column_type):
-        return pa.list_(_with_short_offsets(column_type.value_type))
-    return {pa.large_string(): pa.string(), pa.large_binary(): pa.binary()}.get(column_type, column_type)
 
 
 def _opened(properties: Mapping[str, str], namespace: str) -> Catalog:

@@ -19,31 +19,13 @@ import pyarrow.compute as pc
 from pyarrow import json as arrow_json
 
 from odradek.tables.column_names import without_clashes
-from odradek.tables.json_shape import (
-    BIG_DIGITS,
-    BIG_LIMIT,
-    FIELDS_MAX,
-    INT64_MAX,
-    INT64_MIN,
-    ListOf,
-    ObjectOf,
-    Scalar,
-    Shape,
-    shape_of_objects,
-)
+from odradek.tables.json_limits import BIG_DIGITS, BIG_LIMIT, FIELDS_MAX, INT64_MAX, INT64_MIN, type_of_objects
+from odradek.values.model import Type
 
 Converter = Callable[[object], object]
 
-_SCALAR_TYPES: Final = {
-    Scalar.BOOLEAN: pa.bool_(),
-    Scalar.WHOLE: pa.int64(),
-    # Iceberg has no unsigned integers.
-    Scalar.BIG: pa.decimal128(BIG_DIGITS, 0),
-    Scalar.NUMBER: pa.float64(),
-    Scalar.TEXT: pa.string(),
-    # Text can hold any value that arrives later.
-    Scalar.NOTHING: pa.string(),
-}
+# Any other kind is text, which holds every value: strings as they are, everything else as JSON.
+_SCALAR_TYPES: Final = {"boolean": pa.bool_(), "int": pa.int64(), "decimal": pa.decimal128(BIG_DIGITS, 0), "float": pa.float64()}
 _WRAPPED_FIELD: Final = "value"
 # From here on, a double cannot hold every integer.
 _EXACT_DOUBLE_LIMIT: Final = float(1 << 53)
@@ -75,20 +57,15 @@ def _refuse_constant(name: str) -> NoReturn:
 
 def struct_type(objects: Iterable[dict[str, object]]) -> pa.DataType | None:
     """Infer the column type for these objects. Returns None if they have no fields or too many."""
-    found = without_clashes(arrow_type(shape_of_objects(objects)))
+    found = without_clashes(arrow_type(type_of_objects(objects)))
     return found if pa.types.is_struct(found) else None
 
 
-def arrow_type(shape: Shape) -> pa.DataType:
-    """The type of a column for values of this shape."""
-    match shape:
-        case Scalar():
-            return _SCALAR_TYPES[shape]
-        case ListOf(element):
-            return pa.list_(arrow_type(element))
-        case ObjectOf(fields):
-            # File formats do not support structs without fields.
-            return pa.struct([pa.field(name, arrow_type(one)) for name, one in fields.items()]) if fields else pa.string()
+def arrow_type(inferred: Type) -> pa.DataType:
+    """The type of a column for JSON values. File formats do not support structs without fields."""
+    if inferred.fields:
+        return pa.struct([pa.field(one.name, arrow_type(one.type)) for one in inferred.fields])
+    return pa.list_(arrow_type(inferred.item)) if inferred.kind == "list" else _SCALAR_TYPES.get(inferred.kind, pa.string())
 
 
 def grown_type(column_type: pa.DataType, objects: Iterable[dict[str, object]]) -> pa.DataType:
@@ -96,20 +73,18 @@ def grown_type(column_type: pa.DataType, objects: Iterable[dict[str, object]]) -
 
     Only Iceberg tables grow, so a name that differs from another only in case is not added.
     """
-    return without_clashes(_with_new_fields(column_type, shape_of_objects(objects)), column_type, ignores_case=True)
+    return without_clashes(_with_new_fields(column_type, type_of_objects(objects)), column_type, ignores_case=True)
 
 
-def _with_new_fields(column_type: pa.DataType, shape: Shape) -> pa.DataType:
-    if pa.types.is_list(column_type) and isinstance(shape, ListOf):
-        return pa.list_(_with_new_fields(column_type.value_type, shape.element))
-    if not (pa.types.is_struct(column_type) and isinstance(shape, ObjectOf)):
+def _with_new_fields(column_type: pa.DataType, inferred: Type) -> pa.DataType:
+    if pa.types.is_list(column_type) and inferred.kind == "list":
+        return pa.list_(_with_new_fields(column_type.value_type, inferred.item))
+    if not (pa.types.is_struct(column_type) and inferred.fields):
         return column_type
-    fields = [
-        field.with_type(_with_new_fields(field.type, shape.fields[field.name])) if field.name in shape.fields else field
-        for field in column_type
-    ]
+    types = {one.name: one.type for one in inferred.fields}
+    fields = [field.with_type(_with_new_fields(field.type, types[field.name])) if field.name in types else field for field in column_type]
     known = {field.name for field in fields}
-    fields += [pa.field(name, arrow_type(one)) for name, one in shape.fields.items() if name not in known]
+    fields += [pa.field(name, arrow_type(one)) for name, one in types.items() if name not in known]
     return pa.struct(fields) if len(fields) <= FIELDS_MAX else column_type
 
 

@@ -6,9 +6,9 @@ dropped or altered, whatever the topic contains. Binary columns hold everything 
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import StrEnum
 from typing import Final, Self, final
 
@@ -23,12 +23,15 @@ MISFIT_RATIO_MAX: Final = 0.1
 # At most this many misfits are scanned for new fields.
 GROWTH_SAMPLE_MAX: Final = 10_000
 _BYTES_SUFFIX: Final = "_bytes"
+# The file metadata and the table property that store `Layout.typed`.
+TYPED_PROPERTY: Final = "odradek.schema-typed"
 
 
 class Form(StrEnum):
     """What a column of keys or values holds. AUTO is the narrowest that the sample allows."""
 
     AUTO = "auto"
+    SCHEMA = "schema"
     JSON = "json"
     TEXT = "text"
     BYTES = "bytes"
@@ -45,6 +48,8 @@ class Layout:
 
     key: pa.DataType
     value: pa.DataType
+    # The columns, of `key` and `value`, that have the types of registered schemas instead.
+    typed: frozenset[str] = frozenset()
 
     @classmethod
     def chosen(cls, *, keys: Form, values: Form, sample: Sequence[pa.Table]) -> Self:
@@ -58,25 +63,32 @@ class Layout:
     @classmethod
     def of_schema(cls, schema: pa.Schema) -> Self:
         """The layout of an existing table."""
-        return cls(schema.field("key").type, schema.field("value").type)
+        typed = (schema.metadata or {}).get(TYPED_PROPERTY.encode(), b"").decode().split()
+        return cls(schema.field("key").type, schema.field("value").type, frozenset(typed))
 
     @property
     def schema(self) -> pa.Schema:
         """The columns in order. The fallback columns come last."""
         types = {"key": self.key, "value": self.value}
         fields = [pa.field(one.name, types.get(one.name, one.type), one.nullable) for one in RAW_SCHEMA]
-        return pa.schema(fields + [pa.field(name + _BYTES_SUFFIX, pa.binary()) for name, kind in types.items() if kind != pa.binary()])
+        fields += [pa.field(name + _BYTES_SUFFIX, pa.binary()) for name, kind in types.items() if kind != pa.binary() or name in self.typed]
+        return pa.schema(fields, {TYPED_PROPERTY: " ".join(sorted(self.typed))} if self.typed else None)
 
-    def arranged(self, raw: pa.Table) -> pa.Table:
-        """Convert a table of raw columns to this layout."""
+    def arranged(self, raw: pa.Table, typed: Mapping[str, tuple[pa.Array, pa.Array]] | None = None, *, may_grow: bool = False) -> pa.Table:
+        """Convert a table of raw columns. `typed` has each typed column with its misfits. `may_grow` adds columns for new JSON fields."""
         columns = {name: raw.column(name) for name in raw.column_names}
         for name, column_type in (("key", self.key), ("value", self.value)):
+            if name in self.typed:
+                assert typed is not None, "typed columns are decoded with a registry"
+                columns[name], columns[name + _BYTES_SUFFIX] = typed[name]
+                continue
             if column_type == pa.binary():
                 continue
             fitted = [_fitted(chunk, column_type) for chunk in raw.column(name).chunks]
             columns[name] = pa.chunked_array([fitting for fitting, _ in fitted], column_type)
             columns[name + _BYTES_SUFFIX] = pa.chunked_array([others for _, others in fitted], pa.binary())
-        return pa.Table.from_arrays([columns[name] for name in self.schema.names], schema=self.schema)
+        rows = pa.Table.from_arrays([columns[name] for name in self.schema.names], schema=self.schema)
+        return grown.arranged(raw, typed) if may_grow and (grown := self.grown(rows)) != self else rows
 
     def without_case_clashes(self, sample: Sequence[pa.Table]) -> Self:
         """This layout for engines that ignore case. Values become text if too many in `sample` have a field that loses its column."""
@@ -85,14 +97,14 @@ class Layout:
             return self
         values = pa.array(_present(sample, "value"), pa.binary())
         fitting_count = _fitted(values, value)[1].null_count
-        return type(self)(self.key, value if _are_nearly_all(fitting_count, len(values)) else pa.string())
+        return replace(self, value=value if _are_nearly_all(fitting_count, len(values)) else pa.string())
 
     def grown(self, arranged: pa.Table) -> Self:
         """Return this layout with added columns for the new fields of the JSON objects among the misfits of `arranged`."""
         if not pa.types.is_struct(self.value):
             return self
         misfits = arranged.column("value" + _BYTES_SUFFIX).drop_null()
-        return type(self)(self.key, grown_type(self.value, _objects(misfits.slice(0, GROWTH_SAMPLE_MAX).to_pylist())))
+        return replace(self, value=grown_type(self.value, _objects(misfits.slice(0, GROWTH_SAMPLE_MAX).to_pylist())))
 
 
 def misfit_count(table: pa.Table) -> int:

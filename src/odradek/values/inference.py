@@ -51,12 +51,12 @@ class Inference(NamedTuple):
         present = [one for one in values if one is not None]
         if not present:
             return model.NULL
-        found = _class_type(type(present[0]))
+        found = _class_type(present[0].__class__)
         if len(present) > 1 and len(set(map(type, present))) > 1:
-            found, count = Counter(_class_type(type(one)) for one in present).most_common(1)[0]
+            found, count = Counter(_class_type(one.__class__) for one in present).most_common(1)[0]
             if count < self.majority * len(present):
                 return model.ANY
-            present = [one for one in present if _class_type(type(one)) is found]
+            present = [one for one in present if _class_type(one.__class__) is found]
         match found.kind:
             case "float":
                 return self._number(present)

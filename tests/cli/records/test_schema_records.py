@@ -199,7 +199,7 @@ def test_message_pack_is_looked_into_and_printed_as_json_where_asked_for(node: N
 
 
 def test_missing_library_is_named_with_what_installs_it(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setitem(sys.modules, "odradek.serde.avro_json", None)
+    monkeypatch.setitem(sys.modules, "odradek.serde.formats.avro", None)
 
     ran = run_line("odradek produce missing --schema order.avsc", b"{}\n")
 

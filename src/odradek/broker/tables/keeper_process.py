@@ -25,6 +25,7 @@ from odradek.config.broker.own_settings import (
     ICEBERG_COMMIT_INTERVAL_MS,
     ICEBERG_NAMESPACE,
     ICEBERG_REGISTRY,
+    ICEBERG_SCHEMA_TYPES,
     ICEBERG_WAREHOUSE,
 )
 from odradek.config.settings import Settings
@@ -105,6 +106,7 @@ class KeeperProcess:
             "namespace": self._settings[ICEBERG_NAMESPACE],
             "interval_ms": self._settings[ICEBERG_COMMIT_INTERVAL_MS],
             "registry": self._settings[ICEBERG_REGISTRY],
+            "has_schema_types": self._settings[ICEBERG_SCHEMA_TYPES],
         }
         command = own_program(PROGRAM, json.dumps(options))
         self._process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.DEVNULL)

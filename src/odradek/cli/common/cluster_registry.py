@@ -49,12 +49,13 @@ def registry_client(settings: Mapping[str, str], url: str | None = None) -> Regi
         ) from error
 
 
-def registry_of(options: argparse.Namespace) -> RegistryClient | None:
+def registry_of(options: argparse.Namespace, *, is_optional: bool = False) -> RegistryClient | None:
     """Return a client for the `--registry` address or the context's registry, or None if neither is set.
 
-    Saved credentials are used only for the address that they were saved with.
+    Saved credentials are used only for the address that they were saved with. An optional registry gets one short attempt.
     """
     saved = {name: value for name, value in getattr(options, "client_settings", {}).items() if is_of_registry(name)}
+    brief = {"max.retries": "0", "http.connect.timeout.ms": "2000", "http.read.timeout.ms": "2000"} if is_optional else {}
     if options.registry is not None and options.registry != saved.get(URL):
-        return registry_client({}, options.registry)
-    return registry_client(saved) if saved.get(URL) else None
+        return registry_client(brief, options.registry)
+    return registry_client(saved | brief) if saved.get(URL) else None

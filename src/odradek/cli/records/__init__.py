@@ -21,3 +21,6 @@ GENERATE: Final = Entry(
     "odradek.cli.records.generate",
     examples=("odradek generate orders --seed 7 > orders.ndjson", "odradek generate clicks --to clicks --rate 50 -n 100 --skew 1"),
 )
+
+# The binary formats of `odradek.serde.primitives`, which parsing the arguments must not import.
+BINARY_PRIMITIVES = ("short", "int", "long", "float", "double", "boolean")

@@ -24,6 +24,7 @@ from odradek.cli.output.binary_stdout import write_stdout
 from odradek.cli.output.colours import AUTO, CHOICES
 from odradek.cli.output.status_line import PlainLines, StatusLine, status_line
 from odradek.cli.problems import CommandFailed, ExitCode
+from odradek.cli.records import BINARY_PRIMITIVES
 from odradek.cli.records.consume_range import ConsumeRange
 from odradek.cli.records.record_output import OUTPUTS, VALUE
 from odradek.cli.records.record_printing import BY_SCHEMA, DECODINGS, RecordPrinting
@@ -65,6 +66,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("-f", "--format", metavar="FORMAT", help="kcat's tokens: %%t %%p %%o %%k %%s %%h %%T and \\n")
     add_registry_argument(parser, "decodes values with a schema")
     parser.add_argument("--decode", choices=DECODINGS, default=BY_SCHEMA, help="msgpack: decode MessagePack; none: raw bytes")
+    parser.add_argument("--values", choices=BINARY_PRIMITIVES, metavar="FORM", help="decode a Java serde such as long or double")
+    parser.add_argument("--keys", choices=BINARY_PRIMITIVES, metavar="FORM", help="the same for keys")
     parser.add_argument("--color", choices=CHOICES, default=AUTO, help="default: on a terminal, unless NO_COLOR is set")
     add_bootstrap_arguments(parser)
     parser.add_argument("--set", action="append", default=[], metavar="NAME=VALUE", help="a Kafka consumer setting")

@@ -15,16 +15,17 @@ from odradek.base.errors import InvalidInput
 from odradek.cli.common.allocator_tuning import keep_freed_memory
 from odradek.cli.common.assignments import parse_assignments
 from odradek.cli.common.chosen_cluster import add_bootstrap_arguments, settings_for
-from odradek.cli.common.cluster_registry import add_registry_argument, registry_of
+from odradek.cli.common.cluster_registry import URL, add_registry_argument
 from odradek.cli.common.durations import timestamp_ms
 from odradek.cli.common.target_topic import find_topic
 from odradek.cli.problems import CommandFailed, ExitCode
+from odradek.cli.records import BINARY_PRIMITIVES
 from odradek.cli.records.record_writing import STANDARD_INPUT, RecordWriting
 from odradek.client.files.record_input import FORMATS
 from odradek.config.client.producer_settings import PRODUCER_SETTINGS
 
 if TYPE_CHECKING:
-    from odradek.cli.records.schema_encoding import SchemaEncoder
+    from odradek.cli.records.schema_encoding import Encoder
 
 # Large batches reduce the request overhead of bulk input. With its header, a batch stays below the default topic and request limits. The
 # producer splits batches for a topic with a lower limit.
@@ -44,6 +45,9 @@ def key_delimiter_of(text: str) -> bytes:
     return delimiter
 
 
+FORMS: Final = ("text", "schema", *BINARY_PRIMITIVES)
+
+
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.usage = "%(prog)s TOPIC [FILE...] [options]"
     parser.add_argument("topic", metavar="TOPIC")
@@ -59,9 +63,12 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("-Z", "--empty-is-null", action="store_true", help="an empty value deletes its key (a tombstone)")
     parser.add_argument("-z", "--compression", choices=CODECS, default="none")
     schemas = parser.add_argument_group("Avro, Protobuf and JSON Schema")
+    schemas.add_argument("--values", choices=FORMS, metavar="FORM", help="text, schema, or a Java serde such as long or double")
+    schemas.add_argument("--keys", choices=FORMS, metavar="FORM", help="the same; schema uses TOPIC-key")
     add_registry_argument(schemas, "use the latest schema there")
     schemas.add_argument("--schema", type=Path, metavar="FILE", help="register and use this .avsc, .proto or .json")
     schemas.add_argument("--message", metavar="NAME", help="the message type, if a .proto has several")
+    schemas.add_argument("--key-message", metavar="NAME", help="the same for keys")
     schemas.add_argument("--subject", metavar="NAME", help="instead of TOPIC-value")
     schemas.add_argument("--schema-in-header", action="store_true", help="put the schema's id into a header")
     add_bootstrap_arguments(parser)
@@ -77,35 +84,30 @@ def run(options: argparse.Namespace) -> int:
         **parse_assignments(options.set, option="--set"),
     }
     keep_freed_memory()
-    return asyncio.run(_produce(options, settings, _encoder(options)))
+    return asyncio.run(_produce(options, settings, _encoders(options)))
 
 
-def _encoder(options: argparse.Namespace) -> SchemaEncoder | None:
-    """Return a schema encoder if the options request one. A registry in the context does not enable it."""
-    if not (options.registry or options.schema or options.message or options.subject or options.schema_in_header):
-        return None
-    registry = registry_of(options)
-    if registry is None:
-        raise CommandFailed("a schema needs a registry", help_line="add --registry http://127.0.0.1:8081", code=ExitCode.WRONG_USAGE)
-    from odradek.cli.records.schema_encoding import SchemaEncoder
+def _encoders(options: argparse.Namespace) -> tuple[Encoder | None, Encoder | None]:
+    """Return the encoders of keys and values. A registry in the context does not enable schemas, but causes a warning."""
+    names_schema = options.schema or options.message or options.subject
+    values = options.values or ("schema" if names_schema or options.registry or options.schema_in_header else None)
+    keys = options.keys or ("schema" if options.key_message else None)
+    if (names_schema and values != "schema") or (options.key_message and keys != "schema"):
+        raise CommandFailed("--schema, --message, --key-message and --subject need the form schema", code=ExitCode.WRONG_USAGE)
+    if not (keys or values or URL in getattr(options, "client_settings", {})):
+        return None, None
+    from odradek.cli.records.schema_encoding import encoder_of
 
-    return SchemaEncoder(
-        registry,
-        options.topic,
-        schema_file=options.schema,
-        message=options.message,
-        subject=options.subject,
-        has_id_in_header=options.schema_in_header,
-    )
+    return encoder_of(options, keys, is_key=True), encoder_of(options, values, is_key=False)
 
 
-async def _produce(options: argparse.Namespace, settings: dict[str, str], encoder: SchemaEncoder | None) -> int:
+async def _produce(options: argparse.Namespace, settings: dict[str, str], encoders: tuple[Encoder | None, Encoder | None]) -> int:
     from odradek.client.producer.producer import Producer
 
     failure: CommandFailed | None = None
     async with Producer(options.bootstrap, settings) as producer:
         await find_topic(producer, options.topic, settings)
-        writing = RecordWriting(options, producer, encoder, time.monotonic)
+        writing = RecordWriting(options, producer, encoders, time.monotonic)
         try:
             await writing.run()
         except CommandFailed as error:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 import sys
 from collections.abc import Callable, Sequence
+from functools import partial
 from typing import Final, final
 
 from odradek.base.errors import InvalidInput
@@ -16,8 +17,9 @@ from odradek.cli.records.record_output import RAW, VALUE, printer, readable
 from odradek.client.consumer.core.fetched_part import ConsumerRecord
 from odradek.client.display.message_pack import NoMessagePack, unpacked
 from odradek.client.display.record_json import envelope
-from odradek.client.display.shown_data import Decoded, plain
+from odradek.client.display.shown_data import Decoded
 from odradek.client.selection.record_filter import RecordFilter
+from odradek.values.text import plain
 
 # The choices of `--decode`.
 BY_SCHEMA: Final = "schema"
@@ -90,9 +92,11 @@ class RecordPrinting:
 
 def _decoding(options: argparse.Namespace, line: StatusLine | PlainLines, *, is_terminal: bool) -> tuple[list[Step], bool]:
     """Return the decoding steps to apply before filtering, and whether they may query a registry."""
+    steps: list[Step] = [partial(_with_primitives, options.keys, options.values)] if options.keys or options.values else []
     if options.decode == NOT or options.output == RAW:
+        if steps:
+            raise InvalidInput("--keys and --values decode records, so they cannot be combined with --decode none or -o raw")
         return [], False
-    steps: list[Step] = []
     registry = registry_of(options) if options.decode != MESSAGE_PACK else None
     if registry is not None:
         from odradek.serde.value_decoding import SchemaDecoder
@@ -106,6 +110,19 @@ def _decoding(options: argparse.Namespace, line: StatusLine | PlainLines, *, is_
     if options.decode == MESSAGE_PACK or (is_terminal and options.output == VALUE and options.format is None):
         steps.append(_without_message_pack)
     return steps, registry is not None
+
+
+def _with_primitives(keys: str | None, values: str | None, record: ConsumerRecord) -> ConsumerRecord:
+    from odradek.serde.primitives import PRIMITIVES
+
+    try:
+        key, value = (
+            Decoded(PRIMITIVES[form].decode(data)) if form and data is not None else data
+            for form, data in ((keys, record.key), (values, record.value))
+        )
+    except ValueError as error:
+        raise InvalidInput(f"offset {record.offset} of {record.topic}-{record.partition}: {error}", "check --keys and --values") from None
+    return ConsumerRecord(record.topic, record.partition, record.offset, record.timestamp_ms, key, value, record.headers)
 
 
 def _without_message_pack(record: ConsumerRecord) -> ConsumerRecord:

@@ -25,7 +25,7 @@ from odradek.config.client.producer_settings import MAX_REQUEST_SIZE
 from odradek.records.record import Header
 
 if TYPE_CHECKING:
-    from odradek.cli.records.schema_encoding import SchemaEncoder
+    from odradek.cli.records.schema_encoding import Encoder
 
 STANDARD_INPUT: Final = "-"
 PROGRESS_AFTER_S: Final = 2.0
@@ -40,10 +40,12 @@ RECORDS_AHEAD: Final = 10_000
 class RecordWriting:
     """Produces the input that the options of `odradek produce` specify."""
 
-    def __init__(self, options: argparse.Namespace, producer: Producer, encoder: SchemaEncoder | None, now_s: Callable[[], float]) -> None:
+    def __init__(
+        self, options: argparse.Namespace, producer: Producer, encoders: tuple[Encoder | None, Encoder | None], now_s: Callable[[], float]
+    ) -> None:
         self._options = options
         self._producer = producer
-        self._encoder = encoder
+        self._encode_key, self._encode_value = encoders
         self._now_s = now_s
         self._began_s = now_s()
         self._tells_from_s = 0.0
@@ -66,7 +68,7 @@ class RecordWriting:
         """
         options = self._options
         formats = {options.format or format_of(name) for name in options.files}
-        given = (options.key, self._delimiter, options.key_from, options.partition, options.timestamp, self._encoder)
+        given = (options.key, self._delimiter, options.key_from, options.partition, options.timestamp, self._encode_value)
         try:
             if formats == {LINES} and not any(one is not None for one in given) and not self._headers and not options.empty_is_null:
                 await self._producer.send_stream(options.topic, self._read_lines())
@@ -138,12 +140,10 @@ class RecordWriting:
         value = None if options.empty_is_null and not record.value else record.value
         named = [header for header in record.headers if header.key not in self._headers]
         named += [Header(name, os.fsencode(text)) for name, text in self._headers.items()]
-        if self._encoder is not None and value is not None:
-            try:
-                value = self._encoder.value(record, named)
-            except OdradekError as error:
-                what = f"record {self._count + 1:,} does not fit the schema: {error}"
-                raise CommandFailed(what, code=ExitCode.WRONG_USAGE) from error
+        if self._encode_key is not None and key is not None:
+            key = self._encoded(self._encode_key, key, record, named, "the key of record")
+        if self._encode_value is not None and value is not None:
+            value = self._encoded(self._encode_value, value, record, named, "record")
         try:
             return self._producer.send(
                 options.topic,
@@ -155,6 +155,12 @@ class RecordWriting:
             )
         except BufferFull:
             return None
+
+    def _encoded(self, encode: Encoder, data: bytes, record: InputRecord, headers: list[Header], what: str) -> bytes | None:
+        try:
+            return encode(data, record, headers)
+        except OdradekError as error:
+            raise CommandFailed(f"{what} {self._count + 1:,} does not fit the schema: {error}", code=ExitCode.WRONG_USAGE) from error
 
     def _left(self, under_way: Iterable[Delivery]) -> list[Delivery]:
         """Return the pending deliveries, and record the first error among the completed ones."""

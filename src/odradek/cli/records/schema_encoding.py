@@ -1,155 +1,95 @@
-"""Serializes input lines, objects and rows as Avro, Protobuf or JSON Schema, using a schema from the registry."""
+"""Chooses how `odradek produce` serializes keys and values: unchanged, with a registered schema, or in a primitive format."""
 
 from __future__ import annotations
 
+import argparse
+import sys
 from collections.abc import Callable
 from contextlib import suppress
-from pathlib import Path
-from typing import Any, Final, final
+from typing import Any
 
 from odradek.base import long_numbers
 from odradek.base.install_hint import install_command
 from odradek.cli.common.chosen_registry import with_versions
+from odradek.cli.common.cluster_registry import registry_of
 from odradek.cli.problems import CommandFailed, ExitCode
 from odradek.cli.schema.file import read_schema_file
 from odradek.client.files.record_input import InputRecord
-from odradek.config.client import serde_settings as setting
 from odradek.records.record import Header
 from odradek.schema.parsed_schema import SchemaType
-from odradek.serde.errors import RegistryRefused
-from odradek.serde.registered_schema import RegisteredSchema, Schema
-from odradek.serde.registry_client import RegistryClient
+from odradek.serde.errors import RegistryError, RegistryRefused
+from odradek.serde.formats.codec import UnknownMessage, open_codec
+from odradek.serde.frame import find_frame
+from odradek.serde.writer import RecordWriter, latest_schema, primitive_bytes
 
-# Serializes a value, and may add the schema id to the headers.
-Writer = Callable[[Any, list[Header]], bytes | None]
-IN_HEADER: Final = "HeaderSchemaIdSerializer"
+# Serializes a non-null key or value of a record, and may add the schema id to the headers.
+Encoder = Callable[[bytes, InputRecord, list[Header]], bytes | None]
 
 
-@final
-class SchemaEncoder:
-    """Serializes the values of one topic."""
+def encoder_of(options: argparse.Namespace, form: str | None, *, is_key: bool) -> Encoder | None:
+    """`form` is the value of `--keys` or `--values`. Raises CommandFailed."""
+    subject = f"{options.topic}-key" if is_key else options.subject or f"{options.topic}-value"
+    if form is None:
+        return _warning(options, subject, is_key=is_key)
+    if form != "schema":
+        return None if form == "text" else lambda data, record, headers: primitive_bytes(form, data)
+    writer = _writer(options, subject, is_key=is_key)
 
-    def __init__(
-        self,
-        registry: RegistryClient,
-        topic: str,
-        *,
-        schema_file: Path | None,
-        message: str | None,
-        subject: str | None,
-        has_id_in_header: bool,
-    ) -> None:
-        """Register the schema in `schema_file`, or else use the subject's latest. `message` selects a Protobuf message type.
+    def encode(data: bytes, record: InputRecord, headers: list[Header]) -> bytes | None:
+        if is_key or record.fields is None:
+            return writer.write_text(data, headers)
+        return writer.write(record.fields if record.is_row else _with_all_digits(record), headers, is_row=record.is_row)
 
-        Raises:
-            CommandFailed: the schema or message does not exist, or the registry rejects the schema.
-        """
-        name = subject or f"{topic}-value"
-        self._registry = registry
-        self._topic = topic
-        try:
-            if schema_file is None:
-                self._schema = registry.latest(name)
-                self._message = self._chosen_message(self._schema.schema, message, name)
-            else:
-                schema = with_versions(registry, read_schema_file(schema_file))
-                # Check the message name before registering anything.
-                self._message = self._chosen_message(schema, message, str(schema_file))
-                registered = registry.register(name, schema)
-                assert registered.id is not None, "a registered schema has an id"
-                self._schema = registry.schema(registered.id)
-        except RegistryRefused as error:
-            help_line = "register one with --schema FILE, or choose another with --subject" if schema_file is None else None
-            raise CommandFailed(str(error), help_line=help_line, code=ExitCode.REFUSED) from error
-        except ImportError as error:
-            raise _missing_library(error) from error
-        self._settings = {setting.USE_SCHEMA_ID.name: self._schema.id} | (
-            {setting.VALUE_SCHEMA_ID_SERIALIZER.name: IN_HEADER} if has_id_in_header else {}
-        )
-        self._is_string = False
-        self._of_row: Callable[[Any], Any] = lambda cells: cells
-        try:
-            self._write = self._writer(self._schema)
-        except ImportError as error:
-            raise _missing_library(error) from error
+    return encode
 
-    def value(self, record: InputRecord, headers: list[Header]) -> bytes | None:
-        """Serialize a record's value. A tombstone stays None.
 
-        Raises:
-            SerdeError: the value does not match the schema.
-        """
-        if record.value is None:
-            return None
-        return self._write(self._data(record), headers)
+def _writer(options: argparse.Namespace, subject: str, *, is_key: bool) -> RecordWriter:
+    """Register the schema of `--schema`, or else use the subject's latest."""
+    registry = registry_of(options)
+    if registry is None:
+        raise CommandFailed("a schema needs a registry", help_line="add --registry http://127.0.0.1:8081", code=ExitCode.WRONG_USAGE)
+    file, message, flag = (None, options.key_message, "--key-message") if is_key else (options.schema, options.message, "--message")
+    try:
+        schema = registry.latest(subject).schema if file is None else with_versions(registry, read_schema_file(file))
+        if schema.schema_type is SchemaType.PROTOBUF:
+            # Check the message name before registering anything.
+            open_codec(schema, registry.referenced(schema), message)
+        elif message is not None:
+            raise CommandFailed(f"{flag} is for Protobuf, and {file or subject} is {schema.schema_type}", code=ExitCode.WRONG_USAGE)
+        registered = registry.latest(subject) if file is None else registry.register(subject, schema)
+        return RecordWriter(registry, registered, options.topic, is_key=is_key, message=message, has_id_in_header=options.schema_in_header)
+    except UnknownMessage as error:
+        why = f"{file or subject} has {', '.join(error.names) or 'none'}"
+        raise CommandFailed(
+            str(error), why=why, help_line=None if message else f"select one with {flag} NAME", code=ExitCode.WRONG_USAGE
+        ) from error
+    except RegistryRefused as error:
+        help_line = None if file or is_key else "register one with --schema FILE, or choose another with --subject"
+        raise CommandFailed(str(error), help_line=help_line, code=ExitCode.REFUSED) from error
+    except ImportError as error:
+        raise CommandFailed(f"schemas need more libraries: {error.__cause__ or error}", help_line=install_command("serde")) from error
 
-    def _data(self, record: InputRecord) -> Any:
-        if record.is_row:
-            return self._of_row(record.fields)
-        if record.fields is not None:
-            return _with_all_digits(record)
-        text = (record.value or b"").decode("utf-8", "surrogateescape")
-        try:
-            return text if self._is_string else long_numbers.loads(text)
-        except ValueError:
-            return text
 
-    def _chosen_message(self, schema: Schema, wanted: str | None, where: str) -> str:
-        """Return the full name of the Protobuf message to write, or an empty string for other formats."""
-        if schema.schema_type is not SchemaType.PROTOBUF:
-            if wanted is not None:
-                raise CommandFailed(f"--message is for Protobuf, and {where} is {schema.schema_type}", code=ExitCode.WRONG_USAGE)
-            return ""
-        from odradek.serde.protobuf_files import FileOfMessages
+def _warning(options: argparse.Namespace, subject: str, *, is_key: bool) -> Encoder | None:
+    """If the subject exists, return an encoder that changes nothing, and warns at the first record without a schema id."""
+    is_pending, parts = False, "keys" if is_key else "values"
+    # Plain records do not depend on the registry, so its failures must not stop them.
+    with suppress(RegistryError, CommandFailed):
+        registry = registry_of(options, is_optional=True)
+        is_pending = registry is not None and latest_schema(registry, subject) is not None
 
-        file = FileOfMessages(schema, self._registry.referenced(schema))
-        names = file.names
-        if not names:
-            raise CommandFailed(f"{where} has no message", code=ExitCode.WRONG_USAGE)
-        known = f"{where} has {', '.join(names)}"
-        if wanted is None:
-            if len(names) > 1:
-                raise CommandFailed(
-                    "the schema has several message types", why=known, help_line="select one with --message NAME", code=ExitCode.WRONG_USAGE
-                )
-            return names[0]
-        found = file.full_name_of(wanted)
-        if found is None:
-            raise CommandFailed(f"the schema has no message {wanted}", why=known, code=ExitCode.WRONG_USAGE)
-        return found
+    def check(data: bytes, record: InputRecord, headers: list[Header]) -> bytes:
+        nonlocal is_pending
+        if is_pending and find_frame(data, headers, is_key=is_key) is None:
+            is_pending = False
+            print(
+                f"warning: {subject} has a registered schema, but these {parts} are written without it, so its consumers will fail; "
+                f"use --{parts} schema, or --{parts} text if this is intended",
+                file=sys.stderr,
+            )
+        return data
 
-    def _writer(self, registered: RegisteredSchema) -> Writer:
-        match registered.schema.schema_type:
-            case SchemaType.AVRO:
-                return self._avro_writer(registered)
-            case SchemaType.JSON:
-                from odradek.serde.json_schema_serde import JsonSchemaSerde
-
-                serde = JsonSchemaSerde(self._registry, settings=self._settings, encode=long_numbers.dumps)
-                return lambda data, headers: serde.serialize(self._topic, data, headers=headers)
-            case _:
-                return self._protobuf_writer(registered)
-
-    def _avro_writer(self, registered: RegisteredSchema) -> Writer:
-        from odradek.serde.avro_json import AvroFromJson
-        from odradek.serde.avro_parsing import parse_avro
-        from odradek.serde.avro_serde import AvroSerde
-
-        referenced = {name: one.text for name, one in self._registry.referenced(registered.schema).items()}
-        schema = parse_avro(registered.schema.text, referenced, is_strict=True).schema
-        self._is_string = schema == "string"
-        self._of_row = AvroFromJson(schema, is_text=True).value
-        reading, serde = AvroFromJson(schema), AvroSerde(self._registry, settings=self._settings)
-        return lambda data, headers: serde.serialize(self._topic, reading.value(data), headers=headers)
-
-    def _protobuf_writer(self, registered: RegisteredSchema) -> Writer:
-        from odradek.serde.formats.protobuf_json import message_of
-        from odradek.serde.protobuf_files import FileOfMessages
-        from odradek.serde.protobuf_serde import ProtobufSerde
-
-        file = FileOfMessages(registered.schema, self._registry.referenced(registered.schema))
-        kind, serde = file.class_of(self._message), ProtobufSerde(self._registry, settings=self._settings)
-        return lambda data, headers: serde.serialize(self._topic, message_of(kind, data), headers=headers)
+    return check if is_pending else None
 
 
 def _with_all_digits(record: InputRecord) -> Any:
@@ -159,7 +99,3 @@ def _with_all_digits(record: InputRecord) -> Any:
             if (exact := long_numbers.loads(record.value)) == record.fields:
                 return exact
     return record.fields
-
-
-def _missing_library(error: ImportError) -> CommandFailed:
-    return CommandFailed(f"schemas need more libraries: {error}", help_line=install_command("serde"))

@@ -43,8 +43,10 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     which.add_argument("--until", dest="end", type=utc_offset_argument, default=END, metavar="WHEN", help="the same; exclusive")
     which.add_argument("--isolation-level", choices=ISOLATION_LEVELS, default=ISOLATION_LEVELS[0], help=f"default: {ISOLATION_LEVELS[0]}")
     columns = parser.add_argument_group("columns")
-    columns.add_argument("--keys", choices=("auto", "text", "bytes"), default="auto", help="default: text, unless a sampled key is binary")
-    columns.add_argument("--values", choices=("auto", "json", "text", "bytes"), default="auto", help="default: detected from a sample")
+    columns.add_argument("--keys", choices=("auto", "schema", "text", "bytes"), default="auto", help="default: detected from a sample")
+    columns.add_argument(
+        "--values", choices=("auto", "schema", "json", "text", "bytes"), default="auto", help="schema: with the schema's types"
+    )
     add_registry_arguments(columns, "decodes values with a schema")
     add_cluster_arguments(parser)
 

@@ -32,7 +32,7 @@ from odradek.client.consumer.partition_reader import PartitionReader, ReadBatche
 from odradek.client.errors import ClientError, UnsupportedByBroker
 from odradek.client.selection.offset_finder import OffsetFinder
 from odradek.client.selection.position import END, Position, time_window
-from odradek.iceberg.registered_values import RegisteredValues, with_originals
+from odradek.iceberg.registered_values import RegisteredValues
 from odradek.iceberg.truncation import validated
 from odradek.tables.destination import Destination, UnknownDestination, destination
 from odradek.tables.layout import Form, Layout, NoObjects, misfit_count
@@ -129,11 +129,13 @@ async def _exported(
     window = time_window(options.begin, options.end) if target.is_file else None
     finder = OffsetFinder(admin.requester, timeout_s, isolation_level)
     ranges = await _ranges(admin, options, finder, options.end if window is None else END, existing)
-    if existing is not None and existing.schema is not None:
+    is_resumed = existing is not None and existing.schema is not None
+    if existing is not None and is_resumed:
         layout = Layout.of_schema(existing.schema)
     else:
         sampler = PartitionReader(admin.requester, timeout_s, isolation_level, fetch_bytes_max=SAMPLE_FETCH_BYTES)
         layout = await _layout(options, sampler, ranges, values)
+    _check_typed(options, layout, values, is_resumed=is_resumed, is_empty=not any(ranges.values()))
     figures = _Figures(sum(map(len, ranges.values())))
     plan = ReadingPlan(ranges)
     try:
@@ -156,7 +158,23 @@ async def _exported(
     ]
     if figures.misfits:
         report.notes.append(f"note: {figures.misfits:,} keys or values do not fit their columns; key_bytes and value_bytes have them")
+    if values is not None and values.has_rendered_types and options.values == Form.AUTO and not is_resumed:
+        report.notes.append("note: the columns lack the schema's decimal, time, UUID and binary types; --values schema keeps them")
     return report
+
+
+def _check_typed(options: argparse.Namespace, layout: Layout, values: RegisteredValues | None, *, is_resumed: bool, is_empty: bool) -> None:
+    """Raises CommandFailed if typed columns are needed and cannot be written."""
+    wanted = {part for part, form in (("key", options.keys), ("value", options.values)) if form == Form.SCHEMA}
+    if values is None and (wanted or layout.typed):
+        raise CommandFailed("column types from schemas need a registry", help_line="add --registry URL", code=ExitCode.WRONG_USAGE)
+    for part in sorted(wanted - layout.typed):
+        if is_resumed:
+            raise CommandFailed(
+                f"the files in {options.to} were exported without --{part}s schema", help_line="export into a new directory"
+            )
+        if not is_empty:
+            raise CommandFailed(f"most sampled {part}s have no schema in this registry", help_line=f"check --registry, or omit --{part}s")
 
 
 async def _ranges(
@@ -216,10 +234,13 @@ async def _layout(options: argparse.Namespace, reader: PartitionReader, ranges: 
             async with aclosing(reader.read(ReadingPlan({partition: part}))) as fetches:
                 async for batches in fetches:
                     raw = as_table(batches)
-                    sample.append(raw if values is None else values.as_json(options.topic, raw))
+                    sample.append(raw)
                     # One fetch is a good enough sample of this range.
                     break
     try:
+        if values is not None:
+            keys = Form.SCHEMA if (options.keys, options.values) == (Form.AUTO, Form.SCHEMA) else Form(options.keys)
+            return values.layout(options.topic, sample, keys=keys, values=Form(options.values))
         return Layout.chosen(keys=Form(options.keys), values=Form(options.values), sample=sample)
     except NoObjects:
         raise CommandFailed(
@@ -241,10 +262,7 @@ class _Writer:
 
     def write(self, read: ReadBatches, window: range | None) -> None:
         raw = as_table(read, window)
-        if self._values is None:
-            table = self._layout.arranged(raw)
-        else:
-            table = with_originals(self._layout.arranged(self._values.as_json(self._topic, raw)), raw)
+        table = self._layout.arranged(raw) if self._values is None else self._values.arranged(self._topic, self._layout, raw)
         next_offset = min(read.fetched.next_offset, read.wanted.until)
         self.files.write(read.partition.partition, read.wanted.first, next_offset, table, read.fetched.batches)
         self.figures.records += len(table)

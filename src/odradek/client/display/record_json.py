@@ -14,8 +14,9 @@ from collections.abc import Mapping, Sequence
 from itertools import accumulate
 from typing import TYPE_CHECKING, Any, Final, NoReturn
 
-from odradek.client.display.shown_data import Decoded, compact_json, text_or_base64
+from odradek.client.display.shown_data import Decoded, compact_json
 from odradek.records.record import Header
+from odradek.values.text import text_or_base64
 
 if TYPE_CHECKING:
     from odradek.client.consumer.core.fetched_part import ConsumerRecord

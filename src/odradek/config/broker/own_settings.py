@@ -156,6 +156,12 @@ ICEBERG_REGISTRY = string(
     "The URL of the schema registry for topics with Iceberg tables; the fields of their values become columns.",
 )
 
+ICEBERG_SCHEMA_TYPES = boolean(
+    "odradek.iceberg.schema.types",
+    False,
+    "Whether new Iceberg tables take their column types from the registered schemas, instead of storing decimals and times as text.",
+)
+
 LOGIN_MAX_MS = integer(
     "odradek.login.max.ms",
     60_000,

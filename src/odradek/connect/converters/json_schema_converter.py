@@ -61,7 +61,7 @@ def _annotated(type_: Type, schema: Schema) -> Schema:
     """See `connect_schema`. Fields are optional unless they are required."""
     keywords, name = type_.properties, type_.properties.get("title")
     is_open = type_.kind == "struct" and "properties" not in keywords
-    if keywords.keys() & _COMPOSITIONS or "type" not in keywords or is_open or type_.is_entries:
+    if keywords.keys() & _COMPOSITIONS or (keywords and "type" not in keywords) or is_open or type_.is_entries:
         raise Inexpressible
     if type_.kind != "struct" and name not in LOGICAL_NAMES and not str(name).startswith("io.debezium."):
         name = None  # a title is only a label, unless it names a logical type

@@ -20,12 +20,14 @@ from odradek.console.errors import Failure
 from odradek.console.http.page import Change, Page, Routes, option
 from odradek.console.pages.records import registry_option, selected_record
 from odradek.console.pages.topics import described_topic
-from odradek.console.records.encoding import schema_encoder
+from odradek.console.records.encoding import encoder_of, registered_parts
 from odradek.console.records.files import IMPORT_FORMATS, NewRecord, parse_records
 from odradek.console.records.reading import TopicReader
 from odradek.console.redaction import HIDDEN, is_redacted
 from odradek.console.view.formats import counted
-from odradek.serde import UnfitValue
+from odradek.serde import RegistryError, SerdeError
+from odradek.serde.frame import without_schema_header
+from odradek.serde.primitives import BINARY_PRIMITIVES
 
 routes: Final = Routes()
 
@@ -35,7 +37,14 @@ IMPORT_RECORDS_MAX: Final = 100_000
 EDIT_BYTES_MAX: Final = 512 << 10
 # A longer value appears as a file name in the command line.
 INLINE_CHARACTERS_MAX: Final = 300
-ENCODINGS: Final = {"text": "Text or JSON", "base64": "Base64", "schema": "JSON, written with the latest schema", "null": "Null"}
+ENCODINGS: Final = {
+    "text": "Text or JSON",
+    "base64": "Base64",
+    "schema": "JSON, written with the latest schema",
+    **{name: f"Java {name}" for name in BINARY_PRIMITIVES},
+    "null": "Null",
+}
+KEY_ENCODINGS: Final = {name: label for name, label in ENCODINGS.items() if name != "null"}
 
 
 @routes.get("/topic/{topic}/produce")
@@ -46,8 +55,13 @@ async def produce_form(page: Page) -> Response:
     if "offset" in page.query:
         reader, original = await selected_record(page, topic)
         draft = await asyncio.to_thread(_draft_of, reader, original)
+    else:
+        draft |= {f"{part}_encoding": "schema" for part in await registered_parts(page.access.registry, topic.name)}
     encodings = {name: label for name, label in ENCODINGS.items() if name != "schema" or page.cluster.registry}
-    return page.render("records/produce.html", topic=topic, draft=draft, original=original, encodings=encodings)
+    key_encodings = {name: label for name, label in encodings.items() if name in KEY_ENCODINGS}
+    return page.render(
+        "records/produce.html", topic=topic, draft=draft, original=original, encodings=encodings, key_encodings=key_encodings
+    )
 
 
 def _draft_of(reader: TopicReader, record: ConsumerRecord) -> dict[str, str]:
@@ -61,7 +75,7 @@ def _draft_of(reader: TopicReader, record: ConsumerRecord) -> dict[str, str]:
     else:
         value_encoding = "schema"
         value = compact_json(decoded.value.data) if isinstance(decoded.value, Decoded) else decoded.value.decode(errors="replace")
-        headers = [one for one in headers if one.key != "__value_schema_id"]
+        headers = without_schema_header(headers, is_key=False)
     key, key_encoding = _editable(record.key, "\r\n\0")
     if record.key is None or record.key == b"":
         key_encoding = "text" if record.key is None else "base64"
@@ -94,8 +108,9 @@ def _editable(data: bytes | None, altered: str) -> tuple[str, str]:
 @routes.action("/topic/{topic}/produce")
 def produce(page: Page) -> Change:
     form, topic = page.form, page.request.path_params["topic"]
-    encoding, partition, message = form.choice("value_encoding", ENCODINGS), form.integer("partition"), form.text("message")
-    is_text_key = form.choice("key_encoding", ("text", "base64")) == "text"
+    encoding, partition = form.choice("value_encoding", ENCODINGS), form.integer("partition")
+    key_encoding = form.choice("key_encoding", KEY_ENCODINGS)
+    is_text_key = key_encoding != "base64"
     key = form.exact("key").encode() or None if is_text_key else _from_base64(form.exact("key"), "key")
     value = (
         None if encoding == "null" else _from_base64(form.exact("value"), "value") if encoding == "base64" else form.exact("value").encode()
@@ -104,16 +119,16 @@ def produce(page: Page) -> Change:
 
     async def run() -> str:
         await _check_target(page, partition)
-        records = await asyncio.to_thread(_encoded, page, [NewRecord(key, value, headers)], encoding == "schema", message, False)
+        records = await asyncio.to_thread(_encoded, page, [NewRecord(key, value, headers)], key_encoding, encoding, False)
         (written,) = await _send(page, topic, records, partition)
         return f"Wrote offset {written.offset} of partition {written.partition}."
 
-    words = [*option("--partition", partition), *([*registry_option(page), *option("--message", message)] if encoding == "schema" else [])]
+    words = [*option("--partition", partition), *_encoding_options(page, key_encoding, encoding)]
     line = compact_json({"key": text_of(key), "headers": {one.key: text_of(one.value) for one in headers}, "value": text_of(value)})
     text = form.exact("value")
     if len(line) > INLINE_CHARACTERS_MAX:
         command = page.command("produce", topic, "record.jsonl", "--format", "records", *words)
-    elif is_text_key and encoding in ("text", "schema") and text and "\n" not in text and form.text("headers_encoding") != "json":
+    elif is_text_key and encoding not in ("base64", "null") and text and "\n" not in text and form.text("headers_encoding") != "json":
         words += [*option("--key", form.exact("key")), *(f"--header={name}={one}" for name, one in form.pairs("headers"))]
         command = f"printf '%s\\n' {shlex.quote(text)} | {page.command('produce', topic, *words)}"
     else:
@@ -140,21 +155,22 @@ def _from_base64(text: str, name: str) -> bytes:
 @routes.action("/topic/{topic}/import", body_bytes_max=2 * UPLOAD_BYTES_MAX)
 def import_file(page: Page) -> Change:
     form, topic = page.form, page.request.path_params["topic"]
-    file_format, uses_schema, message = form.choice("format", IMPORT_FORMATS), form.flag("schema"), form.text("message")
+    file_format = form.choice("format", IMPORT_FORMATS)
+    key_encoding, encoding = ("schema" if form.flag(name) else "text" for name in ("key_schema", "schema"))
     key_field = "" if file_format == "records" else form.text("key_field")
 
     def prepare() -> list[NewRecord]:
         records = list(islice(parse_records(form.required("file"), file_format, key_field), IMPORT_RECORDS_MAX + 1))
         if len(records) > IMPORT_RECORDS_MAX:
             raise Failure(f"The file has more than {IMPORT_RECORDS_MAX:,} records", "Import it with the command line.", status=413)
-        return _encoded(page, records, uses_schema, message, file_format == "csv")
+        return _encoded(page, records, key_encoding, encoding, file_format == "csv")
 
     async def run() -> str:
         await _check_target(page, None)
         written = await _send(page, topic, await asyncio.to_thread(prepare), None)
         return f"Imported {counted(len(written), 'record')} into {topic}."
 
-    words = [*option("--key-from", key_field), *([*registry_option(page), *option("--message", message)] if uses_schema else [])]
+    words = [*option("--key-from", key_field), *_encoding_options(page, key_encoding, encoding)]
     command = page.command("produce", topic, form.text("file.name", "FILE"), "--format", file_format, *words)
     return Change(command=command, run=run, next_url=page.url("topic", topic, "records"))
 
@@ -166,19 +182,35 @@ async def _check_target(page: Page, partition: int | None) -> None:
         raise Failure(f"{topic.name} has no partition {partition}")
 
 
-def _encoded(page: Page, records: list[NewRecord], uses_schema: bool, message: str, is_text: bool) -> list[NewRecord]:
-    if not uses_schema:
-        return records
-    if page.access.registry is None:
-        raise Failure("No schema registry is configured")
-    encode = schema_encoder(page.access.registry, page.request.path_params["topic"], message, is_text=is_text)
+def _encoding_options(page: Page, keys: str, values: str) -> list[str]:
+    """The options of `odradek produce`, where `--registry` implies a schema for the values."""
+    words = [*registry_option(page)] if "schema" in (keys, values) else []
+    if values == "schema":
+        words += option("--message", page.form.text("message"))
+    elif words or values in BINARY_PRIMITIVES:
+        words += option("--values", values if values in BINARY_PRIMITIVES else "text")
+    if keys in ("schema", *BINARY_PRIMITIVES):
+        words += [*option("--keys", keys), *option("--key-message", page.form.text("key_message") if keys == "schema" else "")]
+    return words
+
+
+def _encoded(page: Page, records: list[NewRecord], keys: str, values: str, is_row: bool) -> list[NewRecord]:
+    registry, topic = page.access.registry, page.request.path_params["topic"]
+    has_keys = any(record.key is not None for record in records)
+    encode_key = encoder_of(registry, topic, "key", keys if has_keys else "text", page.form.text("key_message"))
+    encode_value = encoder_of(registry, topic, "value", values, page.form.text("message"), is_row=is_row)
     encoded = []
     for number, record in enumerate(records, 1):
+        headers, what = list(record.headers), "The key" if len(records) == 1 else f"The key of record {number}"
         try:
-            encoded.append(record if record.value is None else record._replace(value=encode(record.value)))
-        except (Failure, UnfitValue) as error:
+            key = None if record.key is None else encode_key(record.key, headers)
             what = "The value" if len(records) == 1 else f"Record {number}"
+            value = None if record.value is None else encode_value(record.value, headers)
+        except RegistryError:
+            raise
+        except SerdeError as error:
             raise Failure(f"{what} does not fit the schema, so nothing was written", str(error)) from error
+        encoded.append(record._replace(key=key, value=value, headers=headers))
     return encoded
 
 

@@ -20,6 +20,7 @@ from odradek.console.http.fields import INT64_MAX
 from odradek.console.http.page import Page, Routes, option
 from odradek.console.http.streaming import Event
 from odradek.console.pages.topics import described_topic, offsets_at
+from odradek.console.records.encoding import registered_parts
 from odradek.console.records.files import CSV_HEADER, IMPORT_FORMATS, csv_lines, json_lines
 from odradek.console.records.reading import TopicReader
 from odradek.console.records.scan import Scan
@@ -47,6 +48,7 @@ async def records(page: Page) -> Response:
         modes=MODES,
         views=VIEWS,
         import_formats=IMPORT_FORMATS,
+        registered=await registered_parts(page.access.registry, topic.name),
         stream_url=page.url("topic", topic.name, "search", **query),
         export_url=lambda kind: page.url("topic", topic.name, "export", **{**query, "cursor": None, "live": None, "format": kind}),
         command=_consume_command(page, topic.name, search),

@@ -1,56 +1,49 @@
-"""Serializes JSON with the latest registered schema of a subject. The functions block, so they run in threads."""
+"""Chooses the serialization of a topic's keys or values. Encoders block, so they are made and run in threads."""
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Callable
-from typing import Any
+from typing import Final
 
 from odradek.base import long_numbers
+from odradek.client import Header
 from odradek.console.errors import Failure
-from odradek.serde import AvroSerde, JsonSchemaSerde, ProtobufSerde, RegistryClient
-from odradek.serde.avro_json import AvroFromJson
-from odradek.serde.avro_parsing import parse_avro
-from odradek.serde.formats.protobuf_json import message_of
-from odradek.serde.protobuf_files import FileOfMessages
-from odradek.serde.registered_schema import Refusal
-from odradek.serde.registry_client import registry_path
+from odradek.serde import RegistryClient, RegistryError
+from odradek.serde.formats.codec import UnknownMessage
+from odradek.serde.primitives import BINARY_PRIMITIVES
+from odradek.serde.writer import RecordWriter, latest_schema, primitive_bytes
 
-Encoder = Callable[[bytes], bytes | None]
-
-
-def schema_encoder(registry: RegistryClient, topic: str, message: str = "", *, is_text: bool = False) -> Encoder:
-    """The encoder for a topic's values. `message` selects a Protobuf type. With `is_text`, Avro fields are parsed from strings."""
-    write = _writer(registry, topic, message, is_text)
-
-    def encode(text: bytes) -> bytes | None:
-        try:
-            data = long_numbers.loads(text)
-        except (ValueError, RecursionError) as error:
-            raise Failure("The value is not valid JSON", str(error)) from None
-        return write(data)
-
-    return encode
+Encoder = Callable[[bytes, list[Header]], bytes | None]
+# A page must not wait long for a registry that is down.
+LOOKUP_TIMEOUT_S: Final = 3.0
+_PARTS: Final = ("key", "value")
 
 
-def _writer(registry: RegistryClient, topic: str, message: str, is_text: bool) -> Callable[[Any], bytes | None]:
-    subject = f"{topic}-value"
-    # `RegistryClient.latest` is cached, and would miss a version that was just registered.
-    latest = registry.ask("GET", registry_path("subjects", subject, "versions", "latest"))
-    if isinstance(latest, Refusal):
-        raise Failure(f"The subject {subject} cannot be read", latest.message)
-    schema = registry.schema(latest["id"], subject=subject).schema
-    settings = {"use.schema.id": latest["id"]}
-    if schema.schema_type == "AVRO":
-        referenced = {name: one.text for name, one in registry.referenced(schema).items()}
-        reading = AvroFromJson(parse_avro(schema.text, referenced, is_strict=True).schema, is_text=is_text)
-        avro = AvroSerde(registry, settings=settings)
-        return lambda data: avro.serialize(topic, reading.value(data))
-    if schema.schema_type == "JSON":
-        json_schema = JsonSchemaSerde(registry, settings=settings, encode=long_numbers.dumps)
-        return lambda data: json_schema.serialize(topic, data)
-    file = FileOfMessages(schema, registry.referenced(schema))
-    name = file.full_name_of(message) if message else file.names[0] if len(file.names) == 1 else None
-    if name is None:
-        raise Failure("Choose a Protobuf message type", f"{subject} has {', '.join(file.names) or 'none'}.")
-    kind, protobuf = file.class_of(name), ProtobufSerde(registry, settings=settings)
-    return lambda data: protobuf.serialize(topic, message_of(kind, data))
+async def registered_parts(registry: RegistryClient | None, topic: str) -> set[str]:
+    """Return which of `key` and `value` have a subject. If that is unknown, both count, so that the defaults never skip a schema."""
+    if registry is None:
+        return set()
+    try:
+        async with asyncio.timeout(LOOKUP_TIMEOUT_S):
+            return {part for part in _PARTS if await asyncio.to_thread(latest_schema, registry, f"{topic}-{part}")}
+    except (RegistryError, TimeoutError):
+        return set(_PARTS)
+
+
+def encoder_of(registry: RegistryClient | None, topic: str, part: str, encoding: str, message: str, *, is_row: bool = False) -> Encoder:
+    """`message` selects a Protobuf type. With `is_row`, the data is a JSON object of CSV cells."""
+    if encoding != "schema":
+        return lambda data, headers: primitive_bytes(encoding, data) if encoding in BINARY_PRIMITIVES else data
+    if registry is None:
+        raise Failure("No schema registry is configured")
+    subject = f"{topic}-{part}"
+    if (latest := latest_schema(registry, subject)) is None:
+        raise Failure(f"The subject {subject} cannot be read", "It does not exist. Register a schema, or choose another format.")
+    try:
+        writer = RecordWriter(registry, latest, topic, is_key=part == "key", message=message or None)
+    except UnknownMessage as error:
+        raise Failure("Choose a Protobuf message type", f"{subject} has {', '.join(error.names) or 'none'}.") from error
+    if is_row:
+        return lambda data, headers: writer.write(long_numbers.loads(data), headers, is_row=True)
+    return lambda data, headers: writer.write_text(data, headers, is_line=False)

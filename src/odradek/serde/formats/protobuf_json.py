@@ -22,8 +22,8 @@ _LONG_TYPES: Final = frozenset(
         FieldDescriptor.TYPE_SFIXED64,
     }
 )
-# Well-known types such as Timestamp and Struct have special JSON mappings.
-_WELL_KNOWN: Final = "google.protobuf."
+# The JSON objects of these types do not consist of their fields.
+_DYNAMIC: Final = ("google.protobuf.Any", "google.protobuf.Struct", "google.protobuf.Value", "google.protobuf.ListValue")
 
 
 def message_data(message: Message) -> Any:
@@ -47,7 +47,7 @@ def message_of(kind: type[Message], data: Any) -> Message:
 
 
 def _with_numbers(data: Any, descriptor: Descriptor) -> Any:
-    if not isinstance(data, dict) or descriptor.full_name.startswith(_WELL_KNOWN):
+    if not isinstance(data, dict) or descriptor.full_name in _DYNAMIC:
         return data
     return {name: _value(one, descriptor.fields_by_name[name]) if name in descriptor.fields_by_name else one for name, one in data.items()}
 

@@ -16,23 +16,20 @@ from typing import Annotated, Any, Final, final
 import msgspec
 
 from odradek.sql.types.sql_types import BIGINT, BOOLEAN, DOUBLE, STRING, ArrayType, DecimalType, Field, MapType, Row, SqlType, StructType
+from odradek.values.inference import INT64_RANGE, Inference, values_by_key
+from odradek.values.model import FLOAT64, Type
 
 COLUMNS_MAX: Final = 1000
-# An object with more fields is probably a map whose keys are data.
-STRUCT_FIELDS_MAX: Final = 200
-# Deeper values are kept as JSON text.
-DEPTH_MAX: Final = 8
-# A field gets the type that this share of its values has. Without such a type, it is a STRING.
-MAJORITY: Final = 0.9
+# Deeper values, and values without a majority type, are kept as JSON text.
+_INFERENCE: Final = Inference(depth_max=8, fields_max=200, integer_digits_max=38, long_integers=FLOAT64, majority=0.9)
 
 DECODE_ERRORS: Final = (msgspec.MsgspecError, ValueError, RecursionError)
-_INT64: Final = range(-(1 << 63), 1 << 63)
 # The type of whole numbers that exceed BIGINT, such as unsigned 64-bit ids. A DOUBLE would merge different ones.
 _WIDE_INTEGER: Final = DecimalType(38, 0)
 _WIDE_LIMIT: Final = 10**38
 _FAST_TYPES: Final[dict[SqlType, Any]] = {
     BOOLEAN: bool,
-    BIGINT: Annotated[int, msgspec.Meta(ge=_INT64.start, le=_INT64.stop - 1)],
+    BIGINT: Annotated[int, msgspec.Meta(ge=INT64_RANGE.start, le=INT64_RANGE.stop - 1)],
     DOUBLE: float,
     STRING: str,
 }
@@ -64,50 +61,46 @@ class JsonField:
     shape: Shape
 
 
-def fields_of(
-    objects: Iterable[dict[str, Any]], depth: int = 0, reserved: Iterable[str] = (), on_nested: OnUnknown = None
-) -> list[JsonField]:
+def fields_of(objects: Iterable[dict[str, Any]], reserved: Iterable[str] = (), on_nested: OnUnknown = None) -> list[JsonField]:
     """Infer the fields of some objects. Names are in upper case, except those that would then collide.
 
     `on_nested` later receives the keys that a STRUCT drops because it has no field for them.
     """
-    values_by_key: dict[str, list[Any]] = {}
-    for one in objects:
-        for key, value in one.items():
-            values_by_key.setdefault(key, []).append(value)
-    values_by_key.pop("", None)
-    taken = set(reserved)
-    spellings = Counter(key.upper() for key in values_by_key)
+    columns = [(key, values) for key, values in values_by_key(objects).items() if key][:COLUMNS_MAX]
+    return _fields({key: _INFERENCE.type_of(values, 1) for key, values in columns}, set(reserved), on_nested)
+
+
+def _fields(types: dict[str, Type], taken: set[str], on_nested: OnUnknown) -> list[JsonField]:
+    spellings = Counter(key.upper() for key in types)
     fields = []
-    for key, values in list(values_by_key.items())[:COLUMNS_MAX]:
+    for key, type_ in types.items():
         name = key.upper() if spellings[key.upper()] == 1 else key
         while name in taken:
             name += "_1"
         taken.add(name)
-        fields.append(JsonField(key, name, shape_of(values, depth + 1, on_nested)))
+        fields.append(JsonField(key, name, _shape(type_, on_nested)))
     return fields
 
 
-def shape_of(values: Iterable[Any], depth: int = 0, on_nested: OnUnknown = None) -> Shape:
-    present = [value for value in values if value is not None]
-    kinds: Counter[type] = Counter(float if type(value) is int else type(value) for value in present)
-    kind, count = kinds.most_common(1)[0] if kinds else (str, 0)
-    if count >= MAJORITY * len(present):
-        if kind is bool:
+def shape_of(values: Iterable[Any]) -> Shape:
+    return _shape(_INFERENCE.type_of(values), None)
+
+
+def _shape(type_: Type, on_nested: OnUnknown) -> Shape:
+    match type_.kind:
+        case "boolean":
             return Shape(BOOLEAN, _boolean, is_plain=True)
-        if kind is float:
-            return _number_shape([value for value in present if type(value) in (int, float)])
-        if kind is list and depth < DEPTH_MAX:
-            return _array_shape(shape_of((item for value in present if type(value) is list for item in value), depth + 1, on_nested))
-        if kind is dict and depth < DEPTH_MAX:
-            return _object_shape([value for value in present if type(value) is dict], depth, on_nested)
-    return Shape(STRING, _text, is_plain=kinds.keys() <= {str})
-
-
-def _number_shape(numbers: Sequence[Any]) -> Shape:
-    if not all(type(number) is int and abs(number) < _WIDE_LIMIT for number in numbers):
-        return Shape(DOUBLE, _double, is_plain=True)
-    return Shape(BIGINT, _bigint, is_plain=True) if all(number in _INT64 for number in numbers) else Shape(_WIDE_INTEGER, _wide_integer)
+        case "int":
+            return Shape(BIGINT, _bigint, is_plain=True)
+        case "float":
+            return Shape(DOUBLE, _double, is_plain=True)
+        case "decimal" if type_.precision is not None:
+            return Shape(_WIDE_INTEGER, _wide_integer)
+        case "list":
+            return _array_shape(_shape(type_.item, on_nested))
+        case "struct" | "map":
+            return _object_shape(type_, on_nested)
+    return Shape(STRING, _text, is_plain=type_.kind in ("string", "null"))
 
 
 def _wide_integer(value: Any) -> Any:
@@ -123,7 +116,7 @@ def _boolean(value: Any) -> Any:
 
 
 def _bigint(value: Any) -> Any:
-    if not (type(value) is int or (type(value) is float and value.is_integer())) or int(value) not in _INT64:
+    if not (type(value) is int or (type(value) is float and value.is_integer())) or int(value) not in INT64_RANGE:
         raise Misfit
     return int(value)
 
@@ -147,9 +140,9 @@ def _array_shape(item: Shape) -> Shape:
     return Shape(ArrayType(item.type), convert)
 
 
-def _object_shape(objects: Sequence[dict[str, Any]], depth: int, on_nested: OnUnknown) -> Shape:
-    if not 0 < len({key for one in objects for key in one}) <= STRUCT_FIELDS_MAX:
-        item = shape_of((value for one in objects for value in one.values()), depth + 1, on_nested)
+def _object_shape(type_: Type, on_nested: OnUnknown) -> Shape:
+    if not type_.fields:
+        item = _shape(type_.item, on_nested) if type_.kind == "map" else Shape(STRING, _text)
 
         def convert_map(value: Any) -> Any:
             if type(value) is not dict:
@@ -157,7 +150,7 @@ def _object_shape(objects: Sequence[dict[str, Any]], depth: int, on_nested: OnUn
             return {key: None if one is None else item.convert(one) for key, one in value.items()}
 
         return Shape(MapType(STRING, item.type), convert_map)
-    fields = fields_of(objects, depth, on_nested=on_nested)
+    fields = _fields({one.name: one.type for one in type_.fields if one.name}, set(), on_nested)
     keys = {field.key for field in fields}
 
     def convert(value: Any) -> Any:

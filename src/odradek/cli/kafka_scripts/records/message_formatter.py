@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import struct
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Final, final
-from uuid import UUID
 
 from odradek.cli.kafka_scripts.common.client_properties import is_true
 from odradek.cli.kafka_scripts.common.script_options import OptionMistake
 from odradek.client.consumer.core.fetched_part import ConsumerRecord
+from odradek.serde.primitives import PRIMITIVES
 
 if TYPE_CHECKING:
     from odradek.client.share.record import ShareRecord
@@ -17,28 +16,21 @@ if TYPE_CHECKING:
 Deserializer = Callable[[bytes], bytes]
 
 
-def _number(layout: str) -> Deserializer:
-    """Return a deserializer for a fixed-size number. It raises ValueError for data of another size."""
-
-    def read(data: bytes) -> bytes:
-        try:
-            return str(struct.unpack(layout, data)[0]).encode()
-        except struct.error as error:
-            raise ValueError(f"{len(data)} bytes cannot be decoded as a number of {struct.calcsize(layout)} bytes") from error
-
-    return read
+def _primitive(name: str) -> Deserializer:
+    """The deserializer raises ValueError for invalid data."""
+    return lambda data: str(PRIMITIVES[name].decode(data)).encode()
 
 
 _DESERIALIZERS: Final[Mapping[str, Deserializer]] = {
     "StringDeserializer": lambda data: data.decode("utf-8", "replace").encode(),
     "ByteArrayDeserializer": bytes,
     "BytesDeserializer": bytes,
-    "ShortDeserializer": _number(">h"),
-    "IntegerDeserializer": _number(">i"),
-    "LongDeserializer": _number(">q"),
-    "FloatDeserializer": _number(">f"),
-    "DoubleDeserializer": _number(">d"),
-    "UUIDDeserializer": lambda data: str(UUID(data.decode())).encode(),
+    "ShortDeserializer": _primitive("short"),
+    "IntegerDeserializer": _primitive("int"),
+    "LongDeserializer": _primitive("long"),
+    "FloatDeserializer": _primitive("float"),
+    "DoubleDeserializer": _primitive("double"),
+    "UUIDDeserializer": _primitive("uuid"),
     "BooleanDeserializer": lambda data: b"true" if data != b"\0" else b"false",
 }
 
