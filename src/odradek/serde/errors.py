@@ -32,6 +32,15 @@ class MissingLibrary(SerdeError):
         super().__init__(f"rules of the type {type_} need a library: {install_command('rules')}")
 
 
+@final
+class SubjectError(SerdeError):
+    """A schema cannot be compared with the versions of its subject. `remedy` describes what to change."""
+
+    def __init__(self, what: str, *, remedy: str | None = None) -> None:
+        super().__init__(what)
+        self.remedy = remedy
+
+
 class RegistryError(SerdeError):
     """A registry request failed."""
 

@@ -13,7 +13,7 @@ import fastavro
 import pytest
 
 from odradek.cli.problems import CommandFailed, ExitCode
-from odradek.cli.schema.saved_formats import read_saved_schemas
+from odradek.cli.schema.import_schemas import read_saved_schemas
 from tests.cli.schema_files import ORDER, WITH_NOTE, Registry
 from tests.registry.asking import record
 from tests.registry.registry_server import RegistryServer

@@ -10,10 +10,10 @@ from xml.etree import ElementTree
 import pytest
 
 from odradek.cli.problems import ExitCode
-from odradek.cli.schema.plan import Step
 from odradek.cli.schema.report import markdown
 from odradek.schema.changes import Change
 from odradek.serde.registered_schema import Schema
+from odradek.serde.subjects.plan import Step
 from tests.cli.schema_files import ORDER, OTHER, WITH_NOTE, Registry, saved
 from tests.registry.asking import record
 from tests.registry.registry_server import RegistryServer

@@ -10,16 +10,16 @@ from typing import Any
 
 from odradek.base import long_numbers
 from odradek.base.install_hint import install_command
-from odradek.cli.common.chosen_registry import with_versions
 from odradek.cli.common.cluster_registry import registry_of
 from odradek.cli.problems import CommandFailed, ExitCode
 from odradek.cli.schema.file import read_schema_file
 from odradek.client.files.record_input import InputRecord
 from odradek.records.record import Header
 from odradek.schema.parsed_schema import SchemaType
-from odradek.serde.errors import RegistryError, RegistryRefused
+from odradek.serde.errors import RegistryError, RegistryRefused, SubjectError
 from odradek.serde.formats.codec import UnknownMessage, open_codec
 from odradek.serde.frame import find_frame
+from odradek.serde.subjects.versions import with_versions
 from odradek.serde.writer import RecordWriter, latest_schema, primitive_bytes
 
 # Serializes a non-null key or value of a record, and may add the schema id to the headers.
@@ -66,6 +66,8 @@ def _writer(options: argparse.Namespace, subject: str, *, is_key: bool) -> Recor
     except RegistryRefused as error:
         help_line = None if file or is_key else "register one with --schema FILE, or choose another with --subject"
         raise CommandFailed(str(error), help_line=help_line, code=ExitCode.REFUSED) from error
+    except SubjectError as error:
+        raise CommandFailed(str(error), help_line=error.remedy) from error
     except ImportError as error:
         raise CommandFailed(f"schemas need more libraries: {error.__cause__ or error}", help_line=install_command("serde")) from error
 

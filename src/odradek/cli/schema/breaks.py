@@ -14,7 +14,7 @@ from collections.abc import Collection, Sequence
 from pathlib import Path
 from typing import Final
 
-from odradek.cli.common.chosen_registry import add_registry_arguments, chosen_registry, earlier_schemas, parsed, settings_of_subject
+from odradek.cli.common.chosen_registry import add_registry_arguments, chosen_registry
 from odradek.cli.common.cluster_command import Report, add_cluster_arguments, perform
 from odradek.cli.output.table import JSON, table_lines, terminal_width
 from odradek.cli.problems import CommandFailed, ExitCode
@@ -27,6 +27,7 @@ from odradek.client.admin.core.group_lag import PartitionLag, total_lag
 from odradek.client.admin.core.group_listing import CLASSIC
 from odradek.schema.compatibility import Incompatibility
 from odradek.schema.formats import under_policy
+from odradek.serde.subjects.versions import earlier_schemas, parsed, settings_of_subject
 
 # TopicNameStrategy, with an optional registry context prefix: `:.staging:orders-value`.
 _SUBJECT: Final = re.compile(r"(?::[^:]*:)?(?P<topic>.+)-(?:value|key)", re.DOTALL)

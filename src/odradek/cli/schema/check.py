@@ -9,13 +9,14 @@ import json
 from dataclasses import asdict
 from pathlib import Path
 
-from odradek.cli.common.chosen_registry import add_registry_arguments, chosen_registry, settings_of_subject, with_versions
+from odradek.cli.common.chosen_registry import add_registry_arguments, chosen_registry
 from odradek.cli.output.junit import TestCase, write_junit
 from odradek.cli.output.report import Report, add_output_argument
 from odradek.cli.output.table import JSON
 from odradek.cli.problems import CommandFailed, ExitCode
 from odradek.cli.schema.file import add_type_argument, read_schema_file
-from odradek.cli.schema.rejection import refusal_reasons
+from odradek.serde.subjects.rejection import refusal_reasons
+from odradek.serde.subjects.versions import settings_of_subject, with_versions
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:

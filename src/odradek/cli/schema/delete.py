@@ -6,13 +6,14 @@ import argparse
 import json
 from typing import Final
 
-from odradek.cli.common.chosen_registry import NOT_FOUND, add_registry_arguments, chosen_registry, versions_of
+from odradek.cli.common.chosen_registry import add_registry_arguments, chosen_registry
 from odradek.cli.common.confirmation import confirm
 from odradek.cli.output.report import Report, add_output_argument
 from odradek.cli.output.table import JSON
 from odradek.cli.problems import CommandFailed
 from odradek.serde.registered_schema import Refusal
 from odradek.serde.registry_client import RegistryClient, registry_path
+from odradek.serde.subjects.versions import NOT_FOUND, versions_of
 
 _LIST_HINT: Final = "`odradek schema list` shows the subjects"
 

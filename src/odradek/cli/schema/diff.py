@@ -8,7 +8,7 @@ from dataclasses import asdict
 from pathlib import Path
 from typing import Final
 
-from odradek.cli.common.chosen_registry import add_registry_arguments, chosen_registry, parsed, settings_of_subject, versions_of
+from odradek.cli.common.chosen_registry import add_registry_arguments, chosen_registry
 from odradek.cli.output.report import Report, add_output_argument
 from odradek.cli.output.table import JSON, table_lines, terminal_width
 from odradek.cli.problems import CommandFailed, ExitCode
@@ -19,6 +19,7 @@ from odradek.schema.compatibility import EarlierSchema, Incompatibility
 from odradek.schema.formats import under_policy
 from odradek.schema.parsed_schema import ParsedSchema
 from odradek.serde.registry_client import RegistryClient
+from odradek.serde.subjects.versions import parsed, settings_of_subject, versions_of
 
 _COLUMNS: Final = ("change", "path", "old", "new")
 

@@ -11,18 +11,19 @@ from pathlib import Path
 from typing import Final
 
 from odradek.base.json_value import JsonObject
-from odradek.cli.common.chosen_registry import NOT_FOUND, add_registry_arguments, chosen_registry
+from odradek.cli.common.chosen_registry import add_registry_arguments, chosen_registry
 from odradek.cli.output.binary_stdout import write_stdout
 from odradek.cli.problems import CommandFailed, ExitCode
-from odradek.cli.schema.saved_formats import HEX_BACKUP, version_in_rest
 from odradek.registry.core.schema_version import AVRO
 from odradek.registry.core.subject_config import SubjectConfig
 from odradek.registry.core.topic_records import SchemaKey, TopicRecord, config_record
 from odradek.registry.importing.apicurio import zip_of_schemas
 from odradek.registry.importing.glue import answers_of
+from odradek.registry.importing.saved_formats import HEX_BACKUP, version_in_rest
 from odradek.registry.importing.saved_schemas import SavedSchemas
 from odradek.serde.registered_schema import Refusal
 from odradek.serde.registry_client import RegistryClient, registry_path
+from odradek.serde.subjects.versions import NOT_FOUND
 
 SCHEMAS, RECORDS, KARAPACE, APICURIO, GLUE = "schemas", "records", "karapace", "apicurio", "glue"
 PAGE: Final = 1_000

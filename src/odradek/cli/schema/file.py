@@ -16,14 +16,13 @@ from odradek.cli.common.text_file import read_text
 from odradek.cli.problems import CommandFailed, ExitCode
 from odradek.schema.parsed_schema import SchemaType
 from odradek.serde.registered_schema import Schema, SchemaReference
+from odradek.serde.subjects.versions import LATEST
 
 TYPE_BY_ENDING: Final = {".avsc": SchemaType.AVRO, ".json": SchemaType.JSON, ".proto": SchemaType.PROTOBUF}
 ENDING_BY_TYPE: Final = {kind: ending for ending, kind in TYPE_BY_ENDING.items()}
 REFERENCES_ENDING: Final = ".references.json"
 # Registries accept less than this, so a larger file is not a schema.
 FILE_BYTES_MAX: Final = 16 << 20
-# The placeholder version of an unversioned reference, until the registry resolves it.
-LATEST: Final = -1
 
 
 def add_type_argument(parser: argparse.ArgumentParser) -> None:

@@ -16,17 +16,19 @@ from pathlib import Path
 from typing import Final
 
 from odradek.base.json_value import JsonObject
-from odradek.cli.common.chosen_registry import NOT_FOUND, add_registry_arguments, chosen_registry
+from odradek.cli.common.chosen_registry import add_registry_arguments, chosen_registry
 from odradek.cli.common.cluster_command import add_change_arguments, is_wanted, not_wanted
 from odradek.cli.output.report import Report, add_output_argument, listing
 from odradek.cli.problems import CommandFailed, ExitCode
-from odradek.cli.schema.saved_formats import read_saved_schemas
-from odradek.registry.importing.saved_schemas import SavedSchemas, SavedVersion
+from odradek.registry.importing.saved_formats import schemas_in
+from odradek.registry.importing.saved_schemas import VERSIONS_MAX, SavedSchemas, SavedVersion
 from odradek.serde.registered_schema import Refusal
 from odradek.serde.registry_client import RegistryClient, registry_path
+from odradek.serde.subjects.versions import NOT_FOUND
 
 IMPORTED, NEW, SAME, REFUSED = "imported", "new", "as it was", "refused"
 _COLUMNS: Final = ("subject", "version", "id", "result")
+FILE_BYTES_MAX: Final = 1 << 30
 
 
 @dataclass(slots=True, kw_only=True)
@@ -171,3 +173,23 @@ def _report(output: str, steps: Sequence[_Step], skipped: Sequence[str]) -> Repo
 
 def _is_gone(step: _Step) -> bool:
     return step.saved.is_deleted and step.result == IMPORTED
+
+
+def read_saved_schemas(path: Path) -> SavedSchemas:
+    """Raises CommandFailed if the file is unreadable or its format is unknown."""
+    try:
+        if path.stat().st_size > FILE_BYTES_MAX:
+            raise CommandFailed(f"{path} is larger than {FILE_BYTES_MAX >> 20} MiB", help_line="is it a schema export?")
+        data = path.read_bytes()
+    except OSError as error:
+        raise CommandFailed(f"{path} cannot be read: {error.strerror}", code=ExitCode.WRONG_USAGE) from error
+    try:
+        found = schemas_in(path, data)
+    except (ValueError, KeyError, TypeError, RecursionError) as error:
+        raise CommandFailed(
+            f"{path} is not in a supported export format: {type(error).__name__}: {error}",
+            help_line="supported: Confluent and Glue API responses, _schemas records, Karapace backups and Apicurio ZIP files",
+        ) from error
+    if len(found.versions) > VERSIONS_MAX:
+        raise CommandFailed(f"{path} has more than {VERSIONS_MAX} schemas")
+    return found

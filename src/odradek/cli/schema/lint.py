@@ -6,12 +6,13 @@ import argparse
 from dataclasses import asdict
 from pathlib import Path
 
-from odradek.cli.common.chosen_registry import add_registry_arguments, chosen_registry, parsed
+from odradek.cli.common.chosen_registry import add_registry_arguments, chosen_registry
 from odradek.cli.output.report import Report, add_output_argument
 from odradek.cli.output.table import JSON, json_lines
 from odradek.cli.problems import CommandFailed
 from odradek.cli.schema.file import add_type_argument, read_schema_file
 from odradek.schema.lint_rules import flaws
+from odradek.serde.subjects.versions import parsed
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:

@@ -5,11 +5,12 @@ from __future__ import annotations
 import argparse
 from urllib.parse import urlencode
 
-from odradek.cli.common.chosen_registry import NOT_FOUND, add_registry_arguments, chosen_registry, versions_of
+from odradek.cli.common.chosen_registry import add_registry_arguments, chosen_registry
 from odradek.cli.output.report import add_output_argument, listing
 from odradek.cli.problems import CommandFailed
 from odradek.serde.registered_schema import Refusal
 from odradek.serde.registry_client import registry_path
+from odradek.serde.subjects.versions import NOT_FOUND, versions_of
 
 COLUMNS = ("subject", "type", "versions", "latest", "id")
 

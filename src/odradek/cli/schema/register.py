@@ -6,12 +6,13 @@ import argparse
 import json
 from pathlib import Path
 
-from odradek.cli.common.chosen_registry import add_registry_arguments, chosen_registry, versions_of, with_versions
+from odradek.cli.common.chosen_registry import add_registry_arguments, chosen_registry
 from odradek.cli.output.report import Report, add_output_argument
 from odradek.cli.output.table import JSON
 from odradek.cli.problems import CommandFailed
 from odradek.cli.schema.file import add_type_argument, read_schema_file
 from odradek.serde.errors import RegistryRefused
+from odradek.serde.subjects.versions import versions_of, with_versions
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:

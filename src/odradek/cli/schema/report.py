@@ -8,8 +8,8 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from typing import Final
 
-from odradek.cli.schema.plan import CHANGED, NEW, REFUSED, SAME, Step
 from odradek.schema.changes import Change
+from odradek.serde.subjects.plan import CHANGED, NEW, REFUSED, SAME, Step
 
 # Limits per subject and per line, because a GitHub comment holds at most 65,536 characters.
 LINES_MAX: Final = 20

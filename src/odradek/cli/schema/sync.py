@@ -13,17 +13,18 @@ from dataclasses import asdict
 from pathlib import Path
 from typing import Final
 
-from odradek.cli.common.chosen_registry import add_registry_arguments, chosen_registry, versions_of, with_versions
+from odradek.cli.common.chosen_registry import add_registry_arguments, chosen_registry
 from odradek.cli.common.cluster_command import add_change_arguments, is_wanted, not_wanted
 from odradek.cli.output.junit import TestCase, write_junit
 from odradek.cli.output.report import Report, add_output_argument, listing
 from odradek.cli.problems import CommandFailed, ExitCode
 from odradek.cli.schema.folder import is_written, read_folder, schema_files, texts_of, write_files
-from odradek.cli.schema.plan import CHANGED, NEW, REFUSED, Step, planned
 from odradek.cli.schema.report import markdown
 from odradek.serde.errors import RegistryRefused
 from odradek.serde.registered_schema import Refusal
 from odradek.serde.registry_client import RegistryClient
+from odradek.serde.subjects.plan import CHANGED, NEW, REFUSED, Step, planned
+from odradek.serde.subjects.versions import versions_of, with_versions
 
 _COLUMNS: Final = ("subject", "file", "result", "version")
 

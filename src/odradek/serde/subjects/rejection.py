@@ -10,12 +10,12 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Final
 
-from odradek.cli.common.chosen_registry import earlier_schemas, parsed, settings_of_subject
-from odradek.cli.problems import CommandFailed
 from odradek.schema.compatibility import CompatibilityLevel, Incompatibility, incompatibilities
 from odradek.schema.formats import under_policy
+from odradek.serde.errors import SubjectError
 from odradek.serde.registered_schema import Refusal, Schema
 from odradek.serde.registry_client import RegistryClient, registry_path
+from odradek.serde.subjects.versions import earlier_schemas, parsed, settings_of_subject
 
 # The registry's `error_code` for an invalid schema and for an unknown subject.
 INVALID_SCHEMA: Final = 42201
@@ -45,7 +45,7 @@ def refusal_reasons(registry: RegistryClient, subject: str, schema: Schema, name
     """Return the reasons why the registry would reject a schema, if any. `name` identifies its source in messages.
 
     Raises:
-        CommandFailed: the registry's compatibility check fails with an error.
+        SubjectError: the registry's compatibility check fails with an error.
     """
     if registered_version(registry, subject, schema) is not None:
         # The schema is already registered and keeps its version.
@@ -56,7 +56,7 @@ def refusal_reasons(registry: RegistryClient, subject: str, schema: Schema, name
         if answer.code == NO_SUBJECT:
             return reasons
         if answer.code != INVALID_SCHEMA:
-            raise CommandFailed(f"the registry cannot check {name}: {answer}")
+            raise SubjectError(f"the registry cannot check {name}: {answer}")
         return [*reasons, Reason(kind="INVALID_SCHEMA", explanation=answer.message)]
     if answer["is_compatible"]:
         return reasons
@@ -84,8 +84,8 @@ def _every_reason(registry: RegistryClient, subject: str, schema: Schema, name: 
     level, policy = settings_of_subject(registry, subject)
     try:
         new = under_policy(parsed(registry, schema, name), policy)
-    except CommandFailed as invalid:
-        return [Reason(kind="INVALID_SCHEMA", explanation=invalid.what)]
+    except SubjectError as invalid:
+        return [Reason(kind="INVALID_SCHEMA", explanation=str(invalid))]
     earlier = earlier_schemas(registry, subject, policy)
     return [reason for one in incompatibilities(new, earlier, CompatibilityLevel(level)) for reason in reasons_of(one)]
 

@@ -18,41 +18,20 @@ from pathlib import Path
 from typing import Final
 
 from odradek.base.json_value import JsonObject, JsonValue, compact_json
-from odradek.cli.problems import CommandFailed, ExitCode
 from odradek.config.properties_file import decoded_text
 from odradek.registry.importing.apicurio import schemas_in_zip
 from odradek.registry.importing.glue import version_in_answer
 from odradek.registry.importing.karapace import records_of_version_3
-from odradek.registry.importing.saved_schemas import VERSIONS_MAX, SavedSchemas, SavedVersion, schemas_in_records
+from odradek.registry.importing.saved_schemas import SavedSchemas, SavedVersion, schemas_in_records
 
-FILE_BYTES_MAX: Final = 1 << 30
 HEX_BACKUP: Final = "/V2"
 METADATA: Final = b"/V3\n"
 # The text between two JSON values: whitespace, or a tool's key-value separator.
 _BETWEEN: Final = re.compile(r"[\s,;|:#]*")
 
 
-def read_saved_schemas(path: Path) -> SavedSchemas:
-    """Raises CommandFailed if the file is unreadable or its format is unknown."""
-    try:
-        if path.stat().st_size > FILE_BYTES_MAX:
-            raise CommandFailed(f"{path} is larger than {FILE_BYTES_MAX >> 20} MiB", help_line="is it a schema export?")
-        data = path.read_bytes()
-    except OSError as error:
-        raise CommandFailed(f"{path} cannot be read: {error.strerror}", code=ExitCode.WRONG_USAGE) from error
-    try:
-        found = _schemas_in(path, data)
-    except (ValueError, KeyError, TypeError, RecursionError) as error:
-        raise CommandFailed(
-            f"{path} is not in a supported export format: {type(error).__name__}: {error}",
-            help_line="supported: Confluent and Glue API responses, _schemas records, Karapace backups and Apicurio ZIP files",
-        ) from error
-    if len(found.versions) > VERSIONS_MAX:
-        raise CommandFailed(f"{path} has more than {VERSIONS_MAX} schemas")
-    return found
-
-
-def _schemas_in(path: Path, data: bytes) -> SavedSchemas:
+def schemas_in(path: Path, data: bytes) -> SavedSchemas:
+    """Raises ValueError, KeyError, TypeError or RecursionError if the format is unknown."""
     if data.startswith(b"PK"):
         return schemas_in_zip(path)
     if data.startswith(METADATA):

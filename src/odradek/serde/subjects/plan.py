@@ -10,14 +10,12 @@ from dataclasses import dataclass
 from graphlib import CycleError, TopologicalSorter
 from pathlib import Path
 
-from odradek.cli.common.chosen_registry import parsed, versions_of, with_versions
-from odradek.cli.problems import CommandFailed
-from odradek.cli.schema.file import LATEST
-from odradek.cli.schema.rejection import Reason, refusal_reasons, registered_version
 from odradek.schema.changes import Change, changes
-from odradek.serde.errors import RegistryRefused
+from odradek.serde.errors import RegistryRefused, SubjectError
 from odradek.serde.registered_schema import Schema
 from odradek.serde.registry_client import RegistryClient
+from odradek.serde.subjects.rejection import Reason, refusal_reasons, registered_version
+from odradek.serde.subjects.versions import LATEST, parsed, versions_of, with_versions
 
 NEW, CHANGED, SAME, REFUSED = "new", "changed", "as it was", "refused"
 
@@ -40,7 +38,7 @@ def planned(registry: RegistryClient, folder: Mapping[str, tuple[Path, Schema]])
     """Yield the steps in dependency order.
 
     Raises:
-        CommandFailed: the references form a cycle.
+        SubjectError: the references form a cycle.
     """
     coming: set[str] = set()
     for subject in _referred_first(folder):
@@ -48,7 +46,7 @@ def planned(registry: RegistryClient, folder: Mapping[str, tuple[Path, Schema]])
         waits_for = sorted({one.subject for one in schema.references if one.version == LATEST} & coming)
         try:
             step = _step(registry, subject, file, schema, waits_for)
-        except (CommandFailed, RegistryRefused) as error:
+        except (SubjectError, RegistryRefused) as error:
             reason = Reason(kind="REFUSED", explanation=str(error))
             step = Step(subject=subject, file=file, schema=schema, result=REFUSED, reasons=[reason])
         if step.result in (NEW, CHANGED):
@@ -61,7 +59,7 @@ def _referred_first(folder: Mapping[str, tuple[Path, Schema]]) -> list[str]:
     try:
         return list(TopologicalSorter(needed).static_order())
     except CycleError as error:
-        raise CommandFailed(f"circular schema references: {' - '.join(error.args[1])}") from error
+        raise SubjectError(f"circular schema references: {' - '.join(error.args[1])}") from error
 
 
 def _step(registry: RegistryClient, subject: str, file: Path, schema: Schema, waits_for: Sequence[str]) -> Step:

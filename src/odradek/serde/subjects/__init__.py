@@ -1,0 +1,1 @@
+"""Compares schemas with the versions of a subject, and plans registrations."""
