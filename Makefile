@@ -26,7 +26,7 @@ ifdef ROOM
 # Every folder below tests that has tests in it or below it.
 ROOMS := $(shell cd tests && find . -name 'test_*.py' | awk -F/ '{ room = $$2; for (i = 3; i <= NF; i++) { print room; room = room "/" $$i } }' | sort -u)
 endif
-GENERATORS := tools.generate_protocol tools.generate_compatibility tools.generate_settings tools.generate_connectors tools.generate_reference tools.generate_sql_functions
+GENERATORS := tools.generate_protocol tools.generate_compatibility tools.generate_settings tools.generate_connectors tools.generate_reference tools.generate_sql_functions tools.generate_data_types
 # The slowest comes first, so that `make -j2` runs the others alongside it.
 CHECKS := check-types check-types-darwin check-layers check-generated check-format check-lint
 
@@ -96,6 +96,10 @@ simulate: $(VENV)/.development $(VENV)/.compiled
 	  PYTHONPATH=src:. $(BIN)/python -m tests.simulator.simulate --scenario $$scenario --seeds $(or $(SEEDS),200) --seconds $(or $(SECONDS),20) \
 	    $(if $(FIRST),--first $(FIRST)) --keep tests/system/simulation/kept_seeds_of_$$scenario.txt || failed=1; \
 	done; exit $${failed:-0}
+
+.PHONY: type-matrix
+type-matrix: $(VENV)/.development $(VENV)/.compiled
+	PYTHONPATH=src:. $(BIN)/python -m tests.values.matrix --seeds $(or $(RANGE),0:2000)
 
 seeds: $(VENV)/.development $(VENV)/.compiled
 	PYTHONPATH=src:. $(BIN)/python -m tests.simulator.volume --counts $(or $(COUNTS),$(VENV)/seeds.txt) --minutes $(or $(MINUTES),60)

@@ -128,5 +128,5 @@ class RecordReader(Generic[T]):
             return self._decoder(schema, frame.indexes)[1](frame.payload)
         serde = self._serdes.get(codec.schema.schema_type, lambda: codec.serde(choice.registry, self._settings))
         value = serde.deserialize(topic, data, is_key=self._is_key, headers=headers)
-        target, decode = self._decoder(schema, codec.message_of(value))
+        target, decode = self._decoder(schema, codec.message_of(value) or frame.indexes)
         return decode(target.payload_of(value))

@@ -62,10 +62,14 @@ class RecordWriter:
             raise SerdeError("the value is nested too deeply") from None
 
     def write_text(self, text: bytes, headers: list[Header], *, is_line: bool = True) -> bytes | None:
-        """Serialize JSON text. Other text counts as a string. `is_line` marks text in the form that `consume` prints."""
+        """Serialize JSON text. Keys and strings need no quotes. With `is_line`, the text is in the form that `consume` prints."""
         data = text.decode("utf-8", "surrogateescape")
-        with suppress(ValueError, RecursionError):
+        try:
             parsed = long_numbers.loads(data)
+        except (ValueError, RecursionError) as error:
+            if not (is_line or self._is_string or (self._is_key and not data.lstrip().startswith(("{", "[")))):
+                raise SerdeError(f"it is not valid JSON: {error}") from None
+        else:
             if not self._is_string or (isinstance(parsed, str) and not (is_line and self._keeps_quotes)):
                 data = parsed
         return self.write(data, headers)

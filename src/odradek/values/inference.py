@@ -42,7 +42,7 @@ class Inference(NamedTuple):
     fields_max: int
     # Integers outside 64 bits are decimals of up to this many digits, because a double would merge different ids.
     integer_digits_max: int
-    # The type of numbers that include a longer integer.
+    # The type of longer integers.
     long_integers: Type
     # Values get the type that this share of them has.
     majority: float = 1.0
@@ -73,11 +73,10 @@ class Inference(NamedTuple):
     def _number(self, numbers: Sequence[int | float]) -> Type:
         integers = [int(one) for one in numbers if isinstance(one, int)]
         wide = [abs(one) for one in integers if one not in INT64_RANGE]
+        found = Type("decimal", precision=self.integer_digits_max, scale=0) if wide else model.INT64
         if wide and max(wide) >= 10**self.integer_digits_max:
-            return self.long_integers
-        if len(integers) < len(numbers):
-            return model.FLOAT64
-        return Type("decimal", precision=self.integer_digits_max, scale=0) if wide else model.INT64
+            found = self.long_integers
+        return model.FLOAT64 if len(integers) < len(numbers) and found.kind != "any" else found
 
     def _object(self, objects: Sequence[dict[Any, Any]], depth: int) -> Type:
         columns = values_by_key(objects)

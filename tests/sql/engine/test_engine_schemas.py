@@ -8,7 +8,7 @@ from decimal import Decimal
 
 import httpx
 import pytest
-from confluent_kafka.schema_registry import SchemaRegistryClient
+from confluent_kafka.schema_registry import SchemaRegistryClient, header_schema_id_serializer
 from confluent_kafka.schema_registry.avro import AvroDeserializer, AvroSerializer
 from confluent_kafka.serialization import SerializationContext
 
@@ -85,3 +85,17 @@ def test_a_join_and_an_aggregate_with_registered_keys_are_dropped_with_their_sub
     assert subjects(registry, "push") == []
     sql.execute("DROP TABLE cities DELETE TOPIC; DROP STREAM visits DELETE TOPIC; DROP TABLE users")
     assert subjects(registry, prefix) == [f"{prefix}users-key", f"{prefix}users-value"]
+
+
+def test_every_kind_of_query_reads_a_schema_id_from_a_header(broker, registry, service, sql):
+    topic, copy, client = broker.create_topic(), f"{service['ksql.service.id']}ages", SchemaRegistryClient({"url": registry})
+    context = SerializationContext(topic.name, "value", [])
+    serializer = AvroSerializer(client, json.dumps(USER), conf={"schema.id.serializer": header_schema_id_serializer})
+    topic.send(serializer({"userId": "ada", "age": 36, "level": "HIGH", "balance": Decimal("1.50")}, context), headers=context.headers)
+    sql.execute(f"CREATE STREAM users WITH (KAFKA_TOPIC='{topic}', VALUE_FORMAT='AVRO')")
+    sql.execute(f"CREATE STREAM ages WITH (KAFKA_TOPIC='{copy}') AS SELECT age FROM users")
+    for source in ("users", f'"{topic}"', "ages EMIT CHANGES LIMIT 1"):
+        assert sql.execute(f"SELECT age FROM {source}").fetchall() == [(36,)]
+    assert '"age":36' in sql.execute(f"PRINT '{topic}' FROM BEGINNING LIMIT 1").fetchall()[2][0]
+    client.delete_subject(f"{topic}-value")
+    assert sql.execute(f'SELECT * FROM "{topic}"').fetchall() == [("ada", 36, "HIGH", Decimal("1.50"))]

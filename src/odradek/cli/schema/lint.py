@@ -12,6 +12,7 @@ from odradek.cli.output.table import JSON, json_lines
 from odradek.cli.problems import CommandFailed
 from odradek.cli.schema.file import add_type_argument, read_schema_file
 from odradek.schema.lint_rules import flaws
+from odradek.serde.errors import SubjectError
 from odradek.serde.subjects.versions import parsed
 
 
@@ -30,6 +31,9 @@ def run(options: argparse.Namespace) -> int:
         for path in options.files:
             try:
                 schema = parsed(registry, read_schema_file(path, options.type), str(path))
+            except SubjectError as error:
+                report.failures.append(CommandFailed(str(error), help_line=error.remedy))
+                continue
             except CommandFailed as failure:
                 report.failures.append(failure)
                 continue

@@ -20,7 +20,7 @@ from odradek.cli.output.report import Report, add_output_argument, listing
 from odradek.cli.problems import CommandFailed, ExitCode
 from odradek.cli.schema.folder import is_written, read_folder, schema_files, texts_of, write_files
 from odradek.cli.schema.report import markdown
-from odradek.serde.errors import RegistryRefused
+from odradek.serde.errors import RegistryRefused, SubjectError
 from odradek.serde.registered_schema import Refusal
 from odradek.serde.registry_client import RegistryClient
 from odradek.serde.subjects.plan import CHANGED, NEW, REFUSED, Step, planned
@@ -72,7 +72,7 @@ def _followed(registry: RegistryClient, options: argparse.Namespace) -> Report:
             try:
                 registry.register(step.subject, with_versions(registry, step.schema))
                 version = versions_of(registry, step.subject)[-1]
-            except (RegistryRefused, CommandFailed) as error:
+            except (RegistryRefused, SubjectError) as error:
                 failures.append(CommandFailed(f"{step.subject} rejected {step.file}", why=str(error)))
                 result = REFUSED
         rows.append(_row(step, result, version))

@@ -119,7 +119,7 @@ def produce(page: Page) -> Change:
 
     async def run() -> str:
         await _check_target(page, partition)
-        records = await asyncio.to_thread(_encoded, page, [NewRecord(key, value, headers)], key_encoding, encoding, False)
+        records = await asyncio.to_thread(_encoded, page, [NewRecord(key, value, headers)], key_encoding, encoding, "")
         (written,) = await _send(page, topic, records, partition)
         return f"Wrote offset {written.offset} of partition {written.partition}."
 
@@ -163,7 +163,7 @@ def import_file(page: Page) -> Change:
         records = list(islice(parse_records(form.required("file"), file_format, key_field), IMPORT_RECORDS_MAX + 1))
         if len(records) > IMPORT_RECORDS_MAX:
             raise Failure(f"The file has more than {IMPORT_RECORDS_MAX:,} records", "Import it with the command line.", status=413)
-        return _encoded(page, records, key_encoding, encoding, file_format == "csv")
+        return _encoded(page, records, key_encoding, encoding, file_format)
 
     async def run() -> str:
         await _check_target(page, None)
@@ -194,11 +194,11 @@ def _encoding_options(page: Page, keys: str, values: str) -> list[str]:
     return words
 
 
-def _encoded(page: Page, records: list[NewRecord], keys: str, values: str, is_row: bool) -> list[NewRecord]:
+def _encoded(page: Page, records: list[NewRecord], keys: str, values: str, file_format: str) -> list[NewRecord]:
     registry, topic = page.access.registry, page.request.path_params["topic"]
     has_keys = any(record.key is not None for record in records)
-    encode_key = encoder_of(registry, topic, "key", keys if has_keys else "text", page.form.text("key_message"))
-    encode_value = encoder_of(registry, topic, "value", values, page.form.text("message"), is_row=is_row)
+    encode_key = encoder_of(registry, topic, "key", keys if has_keys else "text", page.form.text("key_message"), file_format)
+    encode_value = encoder_of(registry, topic, "value", values, page.form.text("message"), file_format)
     encoded = []
     for number, record in enumerate(records, 1):
         headers, what = list(record.headers), "The key" if len(records) == 1 else f"The key of record {number}"

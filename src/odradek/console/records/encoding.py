@@ -11,6 +11,7 @@ from odradek.client import Header
 from odradek.console.errors import Failure
 from odradek.serde import RegistryClient, RegistryError
 from odradek.serde.formats.codec import UnknownMessage
+from odradek.serde.frame import find_frame
 from odradek.serde.primitives import BINARY_PRIMITIVES
 from odradek.serde.writer import RecordWriter, latest_schema, primitive_bytes
 
@@ -31,8 +32,8 @@ async def registered_parts(registry: RegistryClient | None, topic: str) -> set[s
         return set(_PARTS)
 
 
-def encoder_of(registry: RegistryClient | None, topic: str, part: str, encoding: str, message: str, *, is_row: bool = False) -> Encoder:
-    """`message` selects a Protobuf type. With `is_row`, the data is a JSON object of CSV cells."""
+def encoder_of(registry: RegistryClient | None, topic: str, part: str, encoding: str, message: str, file_format: str) -> Encoder:
+    """`message` selects a Protobuf type. `file_format` is that of an import, or empty."""
     if encoding != "schema":
         return lambda data, headers: primitive_bytes(encoding, data) if encoding in BINARY_PRIMITIVES else data
     if registry is None:
@@ -44,6 +45,9 @@ def encoder_of(registry: RegistryClient | None, topic: str, part: str, encoding:
         writer = RecordWriter(registry, latest, topic, is_key=part == "key", message=message or None)
     except UnknownMessage as error:
         raise Failure("Choose a Protobuf message type", f"{subject} has {', '.join(error.names) or 'none'}.") from error
-    if is_row:
+    if file_format == "records":
+        # The Text and Hex views export records that are already serialized.
+        return lambda data, headers: data if find_frame(data, headers, is_key=part == "key") else writer.write_text(data, headers)
+    if (file_format, part) == ("csv", "value"):
         return lambda data, headers: writer.write(long_numbers.loads(data), headers, is_row=True)
     return lambda data, headers: writer.write_text(data, headers, is_line=False)

@@ -6,6 +6,7 @@ import base64
 import decimal
 import re
 from decimal import Decimal
+from functools import cache
 from typing import Final
 
 from odradek.config.value_text import format_double
@@ -40,10 +41,15 @@ def fit_decimal(value: Decimal, sql_type: DecimalType) -> Decimal:
     if not value.is_finite() or (value and value.adjusted() >= sql_type.precision - sql_type.scale):
         raise ValueError(f"Numeric field overflow: the value does not fit {sql_type}")
     try:
-        fitted = value.quantize(Decimal((0, (1,), -sql_type.scale)), context=_EXACT)
+        fitted = _EXACT.quantize(value, _quantum(sql_type.scale))
     except decimal.DecimalException:
         raise ValueError(f"Cannot fit the decimal into {sql_type} without rounding") from None
     return fitted if fitted else fitted.copy_abs()
+
+
+@cache
+def _quantum(scale: int) -> Decimal:
+    return Decimal((0, (1,), -scale))
 
 
 def text_parser(sql_type: SqlType) -> Convert:

@@ -106,10 +106,14 @@ def _read_rule(codec: Codec, type_: Type) -> Convert | None:
             return partial(_grouped, oneofs)
         case "decimal" if type_.name and type_.scale is not None:
             # A Protobuf value has its own scale.
-            return partial(fit_decimal, sql_type=_decimal(type_))
+            return _fitter(_decimal(type_))
         case "time" | "timestamp" if type_.name:
             return _to_milliseconds(type_.kind.upper(), codec.name)
     return entries_to_map if type_.is_entries else None
+
+
+def _fitter(sql_type: t.DecimalType) -> Convert:
+    return lambda value: fit_decimal(value, sql_type)
 
 
 def _grouped(oneofs: dict[str, list[Field]], struct: dict[str, Any]) -> dict[str, Any]:
@@ -136,8 +140,9 @@ def _write_rule(type_: Type) -> Convert | None:
             return lambda struct: _chosen(struct) or None
         case "struct" if oneofs := _oneofs(type_):
             return partial(_flattened, oneofs)
-        case "decimal":
-            return partial(fit_decimal, sql_type=_decimal(type_))
+        case "decimal" if "title" not in type_.properties:
+            # Only JSON, which marks a decimal with a title, needs no fixed scale.
+            return _fitter(_decimal(type_))
         case "time" | "timestamp" if type_.name:
             return lambda milliseconds: milliseconds * _NANOS_PER_MS
     return map_to_entries if type_.is_entries else None
