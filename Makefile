@@ -30,7 +30,7 @@ GENERATORS := tools.generate_protocol tools.generate_compatibility tools.generat
 # The slowest comes first, so that `make -j2` runs the others alongside it.
 CHECKS := check-types check-types-darwin check-layers check-generated check-format check-lint
 
-.PHONY: help audit run test known-room simulate seeds planted-bugs torture torture-cluster churn exactly-once generations migration elasticity large-cluster integrations faults check $(CHECKS) format compile wheel benchmark pure clean
+.PHONY: help audit run test known-room simulate seeds type-matrix planted-bugs torture torture-cluster churn exactly-once generations migration elasticity large-cluster integrations faults check $(CHECKS) format compile wheel benchmark pure clean
 .DEFAULT_GOAL := help
 
 help:
@@ -46,6 +46,7 @@ help:
 	@echo 'make simulate         simulate SEEDS=200 of each scenario for SECONDS=20 (FIRST= sets the first seed); keeps failing seeds'
 	@echo 'make seeds            simulate all scenarios for MINUTES=60, and add the counts to COUNTS=$(VENV)/seeds.txt'
 	@echo 'make planted-bugs     check that the simulator finds every planted bug (ten minutes)'
+	@echo 'make type-matrix      compare every reader and writer of records with confluent-kafka'
 	@echo 'make faults           fail each storage operation in turn, and crash between any two (a few minutes)'
 	@echo 'make torture          kill a node under load ROUNDS=100 times and check its records (SEED= repeats a run)'
 	@echo 'make torture-cluster  kill, stop and freeze three nodes under load, ROUNDS=20 times or for SECONDS='
@@ -97,7 +98,6 @@ simulate: $(VENV)/.development $(VENV)/.compiled
 	    $(if $(FIRST),--first $(FIRST)) --keep tests/system/simulation/kept_seeds_of_$$scenario.txt || failed=1; \
 	done; exit $${failed:-0}
 
-.PHONY: type-matrix
 type-matrix: $(VENV)/.development $(VENV)/.compiled
 	PYTHONPATH=src:. $(BIN)/python -m tests.values.matrix --seeds $(or $(RANGE),0:2000)
 

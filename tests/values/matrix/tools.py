@@ -25,6 +25,7 @@ from odradek.tables.iceberg_table import IcebergTable
 from odradek.tables.layout import Form
 from odradek.tables.log_position import LogPosition
 from odradek.tables.record_columns import RAW_SCHEMA
+from tests.values.matrix.generator import listed
 
 CONVERTERS = {"AVRO": "avro.AvroConverter", "PROTOBUF": "protobuf.ProtobufConverter", "JSON_SR": "json.JsonSchemaConverter"}
 SERDES = {"AVRO": AvroSerde, "PROTOBUF": ProtobufSerde, "JSON_SR": JsonSchemaSerde}
@@ -147,13 +148,22 @@ class Tools:
     def check_parquet(self, record, view="parquet"):
         rows, part = self.kept(view, lambda: self.stored(view == "iceberg")), self.case.part
         is_truncated = repr(record.views[view]) != repr(record.views["parquet"])
-        return [_cell(rows[name][self.offset(record)]) for name in (part, f"{part}_bytes")], [
-            record.views[view],
-            record.data if is_truncated else None,
-        ]
+        expected = record.views[view]
+        if view == "iceberg" and self.case.seed % CASES_PER_TABLE == 0:
+            expected = listed("iceberg-null-list", _with_empty_lists(expected, rows[part].type))
+        found = [_cell(rows[name][self.offset(record)]) for name in (part, f"{part}_bytes")]
+        return found, [expected, record.data if is_truncated else None]
 
     def check_iceberg(self, record):
         return self.check_parquet(record, "iceberg")
+
+
+def _with_empty_lists(value, kind):
+    if isinstance(value, dict):
+        return {key: _with_empty_lists(one, kind.item_type if pa.types.is_map(kind) else kind[key].type) for key, one in value.items()}
+    if (pa.types.is_list(kind) or pa.types.is_large_list(kind)) and (value is not None or pa.types.is_struct(kind.value_type)):
+        return [_with_empty_lists(one, kind.value_type) for one in value or ()]
+    return {} if pa.types.is_map(kind) and pa.types.is_struct(kind.item_type) else value
 
 
 def _cell(scalar):
