@@ -20,6 +20,12 @@ _EXCHANGE_END: Final = "_WITH_"
 _VERSIONS: Final = {"TLSv1.2": ssl.TLSVersion.TLSv1_2, "TLSv1.3": ssl.TLSVersion.TLSv1_3}
 
 
+def forward_secret_suites() -> str:
+    """The default TLS 1.2 suites that have forward secrecy, for `set_ciphers`. Some builds of Python, such as Debian's, enable others."""
+    suites = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER).get_ciphers()
+    return ":".join(suite["name"] for suite in suites if suite["kea"] in ("kx-ecdhe", "kx-dhe"))
+
+
 def limit_versions(context: ssl.SSLContext, names: Sequence[str]) -> None:
     """Enable only the TLS versions in `names`. Raises SettingError for an obsolete or unknown version."""
     for name in names:

@@ -21,6 +21,7 @@ import uvicorn
 from starlette.types import ASGIApp
 
 from odradek.base.errors import StartRefused
+from odradek.net.cipher_suites import forward_secret_suites
 from odradek.net.port_overlap import reject_overlap
 from odradek.web.fast_path import AtOnce, with_answers_at_once
 from odradek.web.joined_writes import with_joined_writes
@@ -98,6 +99,7 @@ async def serving(
             ssl_certfile=None if tls is None else tls.certificate,
             ssl_keyfile=None if tls is None else tls.key,
             ssl_keyfile_password=None if tls is None else tls.password,
+            ssl_ciphers=None if tls is None else forward_secret_suites(),
         )
         config.load()
         protocol = with_joined_writes(config.http_protocol_class)

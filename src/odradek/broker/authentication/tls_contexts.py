@@ -27,7 +27,7 @@ from odradek.config.broker.table import (
     SSL_PROTOCOL,
 )
 from odradek.config.settings import LISTENER_PREFIX, Settings
-from odradek.net.cipher_suites import limit_suites, limit_versions
+from odradek.net.cipher_suites import forward_secret_suites, limit_suites, limit_versions
 from odradek.net.listener import TlsTerms
 from odradek.net.tls_refusal import TlsFailure
 from odradek.security.certificate_subject import certificate_subject
@@ -52,6 +52,7 @@ def listener_context(settings: Settings, listener_name: str) -> tuple[ssl.SSLCon
             f"Listener {listener_name} needs a certificate: set ssl.keystore.location to a PEM or PKCS12 file with its key and certificate"
         )
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.set_ciphers(forward_secret_suites())
     _limit(context, settings, listener_name)
     own.load_into(context)
     wanted = _CLIENT_AUTHENTICATION[_client_authentication(settings, listener_name)]

@@ -15,6 +15,7 @@ from contextlib import asynccontextmanager
 from typing import Final, final
 
 from odradek.base.errors import StartRefused
+from odradek.net.cipher_suites import forward_secret_suites
 from odradek.sql.errors import SqlError
 from odradek.sql.postgres import messages
 from odradek.sql.postgres.authentication import Authenticator
@@ -70,6 +71,7 @@ async def serving_postgres(
 
 def _tls_context(tls: TlsFiles) -> ssl.SSLContext:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.set_ciphers(forward_secret_suites())
     try:
         context.load_cert_chain(tls.certificate, tls.key, tls.password or "")
     except OSError as error:
