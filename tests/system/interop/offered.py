@@ -44,6 +44,17 @@ PRINTING_JSON: Final = (
     f"transaction describe-producers --topic {TRANSACTIONS_TOPIC} --partition 0",
     "transaction find-hanging --broker-id 1",
 )
+PRINT_HELP_PAGES: Final = """
+import contextlib, io, json, sys
+from odradek.cli.main import main
+
+pages = {}
+for command in sys.argv[1:]:
+    with contextlib.redirect_stdout(io.StringIO()) as page:
+        if main([*command.split(), "--help"]) == 0:
+            pages[command] = page.getvalue()
+print(json.dumps(pages))
+"""
 
 
 def odradek(source: Path, *words: str) -> str | None:
@@ -62,8 +73,9 @@ def odradek(source: Path, *words: str) -> str | None:
 
 def flags_of_commands(source: Path, commands: Iterable[str]) -> dict[str, list[str]]:
     """By command, of those that there are."""
-    pages = {command: odradek(source, *command.split(), "--help") for command in commands}
-    return {command: sorted(set(FLAG.findall(page))) for command, page in pages.items() if page is not None}
+    environment = os.environ | {"PYTHONPATH": str(source), "COLUMNS": "200"}
+    pages = json.loads(subprocess.check_output([sys.executable, "-c", PRINT_HELP_PAGES, *commands], env=environment))
+    return {command: sorted(set(FLAG.findall(page))) for command, page in pages.items()}
 
 
 def all_commands(entries: Mapping[str, Entry] = COMMANDS) -> Iterator[str]:
