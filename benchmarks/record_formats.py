@@ -2,7 +2,7 @@
 
     python -m benchmarks.record_formats --against OTHER/.venv/bin/python
 
-It fails if a row is more than 5% slower. The two processes take turns, and each row is the fastest of its rounds.
+It fails if a row is more than 5% slower. The two processes take turns, and the change is the median over pairs of turns.
 """
 
 from __future__ import annotations
@@ -16,6 +16,7 @@ from collections.abc import Callable, Iterator
 from datetime import UTC, datetime
 from decimal import Decimal
 from functools import partial
+from statistics import median
 
 from odradek.connect.converters.choice import converter_for
 from odradek.connect.converters.json_text import document_bytes
@@ -32,8 +33,8 @@ from odradek.streams.serdes.serde import SerdeUse
 from tests.serde.scripted_registry import ScriptedRegistry
 
 SLOWDOWN_MAX = 1.05
-ROUNDS = 60
-RECORDS = 100
+ROUNDS = 100
+RECORDS = 40
 ORDER = {"ID": 7, "CUSTOMER": "Ada", "WEIGHT": 1.5, "TAGS": ["a", "b"], "PRICE": Decimal("19.99"), "AT": datetime(2026, 1, 31, tzinfo=UTC)}
 TYPES = (t.BIGINT, t.STRING, t.DOUBLE, t.ArrayType(t.STRING), t.DecimalType(9, 2), t.TIMESTAMP)
 CONVERTERS = {"avro.AvroConverter": AvroSerde, "protobuf.ProtobufConverter": ProtobufSerde, "json.JsonSchemaConverter": JsonSchemaSerde}
@@ -79,9 +80,10 @@ def main() -> bool:
     with start([parser.parse_args().against, *program]) as other, start([sys.executable, *program]) as own:
         other.stdout.readline()
         for name in own.stdout.readline().strip().split(","):
-            before, after = map(min, zip(*((measured(other, name), measured(own, name)) for _ in range(ROUNDS)), strict=True))
-            print(f"{name:28} {before:7.1f} µs -> {after:7.1f} µs {after / before - 1:+5.0%}")
-            is_slower |= after > before * SLOWDOWN_MAX
+            pairs = [(measured(other, name), measured(own, name)) for _ in range(ROUNDS)]
+            ratio = median(after / before for before, after in pairs)
+            print(f"{name:28} {median(after for _, after in pairs):7.1f} µs {ratio - 1:+5.0%}")
+            is_slower |= ratio > SLOWDOWN_MAX
     return is_slower
 
 

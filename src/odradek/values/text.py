@@ -43,8 +43,6 @@ def iso_text(value: datetime) -> str:
 DISPLAY: Final = Style(text_or_base64, lambda value: value.isoformat().replace("+00:00", "Z"))
 # The text columns of exports and Iceberg tables.
 COLUMNS: Final = Style(base64_text, datetime.isoformat)
-# The documents that Connect's sinks write.
-DOCUMENTS: Final = Style(base64_text, iso_text)
 
 
 def plain(data: Any, style: Style = DISPLAY) -> Any:

@@ -10,14 +10,14 @@ import json
 import math
 import re
 from collections.abc import Callable
-from datetime import date, time
+from datetime import date, datetime, time
 from decimal import Decimal
 from typing import Any, Final
 from uuid import UUID, uuid4
 
 from odradek.base import long_numbers
 from odradek.connect.data.errors import DataError
-from odradek.values.text import DOCUMENTS, plain
+from odradek.values.text import base64_text, iso_text, plain
 
 try:
     import orjson
@@ -47,8 +47,12 @@ def with_decimals(text: str) -> str:
 
 def _foreign(value: Any) -> object:
     match value:
-        case date() | time() | bytes() | bytearray() | memoryview() | UUID():
-            return plain(value, DOCUMENTS)
+        case datetime():
+            return iso_text(value)
+        case bytes() | bytearray() | memoryview():
+            return base64_text(bytes(value))
+        case date() | time() | UUID():
+            return plain(value)
         case Decimal():
             return number_of(value)
         case long_numbers.LongNumber():
