@@ -93,7 +93,7 @@ class _NoWitness:
     def received(self, data: bytes) -> None: ...
 
 
-class _StreamsMachine:
+class StreamsMachine:
     """Runs one instance at a time."""
 
     def __init__(self, scene: ClusterScene, name: str, app: Streams, directory: Path) -> None:
@@ -127,6 +127,7 @@ class _StreamsMachine:
         context.run(LIFE.set, self._life)
         self.task = asyncio.get_running_loop().create_task(self._run(instance), context=context, name=self.name)
         scene.note(self.name, "starts")
+        scene.count("starts")
 
     async def _run(self, instance: Instance) -> None:
         await instance.start()
@@ -196,7 +197,7 @@ class _Scenario:
         counts = words.group_by(lambda word: word, key=str, value=str).count(Materialized("counts", in_memory=rng.random() < 0.2))
         counts.to_stream().map_values(str).to(SINK, value=str)
         self._drawn = drawn
-        self._machines = [_StreamsMachine(scene, f"instance-{number}", app, directory) for number in range(1, MACHINE_COUNT + 1)]
+        self._machines = [StreamsMachine(scene, f"instance-{number}", app, directory) for number in range(1, MACHINE_COUNT + 1)]
         self._client = Machine(scene, "client")
 
     async def _look_up(self, word: str) -> str:
@@ -232,7 +233,7 @@ class _Scenario:
                 producer.send(SOURCE, " ".join(rng.choices(WORDS, k=3)), partition=rng.randrange(PARTITION_COUNT))
                 await asyncio.sleep(rng.random() / 4)
 
-    async def _disturb(self, machine: _StreamsMachine) -> None:
+    async def _disturb(self, machine: StreamsMachine) -> None:
         rng = self._scene.rng_for(f"fate of {machine.name}")
         while True:
             await asyncio.sleep(rng.uniform(0.2, 2 if machine.task is None else 6))

@@ -24,8 +24,8 @@ class TaskContext:
     """
 
     __slots__ = (
-        "application_id", "commit_requested", "dropped", "headers", "is_flushing", "next_stream_punctuation", "now_ms", "offset_metadata",
-        "output", "partition", "record", "stream_time", "task_id", "timestamp",
+        "application_id", "commit_requested", "dropped", "headers", "is_flushing", "is_on_wall_clock", "next_stream_punctuation",
+        "now_ms", "offset_metadata", "output", "partition", "record", "stream_time", "task_id", "timestamp",
     )  # fmt: skip
 
     def __init__(self, application_id: str, task_id: str, partition: int, now_ms: Callable[[], int]) -> None:
@@ -41,6 +41,8 @@ class TaskContext:
         self.commit_requested = False
         # True while a cache forwards its updates, which can be as old as the last commit.
         self.is_flushing = False
+        # True while a wall-clock punctuator runs.
+        self.is_on_wall_clock = False
         # Results and changelog records in the order of production. Operators hold its `append`, so it is cleared and never replaced.
         self.output: list[OutputRecord] = []
         # Committed with the offsets. Emit-on-close keeps its last close time here, by store name.
@@ -60,10 +62,11 @@ class TaskContext:
             return RecordMetadata(self.timestamp, self.headers, None, None, None)
         return RecordMetadata(self.timestamp, self.headers, record.topic, record.partition, record.offset)
 
-    def drop(self, operator: str, reason: str, detail: object = None) -> None:
+    def drop(self, operator: str, reason: str, detail: object = None, explain: Callable[[], str] | None = None) -> None:
         """Count a dropped record. Only the 1st, 2nd, 4th, 8th and so on is logged, so that bad input cannot flood the log."""
         count = self.dropped[operator, reason] = self.dropped[operator, reason] + 1
         if count & (count - 1) == 0:
             record = self.record
             detail = detail or (record and f"offset {record.offset} of {record.topic}-{record.partition}, timestamp {self.timestamp}")
+            detail = detail if explain is None else f"{detail}; {explain()}"
             logger.warning("task %s dropped a record in %s (%s, %d so far): %s", self.task_id, operator, reason, count, detail)

@@ -26,6 +26,7 @@ from odradek.config.validators import OneOf, OneOfAnyCase
 from odradek.config.value_text import given_text
 from odradek.streams.assignment.high_availability import AssignorSettings
 from odradek.streams.assignment.task_id import HostInfo, parse_host
+from odradek.streams.assignment.user_data import WATERMARKS_TAG
 from odradek.streams.errors import ErrorHandler, StreamsError, error_handler
 
 log = logging.getLogger("odradek.streams")
@@ -55,6 +56,15 @@ POLL_MS = long("poll.ms", 100, "How long an idle worker waits for records before
 MAX_TASK_IDLE_MS = long("max.task.idle.ms", 0, "How long a task waits for an empty input; -1 ignores even its lag.", minimum=-1)
 BUFFERED_RECORDS = integer("buffered.records.per.partition", 1_000, "A partition with more waiting records is paused.", minimum=1)
 TASK_TIMEOUT_MS = long("task.timeout.ms", 300_000, "How long tasks retry after timeouts and aborts without a commit.", minimum=0)
+TIME_RULE = string(
+    "stream.time.rule", "watermarks", "watermarks, or java for Kafka Streams' rule.", validator=OneOf(("watermarks", "java"))
+)
+WATERMARK_INTERVAL_MS = long("watermark.interval.ms", 500, "How often tasks commit and read watermarks.", minimum=10)
+IDLE_PARTITION_MS = long("watermark.idle.partition.ms", 5_000, "How long a partition without new records holds time back.", minimum=0)
+MAX_LEAD_RECORDS = long("watermark.max.lead.records", 200_000, "A task this far ahead of another task's backlog pauses.", minimum=1)
+IDLE_TIMEOUT_MS = long("window.idle.timeout.ms", -1, "After this long without input, time follows the clock; -1 is never.", minimum=-1)
+MAX_AHEAD_MS = long("timestamp.max.ahead.ms", -1, "A timestamp further ahead of the clock is an error; -1 is no limit.", minimum=-1)
+LATE_TOPIC = optional_string("late.records.topic.name", "The topic for records that arrive after their window has closed.")
 STATE_DIR = string("state.dir", "", "The directory for local state; by default a private one in the temporary directory.")
 STATE_BACKEND = string(
     "state.backend", "sqlite", "sqlite, or rocksdb for state much larger than memory.", validator=OneOf(("sqlite", "rocksdb"))
@@ -163,6 +173,8 @@ class StreamsSettings:
         self.commit_interval_ms = _EXACTLY_ONCE_COMMIT_INTERVAL_MS if is_default_interval else self[COMMIT_INTERVAL_MS]
         self.topic_settings = {name: given_text(name, value) for name, value in self._prefixed(_TOPIC_PREFIX).items()}
         self.tags = {name: str(value) for name, value in self._prefixed(_TAG_PREFIX).items()}
+        self.follows_java = self[TIME_RULE] == "java"
+        self.member_tags = self.tags if self.follows_java else self.tags | {WATERMARKS_TAG: "1"}
         self.query_listener = self._query_listener()
         self.endpoint = parse_host(self[APPLICATION_SERVER]) if self[APPLICATION_SERVER] else self.query_listener
         self._check_consistency()
@@ -188,6 +200,9 @@ class StreamsSettings:
         return listener
 
     def _check_consistency(self) -> None:
+        for setting in (WATERMARK_INTERVAL_MS, IDLE_PARTITION_MS, MAX_LEAD_RECORDS, IDLE_TIMEOUT_MS):
+            if self.follows_java and self[setting] != setting.default:
+                raise SettingError(f"{setting.name} has no effect with stream.time.rule=java; remove one of the two settings")
         if self[APPLICATION_SERVER] and self.endpoint is None:
             raise SettingError(f"application.server={self[APPLICATION_SERVER]} is not of the form host:port")
         if missing := [name for name in self[RACK_AWARE_TAGS] if name not in self.tags]:

@@ -31,7 +31,7 @@ def run(case):
     result = {"outputs": []}
     try:
         app = build(case)
-        with app.test() as driver:
+        with app.test({"stream.time.rule": "java"}) as driver:
             topology = app.topology()
             result["description"] = app.describe()
             result["changelogs"] = {

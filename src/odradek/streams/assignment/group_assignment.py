@@ -15,7 +15,7 @@ from odradek.base.identifiers import TopicPartition
 from odradek.streams.assignment.high_availability import AssignorSettings, InstanceTasks, assign_to_instances
 from odradek.streams.assignment.partitions import TaskLayout
 from odradek.streams.assignment.task_id import TaskId
-from odradek.streams.assignment.user_data import LATEST_VERSION, RUNNING, AssignmentInfo, SubscriptionInfo
+from odradek.streams.assignment.user_data import LATEST_VERSION, RUNNING, WATERMARKS_TAG, AssignmentInfo, SubscriptionInfo
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,6 +65,7 @@ def assign_group(
     common = AssignmentInfo(
         version=min(LATEST_VERSION, *(one.info.version for one in members)),
         commonly_supported_version=min(LATEST_VERSION, *(one.info.latest_supported_version for one in members)),
+        has_watermarks=all(WATERMARKS_TAG in one.info.tags for one in members),
         active_by_host={host: _inputs(one.active, layout) for host, one in endpoints.items()},
         standby_by_host={host: _inputs(one.standby, layout) for host, one in endpoints.items()},
     )

@@ -26,6 +26,10 @@ _TAGS_SINCE: Final = 11
 RUNNING: Final = -2
 UNKNOWN_OFFSET_SUM: Final = -3
 NO_REBALANCE: Final = (1 << 63) - 1
+# The client tag of a member that publishes watermarks.
+WATERMARKS_TAG: Final = "odradek.watermarks"
+# Follows the assignment if all members have that tag, so no other implementation ever receives it.
+_WATERMARKS_SUFFIX: Final = b"W"
 
 PartitionsByHost = Mapping[HostInfo, frozenset[TopicPartition]]
 
@@ -66,6 +70,7 @@ class AssignmentInfo:
     standby_by_host: PartitionsByHost = field(default_factory=dict)
     error_code: int = AssignorError.NONE
     next_rebalance_ms: int = NO_REBALANCE
+    has_watermarks: bool = False
 
 
 def encode_subscription(info: SubscriptionInfo) -> bytes:
@@ -135,6 +140,8 @@ def encode_assignment(info: AssignmentInfo) -> bytes:
             parts += [_utf(host.host), struct.pack(">ii", host.port, len(partitions))]
             parts += [struct.pack(">ii", numbers[topic], index) for topic, index in sorted(partitions)]
     parts.append(struct.pack(">iq", info.error_code, info.next_rebalance_ms))
+    if info.has_watermarks:
+        parts.append(_WATERMARKS_SUFFIX)
     return b"".join(parts)
 
 
@@ -172,6 +179,7 @@ def decode_assignment(data: bytes) -> AssignmentInfo:
         standby_by_host=by_host(),
         error_code=reader.int32(),
         next_rebalance_ms=reader.integer(8),
+        has_watermarks=reader.rest() == _WATERMARKS_SUFFIX,
     )
 
 
@@ -215,6 +223,9 @@ class _Reader:
         if size < 0 or self._position > len(self._data):
             raise self.malformed()
         return self._data[start : self._position]
+
+    def rest(self) -> bytes:
+        return self._data[self._position :]
 
     def integer(self, size: int) -> int:
         return int.from_bytes(self.take(size), "big", signed=True)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import replace
+from datetime import datetime
 from functools import partial
 from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
 
@@ -33,8 +34,8 @@ if TYPE_CHECKING:
 else:
     K, V = TypeVar("K"), TypeVar("V")
 
-# Takes (value), (key, value) or (key, value, record), and returns milliseconds since the epoch.
-TimestampFunction: TypeAlias = Callable[..., int]
+# Takes (value), (key, value) or (key, value, record), and returns a datetime or milliseconds since the epoch.
+TimestampFunction: TypeAlias = Callable[..., float | datetime]
 _GENERATED_PART = re.compile(r"(K(STREAM|TABLE)-[A-Z-]+|STATE-STORE)-[0-9]{10}")
 
 
@@ -67,7 +68,8 @@ class StreamsBuilder:
     ) -> Stream[K, V]:
         """Read a topic, several topics, or the topics that match a compiled pattern. By default keys are str and values are bytes.
 
-        `timestamp` extracts the event time in milliseconds, which otherwise is the record's timestamp. A negative result drops the record.
+        `timestamp` extracts the event time, which otherwise is the record's timestamp, as a datetime or in milliseconds. A negative
+        result drops the record.
         """
         source = self._source(self.graph.names.node("KSTREAM-SOURCE-", name), topics, key, value, timestamp, offset_reset)
         step = self._step_with_same_topics(source, timestamp) or self.graph.add(self.graph.root, SourceStep(source.name, source))

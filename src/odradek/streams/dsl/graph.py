@@ -10,6 +10,7 @@ from typing import Any
 
 from odradek.streams.processors.node import Operator
 from odradek.streams.processors.stateless import drop_null_keys, pass_through
+from odradek.streams.processors.stream_time import Timing
 from odradek.streams.processors.tables import TableOperator, TableSource
 from odradek.streams.serdes.serde import Serde
 from odradek.streams.stores.store import StoreSpec
@@ -39,6 +40,8 @@ class GraphNode:
     is_versioned: bool | None = field(default=None, kw_only=True)
     # The grace period of a window aggregation, which `suppress` needs.
     grace_ms: int | None = field(default=None, kw_only=True)
+    # Whether its windows include their end, and therefore close one millisecond later.
+    includes_end: bool = field(default=False, kw_only=True)
 
     def write(self, topology: Topology) -> None:
         """Add this step's nodes and stores to the topology."""
@@ -72,6 +75,7 @@ class ProcessorStep(GraphNode):
     operator: Operator
     # The stores that this step adds, and the names of other stores that it uses. A table operator's own store is added automatically.
     stores: Iterable[StoreSpec | str] = ()
+    timing: Timing | None = field(default=None, kw_only=True)
 
     def write(self, topology: Topology) -> None:
         own = self.operator.store if isinstance(self.operator, TableOperator) else None
@@ -80,8 +84,11 @@ class ProcessorStep(GraphNode):
             if isinstance(store, StoreSpec):
                 topology.add_store(store)
         names = list(dict.fromkeys(store if isinstance(store, str) else store.name for store in stores))
+        timing = self.operator.timing if isinstance(self.operator, TableOperator) else self.timing
         topology.add(
-            ProcessorNode(name=self.name, parents=self.parent_names(), location=self.location, operator=self.operator, stores=names)
+            ProcessorNode(
+                name=self.name, parents=self.parent_names(), location=self.location, operator=self.operator, stores=names, timing=timing
+            )
         )
 
 

@@ -62,12 +62,21 @@ class _Windowing:
         least = self.windows.retention_ms_min()
         retention_ms = least if options.retention is None else to_ms(options.retention, "retention", minimum=least)
         arguments = spec_arguments(graph, options, prefix, key, value)
-        return self.windows.store(arguments | {"retention_ms": retention_ms, "is_time_indexed": self.emits_on_close})
+        return self.windows.store(
+            arguments
+            | {"retention_ms": retention_ms, "is_time_indexed": self.emits_on_close, "extra_retention_ms": int(self.windows.includes_end)}
+        )
 
     def step(self, name: str, store: StoreSpec, aggregation: Aggregation, options: Materialized) -> ProcessorStep:
         if self.windows is None:
             return ProcessorStep(name, StreamAggregate(store, aggregation), is_versioned=options.history is not None)
-        return ProcessorStep(name, self.windows.operator(store, aggregation), is_versioned=False, grace_ms=self.windows.close_delay_ms())
+        return ProcessorStep(
+            name,
+            self.windows.operator(store, aggregation),
+            is_versioned=False,
+            grace_ms=self.windows.close_delay_ms(),
+            includes_end=self.windows.includes_end,
+        )
 
     def key_serde(self, store: StoreSpec) -> Serde[Any]:
         return store.key_serde if self.windows is None else self.windows.key_serde(store.key_serde)

@@ -30,7 +30,15 @@ class StreamJoinStep(GraphNode):
     def write(self, topology: Topology) -> None:
         join, node = self.join, partial(ProcessorNode, location=self.location)
         if self.has_single_store:
-            topology.add(node(name=self.name, parents=self.window_names[:1], operator=partial(self_join, join), stores=[join.left_store]))
+            topology.add(
+                node(
+                    name=self.name,
+                    parents=self.window_names[:1],
+                    operator=partial(self_join, join),
+                    stores=[join.left_store],
+                    timing=join.timing,
+                )
+            )
             return
         shared = []
         if self.unmatched is not None:
@@ -39,7 +47,9 @@ class StreamJoinStep(GraphNode):
         for name, window, side, store in zip(
             self.side_names, self.window_names, (LEFT, RIGHT), (join.right_store, join.left_store), strict=True
         ):
-            topology.add(node(name=name, parents=(window,), operator=partial(join_side, join, side), stores=[store, *shared]))
+            topology.add(
+                node(name=name, parents=(window,), operator=partial(join_side, join, side), stores=[store, *shared], timing=join.timing)
+            )
         topology.add(node(name=self.name, parents=self.side_names, operator=pass_through))
 
 

@@ -15,6 +15,7 @@ from odradek.streams.errors import TopologyError
 from odradek.streams.processors import stream_table_join
 from odradek.streams.processors.functions import UserFunction
 from odradek.streams.processors.stream_stream_join import StreamStreamJoin, window
+from odradek.streams.processors.stream_time import Timing
 from odradek.streams.serdes.inference import inferred_serde, result_type, serde_or
 from odradek.streams.stores.grace_buffer import GraceBufferSpec
 from odradek.streams.stores.join_window import LEFT, RIGHT, JoinWindowSpec, UnmatchedSpec
@@ -224,10 +225,12 @@ class StreamJoins(StreamHandle[K, V]):
 
         shared: dict[str, Any] = _store_arguments(options) | {"key_serde": key_serde or graph.default_key_serde}
         stores = []
+        # Java's retention is too short for a window that does not extend to both sides of the record.
+        retention = {"retention_ms": before_ms + after_ms + grace_ms, "extra_retention_ms": max(1 - min(before_ms, after_ms), 0)}
         for side, window_name, default_name, suffix in zip((left, right), window_names, generated, suffixes, strict=True):
             store_name = f"{default_name if options.name is None else options.name + suffix}-store"
             value_serde = side.value_serde or graph.default_value_serde
-            stores.append(JoinWindowSpec(name=store_name, value_serde=value_serde, retention_ms=before_ms + after_ms + grace_ms, **shared))
+            stores.append(JoinWindowSpec(name=store_name, value_serde=value_serde, **(shared | retention)))
             graph.add(side.step, ProcessorStep(window_name, partial(window, store_name), stores[-1:]))
         unmatched = None
         if outer_sides and not eager:
@@ -280,6 +283,7 @@ class StreamJoins(StreamHandle[K, V]):
             )
             operator = partial(stream_table_join.table_join_after_grace, lookup, joiner, is_left, buffer.name)
             step = GraceJoinStep(name, operator, [buffer, *lookup.stores], lookup.stores, buffer.grace_ms)
+            step.timing = Timing(buffer.name, lambda time: time - buffer.grace_ms)
         step.accepts_null_keys = is_left
         return graph.new_stream(
             graph, graph.add(stream.step, step), stream.key_serde, inferred_serde(result_type(joiner.function)), sources

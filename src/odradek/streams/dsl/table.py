@@ -123,7 +123,7 @@ class Table(TableJoins[K, V]):
         )
         arguments = spec_arguments(graph, options, "KTABLE-SUPPRESS-", self.key_serde, self.value_serde)
         arguments["is_queryable"] = False
-        operator = Suppress(self.operator, SuppressionSpec(**arguments), rule, wait_ms)
+        operator = Suppress(self.operator, SuppressionSpec(**arguments), rule, wait_ms, rule.wait_ms is None and _includes_end(self.step))
         step = graph.add(self.step, ProcessorStep(step_name, operator, is_versioned=False))
         return Table(graph, step, self.key_serde, self.value_serde, self.sources, operator=operator)
 
@@ -181,6 +181,10 @@ class Table(TableJoins[K, V]):
         self.operator.enable_old_values(True)
         key_serde, value_serde = pair_serdes(result_type(selector))
         return GroupedTable(Handle(self.graph, step, serde_or(key, key_serde), serde_or(value, value_serde), self.sources), name)
+
+
+def _includes_end(step: GraphNode) -> bool:
+    return step.includes_end if step.grace_ms is not None else any(map(_includes_end, step.parents))
 
 
 def _window_grace(step: GraphNode) -> int:

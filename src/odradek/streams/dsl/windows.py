@@ -78,6 +78,7 @@ class Windows(ABC):
     """The argument of `windowed_by`. `size_ms` is the size, the time difference or the gap."""
 
     needs_merger: ClassVar[bool] = False
+    includes_end: ClassVar[bool] = False
     # Whether Java's `count` with an unnamed `Materialized` uses up an extra number, as it does without windows.
     count_skips_a_name: ClassVar[bool] = True
 
@@ -125,6 +126,7 @@ class _UnlimitedWindows(Windows):
 
 class _SlidingWindows(Windows):
     count_skips_a_name = False
+    includes_end = True
 
     def retention_ms_min(self) -> int:
         return 2 * self.size_ms + self.grace_ms
@@ -138,6 +140,7 @@ class _SlidingWindows(Windows):
 
 class _SessionWindows(Windows):
     needs_merger = True
+    includes_end = True
 
     def close_delay_ms(self) -> int:
         return self.grace_ms + self.size_ms

@@ -58,6 +58,8 @@ class ProcessorContext(Generic[KOut, VOut]):
         if to is not None and to not in self._node.children:
             raise ValueError(f"{to!r} is not a child of {self._node.name}; its children are {list(self._node.children)}")
         target = self._node.forward if to is None else self._node.children[to]
+        if self._task.is_on_wall_clock or (timestamp is not None and timestamp != self._task.timestamp):
+            self._node.sets_timestamps = True
         if timestamp is None and headers is None:
             target(key, value)
             return

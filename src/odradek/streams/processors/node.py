@@ -11,9 +11,12 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, TypeAlias
 
-from odradek.streams.context import TaskContext
+from odradek.client import Header
+from odradek.streams.context import TaskContext, logger
 from odradek.streams.errors import ErrorHandler, FatalError, ProcessingError, RecordError, TopologyError, fail
 from odradek.streams.processors.punctuation import PunctuationQueue
+from odradek.streams.processors.stream_time import OperatorTime
+from odradek.streams.records import RawRecord
 from odradek.streams.stores.backend import Backend, MemoryBackend
 from odradek.streams.stores.store import StateStore, StoreSpec
 
@@ -33,7 +36,14 @@ class TaskEnvironment:
     global_stores: Mapping[str, StateStore] = field(default_factory=dict)
     # Zero disables caching. `Task.cache_bytes_max` starts at this value and can change later.
     cache_bytes_max: int = 10 * 1024 * 1024
-    # The minimum wall-clock time between two scans for closed windows.
+    # True for `stream.time.rule=java`.
+    follows_java: bool = False
+    # `timestamp.max.ahead.ms`, which the runtime can change.
+    max_ahead_ms: int = -1
+    # Whether a timestamp far ahead of `now_ms` is logged. That needs a real clock, and matters only to operators that depend on time.
+    warns_of_future: bool = False
+    late_topic: str | None = None
+    # With Java's rule, the minimum wall-clock time between two scans for the closed windows of a join.
     emit_interval_ms: int = 1000
     on_deserialization_error: ErrorHandler = fail
     on_processing_error: ErrorHandler = fail
@@ -57,6 +67,8 @@ class NodeContext:
     wall_clock_punctuations: PunctuationQueue
     # Returns the full name of a topic: internal topics get the application ID as a prefix.
     topic_name: Callable[[str], str]
+    # Only an operator with a `Timing` uses its time.
+    time: OperatorTime
     # An operator may set these. `on_start` runs after restoration. `on_drain` forwards buffered records: it runs after each batch of
     # input, after punctuation and during a flush.
     on_start: Callable[[], object] | None = None
@@ -64,6 +76,10 @@ class NodeContext:
     on_close: Callable[[], object] | None = None
     # If an operator sets this before it opens a lookup, the lookup does not see the cached updates that are not forwarded yet.
     reads_flushed: bool = False
+    # True once a processor has forwarded a timestamp that does not follow from its input.
+    sets_timestamps: bool = False
+    _warned: set[str] = field(default_factory=set)
+    _last_late: RawRecord | None = None
 
     @property
     def may_skip(self) -> bool:
@@ -80,6 +96,24 @@ class NodeContext:
     def drop(self, reason: str) -> None:
         """Count the record in process as dropped, for a reason such as `null-key`, `null-value` or `late`."""
         self.context.drop(self.name, reason)
+
+    def warn_once(self, problem: str) -> None:
+        """Log what is probably a bug in the application, with its source line and the record in process."""
+        if problem not in self._warned:
+            self._warned.add(problem)
+            record = self.context.record
+            origin = "" if record is None else f" at offset {record.offset} of {record.topic}-{record.partition}"
+            logger.warning("check operator %s (%s)%s: %s", self.name, self.location, origin, problem)
+
+    def drop_late(self, store: str | None = None) -> None:
+        """Count the record in process as late, and send it to the topic for late records, once even if it misses several windows."""
+        context, record, topic = self.context, self.context.record, self.environment.late_topic
+        context.drop(store or self.name, "late", explain=self.time.explanation)
+        if topic is not None and record is not None and record is not self._last_late:
+            self._last_late = record
+            details = {"operator": self.name, "topic": record.topic, "partition": record.partition, "offset": record.offset}
+            headers = [*record.headers, *(Header(f"__streams.late.{name}", str(value).encode()) for name, value in details.items())]
+            context.output.append((topic, None, record.key, record.value, context.timestamp, headers, record))
 
     def handle(self, error: Exception, kind: type[RecordError] = ProcessingError, handler: ErrorHandler | None = None) -> None:
         """Pass a failure to an error handler, by default the processing handler. Raises unless the handler skips the record."""

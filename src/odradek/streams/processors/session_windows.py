@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import Any
 
+from odradek.streams.durations import TIME_MAX
 from odradek.streams.processors.aggregates import Aggregation
 from odradek.streams.processors.node import NodeContext, Process
-from odradek.streams.processors.stream_time import OperatorTime
 from odradek.streams.processors.tables import TableWriter
 from odradek.streams.processors.window_results import WindowAggregate
 from odradek.streams.records import Windowed
@@ -18,7 +18,7 @@ class SessionWindowAggregate(WindowAggregate):
     """Merges a record with all sessions within the gap. The merged sessions are deleted, and the deletions are forwarded first."""
 
     def __init__(self, store: SessionSpec, aggregation: Aggregation, gap_ms: int, grace_ms: int) -> None:
-        super().__init__(store, aggregation)
+        super().__init__(store, aggregation, lambda time: time - grace_ms - gap_ms)
         self._gap_ms, self._grace_ms = gap_ms, grace_ms
 
     def writer(self, node: NodeContext) -> TableWriter:
@@ -43,14 +43,16 @@ class SessionWindowAggregate(WindowAggregate):
 
     def __call__(self, node: NodeContext) -> Process:
         assert self.aggregation.merger is not None
-        context, time, gap_ms, grace_ms = node.context, OperatorTime(node), self._gap_ms, self._grace_ms
+        context, time, gap_ms, grace_ms = node.context, node.time, self._gap_ms, self._grace_ms
         store: SessionStore[Any, Any] = self.open_store(node)
         initializer, add, merge = (
             self.aggregation.initializer,
             self.aggregation.add_function(context),
             self.aggregation.merger.with_key(context),
         )
-        (write, closed), sends_old = self.outputs(node, 1), self.sends_old
+        (write, closed), sends_old = self.outputs(node, 1, grace_ms + gap_ms), self.sends_old
+        # The store's retention can lag behind the operator's time, and a late record must not extend a session that was emitted.
+        reach_ms = TIME_MAX if node.environment.follows_java else store.retention_ms - 1
 
         def process(key: Any, value: Any) -> None:
             if key is None:
@@ -59,12 +61,12 @@ class SessionWindowAggregate(WindowAggregate):
             start = end = timestamp = context.timestamp
             close_time = time.advance(timestamp) - grace_ms - gap_ms
             aggregate, merged = initializer(), []
-            for session, session_value in store.fetch(key, timestamp - gap_ms, timestamp + gap_ms):
+            for session, session_value in store.fetch(key, max(timestamp - gap_ms, time.now - reach_ms), timestamp + gap_ms):
                 merged.append(session)
                 aggregate = merge(key, aggregate, session_value)
                 start, end = min(start, session.start), max(end, session.end)
             if end < close_time:
-                node.drop("late")
+                node.drop_late()
                 return
             # The aggregator runs before the deletions, so that its failure leaves the sessions intact.
             aggregate = add(key, value, aggregate)

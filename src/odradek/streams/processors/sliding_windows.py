@@ -6,7 +6,6 @@ from typing import Any
 
 from odradek.streams.processors.aggregates import Aggregation
 from odradek.streams.processors.node import NodeContext, Process
-from odradek.streams.processors.stream_time import OperatorTime
 from odradek.streams.processors.window_results import WindowAggregate
 from odradek.streams.records import Windowed
 from odradek.streams.stores.segmented import TIME
@@ -20,7 +19,7 @@ class SlidingWindowAggregate(WindowAggregate):
     """
 
     def __init__(self, store: WindowSpec, aggregation: Aggregation, grace_ms: int) -> None:
-        super().__init__(store, aggregation)
+        super().__init__(store, aggregation, lambda time: time - grace_ms - store.size_ms)
         self.difference_ms, self.grace_ms = store.size_ms, grace_ms
 
     def __call__(self, node: NodeContext) -> Process:
@@ -38,11 +37,11 @@ class _SlidingWindows:
     """One task's processor. Windows are passed around in their stored form, so that each use decodes a separate aggregate."""
 
     def __init__(self, operator: SlidingWindowAggregate, node: NodeContext) -> None:
-        self._node, self._context, self._time = node, node.context, OperatorTime(node)
+        self._node, self._context, self._time = node, node.context, node.time
         self._store: WindowStore[Any, Any] = operator.open_store(node)
         self._difference, self._grace_ms, self._sends_old = operator.difference_ms, operator.grace_ms, operator.sends_old
         self._initializer, self._add = operator.aggregation.initializer, operator.aggregation.add_function(node.context)
-        self._write, self._closed = operator.outputs(node, self._difference + 1)
+        self._write, self._closed = operator.outputs(node, self._difference + 1, self._grace_ms)
 
     def process(self, key: Any, value: Any) -> None:
         if key is None or value is None:
@@ -51,7 +50,7 @@ class _SlidingWindows:
         timestamp = self._context.timestamp
         close_time = self._time.advance(timestamp) - self._grace_ms
         if timestamp + self._difference < close_time:
-            self._node.drop("late")
+            self._node.drop_late()
         elif timestamp < self._difference:
             self._process_early(key, value, timestamp)
         else:
@@ -107,7 +106,7 @@ class _SlidingWindows:
     def _update(self, key: Any, value: Any, start: int, stored: bytes | None) -> None:
         """Add the record to the aggregate in `stored`, or to a new one, and make the result the value of the window at `start`."""
         if start + self._difference < self._time.now - self._grace_ms:
-            self._node.drop("late")
+            self._node.drop_late()
             return
         timestamp = self._context.timestamp if stored is None else max(self._context.timestamp, _newest(stored))
         new = self._add(key, value, self._aggregate(stored))

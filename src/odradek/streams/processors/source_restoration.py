@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
-from operator import index
 from typing import NamedTuple
 
 from odradek.client import Header
 from odradek.streams.context import TaskContext
 from odradek.streams.errors import FatalError
+from odradek.streams.processors.timestamps import to_timestamp
 from odradek.streams.records import RawRecord, RecordMetadata
 from odradek.streams.serdes.serde import SerdeUse
 from odradek.streams.stores.store import StoreSpec
@@ -44,7 +44,7 @@ def as_changelog(
             key, value = decode_key(record.key), None if data is None else decode_value(data)
             if source.timestamp_extractor is not None:
                 metadata = RecordMetadata(timestamp, record.headers, topic, record.partition, record.offset)
-                timestamp = index(source.timestamp_extractor(key, value, metadata))
+                timestamp = to_timestamp(source.timestamp_extractor(key, value, metadata))
             # A decoder removes the schema id header that it used. A store has no headers, so it needs the id in the value.
             if store.value_serde is not source.value_serde or len(context.headers) < len(record.headers):
                 data = None if value is None else encode_value(value)

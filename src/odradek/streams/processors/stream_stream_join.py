@@ -6,12 +6,16 @@ the other side's store. A left or outer join holds unmatched records back until 
 
 from __future__ import annotations
 
+import heapq
+from collections.abc import Iterator
 from dataclasses import dataclass
+from functools import partial
 from typing import Any
 
 from odradek.streams.durations import TIME_MAX
 from odradek.streams.processors.functions import UserFunction
 from odradek.streams.processors.node import NodeContext, Process
+from odradek.streams.processors.stream_time import Timing
 from odradek.streams.stores.join_window import LEFT, RIGHT, JoinWindowStore, UnmatchedStore
 
 
@@ -30,6 +34,11 @@ class StreamStreamJoin:
     # The sides whose unmatched records produce a result.
     outer_sides: tuple[bytes, ...]
 
+    @property
+    def timing(self) -> Timing:
+        held_ms = max(self.before_ms, self.after_ms, 0) + self.grace_ms
+        return Timing(self.left_store, None if self.unmatched_store is None else lambda time: time - held_ms)
+
 
 def window(store_name: str, node: NodeContext) -> Process:
     store: JoinWindowStore = node.store(store_name)
@@ -43,7 +52,9 @@ def window(store_name: str, node: NodeContext) -> Process:
         # The record is serialized first, because the joiner may modify it.
         key_bytes, data = encode_key(key), None if value is None else encode_value(value)
         forward(key, value)
-        append(key_bytes, data, context.timestamp, context.headers)
+        node.time.advance(context.timestamp)
+        if not append(key_bytes, data, context.timestamp, context.headers):
+            node.drop_late(store_name)
 
     return process
 
@@ -57,15 +68,21 @@ def join_side(join: StreamStreamJoin, side: bytes, node: NodeContext) -> Process
     back_ms, ahead_ms = (join.before_ms, join.after_ms) if is_left else (join.after_ms, join.before_ms)
     context, forward, joiner, grace_ms = node.context, node.forward, join.joiner.with_key(node.context), join.grace_ms
     encode_key, decode, fetch = others.encode_key, others.decode_value, others.fetch
+    time, follows_java = node.time, node.environment.follows_java
     if unmatched is not None:
         unmatched.scan_after = next(unmatched.entries(), (TIME_MAX,))[0]
+        time.on_advance = partial(_forward_due, join, unmatched, node)
 
     def forward_unmatched(key: Any, value: Any) -> None:
         forward(key, joiner(key, value, None) if is_left else joiner(key, None, value))
 
     def process(key: Any, value: Any) -> None:
         timestamp = context.timestamp
-        if unmatched is not None and timestamp > unmatched.stream_time:
+        if not follows_java:
+            time.advance(timestamp)
+            if unmatched is not None:
+                _forward_due(join, unmatched, node)
+        elif unmatched is not None and timestamp > unmatched.stream_time:
             unmatched.stream_time = timestamp
         if key is None or value is None:
             if is_outer and value is not None:
@@ -73,7 +90,7 @@ def join_side(join: StreamStreamJoin, side: bytes, node: NodeContext) -> Process
             else:
                 node.drop("null-key" if key is None else "null-value")
             return
-        if unmatched is not None and timestamp == unmatched.stream_time > unmatched.scan_after + ahead_ms + grace_ms:
+        if follows_java and unmatched is not None and timestamp == unmatched.stream_time > unmatched.scan_after + ahead_ms + grace_ms:
             _forward_closed(join, unmatched, node)
         matches = fetch(encode_key(key), timestamp - back_ms, timestamp + ahead_ms)
         for other_timestamp, data in matches:
@@ -89,7 +106,8 @@ def join_side(join: StreamStreamJoin, side: bytes, node: NodeContext) -> Process
             forward(key, result)
             context.timestamp = timestamp
         if is_outer and not matches:
-            if unmatched is None or timestamp + ahead_ms < unmatched.stream_time:
+            # Java ignores the grace period here, so a match can follow its unmatched result.
+            if unmatched is None or timestamp + ahead_ms < (unmatched.stream_time if follows_java else time.now - grace_ms):
                 forward_unmatched(key, value)
             else:
                 unmatched.add(side, key, value, timestamp)
@@ -97,8 +115,20 @@ def join_side(join: StreamStreamJoin, side: bytes, node: NodeContext) -> Process
     return process
 
 
+def _forward_due(join: StreamStreamJoin, unmatched: UnmatchedStore, node: NodeContext) -> None:
+    """Forward the unmatched records whose windows have closed, in timestamp order."""
+    due: list[Iterator[tuple[int, bytes, bytes, bytes]]] = []
+    for side in join.outer_sides:
+        end = node.time.now - join.grace_ms - (join.after_ms if side == LEFT else join.before_ms)
+        if unmatched.oldest[side] < end:
+            due.append(unmatched.entries_before(side, end))
+    for timestamp, side, entry, stored in heapq.merge(*due) if due else ():
+        for key, value in unmatched.take(entry, stored):
+            _forward_waiting(join, node, key, (value, None) if side == LEFT else (None, value), timestamp)
+
+
 def _forward_closed(join: StreamStreamJoin, unmatched: UnmatchedStore, node: NodeContext) -> None:
-    """Forward the unmatched records whose windows have closed.
+    """Forward the unmatched records whose windows have closed, by Java's rule.
 
     `scan_after` ends up at the timestamp of the entry where Java's scan stops: after the first open window of both sides, or else at
     the last entry. This determines when later results are emitted, so it must be the same.
@@ -142,15 +172,15 @@ def self_join(join: StreamStreamJoin, node: NodeContext) -> Process:
     store: JoinWindowStore = node.store(join.left_store)
     context, forward, joiner = node.context, node.forward, join.joiner.with_key(node.context)
     retention_ms = join.before_ms + join.after_ms + join.grace_ms
-    stream_time = -1
+    # Java does not join a record with itself in the last two milliseconds of the retention period.
+    retention_ms += 0 if node.environment.follows_java else 2
 
     def process(key: Any, value: Any) -> None:
-        nonlocal stream_time
         if key is None or value is None:
             node.drop("null-key" if key is None else "null-value")
             return
         timestamp, key_bytes = context.timestamp, store.encode_key(key)
-        stream_time = max(stream_time, timestamp)
+        stream_time = node.time.advance(timestamp)
         later = store.fetch(key_bytes, timestamp - join.before_ms, timestamp + join.after_ms)
         earlier = store.fetch(key_bytes, timestamp - join.after_ms, timestamp + join.before_ms)
         pairs = [(other, value, store.decode_value(data)) for other, data in later]

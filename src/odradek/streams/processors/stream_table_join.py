@@ -36,11 +36,14 @@ def table_join_after_grace(lookup: Lookup, joiner: UserFunction, is_left: bool, 
 
     def process(key: Any, value: Any) -> None:
         # A null key matches no row, so there is nothing to wait for. Java fails on it in a left join.
-        if key is None or value is None or not buffer.add(key, value):
+        if key is None or value is None or not buffer.add(key, value, node.time.advance(context.timestamp)):
             join(key, value)
-            return
+        else:
+            join_due()
+
+    def join_due() -> None:
         current = context.save()
-        for key_bytes, data, buffered in buffer.take_due():
+        for key_bytes, data, buffered in buffer.take_due(node.time.now):
             context.load(buffered)
             # If the error handler skips one record, the others must still be joined.
             try:
@@ -50,6 +53,11 @@ def table_join_after_grace(lookup: Lookup, joiner: UserFunction, is_left: bool, 
                     raise
                 node.handle(error)
         context.load(current)
+
+    node.time.on_advance = join_due
+    node.time.seen = max(node.time.seen, buffer.newest_time())
+    if node.environment.follows_java:
+        node.time.now = node.time.seen
 
     return process
 

@@ -7,8 +7,9 @@ from typing import Any
 
 from odradek.streams.errors import StoreError
 from odradek.streams.processors.node import NodeContext, Process
-from odradek.streams.processors.stream_time import OperatorTime
+from odradek.streams.processors.stream_time import Timing
 from odradek.streams.processors.tables import Getter, Lookup, TableOperator
+from odradek.streams.serdes.windowed import TimeWindowedSerde
 from odradek.streams.stores.store import Change, StoreSpec
 from odradek.streams.stores.suppression_buffer import SuppressionBuffer
 
@@ -32,10 +33,13 @@ class Suppression:
 class Suppress(TableOperator):
     """Buffers the latest change of each key until stream time is `wait_ms` past the window's end or the key's first update."""
 
-    def __init__(self, parent: TableOperator, store: StoreSpec, suppression: Suppression, wait_ms: int) -> None:
+    def __init__(self, parent: TableOperator, store: StoreSpec, suppression: Suppression, wait_ms: int, includes_end: bool) -> None:
         super().__init__(store)
         self._parent, self._suppression, self._wait_ms = parent, suppression, wait_ms
         parent.enable_old_values(True)
+        self._includes_end = includes_end
+        size_ms = store.key_serde.size_ms if suppression.wait_ms is None and isinstance(store.key_serde, TimeWindowedSerde) else 0
+        self.timing = Timing(store.name, lambda time: time - wait_ms - size_ms)
 
     def lookup(self) -> Lookup:
         """A buffered key still has the value that was last emitted."""
@@ -57,9 +61,11 @@ class Suppress(TableOperator):
         return Lookup((self.store.name, *parent.stores), open_getter)
 
     def __call__(self, node: NodeContext) -> Process:
-        context, forward, time, suppression, wait_ms = node.context, node.forward, OperatorTime(node), self._suppression, self._wait_ms
+        context, forward, time, suppression, wait_ms = node.context, node.forward, node.time, self._suppression, self._wait_ms
         buffer: SuppressionBuffer = self.open_store(node)
         is_final = suppression.wait_ms is None
+        # Java emits a session or a sliding window in the last millisecond in which it can still change.
+        wait_ms += self._includes_end and not node.environment.follows_java
 
         def emit_oldest() -> None:
             key, change, origin = buffer.take_oldest()
@@ -70,11 +76,16 @@ class Suppress(TableOperator):
                 forward(key, change)
                 context.load(saved)
 
+        def emit_due() -> None:
+            while (oldest := buffer.oldest_time()) is not None and oldest <= time.now - wait_ms:
+                emit_oldest()
+
+        time.on_advance = emit_due
+
         def process(key: Any, change: Change) -> None:
             buffer.put(key.end if is_final else context.timestamp, key, change)
-            expiry = time.advance(context.timestamp) - wait_ms
-            while (oldest := buffer.oldest_time()) is not None and oldest <= expiry:
-                emit_oldest()
+            time.advance(context.timestamp)
+            emit_due()
             while suppression.is_exceeded_by(buffer):
                 if not suppression.emits_when_full:
                     raise StoreError(

@@ -8,6 +8,7 @@ from typing import Any, NamedTuple, Protocol, TypeAlias
 
 from odradek.streams.processors.functions import UserFunction
 from odradek.streams.processors.node import UNSKIPPABLE, NodeContext, Process
+from odradek.streams.processors.stream_time import Timing
 from odradek.streams.stores.key_value import KeyValueStore
 from odradek.streams.stores.segmented import SegmentedStore
 from odradek.streams.stores.store import Change, StoreSpec, TableStore
@@ -36,6 +37,7 @@ class TableOperator(ABC):
     def __init__(self, store: StoreSpec | None) -> None:
         self.store = store
         self.sends_old = False
+        self.timing: Timing | None = None
 
     @abstractmethod
     def __call__(self, node: NodeContext) -> Process: ...

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from contextlib import ExitStack
 from functools import partial
-from operator import index
 from types import FunctionType
 from typing import Any
 
@@ -16,10 +15,12 @@ from odradek.streams.processors.node import NodeContext, Process, TaskEnvironmen
 from odradek.streams.processors.punctuation import PunctuationQueue
 from odradek.streams.processors.sink import sink
 from odradek.streams.processors.source_restoration import as_changelog
+from odradek.streams.processors.stream_time import OperatorTime
+from odradek.streams.processors.timestamps import TimestampCheck, to_timestamp
 from odradek.streams.records import OutputRecord, RawRecord, RecordMetadata
 from odradek.streams.serdes.serde import SerdeUse
 from odradek.streams.stores.store import StateStore, StoreContext
-from odradek.streams.topology.nodes import ProcessorNode, SinkNode, SourceNode
+from odradek.streams.topology.nodes import Node, ProcessorNode, SinkNode, SourceNode
 from odradek.streams.topology.topology import SubTopology, Topology
 
 
@@ -39,6 +40,9 @@ class Task:
         self.partition_times: dict[str, int] = {}
         self.stores: dict[str, StateStore] = {name: self._open_store(name) for name in sub_topology.stores}
         self.nodes: dict[str, NodeContext] = {}
+        # The times of the operators that have a `Timing`, by group.
+        self.times: dict[str, OperatorTime] = {}
+        self._timestamp_check = TimestampCheck(self.context, environment)
         self._stream_time_punctuations, self._wall_clock_punctuations = PunctuationQueue(), PunctuationQueue()
         self._nodes_by_code: dict[int, tuple[object, NodeContext]] = {}
         self._sources: dict[str, tuple[SourceNode, Callable[[bytes], Any], Callable[[bytes], Any]]] = {}
@@ -49,7 +53,17 @@ class Task:
         is_cached = spec.caching and self.cache_bytes_max > 0 and not self.sub_topology.is_global
         backend = self.environment.open_backend(spec)
         may_skip = self.environment.on_processing_error is not fail
-        return spec.open(StoreContext(self.context, backend, topology.changelog_topic(name), topology.is_logged(name), is_cached, may_skip))
+        return spec.open(
+            StoreContext(
+                self.context,
+                backend,
+                topology.changelog_topic(name),
+                topology.is_logged(name),
+                is_cached,
+                may_skip,
+                self.environment.follows_java,
+            )
+        )
 
     def restore(self, store: str, records: Iterable[RawRecord]) -> None:
         if topic := self.topology.source_changelogs.get(store):
@@ -80,6 +94,8 @@ class Task:
         for spec in specs:
             for parent in spec.parents:
                 child_names[parent].append(spec.name)
+        self.times = {}
+        times = {spec.name: self._operator_time(spec) for spec in specs}
         built: dict[str, Process] = {}
         nodes: list[NodeContext] = []
         for spec in reversed(specs):
@@ -94,12 +110,19 @@ class Task:
                 self._stream_time_punctuations,
                 self._wall_clock_punctuations,
                 self.topology.topic_name,
+                times[spec.name],
             )
             nodes.append(node)
             if isinstance(spec, ProcessorNode | SinkNode):
                 process = spec.operator(node) if isinstance(spec, ProcessorNode) else sink(spec, node)
                 built[spec.name] = process if process is node.forward else self._instrumented(process, node)
         self.nodes = {node.name: node for node in reversed(nodes)}
+
+    def _operator_time(self, spec: Node) -> OperatorTime:
+        time = OperatorTime(spec.name, self.context)
+        if isinstance(spec, ProcessorNode) and spec.timing is not None:
+            return self.times.setdefault(spec.name if self.environment.follows_java else spec.timing.group, time)
+        return time
 
     def _instrumented(self, process: Process, node: NodeContext) -> Process:
         """Make failures attributable to the operator.
@@ -153,7 +176,7 @@ class Task:
         metadata = RecordMetadata(record.timestamp_ms, record.headers, record.topic, record.partition, record.offset)
         try:
             key = None if record.key is None else decode_key(record.key)
-            return index(spec.timestamp_extractor(key, None if record.value is None else decode_value(record.value), metadata))
+            return to_timestamp(spec.timestamp_extractor(key, None if record.value is None else decode_value(record.value), metadata))
         except Exception:
             return -1
 
@@ -162,6 +185,8 @@ class Task:
         spec, decode_key, decode_value = self._source(topic)
         context, node, extract = self.context, self.nodes[spec.name], spec.timestamp_extractor
         forward, partition_time = node.forward, self.partition_times.get(topic, -1)
+        check = self._timestamp_check
+        unchecked_max = TIME_MAX if topic in self.sub_topology.repartition_sources else check.unchecked_max.get(spec.name, -1)
         for record in records:
             context.record = record
             context.headers = record.headers
@@ -178,9 +203,12 @@ class Task:
                 continue
             try:
                 if extract is not None:
-                    context.timestamp = timestamp = index(extract(key, value, context.metadata()))
-                    if timestamp > TIME_MAX:
-                        raise ValueError(f"the timestamp {timestamp} does not fit in 64 bits")
+                    timestamp = extract(key, value, context.metadata())
+                    if type(timestamp) is not int:
+                        timestamp = to_timestamp(timestamp)
+                    context.timestamp = timestamp
+                if timestamp > unchecked_max:
+                    unchecked_max = check.check(node, timestamp, is_extracted=extract is not None)
                 if timestamp > partition_time:
                     partition_time = timestamp
                     if timestamp > context.stream_time:
@@ -204,7 +232,9 @@ class Task:
         now = self.context.now_ms()
         if now < self.next_wall_clock_punctuation():
             return False
+        self.context.is_on_wall_clock = True
         self._punctuate(self._wall_clock_punctuations, now)
+        self.context.is_on_wall_clock = False
         self.limit_cache()
         return True
 
@@ -226,6 +256,17 @@ class Task:
         except Exception as error:
             self._failed_node(error, node).handle(error)
 
+    def emit_due(self, node: NodeContext) -> None:
+        """Let an operator emit the results that are due after a watermark has advanced its time."""
+        if node.time.on_advance is not None:
+            self.context.load((None, node.time.now, ()))
+            self.run(node, node.time.on_advance)
+            self._drain()
+
+    def flush_stores(self, names: Iterable[str]) -> None:
+        for store in map(self.stores.__getitem__, names):
+            self._in_store(store, store.flush)
+
     def _drain(self) -> None:
         for node in self._buffering:
             assert node.on_drain is not None
@@ -239,6 +280,8 @@ class Task:
             pass
         for store in self.stores.values():
             store.expire()
+        for time in self.times.values():
+            time.save()
         self.context.commit_requested = False
         self.limit_cache()
 

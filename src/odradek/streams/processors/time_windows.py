@@ -25,14 +25,14 @@ class TimeWindowAggregate(WindowAggregate):
     def __init__(
         self, store: WindowSpec, aggregation: Aggregation, starts: Callable[[int], Iterable[int]], grace_ms: int, is_tumbling: bool
     ) -> None:
-        super().__init__(store, aggregation)
+        super().__init__(store, aggregation, lambda time: min(starts(time - grace_ms), default=-1))
         self._starts, self._size_ms, self._grace_ms, self._is_tumbling = starts, store.size_ms, grace_ms, is_tumbling
 
     def __call__(self, node: NodeContext) -> Process:
-        context, store, time = node.context, self.open_store(node), OperatorTime(node)
+        context, store, time = node.context, self.open_store(node), node.time
         initializer, add = self.aggregation.initializer, self.aggregation.add_function(context)
         starts, size_ms, grace_ms, sends_old = self._starts, self._size_ms, self._grace_ms, self.sends_old
-        write, closed = self.outputs(node, size_ms)
+        write, closed = self.outputs(node, size_ms, grace_ms)
         if self._is_tumbling and (closed is not None or store.forward_on_flush(node.forward, sends_old)):
             return self._tumbling(node, store, time, closed)
 
@@ -44,7 +44,7 @@ class TimeWindowAggregate(WindowAggregate):
             close_time = time.advance(timestamp) - grace_ms
             for start in starts(timestamp):
                 if start + size_ms <= close_time:
-                    node.drop("late")
+                    node.drop_late()
                     continue
                 window = Windowed(key, start, min(start + size_ms, TIME_MAX))
                 row = store.read(window)
@@ -74,10 +74,10 @@ class TimeWindowAggregate(WindowAggregate):
                 return
             timestamp = context.timestamp
             start = timestamp - timestamp % size_ms
-            if timestamp > time.now:
+            if timestamp > time.seen:
                 time.advance(timestamp)
-            elif start + open_ms <= time.now:
-                node.drop("late")
+            if start + open_ms <= time.now:
+                node.drop_late()
                 return
             if start != current_start:
                 current_start, prefix, suffix = start, TIME.pack(start // store.segment_ms), b"\0\0" + WINDOW_SUFFIX.pack(start, 0)

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Any
 
 from odradek.streams.durations import TIME_MAX
 from odradek.streams.processors.aggregates import Aggregation
 from odradek.streams.processors.node import NodeContext
+from odradek.streams.processors.stream_time import Timing
 from odradek.streams.processors.tables import TableOperator, TableWriter
 from odradek.streams.stores.segmented import SegmentedSpec, SegmentedStore
 from odradek.streams.stores.session import SessionStore
@@ -15,11 +17,13 @@ from odradek.streams.stores.session import SessionStore
 class WindowAggregate(TableOperator):
     """Forwards either every update or, if the store has a time index, each window once when it closes."""
 
-    def __init__(self, store: SegmentedSpec, aggregation: Aggregation) -> None:
+    def __init__(self, store: SegmentedSpec, aggregation: Aggregation, oldest_open: Callable[[int], int]) -> None:
+        """`oldest_open` maps a time to the lowest result timestamp of the windows that are open then."""
         super().__init__(store)
+        self.timing = Timing(store.name, oldest_open if store.is_time_indexed else None)
         self.aggregation, self.emits_on_close = aggregation, store.is_time_indexed
 
-    def outputs(self, node: NodeContext, length_ms: int) -> tuple[TableWriter, ClosedWindows | None]:
+    def outputs(self, node: NodeContext, length_ms: int, close_delay_ms: int) -> tuple[TableWriter, ClosedWindows | None]:
         """Return the function that updates a window, and the emitter of closed windows if there is one."""
         store = self.open_store(node)
         if not self.emits_on_close:
@@ -30,6 +34,7 @@ class WindowAggregate(TableOperator):
             copy = store.cache.copy
             return (lambda key, new, old, timestamp: update(key, copy(new), old, timestamp)), None
         closed, is_session = ClosedWindows(node, store, length_ms), isinstance(store, SessionStore)
+        node.time.on_advance = lambda: closed.emit(node.time.now - close_delay_ms)
 
         def write(key: Any, new: Any, old: Any, timestamp: int) -> None:
             store.write(key, new, timestamp)

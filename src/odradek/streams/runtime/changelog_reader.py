@@ -34,6 +34,8 @@ from odradek.streams.runtime.input_queues import by_partition
 from odradek.streams.runtime.offset_metadata import changelog_end_name, decode_offset_metadata
 from odradek.streams.runtime.status import RestoreProgress, WorkerCounters
 from odradek.streams.runtime.task_state import TaskState
+from odradek.streams.watermarks.plan import WatermarkPlan
+from odradek.streams.watermarks.propagation import limit_retention
 
 log = logging.getLogger("odradek.streams")
 
@@ -62,6 +64,8 @@ class Replica:
     is_continuous: bool = False
     # Global stores are updated by a processor, and other tasks hold references to them.
     is_global: bool = False
+    # Set if the retention of a store waits for watermarks.
+    watermarks: WatermarkPlan | None = None
     committed: Offsets = field(default_factory=dict)
     starts: dict[TopicPartition, int] = field(default_factory=dict)
     ends: dict[TopicPartition, int] = field(default_factory=dict)
@@ -124,7 +128,7 @@ class ChangelogReader:
         if remaining := sum(one.remaining for one in replica.progress()):
             log.info("restoring a task", extra={"task": replica.state.name, "offsets": remaining})
         self._check_caught_up(replica)
-        while replica.is_continuous and replica.limited:
+        while replica.is_continuous and (replica.limited or replica.watermarks):
             await asyncio.sleep(_LIMIT_REFRESH_S)
             await self._retried(lambda: self._raise_limits(replica))
 
@@ -157,6 +161,7 @@ class ChangelogReader:
         state.topic_ids = topic_ids
         state.positions = {one: max(start, state.positions.get(one, 0)) for one, start in starts.items()}
         replica.starts = dict(state.positions)
+        _limit_retention(replica, replica.committed)
         if replica.is_global and not state.core.nodes:
             state.core.start()
 
@@ -173,6 +178,7 @@ class ChangelogReader:
 
     async def _raise_limits(self, replica: Replica) -> None:
         committed = await replica.read_committed()
+        _limit_retention(replica, committed)
         for partition in replica.limited:
             replica.ends[partition] = max(replica.ends[partition], _offset(committed, partition))
         self._changed.set()
@@ -295,6 +301,12 @@ class ChangelogReader:
         if replica.is_unsaved and not replica.state.is_dirty:
             replica.is_unsaved = False
             replica.state.commit()
+
+
+def _limit_retention(replica: Replica, committed: Offsets) -> None:
+    if replica.watermarks is not None:
+        values = {name: value for one in committed.values() for name, value in decode_offset_metadata(one.metadata)[1].items()}
+        limit_retention(replica.state.core, replica.watermarks, values)
 
 
 def _offset(committed: Offsets, partition: TopicPartition) -> int:

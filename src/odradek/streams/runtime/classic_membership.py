@@ -60,6 +60,7 @@ class ClassicMembership(PartitionAssignor):
         self._owner = owner
         self._version = LATEST_VERSION
         self._join_count = 0
+        self._has_watermarks = True
         self._error_code = AssignorError.NONE
         self._next_rebalance_ms = NO_REBALANCE
         # Members receive only an error code, but the leader knows the cause.
@@ -105,6 +106,9 @@ class ClassicMembership(PartitionAssignor):
     async def committed_offsets(self, partitions: Collection[TopicPartition]) -> dict[TopicPartition, OffsetAndMetadata]:
         return await self.consumer.committed_offsets(partitions)
 
+    async def all_publish_watermarks(self) -> bool:
+        return self._has_watermarks
+
     async def request_shutdown(self) -> None:
         self._error_code = AssignorError.SHUTDOWN_REQUESTED
         self.consumer.enforce_rebalance("shutdown requested")
@@ -128,7 +132,7 @@ class ClassicMembership(PartitionAssignor):
             offset_sums=self._owner.offset_sums(),
             unique=self._join_count,
             error_code=self._error_code,
-            tags=self._settings.tags,
+            tags=self._settings.member_tags,
         )
         return encode_subscription(info)
 
@@ -137,7 +141,7 @@ class ClassicMembership(PartitionAssignor):
         if info.error_code not in (AssignorError.NONE, AssignorError.VERSION_PROBING):
             raise self._error_for(info.error_code)
         self._next_rebalance_ms = 0 if self._adopt_version(info) or self._is_endpoint_stale(info) else info.next_rebalance_ms
-        self.is_rebalancing = False
+        self.is_rebalancing, self._has_watermarks = False, info.has_watermarks
         active = active_tasks_of(info, assignment.partitions)
         self._owner.assign(TaskAssignment(active, info.standby, info.active_by_host, info.standby_by_host))
 

@@ -52,6 +52,11 @@ class InternalTopics:
             log.warning("the topology is incompatible with the existing internal topics: %s", reason)
         return layout
 
+    async def layout(self) -> TaskLayout:
+        """The tasks that follow from the current source topics."""
+        has_patterns = any(one.source_patterns for one in self.subtopologies)
+        return lay_out_tasks(self.subtopologies, await self._counts(None if has_patterns else self._source_topics))
+
     async def ensure(self, partition_counts: Mapping[str, int]) -> TaskLayout:
         """On the group leader: lay out the tasks for these source topics, and create the internal topics that are missing."""
         layout = lay_out_tasks(self.subtopologies, {**partition_counts, **await self._wait_for_sources(partition_counts)})

@@ -77,6 +77,9 @@ class Membership(Protocol):
     async def committed_offsets(self, partitions: Collection[TopicPartition]) -> dict[TopicPartition, OffsetAndMetadata]:
         """The group's stable offsets, from the coordinator of this member."""
 
+    async def all_publish_watermarks(self) -> bool:
+        """False if the group has a member that follows Java's rule. Raises ClientError."""
+
     async def request_shutdown(self) -> None:
         """Tell all members to stop, and return when the group has received that. The worker has no tasks any more."""
 

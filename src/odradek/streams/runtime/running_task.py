@@ -18,6 +18,7 @@ from odradek.streams.runtime.offset_metadata import (
     encode_offset_metadata,
 )
 from odradek.streams.runtime.task_state import TaskState
+from odradek.streams.watermarks.task_progress import TaskProgress
 
 # A task that holds back more changelog records than this requests a commit, which waits for its async calls.
 _HELD_RECORDS_MAX: Final = 10_000
@@ -42,6 +43,8 @@ class RunningTask:
         self.committed = dict(committed)
         self.paused: set[TopicPartition] = set()
         self.records_processed = 0
+        # None unless something in or after this task waits for watermarks.
+        self.progress: TaskProgress | None = None
         self.async_calls = AsyncOperators(core)
         self._held_changes: list[OutputRecord] = []
         extractors = {one: core.timestamp_of for one in partitions if core.has_timestamp_extractor(one.topic)}
@@ -84,13 +87,25 @@ class RunningTask:
         was_dirty, self.state.is_dirty = self.state.is_dirty, True
         self.state.is_dirty = self.core.punctuate_wall_clock() or was_dirty
 
-    async def flush(self) -> None:
-        """Finish everything that the processed records have started: calls of async operators, and cached updates."""
+    async def flush(self, advance_time: Callable[[RunningTask], None]) -> None:
+        """Finish everything that the processed records have started: calls of async operators, cached updates, and due windows."""
+        await self._flush_operators()
+        if self.progress is not None:
+            advance_time(self)
+            await self._flush_operators()
+            self.progress.on_flushed()
+
+    async def _flush_operators(self) -> None:
         while self.state.is_dirty:
             await self.async_calls.finish()
             self.core.flush()
             if not self.async_calls.is_pending:
                 return
+
+    def positions(self, consumed: Mapping[TopicPartition, int]) -> dict[TopicPartition, int]:
+        """The offsets of the next records to process, given the consumer's positions."""
+        waiting = {one: self.queues.first_offset(one) for one in self.partitions if one in consumed}
+        return {one: consumed[one] if offset is None else offset for one, offset in waiting.items()}
 
     def take_output(self, *, is_transactional: bool) -> list[OutputRecord]:
         """The records to send now. Without a transaction, changelog records wait until no async call is pending.
@@ -132,6 +147,8 @@ class RunningTask:
         """Kafka has committed everything that the task has processed, so the local state can follow."""
         own = {one: offsets[one] for one in self.partitions if one in offsets}
         self.committed |= own
+        if self.progress is not None:
+            self.progress.on_committed()
         self.state.positions |= {one: offset.offset for one, offset in own.items() if one in self.state.changelogs}
         if self.state.is_dirty:
             self.state.commit()

@@ -19,6 +19,7 @@ from odradek.client import (
 )
 from odradek.streams.assignment.partitions import AssignmentError, InternalTopic, MissingSourceTopics, SubtopologyTopics
 from odradek.streams.assignment.task_id import HostInfo, TaskId
+from odradek.streams.assignment.user_data import WATERMARKS_TAG
 from odradek.streams.runtime.clients import Clients
 from odradek.streams.runtime.internal_topics import InternalTopics
 from odradek.streams.runtime.membership import ShutdownRequested, TaskAssignment, TaskOwner
@@ -28,6 +29,7 @@ log = logging.getLogger("odradek.streams")
 
 # The coordinator may learn of a new source topic later than this instance. This is two default heartbeat intervals, as in Java.
 _MISSING_SOURCE_MS_MAX: Final = 10_000
+_DESCRIBE_INTERVAL_MS: Final = 5_000
 
 
 @final
@@ -45,7 +47,7 @@ class StreamsMembership:
             subtopologies=[_subtopology(one, settings[REPLICATION_FACTOR]) for one in topics.subtopologies],
             process_id=str(clients.process_id),
             endpoint=settings.endpoint,
-            tags=settings.tags,
+            tags=settings.member_tags,
             connector=environment.connector,
             token=environment.token,
             rng=environment.new_rng(),
@@ -58,6 +60,7 @@ class StreamsMembership:
         self._inputs = {one.id: (*one.source_topics, *one.repartition_sources) for one in topics.subtopologies}
         self._current: TaskAssignment | None = None
         self._missing_since_ms: int | None = None
+        self._has_watermarks, self._describe_due_ms = True, 0
 
     @property
     def identity(self) -> GroupMembership:
@@ -89,6 +92,13 @@ class StreamsMembership:
 
     async def committed_offsets(self, partitions: Collection[TopicPartition]) -> dict[TopicPartition, OffsetAndMetadata]:
         return await self._member.committed_offsets(partitions)
+
+    async def all_publish_watermarks(self) -> bool:
+        if (now_ms := self._clients.environment.now_ms()) >= self._describe_due_ms:
+            for group in (await self._admin.streams_groups.describe([self._clients.settings.application_id])).done.values():
+                self._has_watermarks = all(WATERMARKS_TAG in dict(member.client_tags) for member in group.members)
+            self._describe_due_ms = now_ms + _DESCRIBE_INTERVAL_MS
+        return self._has_watermarks
 
     async def request_shutdown(self) -> None:
         await self._member.request_shutdown()

@@ -15,11 +15,12 @@ from odradek.streams.runtime.clients import Clients
 from odradek.streams.runtime.error_handling import ErrorHandlers
 from odradek.streams.runtime.state_directory import StateDirectory
 from odradek.streams.runtime.task_state import TaskState, database_kind
-from odradek.streams.settings import CACHE_BYTES, DEFAULT_DSL_STORE, DESERIALIZATION_HANDLER, NUM_STREAM_THREADS
+from odradek.streams.settings import CACHE_BYTES, DEFAULT_DSL_STORE, DESERIALIZATION_HANDLER, LATE_TOPIC, MAX_AHEAD_MS, NUM_STREAM_THREADS
 from odradek.streams.stores.backend import Backend
 from odradek.streams.stores.store import StateStore, StoreSpec
 from odradek.streams.topology.nodes import SinkNode
 from odradek.streams.topology.topology import SubTopology, Topology
+from odradek.streams.watermarks.plan import WatermarkPlan
 
 
 class PartitionCountUnknown(FatalError):
@@ -41,6 +42,10 @@ class TaskFactory:
         self.partition_counts = dict.fromkeys(_self_partitioned_topics(topology), 0)
         self._settings = settings = clients.settings
         self.cache_bytes = -(-settings[CACHE_BYTES] // settings[NUM_STREAM_THREADS])
+        plan = WatermarkPlan(topology)
+        self._depends_on_time = bool(plan.needed)
+        self.watermarks = plan if plan.needed and not settings.follows_java else None
+        self.max_ahead_ms = settings[MAX_AHEAD_MS]
         self._clients = clients
         self._directory = directory
         self._handlers = handlers
@@ -81,6 +86,10 @@ class TaskFactory:
             on_processing_error=fail if part.is_global else self._handlers.processing,
             on_serialization_error=self._handlers.production,
             settings=self._settings.given,
+            follows_java=self._settings.follows_java,
+            max_ahead_ms=-1 if part.is_global else self.max_ahead_ms,
+            warns_of_future=self._depends_on_time and not part.is_global,
+            late_topic=self._settings[LATE_TOPIC],
         )
         return Task(self.topology, part, partition, environment)
 

@@ -29,6 +29,7 @@ from odradek.streams.runtime.status import TaskStatus
 from odradek.streams.runtime.task_factory import TaskFactory
 from odradek.streams.runtime.task_state import TaskState
 from odradek.streams.settings import BUFFERED_RECORDS, MAX_TASK_IDLE_MS
+from odradek.streams.watermarks.task_progress import TaskProgress
 
 
 @final
@@ -152,10 +153,15 @@ class TaskSet:
                 previous.close()
         self.states[task_id] = state
         limited = partitions.intersection(state.changelogs)
+        plan = self._factory.watermarks
+        if plan is not None and plan.stores.keys().isdisjoint(plan.parts[task_id.subtopology].stores):
+            plan = None
         read_committed = (
-            partial(self._membership.committed_offsets, limited) if is_standby else partial(self._find_offsets, task_id, partitions)
+            partial(self._membership.committed_offsets, sorted(partitions if plan else limited))
+            if is_standby
+            else partial(self._find_offsets, task_id, partitions)
         )
-        replica = Replica(state=state, read_committed=read_committed, limited=limited, is_continuous=is_standby)
+        replica = Replica(state=state, read_committed=read_committed, limited=limited, is_continuous=is_standby, watermarks=plan)
         self._reader.add(replica)
         return replica
 
@@ -198,6 +204,8 @@ class TaskSet:
             self._consumer.seek(partition, replica.committed.get(partition) or self._start_offsets[partition])
         self._consumer.resume(sorted(partitions))
         task.start()
+        if (plan := self._factory.watermarks) is not None and not plan.needed.isdisjoint(task.core.nodes):
+            task.progress = TaskProgress(task.core, plan, partitions, self._clients.settings)
 
     def _share_cache(self) -> None:
         cores = [task.core for task in self.running.values() if task.core.stores]

@@ -11,7 +11,7 @@ import logging
 from collections.abc import Callable, Collection, Coroutine, Mapping
 from contextlib import AsyncExitStack, suppress
 from copy import copy
-from functools import cache
+from functools import cache, partial
 from typing import Any, Final, final
 
 from odradek.base.error_codes import ErrorCode
@@ -34,7 +34,8 @@ from odradek.streams.runtime.streams_membership import StreamsMembership
 from odradek.streams.runtime.task_factory import PartitionCountUnknown, TaskFactory
 from odradek.streams.runtime.task_set import TaskSet
 from odradek.streams.runtime.topology_topics import subtopology_topics
-from odradek.streams.settings import DEAD_LETTER_TOPIC, GROUP_PROTOCOL, POLL_MS, TASK_TIMEOUT_MS, UNCAUGHT_RESPONSE
+from odradek.streams.runtime.watermark_exchange import WatermarkExchange
+from odradek.streams.settings import DEAD_LETTER_TOPIC, GROUP_PROTOCOL, LATE_TOPIC, POLL_MS, TASK_TIMEOUT_MS, UNCAUGHT_RESPONSE
 from odradek.streams.stores.store import StateStore
 from odradek.streams.topology.topology import Topology
 
@@ -46,6 +47,8 @@ _RECORDS_PER_TURN_MAX: Final = 2_000
 # The poll timeout while a task waits for something other than records.
 _SHORT_POLL_S: Final = 0.01
 _RETRY_S: Final = 0.1
+# The default of the broker's `message.timestamp.after.max.ms`.
+_BROKER_MAX_AHEAD_MS: Final = 3_600_000
 _SHUTDOWN_REQUEST_S: Final = 60.0
 # Failures are unrelated if they are this much more than `task.timeout.ms` apart. One attempt can take a minute to time out.
 _FAILURE_GAP_S: Final = 60.0
@@ -96,6 +99,7 @@ class Worker:
         # The times of the first and the latest recovery since the last commit.
         self._failing: tuple[float, float] | None = None
         self._revocation: asyncio.Task[None] | None = None
+        self._watermarks: WatermarkExchange | None = None
         self._tasks: TaskSet
         self._membership: Membership
 
@@ -134,7 +138,8 @@ class Worker:
             stack.callback(global_stores.close)
             await self._while_healthy(global_stores.load())
         membership = StreamsMembership if self._settings[GROUP_PROTOCOL].lower() == "streams" else ClassicMembership
-        self._membership = membership(self._clients, admin, InternalTopics(admin, self._subtopologies, self._settings), self)
+        topics = InternalTopics(admin, self._subtopologies, self._settings)
+        self._membership = membership(self._clients, admin, topics, self)
         stack.push_async_callback(self._membership.close)
         stack.push_async_callback(self._writer.close)
         reader = await self._start_reader(stack, admin, "restore")
@@ -144,6 +149,10 @@ class Worker:
         if self._subtopologies:
             await self._membership.start()
             await self._check_sinks(admin)
+        if (plan := self._factory.watermarks) is not None:
+            self._watermarks = WatermarkExchange(plan, self._clients, admin, topics, self._membership, self._tasks)
+            await self._watermarks.look_up_layout()
+            self._spawn(stack, self._watermarks.run())
         self._spawn(stack, purge_repartition_topics(self._clients, admin, self._tasks))
         self._spawn(stack, remove_unused_state(self._clients, self._directory, self._tasks))
 
@@ -151,7 +160,7 @@ class Worker:
         """A missing topic is not an error, because the broker may create it on the first write."""
         internal = {topic for one in self._subtopologies for topic in one.repartition_sources}
         sinks = {topic for part in self._factory.parts.values() for topic in part.sink_topics} - internal
-        if names := sorted(sinks | set(filter(None, [self._settings[DEAD_LETTER_TOPIC]]))):
+        if names := sorted(sinks | set(filter(None, [self._settings[DEAD_LETTER_TOPIC], self._settings[LATE_TOPIC]]))):
             for name, topic in (await admin.describe_topics(names)).topics.items():
                 if not topic.partitions:
                     log.warning("an output topic does not exist; create it unless the broker does so automatically", extra={"topic": name})
@@ -229,6 +238,8 @@ class Worker:
             await self._process()
             if self._is_commit_due():
                 await self._commit()
+            elif self._watermarks is not None and (publishers := self._watermarks.due_publishers()):
+                await self._commit(None if self._settings.is_exactly_once else publishers)
         except (ClientError, PartitionCountUnknown) as error:
             self._recover(error)
             await asyncio.sleep(_RETRY_S)
@@ -271,11 +282,12 @@ class Worker:
         count_max, largest = self._records_per_turn, 0
         self._is_busy = False
         is_paused = self._clients.environment.is_paused()
+        ahead = () if is_paused or self._watermarks is None else self._watermarks.prepare_turn()
         for task in self._tasks.running.values():
             if is_paused:
                 self._tasks.limit_input(task)
                 continue
-            count = task.process(count_max, lambda partition: lags().get(partition), now_ms)
+            count = task.process(0 if task.id in ahead else count_max, lambda partition: lags().get(partition), now_ms)
             task.punctuate()
             self._tasks.limit_input(task)
             largest = max(largest, count)
@@ -303,14 +315,19 @@ class Worker:
             for task in self._tasks.running.values()
         )
 
-    async def _commit(self) -> bool:
-        """Return False if only the offsets of an at-least-once commit were not accepted. The tasks can then continue."""
-        start_s, tasks = self._clock(), list(self._tasks.running.values())
+    async def _commit(self, only: list[RunningTask] | None = None) -> bool:
+        """Return False if only the offsets of an at-least-once commit were not accepted. The tasks can then continue.
+
+        Without a transaction, `only` selects the tasks that commit.
+        """
+        start_s, tasks = self._clock(), only or list(self._tasks.running.values())
+        advance_time = partial(self._advance_time, self._membership.consumer.positions())
         for task in tasks:
-            await task.flush()
+            await task.flush(advance_time)
+        for task in tasks:
             await self._send_output(task)
         written = await self._writer.flush() if self._writer.has_written else {}
-        for task in tasks:
+        for task in self._tasks.running.values():
             task.on_flushed(written)
         positions = self._membership.consumer.offsets_to_commit() if tasks else {}
         offsets = {partition: offset for task in tasks for partition, offset in task.changed_offsets(positions).items()}
@@ -325,10 +342,15 @@ class Worker:
             self.counters.commits += 1
         for task in tasks:
             task.on_committed(offsets)
-        self._commit_due_s = self._clock() + self._settings.commit_interval_ms / 1_000
+        if only is None:
+            self._commit_due_s = self._clock() + self._settings.commit_interval_ms / 1_000
         self.counters.commit_s += self._clock() - start_s
         await self._refresh_partition_counts()
         return True
+
+    def _advance_time(self, positions: dict[TopicPartition, int], task: RunningTask) -> None:
+        if self._watermarks is not None and not self._clients.environment.is_paused():
+            self._watermarks.advance(task, positions)
 
     async def _commit_offsets(self, offsets: Mapping[TopicPartition, OffsetAndMetadata]) -> bool:
         try:
@@ -360,7 +382,10 @@ class Worker:
         """Stop all active tasks without a commit. Raise `error` unless starting them again can help."""
         self._needs_reset, self._is_busy, self._records_per_turn = True, False, 1
         self._tasks.stop([*self._tasks.running, *self._tasks.restoring])
-        if not _is_recoverable(error):
+        if isinstance(error, BrokerError) and error.code == ErrorCode.INVALID_TIMESTAMP and self._factory.max_ahead_ms < 0:
+            # No handler can skip a changelog record. With a limit, the next attempt fails on the input record, which a handler can skip.
+            self._factory.max_ahead_ms = _BROKER_MAX_AHEAD_MS
+        elif not _is_recoverable(error):
             raise error
         self._note_failure(error)
         self.counters.recoveries += 1

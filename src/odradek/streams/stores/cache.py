@@ -167,6 +167,9 @@ class StoreCache:
                 self._write_early(key, self._overwritten)
         return iterate(self._backend, start, end, reverse)
 
+    def has_updates(self) -> bool:
+        return bool(self._dirty) and self._listener is not None
+
     def flush(self) -> bool:
         dirty, overwritten = self._dirty, self._overwritten or {}
         self._overwritten = None

@@ -43,16 +43,19 @@ class GraceBuffer(StateStore):
         self._encode_key, self.decode_key = spec.key_serde.encoder(keys), spec.key_serde.decoder(keys)
         self._encode, self.decode_value = spec.value_serde.encoder(values), spec.value_serde.decoder(values)
         self._sequence = self._saved_sequence = int.from_bytes(self._backend.get(_SEQUENCE) or b"")
-        newest = self._backend.scan(b"", _SEQUENCE, 1, True)
-        self._stream_time: int = _PREFIX_AND_TIME.unpack_from(newest[0][0])[0] if newest else -1
         # No entry is older than this.
         self._oldest = 0
 
-    def add(self, key: Any, value: Any) -> bool:
+    def newest_time(self) -> int:
+        newest = self._backend.scan(b"", _SEQUENCE, 1, True)
+        time: int = _PREFIX_AND_TIME.unpack_from(newest[0][0])[0] if newest else -1
+        return time
+
+    def add(self, key: Any, value: Any, time: int) -> bool:
         """Buffer the record in process. Returns False, without buffering it, if its grace period has already passed."""
         task = self._context.task
         timestamp = task.timestamp
-        if timestamp < self._stream_time - self._grace_ms:
+        if timestamp < time - self._grace_ms:
             return False
         data = self._encode(value)
         self._sequence = (self._sequence + 1) & _SEQUENCE_MASK
@@ -60,12 +63,12 @@ class GraceBuffer(StateStore):
         self._write(
             entry, encode_context(task.record, timestamp, task.headers) + _NO_PRIOR_VALUES + len(data).to_bytes(4) + data + _BUFFER_TIME
         )
-        self._stream_time, self._oldest = max(self._stream_time, timestamp), min(self._oldest, timestamp)
+        self._oldest = min(self._oldest, timestamp)
         return True
 
-    def take_due(self) -> Iterator[tuple[bytes, bytes, SavedContext]]:
+    def take_due(self, time: int) -> Iterator[tuple[bytes, bytes, SavedContext]]:
         """Delete the records whose grace period has passed, and iterate over their keys, values and contexts."""
-        end = self._stream_time - self._grace_ms + 1
+        end = time - self._grace_ms + 1
         if self._oldest < end:
             for entry, stored in iterate(self._backend, _PREFIX_AND_TIME.pack(self._oldest), _PREFIX_AND_TIME.pack(min(end, TIME_MAX))):
                 self._write(entry, None)
@@ -82,7 +85,6 @@ class GraceBuffer(StateStore):
         for record in records:
             if record.key is not None:
                 self._backend.put(record.key, record.value)
-                self._stream_time = max(self._stream_time, _PREFIX_AND_TIME.unpack_from(record.key)[0])
                 self._sequence = max(self._sequence, int.from_bytes(record.key[-4:]))
         self._oldest = 0
         self.flush()

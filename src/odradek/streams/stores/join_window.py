@@ -30,7 +30,11 @@ LEFT, RIGHT = b"\1", b"\0"
 class JoinWindowSpec(StoreSpec):
     kind = "join-window"
 
+    has_retention = True
+
     retention_ms: int
+    # Added to the retention unless Java's rule applies, so that a record at the very end of the grace period finds its entries.
+    extra_retention_ms: int = 0
 
     def open(self, context: StoreContext) -> JoinWindowStore:
         return JoinWindowStore(self, context)
@@ -49,6 +53,7 @@ class JoinWindowStore(StateStore):
     def __init__(self, spec: JoinWindowSpec, context: StoreContext) -> None:
         super().__init__(spec.name)
         self._context, self._backend, self._retention_ms = context, context.backend, spec.retention_ms
+        self._retention_ms += 0 if context.follows_java else spec.extra_retention_ms
         self._segment_ms = min(max(spec.retention_ms // 2, _SEGMENT_MS_MIN), TIME_MAX)
         values = context.serde_use(is_key=False)
         self.encode_key = spec.key_serde.encoder(context.serde_use(is_key=True))
@@ -60,7 +65,7 @@ class JoinWindowStore(StateStore):
 
     def fetch(self, key: bytes, start: int, end: int) -> list[tuple[int, bytes]]:
         """Return the timestamps and serialized values from `start` to `end`, both inclusive, by timestamp and then by arrival."""
-        start, end = max(start, 0, self._stream_time - self._retention_ms + 1), min(end, self._stream_time)
+        start, end = max(start, 0, min(self._stream_time, self.time_limit) - self._retention_ms + 1), min(end, self._stream_time)
         found: list[tuple[int, bytes]] = []
         if start <= end:
             first, last = _TIME.pack(start), _TIME.pack(end) + b"\xff"
@@ -70,23 +75,22 @@ class JoinWindowStore(StateStore):
                     found.append((_TIME.unpack_from(entry, len(prefix))[0], value))
         return found
 
-    def append(self, key: bytes, value: bytes | None, timestamp: int, headers: Sequence[Header]) -> None:
-        """Add a record. As in Java, null values and expired records reach the changelog but not the store."""
+    def append(self, key: bytes, value: bytes | None, timestamp: int, headers: Sequence[Header]) -> bool:
+        """Add a record, and return False if it has expired. As in Java, such records and null values reach only the changelog."""
         self._sequence = (self._sequence + 1) & _SEQUENCE_MASK
         suffix = _TIME_AND_SEQUENCE.pack(timestamp, self._sequence)
         self._context.log(key + suffix, value, timestamp, headers)
-        if value is not None and not self._insert(key, suffix, value, timestamp):
-            self._context.task.drop(self.name, "late")
+        return value is None or self._insert(key, suffix, value, timestamp)
 
     def _insert(self, key: bytes, suffix: bytes, value: bytes, timestamp: int) -> bool:
         if timestamp > self._stream_time:
             self._stream_time = timestamp
-            first_segment = (timestamp - self._retention_ms) // self._segment_ms
-            if first_segment > self._first_segment:
-                self._first_segment = first_segment
-                self._backend.delete_range(b"", _TIME.pack(first_segment))
-        elif timestamp < self._stream_time - self._retention_ms:
+        oldest = min(self._stream_time, self.time_limit) - self._retention_ms
+        if timestamp < oldest:
             return False
+        if oldest // self._segment_ms > self._first_segment:
+            self._first_segment = oldest // self._segment_ms
+            self._backend.delete_range(b"", _TIME.pack(self._first_segment))
         self._backend.put(_SEGMENT_AND_LENGTH.pack(timestamp // self._segment_ms, len(key)) + key + suffix, value)
         return True
 
@@ -134,6 +138,9 @@ class UnmatchedStore(StateStore):
         self._encode_key, self._decode_key = spec.key_serde.encoder(keys), spec.key_serde.decoder(keys)
         self._encode = {LEFT: spec.value_serde.encoder(values), RIGHT: spec.right_serde.encoder(values)}
         self._decode = {LEFT: spec.value_serde.decoder(values), RIGHT: spec.right_serde.decoder(values)}
+        # No entry of a side is older than this.
+        self.oldest = {LEFT: 0, RIGHT: 0}
+        # The remaining attributes serve Java's rule.
         self.stream_time = -1
         # No scan for closed windows is needed until a window that starts at this time has closed.
         self.scan_after = TIME_MAX
@@ -145,6 +152,7 @@ class UnmatchedStore(StateStore):
         count = int.from_bytes(existing[1:5]) + 1
         self._write(entry, _LIST_OF_SIZED_ELEMENTS + count.to_bytes(4) + existing[5:] + len(element).to_bytes(4) + element)
         self.scan_after = min(self.scan_after, timestamp)
+        self.oldest[side] = min(self.oldest[side], timestamp)
 
     def discard(self, side: bytes, key: Any, timestamp: int) -> None:
         entry = _TIME.pack(timestamp) + side + self._encode_key(key)
@@ -155,6 +163,16 @@ class UnmatchedStore(StateStore):
         """Iterate over the timestamp, the side, the entry's key and the entry's value."""
         for entry, stored in iterate(self._backend, b"", None, reverse):
             yield _TIME.unpack_from(entry)[0], entry[8:9], entry, stored
+
+    def entries_before(self, side: bytes, end: int) -> Iterator[tuple[int, bytes, bytes, bytes]]:
+        """Like `entries`, for one side's entries that are older than `end`. The caller must take them all."""
+        start, self.oldest[side] = self.oldest[side], TIME_MAX
+        for entry, stored in iterate(self._backend, _TIME.pack(start), None):
+            if (timestamp := _TIME.unpack_from(entry)[0]) >= end:
+                self.oldest[side] = timestamp
+                return
+            if entry[8:9] == side:
+                yield timestamp, side, entry, stored
 
     def take(self, entry: bytes, stored: bytes) -> Iterator[tuple[Any, Any]]:
         """Delete an entry, and iterate over the keys and values of its records."""

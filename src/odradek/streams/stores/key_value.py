@@ -93,6 +93,9 @@ class KeyValueStore(StateStore, Generic[K, V]):
     def flush(self) -> bool:
         return self.cache.flush()
 
+    def has_updates(self) -> bool:
+        return self.cache.has_updates()
+
     def cache_bytes(self) -> int:
         return self.cache.size_bytes()
 

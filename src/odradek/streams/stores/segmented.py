@@ -20,6 +20,7 @@ T = TypeVar("T")
 
 TIME = struct.Struct(">q")
 _SEGMENT_MS_MIN = 60_000
+_SEGMENTS_PROBED_MAX = 4
 # Entries start with a non-negative segment number, so they sort before the one-byte keys of metadata and before the index.
 _STREAM_TIME_KEY = b"\xfd"
 _INDEX_PREFIX = b"\xfe"
@@ -27,7 +28,11 @@ _INDEX_PREFIX = b"\xfe"
 
 @dataclass(kw_only=True, eq=False)
 class SegmentedSpec(StoreSpec):
+    has_retention = True
+
     retention_ms: int
+    # Added to the retention unless Java's rule applies, so that a record at the very end of the grace period finds its entries.
+    extra_retention_ms: int = 0
     # Whether the store keeps a second index by time, which emit-on-close scans.
     is_time_indexed: bool = False
 
@@ -48,7 +53,7 @@ class SegmentedStore(StateStore, Generic[K, V]):
         super().__init__(spec.name)
         if spec.is_time_indexed:
             context = replace(context, backend=_TimeIndexedBackend(context.backend, self))
-        self._context, self._retention_ms = context, spec.retention_ms
+        self._context, self.retention_ms = context, spec.retention_ms + (0 if context.follows_java else spec.extra_retention_ms)
         self.segment_ms = max(spec.retention_ms // 2, _SEGMENT_MS_MIN)
         use = context.serde_use(is_key=True)
         self.encode_key, self._decode_key = spec.key_serde.encoder(use), spec.key_serde.decoder(use)
@@ -79,7 +84,7 @@ class SegmentedStore(StateStore, Generic[K, V]):
         return self._public_key(self._changelog_key(backend_key))
 
     def _earliest_live_time(self) -> int:
-        return max(self.observed_time - self._retention_ms + 1, 0)
+        return max(min(self.observed_time, self.time_limit) - self.retention_ms + 1, 0)
 
     def _get(self, key: K, time: int, suffix: bytes) -> tuple[V, int] | None:
         return None if time < self._earliest_live_time() else self.cache.get(self.backend_key(self.encode_key(key), time, suffix))
@@ -121,10 +126,20 @@ class SegmentedStore(StateStore, Generic[K, V]):
         time_from, time_to = max(time_from, self._earliest_live_time()), min(time_to, self.observed_time)
         if time_from > time_to:
             return
-        segments = range(time_from // self.segment_ms, time_to // self.segment_ms + 1)
-        for segment in reversed(segments) if reverse else segments:
+        for segment in self._segments(time_from // self.segment_ms, time_to // self.segment_ms, reverse):
             prefix = self.backend_key(key_bytes, segment * self.segment_ms, b"")
             yield from self.cache.scan(prefix + TIME.pack(time_from), prefix + (time_to + 1).to_bytes(8), reverse)
+
+    def _segments(self, first: int, last: int, reverse: bool) -> Iterator[int]:
+        """The segments in an inclusive range. While a watermark lags, the range can be long, and empty segments are then skipped."""
+        while first <= last:
+            segment = last if reverse else first
+            if last - first > _SEGMENTS_PROBED_MAX:
+                if (entry := next(self.cache.scan(TIME.pack(first), TIME.pack(last + 1), reverse), None)) is None:
+                    return
+                segment = TIME.unpack_from(entry[0])[0]
+            yield segment
+            first, last = (first, segment - 1) if reverse else (segment + 1, last)
 
     def _scan_all(self, time_from: int, time_to: int, reverse: bool) -> Iterator[tuple[Windowed[K], V]]:
         time_from, time_to = max(time_from, self._earliest_live_time()), min(time_to, self.observed_time)
@@ -173,6 +188,9 @@ class SegmentedStore(StateStore, Generic[K, V]):
             backend.delete_range(_INDEX_PREFIX, _INDEX_PREFIX + TIME.pack(first_live * self.segment_ms))
             self._first_segment = first_live
             self.cache.forget_before(TIME.pack(first_live))
+
+    def has_updates(self) -> bool:
+        return self.cache.has_updates()
 
     def cache_bytes(self) -> int:
         return self.cache.size_bytes()

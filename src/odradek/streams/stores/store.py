@@ -9,6 +9,7 @@ from typing import Any, ClassVar, Protocol, TypeAlias
 
 from odradek.client import Header
 from odradek.streams.context import TaskContext
+from odradek.streams.durations import TIME_MAX
 from odradek.streams.records import RawRecord
 from odradek.streams.serdes.serde import Serde, SerdeUse
 from odradek.streams.stores.backend import Backend
@@ -30,6 +31,7 @@ class StoreContext:
     is_cached: bool
     # True if a handler may skip failed records. A value that cannot be serialized must then fail its own record, not a later flush.
     serializes_each_write: bool = False
+    follows_java: bool = False
 
     def serde_use(self, *, is_key: bool) -> SerdeUse:
         return SerdeUse(self.topic, is_key)
@@ -46,6 +48,8 @@ class StateStore(ABC):
 
     def __init__(self, name: str) -> None:
         self.name = name
+        # Retention is measured from the newest entry, or from this watermark if it is lower.
+        self.time_limit = TIME_MAX
 
     @abstractmethod
     def restore(self, records: Iterable[RawRecord]) -> None:
@@ -53,6 +57,10 @@ class StateStore(ABC):
 
     def flush(self) -> bool:
         """Write cached updates to the backend and the changelog, and forward them. Returns whether there were any."""
+        return False
+
+    def has_updates(self) -> bool:
+        """Whether a flush would forward anything."""
         return False
 
     def expire(self) -> None:  # noqa: B027
@@ -84,6 +92,7 @@ class StoreSpec(ABC):
     """Describes a store in a topology. Each task opens its own instance."""
 
     kind: ClassVar[str]
+    has_retention: ClassVar[bool] = False
 
     name: str
     key_serde: Serde[Any]

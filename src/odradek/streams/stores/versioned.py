@@ -31,6 +31,7 @@ _DAY_MS = 86_400_000
 @dataclass(kw_only=True, eq=False)
 class VersionedSpec(StoreSpec):
     kind = "versioned"
+    has_retention = True
 
     history_ms: int
 
@@ -75,7 +76,7 @@ class VersionedStore(StateStore, Generic[K, V]):
         latest = self._latest.get(_LATEST + key_bytes)
         if latest is not None and (as_of is None or latest[1] <= as_of):
             return self._decode(latest[0]), latest[1]
-        if as_of is None or as_of < max(0, self._stream_time - self._history_ms):
+        if as_of is None or as_of < max(0, self._history_start()):
             return None
         prefix = _history_prefix(key_bytes)
         for entry, stored in self._backend.scan(prefix, prefix + _TIME.pack(as_of) + b"\0", 1, True):
@@ -90,7 +91,7 @@ class VersionedStore(StateStore, Generic[K, V]):
         entries = [(_time_of(entry), stored) for entry, stored in iterate(self._backend, prefix, prefix + b"\x80")]
         if latest := self._latest.get(_LATEST + key_bytes):
             entries.append((latest[1], _VALUE + latest[0]))
-        start = max(start, self._stream_time - self._history_ms)
+        start = max(start, self._history_start())
         ends = [*(timestamp for timestamp, _ in entries[1:]), None]
         return [
             Version(self._decode(stored[1:]), timestamp, valid_to)
@@ -127,13 +128,16 @@ class VersionedStore(StateStore, Generic[K, V]):
         """Return whether this is now the latest version of the key, or None if it is older than the history retention."""
         if timestamp < 0:
             raise ValueError(f"a version of store {self.name} cannot have the negative timestamp {timestamp}")
-        if timestamp < self._stream_time - self._history_ms:
+        if timestamp < self._history_start():
             # Java logs a rejected write. Compaction would then keep it in place of the key's real value, so we do not.
             self._context.task.drop(self.name, "late")
             return None
         key_bytes, data = self.encode_key(key), None if value is None else self._encode(value)
         self._context.log(key_bytes, data, timestamp)
         return self._insert(key_bytes, data, timestamp)
+
+    def _history_start(self) -> int:
+        return min(self._stream_time, self.time_limit) - self._history_ms
 
     def _insert(self, key: bytes, data: bytes | None, timestamp: int) -> bool:
         backend, prefix, latest = self._backend, _history_prefix(key), self._latest.get(_LATEST + key)
@@ -161,7 +165,7 @@ class VersionedStore(StateStore, Generic[K, V]):
     def _expire(self) -> None:
         """For each write that has left the history retention, delete the versions before it, and the write itself if it is a tombstone."""
         self._next_expiry = self._stream_time + max(self._history_ms // 4, _EXPIRY_INTERVAL_MS_MIN)
-        backend, end = self._backend, _SUPERSEDED + _TIME.pack(max(0, self._stream_time - self._history_ms))
+        backend, end = self._backend, _SUPERSEDED + _TIME.pack(max(0, self._history_start()))
         for index_key, _ in iterate(backend, _SUPERSEDED, end):
             prefix = _history_prefix(index_key[9:])
             entry = prefix + index_key[1:9]
@@ -174,7 +178,7 @@ class VersionedStore(StateStore, Generic[K, V]):
     def restore(self, records: Iterable[RawRecord]) -> None:
         for record in records:
             timestamp = record.timestamp_ms
-            if record.key is not None and timestamp >= max(0, self._stream_time - self._history_ms):
+            if record.key is not None and timestamp >= max(0, self._history_start()):
                 self._insert(record.key, record.value, timestamp)
         self._latest.invalidate()
         self.flush()

@@ -62,6 +62,7 @@ class TestDriver:
             on_processing_error=processing,
             on_serialization_error=production,
             settings=settings,
+            follows_java=settings.get("stream.time.rule") == "java",
         )
         global_parts = [part for part in topology.sub_topologies() if part.is_global]
         self._global_tasks = [Task(topology, part, 0, environment) for part in global_parts]

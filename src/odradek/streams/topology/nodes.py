@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from typing import Any, TypeAlias
 
 from odradek.streams.processors.node import Operator
+from odradek.streams.processors.stream_time import Timing
 from odradek.streams.records import RecordMetadata
 from odradek.streams.serdes.serde import Serde
 
@@ -45,6 +46,7 @@ class SourceNode(Node):
 class ProcessorNode(Node):
     operator: Operator
     stores: list[str] = field(default_factory=list)
+    timing: Timing | None = None
 
 
 @dataclass(kw_only=True, eq=False)

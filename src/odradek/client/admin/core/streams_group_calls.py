@@ -47,6 +47,7 @@ class StreamsMember:
     endpoint: str | None
     tasks: StreamsTasks
     target_tasks: StreamsTasks
+    client_tags: tuple[tuple[str, str], ...] = ()
 
 
 @final
@@ -133,6 +134,7 @@ def _member(member: described.Member) -> StreamsMember:
         endpoint=None if endpoint is None else f"{endpoint.host}:{endpoint.port}",
         tasks=_tasks(member.assignment),
         target_tasks=_tasks(member.target_assignment),
+        client_tags=tuple((tag.key, tag.value) for tag in member.client_tags),
     )
 
 

@@ -1,0 +1,1 @@
+"""Carries event time through a topology, without I/O. docs/internals/watermarks.md has the design."""

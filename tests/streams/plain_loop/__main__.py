@@ -1,0 +1,31 @@
+"""Compares generated applications with plain loops: `python -m tests.streams.plain_loop --seeds 0:1000`."""
+
+import argparse
+import sys
+from collections import Counter
+
+from tests.streams.plain_loop.runs import run
+
+
+def main():
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--seeds", default="0:100", metavar="FIRST:END")
+    parser.add_argument("--set", action="append", default=[], metavar="NAME=VALUE", help="override a setting of the application")
+    parser.add_argument("--trace", action="store_true", help="print the trace of each run that differs")
+    options = parser.parse_args()
+    seeds, counts = range(*map(int, options.seeds.split(":"))), Counter()
+    for seed in seeds:
+        outcome = run(seed, dict(each.split("=", 1) for each in options.set))
+        counts.update(outcome.counts, runs=1, equal=outcome.failure is None)
+        if outcome.failure is not None:
+            print(outcome.scenario() if options.trace else f"seed {seed}: {outcome.failure}", flush=True)
+        if counts["runs"] % 50 == 0 or seed == seeds[-1]:
+            print(
+                f"{counts['equal']} of {counts['runs']} runs agree, with {counts['results']} results and {counts['kills']} kills",
+                flush=True,
+            )
+    return counts["equal"] < len(seeds)
+
+
+if __name__ == "__main__":
+    sys.exit(main())
