@@ -1,6 +1,6 @@
 """Streams compared with Kafka Streams and Quix Streams: input records per CPU second, and peak memory.
 
-    python -m benchmarks.streams [--jobs map,window,join] [--libraries odradek,java,quix] [--quick] [--write-docs]
+    python -m benchmarks.streams [--jobs map,window,regroup,join] [--libraries odradek,java,quix] [--quick] [--write-docs]
 
 Each job runs with both guarantees, one library after the other, against one node. docs/streams.md describes the method. Run it in a
 compiled checkout (`make compile`). The first run installs Quix Streams into a separate, cached environment.
@@ -37,7 +37,7 @@ from odradek.client.blocking import Producer
 from tests.streams.differential import java_driver
 from tests.support import reference_kafka
 
-JOBS: Final = {"map": "Filter and map", "window": "Tumbling window", "join": "Stream-table join"}
+JOBS: Final = {"map": "Filter and map", "window": "Tumbling window", "regroup": "Repartition and window", "join": "Stream-table join"}
 GUARANTEES: Final = {"at_least_once": "at least once", "exactly_once_v2": "exactly once"}
 LIBRARIES: Final = {"odradek": "Odradek", "java": "Kafka Streams", "quix": "Quix Streams"}
 QUIX_VERSION: Final = "3.28.1"
@@ -152,24 +152,26 @@ def run_program(command: Sequence[str]) -> Result:
     return Result((count - warm_count) / (end_s - warm_s), peak_kib / 1_024)
 
 
-def measure(broker: Broker, directory: Path, library: str, job: str, guarantee: str, order_count: int) -> Result:
-    output = f"{library}-{job}-{guarantee.replace('_', '-')}"
+def measure(broker: Broker, directory: Path, library: str, job: str, guarantee: str, order_count: int, run: int) -> Result:
+    output = f"{library}-{job}-{guarantee.replace('_', '-')}-{run}"
     work = directory / output
     work.mkdir()
     create_topic(broker, output, PARTITION_COUNT, {"retention.ms": "-1"})
     orders = min(order_count, QUIX_ORDER_COUNT) if library == "quix" else order_count
     # The Python programs also count the table's records.
-    count = orders + (USER_COUNT if job == "join" and library != "java" else 0)
+    # A repartitioned record is counted before and after the repartition topic.
+    passes = 2 if job == "regroup" else 1
+    count = passes * orders + (USER_COUNT if job == "join" and library != "java" else 0)
     warm_count = count // (4 if library == "quix" else 2)
     result = run_program([*COMMANDS[library](work), broker.address, job, guarantee, str(work), output, str(warm_count), str(count)])
     written = sum(end_offsets(broker, output, PARTITION_COUNT))
-    expected = {"map": orders // 2, "window": USER_COUNT, "join": orders}[job]
+    expected = {"map": orders // 2, "window": USER_COUNT, "regroup": 1_000, "join": orders}[job]
     # Quix Streams stops in mid-input, and emits a window only when it closes.
-    if written < (expected if library != "quix" else 0 if job == "window" else expected * 0.9):
+    if written < (expected if library != "quix" else 0 if job in ("window", "regroup") else expected * 0.9):
         raise NotMeasurable(f"{output} wrote {written} records instead of at least {expected}")
     delete_topics(broker, [output])
     shutil.rmtree(work)
-    return result
+    return Result(result.records_per_cpu_s / passes, result.peak_mib)
 
 
 def table(results: Results, libraries: Sequence[str]) -> str:
@@ -200,7 +202,8 @@ def measure_all(options: argparse.Namespace) -> Results:
             for (job, guarantee), found in results.items():
                 for library in options.libraries:
                     start_s = time.monotonic()
-                    found[library] = one = measure(broker, Path(directory), library, job, guarantee, order_count)
+                    runs = [measure(broker, Path(directory), library, job, guarantee, order_count, run) for run in range(options.runs)]
+                    found[library] = one = sorted(runs, key=lambda each: each.records_per_cpu_s)[len(runs) // 2]
                     figures = f"{one.records_per_cpu_s:,.0f}/s, {one.peak_mib:.0f} MiB"
                     print(f"{job}, {guarantee}, {library}: {figures} ({time.monotonic() - start_s:.0f} s)", file=sys.stderr)
         finally:
@@ -213,6 +216,7 @@ def main() -> int:
     choices = {"jobs": JOBS, "guarantees": GUARANTEES, "libraries": LIBRARIES}
     for name, known in choices.items():
         parser.add_argument(f"--{name}", type=lambda text: text.split(","), default=list(known), help=f"default: {','.join(known)}")
+    parser.add_argument("--runs", type=int, choices=range(1, 10, 2), default=3, help="a cell is the median of this many runs")
     parser.add_argument("--quick", action="store_true", help="a trial with few records, in which Java is not warm")
     parser.add_argument("--write-docs", action="store_true", help="write the table into docs/streams.md")
     options = parser.parse_args()

@@ -40,9 +40,14 @@ public class JavaJobs {
             orders.filter((key, order) -> order.status().equals("paid"))
                 .mapValues(order -> new Sale(order.id(), order.user(), order.category().toUpperCase(Locale.ROOT), order.quantity() * order.price()))
                 .to(output, Produced.with(KEY, serde(Sale.class)));
-        } else if (job.equals("window")) {
+        } else if (job.equals("window") || job.equals("regroup")) {
+            if (job.equals("regroup")) {
+                orders = orders.selectKey((key, order) -> order.item())
+                    .repartition(Repartitioned.with(KEY, serde(Order.class)))
+                    .peek((key, order) -> counting.run());
+            }
             orders.groupByKey()
-                .windowedBy(TimeWindows.ofSizeWithNoGrace(Duration.ofMinutes(1)))
+                .windowedBy(TimeWindows.ofSizeAndGrace(Duration.ofMinutes(1), Duration.ofMinutes(job.equals("window") ? 0 : 60)))
                 .aggregate(
                     () -> new Totals(0, 0),
                     (key, order, totals) -> new Totals(totals.count() + 1, totals.sum() + order.price()),

@@ -67,8 +67,11 @@ def application(bootstrap: str, job: str, guarantee: str, directory: str, output
     orders = app.stream("orders", value=Order)
     if job == "map":
         orders.filter(lambda order: order.status == "paid").map_values(to_sale).to(output)
-    elif job == "window":
-        orders.group_by_key().windowed_by(tumbling(minutes(1), grace=0)).aggregate(lambda: Totals(0, 0), add).to_stream().to(output)
+    elif job in ("window", "regroup"):
+        grouped = orders.group_by_key() if job == "window" else orders.group_by(lambda order: order.item)
+        grouped.windowed_by(tumbling(minutes(1), grace=0 if job == "window" else minutes(60))).aggregate(
+            lambda: Totals(0, 0), add
+        ).to_stream().to(output)
     else:
         orders.join(app.table("users", value=User), enrich).to(output)
     return app

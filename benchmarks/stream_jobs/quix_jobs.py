@@ -44,6 +44,9 @@ def main(arguments: list[str]) -> None:
         results = orders.update(count).join_asof(users, on_merge=enrich)
     elif job == "window":
         results = orders.update(count).tumbling_window(60_000).agg(count=windows.Count(), sum=windows.Sum("price")).final()
+    elif job == "regroup":
+        regrouped = orders.update(count).group_by("item").update(count)
+        results = regrouped.tumbling_window(60_000, grace_ms=3_600_000).agg(count=windows.Count(), sum=windows.Sum("price")).final()
     else:
         results = orders.update(count).filter(lambda order: order["status"] == "paid").apply(to_sale)
     results.to_topic(app.topic(output))

@@ -3,7 +3,7 @@
     python -m tests.simulator.simulate --scenario streams
 
 The application counts words through a repartition topic. With exactly_once_v2, the committed output must be that of an undisturbed run.
-With at_least_once, no word may be counted too rarely, unless a member was evicted: nothing fences its late changelog records, in Kafka
+With at_least_once, no final count may be too low, unless a member was evicted: nothing fences its late changelog records, in Kafka
 Streams either. The instances use real SQLite files, and one that is killed continues with a copy of the files as
 they were at that moment.
 """
@@ -120,6 +120,7 @@ class StreamsMachine:
             connector=connector_of(scene.around.loop, self._host, self._life, _NoWitness),
             new_rng=lambda: random.Random(self._rng.random()),
             time_ns=lambda: scene.now_ms * NS_PER_MS,
+            uses_threads=False,
         )
         settings = StreamsSettings(APPLICATION, self._app.settings | {"state.dir": self._state_dir})
         self._instance = instance = Instance(self._app.topology(), settings, environment)
@@ -276,7 +277,7 @@ class _Scenario:
                 found != (sorted(set(found)) if self._is_cached else list(range(1, len(found) + 1))) or found[-1:] > [total]
             ):
                 raise BrokenPromise("exactly once", f"{word} occurs {total} times, and has the counts {found}")
-            if max(found, default=0) < total and (self._is_exact or not self._scene.counts.get("evictions")):
+            if found[-1:] < [total] and (self._is_exact or not self._scene.counts.get("evictions")):
                 return f"{word} occurs {total} times, and has the counts {found}"
         return None
 

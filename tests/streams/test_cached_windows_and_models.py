@@ -105,7 +105,7 @@ def test_a_store_rejects_a_model_whose_field_would_change(kind, value, message):
 
 
 def test_a_store_accepts_aliases_excluded_fields_and_plain_json():
-    assert store_and_read(Tolerated, Tolerated(n=5, scratch=1, anything={"a": (1, 2)})) == Tolerated(n=5, anything={"a": [1, 2]})
+    assert store_and_read(Tolerated, Tolerated(n=5, scratch=1, anything={"a": (1, 2)})) == Tolerated(n=5, anything={"a": (1, 2)})
     assert store_and_read(Private, Private(5)) == Private(5)
 
 

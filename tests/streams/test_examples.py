@@ -14,7 +14,7 @@ def example(name):
 
 def test_the_snippets_of_the_manual_run(tmp_path):
     snippets = re.findall(r"^```python\n(.*?)^```$", (PROJECT / "docs" / "streams.md").read_text(), re.MULTILINE | re.DOTALL)
-    assert len(snippets) == 3
+    assert len(snippets) == 4
     (tmp_path / "manual.py").write_text("\n".join(snippets))
     runpy.run_path(str(tmp_path / "manual.py"))
 

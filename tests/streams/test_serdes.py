@@ -80,7 +80,7 @@ def test_return_annotations_carry_types_through_repartition_topics_and_stores():
 
 
 @pytest.mark.parametrize(
-    ("mapper", "message"), [(lambda text: (1, "v"), "pass key=int"), (lambda text: ("k", Point(1)), "pass value=Point")]
+    ("mapper", "message"), [(lambda text: (object(), "v"), "pass a Serde"), (lambda text: ("k", object()), "pass a Serde")]
 )
 def test_an_unknown_type_that_would_not_be_read_back_is_rejected(mapper, message):
     app = Streams("app")
@@ -97,9 +97,9 @@ def test_a_sink_writes_an_unknown_type_by_its_class():
         assert [record.value for record in driver.read_raw("out")] == [b"x", (1).to_bytes(8), b'{"x":1,"tags":[]}']
 
 
-def test_a_float_sum_with_an_integer_initializer_fails_instead_of_being_truncated():
+def test_a_float_sum_that_is_declared_as_int_fails_instead_of_being_truncated():
     app = Streams("app")
-    app.stream("in", value=float).group_by_key().aggregate(lambda: 0, lambda value, total: total + value)
+    app.stream("in", value=float).group_by_key().aggregate(lambda: 0, lambda value, total: total + value, value=int)
     with app.test() as driver, pytest.raises(ProcessingError, match=r"1\.5 is not a 64-bit integer"):
         driver.send("in", 1.5, key="k")
 

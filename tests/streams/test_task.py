@@ -275,7 +275,7 @@ def test_windowed_keys_are_partitioned_by_the_inner_key():
 
 def test_an_aggregate_that_cannot_be_serialized_fails_only_its_own_record():
     app, stream = json_stream()
-    stream.group_by_key().aggregate(int, lambda value, total: total + value["n"]).to("out")
+    stream.group_by_key().aggregate(int, lambda value, total: total + value["n"], value=int).to("out")
     task = new_task(app, on_processing_error=skip)
     task.process("in", records(b'{"n": 1}', b'{"n": 0.5}', b'{"n": 2}'))
     task.flush()

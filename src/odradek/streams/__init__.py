@@ -1,8 +1,9 @@
-"""Stream processing with the semantics of Kafka Streams. docs/streams.md is the manual."""
+"""Stream processing with the operators of Kafka Streams. docs/streams.md is the manual."""
 
 from odradek.base.install_hint import import_hint
 
 with import_hint(__name__, "streams"):
+    from odradek.streams import aggregations
     from odradek.streams.application import Streams
     from odradek.streams.dsl.handles import GlobalTable
     from odradek.streams.dsl.materialized import Materialized
@@ -45,6 +46,7 @@ __all__ = [
     "VersionedStore",
     "WindowStore",
     "Windowed",
+    "aggregations",
     "days",
     "hopping",
     "hours",

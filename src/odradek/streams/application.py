@@ -21,9 +21,12 @@ _IS_INTERCEPTING = ContextVar("is_intercepting", default=False)
 class Streams(StreamsBuilder):
     """A stream processing application: a topology and the settings to run it with."""
 
-    def test(self, settings: Mapping[str, Any] | None = None, *, start_time: int = 0) -> TestDriver:
-        """Return a driver that runs the topology without a broker, in virtual time. `settings` override the application's."""
-        return TestDriver(self.topology(), {**self.settings, **(settings or {})}, start_time=start_time)
+    def test(self, settings: Mapping[str, Any] | None = None, *, start_time: int = 0, partitions: int | None = None) -> TestDriver:
+        """Return a driver that runs the topology without a broker, in virtual time. `settings` override the application's.
+
+        With `partitions`, each input topic has that many, and each partition has its own tasks and stores, as in production.
+        """
+        return TestDriver(self.topology(), {**self.settings, **(settings or {})}, start_time=start_time, partitions=partitions)
 
     def run(self) -> None:
         """Process records until SIGINT or SIGTERM, and then commit and return. Raises the error of a worker that fails.

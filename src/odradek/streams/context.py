@@ -5,7 +5,7 @@ from __future__ import annotations
 import logging
 from collections import Counter
 from collections.abc import Callable, Sequence
-from typing import TypeAlias
+from typing import TypeAlias, final
 
 from odradek.client import Header
 from odradek.streams.durations import TIME_MAX
@@ -16,6 +16,7 @@ logger = logging.getLogger("odradek.streams")
 SavedContext: TypeAlias = tuple[RawRecord | None, int, Sequence[Header]]
 
 
+@final
 class TaskContext:
     """Describes the record in process, so that operators pass only a key and a value to each other.
 
@@ -24,8 +25,9 @@ class TaskContext:
     """
 
     __slots__ = (
-        "application_id", "commit_requested", "dropped", "headers", "is_flushing", "is_on_wall_clock", "next_stream_punctuation",
-        "now_ms", "offset_metadata", "output", "partition", "record", "stream_time", "task_id", "timestamp",
+        "application_id", "commit_requested", "dropped", "headers", "is_flushing", "is_interrupted", "is_on_wall_clock",
+        "next_stream_punctuation", "now_ms", "offset_metadata", "output", "partition", "record", "resubscribers", "stream_time",
+        "task_id", "timestamp",
     )  # fmt: skip
 
     def __init__(self, application_id: str, task_id: str, partition: int, now_ms: Callable[[], int]) -> None:
@@ -41,12 +43,16 @@ class TaskContext:
         self.commit_requested = False
         # True while a cache forwards its updates, which can be as old as the last commit.
         self.is_flushing = False
+        # Another thread sets this to end the batch after the record in process.
+        self.is_interrupted = False
         # True while a wall-clock punctuator runs.
         self.is_on_wall_clock = False
         # Results and changelog records in the order of production. Operators hold its `append`, so it is cleared and never replaced.
         self.output: list[OutputRecord] = []
         # Committed with the offsets. Emit-on-close keeps its last close time here, by store name.
         self.offset_metadata: dict[str, int] = {}
+        # By subscription topic: the function with which a foreign-key join subscribes a left row again.
+        self.resubscribers: dict[str, Callable[[object, object], None]] = {}
         # Dropped records by operator name and reason.
         self.dropped: Counter[tuple[str, str]] = Counter()
 
@@ -67,6 +73,7 @@ class TaskContext:
         count = self.dropped[operator, reason] = self.dropped[operator, reason] + 1
         if count & (count - 1) == 0:
             record = self.record
-            detail = detail or (record and f"offset {record.offset} of {record.topic}-{record.partition}, timestamp {self.timestamp}")
+            if detail is None and record is not None:
+                detail = f"offset {record.offset} of {record.topic}-{record.partition}, timestamp {self.timestamp}"
             detail = detail if explain is None else f"{detail}; {explain()}"
             logger.warning("task %s dropped a record in %s (%s, %d so far): %s", self.task_id, operator, reason, count, detail)

@@ -76,8 +76,9 @@ class Shop(Harness):
                 await producer.send("orders", order, key=f"o{number}", timestamp_ms=START_MS)
                 if order and (before.get(f"o{number}") or "")[:2] == order[:2]:
                     kept.add(order[:2])
-            for number in self.random.sample(range(6), 4):
-                # Both libraries can keep a stale result if a customer is deleted while its order changes (docs/streams-joins.md).
+            # Java keeps a stale result if an order changes while the deletion of its result is in flight (docs/streams-joins.md).
+            # That deletion can be from the previous round, so an order that keeps its customer always gets a match.
+            for number in sorted({*self.random.sample(range(6), 4), *(int(key[1]) for key in kept if not self.customers.get(key))}):
                 customer = self.customers[f"c{number}"] = f"name{choose(1000)}" if choose(6) or f"c{number}" in kept else None
                 await producer.send("customers", customer, key=f"c{number}", timestamp_ms=START_MS)
         names = {key: self.customers.get(order.split(":")[0]) for key, order in self.orders.items() if order}

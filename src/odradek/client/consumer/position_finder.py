@@ -69,6 +69,8 @@ class PositionFinder:
         # The lookup that is responsible for each partition. The results of any other lookup are outdated.
         self._lookups: dict[PartitionState, object] = {}
         self._unknown_since_s: dict[TopicPartition, float] = {}
+        # The positions that were out of range, until the lookup of the new position has finished.
+        self._out_of_range: dict[TopicPartition, tuple[PartitionState, int]] = {}
 
     def begin(self) -> None:
         """Start a lookup for the partitions that have neither a position nor a lookup in progress."""
@@ -95,6 +97,8 @@ class PositionFinder:
     def on_out_of_range(self, partition: TopicPartition) -> None:
         """The position was deleted, or never existed."""
         state = self._positions[partition]
+        if state.position is not None and self._reset_policy(partition) != "none":
+            self._out_of_range[partition] = state, state.position
         self._reset_position(state, f"{partition} no longer has offset {state.position}")
 
     def on_recreated(self, partition: TopicPartition) -> None:
@@ -212,6 +216,7 @@ class PositionFinder:
                     state.reset(LATEST_TIMESTAMP)
                 else:
                     state.start_at(offsets[state.partition])
+                    self._report_reset(state, offsets[state.partition])
             if offsets:
                 self._on_found()
 
@@ -220,6 +225,16 @@ class PositionFinder:
         for state in self._pending(states, lookup):
             if isinstance(error := refused.get(state.partition), Refused):
                 self._fail(state, error)
+
+    def _report_reset(self, state: PartitionState, offset: int) -> None:
+        """The message has all details, because a program without a logging setup prints nothing else."""
+        owner, position = self._out_of_range.pop(state.partition, (None, offset))
+        if owner is state and position < offset:
+            log.warning(
+                "records were deleted before they were read; skipping offsets %d to %d of %s", position, offset - 1, state.partition
+            )
+        elif owner is state and position > offset:
+            log.warning("the position is past the end of the log; moving from offset %d to %d of %s", position, offset, state.partition)
 
     def _fail(self, state: PartitionState, error: Refused) -> None:
         if error.code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:

@@ -66,7 +66,7 @@ class StreamsHeartbeats:
         self._applying = _NOTHING
         # The identity before the member was fenced. Commits keep it until the member has rejoined, so that they are rejected.
         self._fenced_as: GroupMembership | None = None
-        self._may_be_member = False
+        self._may_be_member = self._has_spare_request = False
         self._may_have_missed_response = False
         self._server_errors_count = 0
         self._polled_s = 0.0
@@ -126,6 +126,13 @@ class StreamsHeartbeats:
             self.progress.set()
             await first_of([self.hurry], wait_s)
 
+    def spare_request(self) -> StreamsGroupHeartbeatRequest | None:
+        """A heartbeat whose response this member will not see. It has the effect of one whose response was lost."""
+        if (epoch := self._epoch) == JOINING:
+            return None
+        self._has_spare_request = True
+        return self._request(epoch)
+
     async def leave(self) -> None:
         """Leave the group. If the request fails, the session times out."""
         if self._may_be_member:
@@ -138,6 +145,7 @@ class StreamsHeartbeats:
         request, held = self._request(self._epoch), self._held()
         # A heartbeat can take effect although it fails.
         may_have_missed, self._may_have_missed_response, self._may_be_member = self._may_have_missed_response, True, True
+        may_have_missed, self._has_spare_request = may_have_missed or self._has_spare_request, False
         response = await self._coordinator.ask(request, StreamsGroupHeartbeatResponse, self._request_timeout_s)
         code = response.error_code
         self._server_errors_count = self._server_errors_count + 1 if code == ErrorCode.UNKNOWN_SERVER_ERROR else 0

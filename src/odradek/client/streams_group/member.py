@@ -219,6 +219,10 @@ class StreamsGroupMember:
             heartbeats.progress.clear()
             await first_of([heartbeats.progress], deadline.remaining_s())
 
+    def _spare_heartbeat(self) -> StreamsGroupHeartbeatRequest | None:
+        """For `keepalive`, which calls this from another thread."""
+        return self._heartbeats.spare_request()
+
     def _check(self) -> None:
         if not self._is_started or self._is_closed:
             raise Misuse("the member is not open: use `async with StreamsGroupMember(...) as member`")

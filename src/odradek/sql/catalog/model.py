@@ -52,3 +52,5 @@ class Source:
     # Created by CREATE ... AS SELECT.
     is_derived: bool = False
     statement: str = ""
+    # How the topic's producers place keys.
+    partitioner: str = "murmur2"

@@ -13,7 +13,6 @@ from dataclasses import replace
 from functools import partial
 from typing import Any, Final, TypeVar, final
 
-from odradek.client import partition_of_key
 from odradek.sql.engine.errors import Unavailable
 from odradek.sql.engine.peers import Peers, TableRead
 from odradek.sql.engine.persistent import PersistentQueries
@@ -87,7 +86,7 @@ class Tables:
         query = Query(store=access.store, key=codec.encode_key(key), limit=_PAGE_ENTRIES, allows_stale=allows_stale)
         assert query.key is not None
         everywhere = await running.router.partitions(query, searches_all=True)
-        expected = partition_of_key(query.key, len(everywhere))
+        (expected,) = await running.router.partitions(query)
         if access.window is None:
             for found in await running.instance.call(_read_local, access.store, expected, key):
                 if found is not None:

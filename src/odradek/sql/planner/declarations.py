@@ -53,8 +53,20 @@ def declared_source(statement: CreateSource, clause: WithClause, text: str, fact
     facts.formats.validate(key_format, keys, True)
     facts.formats.validate(value_format, values, False)
     timestamp = clause.timestamp(schema)
+    partitioner = (clause.choice("PARTITIONER", ("MURMUR2", "CRC32", "FNV1A")) or "murmur2").lower()
     return Source(
-        statement.name, statement.kind, schema, topic, key_format, value_format, window, timestamp, statement.is_source, False, text
+        statement.name,
+        statement.kind,
+        schema,
+        topic,
+        key_format,
+        value_format,
+        window,
+        timestamp,
+        statement.is_source,
+        False,
+        text,
+        partitioner,
     )
 
 

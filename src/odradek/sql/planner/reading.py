@@ -46,6 +46,7 @@ class Sources:
             source.topic,
             key=key_serde(formats, source.key_format, schema.keys, source.window),
             value=FormatSerde(formats, source.value_format, schema.values, used),
+            partitioner=source.partitioner,
             name=f"{name}-Source",
         )
         assert isinstance(stream.step, SourceStep)

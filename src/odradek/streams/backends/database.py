@@ -29,6 +29,13 @@ class Database(Protocol):
     def is_corrupt(self) -> bool:
         """Whether an operation has raised CorruptDatabase."""
 
+    @property
+    def is_commit_wasteful(self) -> bool:
+        """Whether a commit now would rewrite much that further loading will rewrite again."""
+
+    def start_loading(self) -> None:
+        """Expect many writes and few reads until the next commit."""
+
     def backend(self, store: str) -> Backend:
         """The storage of one of the stores that the database was opened with."""
 

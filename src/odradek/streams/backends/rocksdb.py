@@ -51,6 +51,13 @@ class RocksDatabase:
         except Exception as error:
             raise self._failure(error) from error
 
+    @property
+    def is_commit_wasteful(self) -> bool:
+        return False
+
+    def start_loading(self) -> None:
+        """RocksDB sorts all writes anyway."""
+
     def backend(self, store: str) -> RocksBackend:
         return RocksBackend(self, store.encode())
 

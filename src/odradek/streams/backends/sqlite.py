@@ -9,12 +9,13 @@ from __future__ import annotations
 import sqlite3
 from collections.abc import Collection, Iterable
 from contextlib import suppress
-from itertools import groupby
+from itertools import chain, groupby, islice
 from operator import itemgetter
 from pathlib import Path
 from typing import Any, Final, final
 
 from odradek.streams.backends.database import CorruptDatabase
+from odradek.streams.backends.external_sort import ExternalSort, Write
 from odradek.streams.errors import StoreError
 
 FILE_NAME: Final = "state.sqlite"
@@ -29,6 +30,10 @@ _PRAGMAS: Final = (
     "wal_autocheckpoint=4096",
     f"journal_size_limit={32 << 20}",
 )
+# A restoration is committed when it has sorted as much as the database holds, within these limits.
+_LOAD_BYTES_MIN: Final = 256 << 20
+_LOAD_BYTES_MAX: Final = 2 << 30
+_ROWS_PER_INSERT: Final = 64
 _DAMAGED: Final = frozenset({sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB})
 
 
@@ -42,6 +47,10 @@ class SqliteDatabase:
         self.is_corrupt = False
         self._path = directory / FILE_NAME
         self._failure: str | None = None
+        self._backends: dict[str, SqliteBackend] = {}
+        # How much a load may sort before it is committed; zero if there is no load.
+        self.load_bytes = 0
+        self.directory = directory
         try:
             self._connection = sqlite3.connect(self._path, isolation_level=None, timeout=0)
             # A cursor that outlives `close` would keep the file locked, so all statements share this one.
@@ -58,20 +67,39 @@ class SqliteDatabase:
         )
 
     def backend(self, store: str) -> SqliteBackend:
-        return SqliteBackend(self, self._cursor, _table(store))
+        return self._backends.setdefault(store, SqliteBackend(self, self._cursor, _table(store)))
+
+    def start_loading(self) -> None:
+        if not self.load_bytes:
+            size_bytes = self.query("PRAGMA page_count")[0][0] * self.query("PRAGMA page_size")[0][0]
+            self.load_bytes = min(max(size_bytes, _LOAD_BYTES_MIN), _LOAD_BYTES_MAX)
+
+    @property
+    def is_commit_wasteful(self) -> bool:
+        return 0 < sum(one.staged.size_bytes for one in self._backends.values() if one.staged is not None) < self.load_bytes
+
+    def _end_loading(self) -> None:
+        self.load_bytes = 0
+        for backend in self._backends.values():
+            backend.discard_staged()
 
     def checkpoint(self) -> bytes | None:
         rows = self.query("SELECT data FROM checkpoint")
         return rows[0][0] if rows else None
 
     def commit(self, checkpoint: bytes) -> None:
+        for backend in self._backends.values():
+            backend.apply_staged()
+        self._end_loading()
         self.query("INSERT OR REPLACE INTO checkpoint VALUES (0, ?)", checkpoint)
         self._run("COMMIT", "BEGIN")
 
     def rollback(self) -> None:
+        self._end_loading()
         self._run("ROLLBACK", "BEGIN")
 
     def close(self) -> None:
+        self._end_loading()
         with suppress(sqlite3.Error):
             self._cursor.close()
         with suppress(sqlite3.Error):
@@ -88,7 +116,7 @@ class SqliteDatabase:
         except sqlite3.Error as error:
             raise self.failure(error) from error
 
-    def failure(self, error: sqlite3.Error) -> StoreError:
+    def failure(self, error: sqlite3.Error | OSError) -> StoreError:
         """Close the database: SQLite may have ended the transaction, and would then commit each later write without a checkpoint."""
         self.close()
         # Later calls fail only because the database is closed, so they repeat the first cause.
@@ -109,9 +137,14 @@ class SqliteBackend:
         self._table = table
         self._select = f"SELECT value FROM {table} WHERE key = ?"
         self._insert = f"INSERT OR REPLACE INTO {table} VALUES (?, ?)"
+        self._insert_many = self._insert + ", (?, ?)" * (_ROWS_PER_INSERT - 1)
+        # The writes of a load, until something depends on them.
+        self.staged: ExternalSort | None = None
         self._delete = f"DELETE FROM {table} WHERE key = ?"
 
     def get(self, key: bytes) -> bytes | None:
+        if self.staged is not None:
+            self.apply_staged()
         try:
             row = self._cursor.execute(self._select, (key,)).fetchone()
         except sqlite3.Error as error:
@@ -119,6 +152,9 @@ class SqliteBackend:
         return None if row is None else row[0]
 
     def put(self, key: bytes, value: bytes | None) -> None:
+        if self.staged is not None:
+            self.write([(key, value)])
+            return
         try:
             if value is None:
                 self._cursor.execute(self._delete, (key,))
@@ -128,23 +164,54 @@ class SqliteBackend:
             raise self._database.failure(error) from error
 
     def write(self, entries: Iterable[tuple[bytes, bytes | None]]) -> None:
-        # The sort is stable, so the last write of a key still wins. Sorted keys touch each page once.
-        ordered = sorted(entries, key=itemgetter(0))
         try:
-            for is_deletion, run in groupby(ordered, lambda entry: entry[1] is None):
+            if self._database.load_bytes:
+                self.staged = self.staged or ExternalSort(self._database.directory)
+                self.staged.add(entries)
+            else:
+                # The sort is stable, so the last write of a key still wins. Sorted keys touch each page once.
+                self._write_sorted(sorted(entries, key=itemgetter(0)))
+        except (sqlite3.Error, OSError) as error:
+            raise self._database.failure(error) from error
+
+    def _write_sorted(self, entries: Iterable[Write]) -> None:
+        remaining = iter(entries)
+        while chunk := list(islice(remaining, _ROWS_PER_INSERT)):
+            parameters: list[Any] = list(chain.from_iterable(chunk))
+            if len(chunk) == _ROWS_PER_INSERT and all(parameters):
+                # The sqlite3 module binds a bytearray directly, but looks for an adapter for each bytes object.
+                self._cursor.execute(self._insert_many, list(map(bytearray, parameters)))
+                continue
+            for is_deletion, run in groupby(chunk, lambda entry: entry[1] is None):
                 if is_deletion:
                     self._cursor.executemany(self._delete, [entry[:1] for entry in run])
                 else:
                     self._cursor.executemany(self._insert, run)
-        except sqlite3.Error as error:
-            raise self._database.failure(error) from error
+
+    def apply_staged(self) -> None:
+        if self.staged is not None:
+            try:
+                self._write_sorted(self.staged.merged())
+            except (sqlite3.Error, OSError) as error:
+                raise self._database.failure(error) from error
+            # A store that reads or expires entries while it is restored gains nothing from delayed commits.
+            self._database.load_bytes = min(self._database.load_bytes, 1)
+            self.discard_staged()
+
+    def discard_staged(self) -> None:
+        staged, self.staged = self.staged, None
+        if staged is not None:
+            with suppress(OSError):
+                staged.close()
 
     def scan(self, start: bytes, end: bytes | None, limit: int, reverse: bool = False) -> list[tuple[bytes, bytes]]:
+        self.apply_staged()
         condition, bounds = ("key >= ?", (start,)) if end is None else ("key >= ? AND key < ?", (start, end))
         statement = f"SELECT key, value FROM {self._table} WHERE {condition} ORDER BY key {'DESC' if reverse else 'ASC'} LIMIT ?"
         return self._database.query(statement, *bounds, limit)
 
     def delete_range(self, start: bytes, end: bytes) -> None:
+        self.apply_staged()
         self._database.query(f"DELETE FROM {self._table} WHERE key >= ? AND key < ?", start, end)
 
 

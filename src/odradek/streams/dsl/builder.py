@@ -21,7 +21,9 @@ from odradek.streams.processors.functions import with_all_arguments
 from odradek.streams.processors.tables import TableSource
 from odradek.streams.serdes.inference import UNKNOWN, ClientSerde, SerdeLike, serde_or
 from odradek.streams.serdes.primitives import BYTES, STRING
+from odradek.streams.topology.copartitioning import align_partitioners, align_query_keys
 from odradek.streams.topology.description import describe
+from odradek.streams.topology.key_partitioners import KeyPartitioner, key_partitioner
 from odradek.streams.topology.names import caller_location, checked_name
 from odradek.streams.topology.nodes import SourceNode
 from odradek.streams.topology.topology import Topology
@@ -64,14 +66,19 @@ class StreamsBuilder:
         value: SerdeLike[V] | ClientSerde | None = None,
         timestamp: TimestampFunction | None = None,
         offset_reset: str | None = None,
+        partitioner: str | KeyPartitioner = "murmur2",
         name: str | None = None,
     ) -> Stream[K, V]:
         """Read a topic, several topics, or the topics that match a compiled pattern. By default keys are str and values are bytes.
 
         `timestamp` extracts the event time, which otherwise is the record's timestamp, as a datetime or in milliseconds. A negative
         result drops the record.
+
+        `partitioner` is how the topic's producers place keys, which joins and queries need to know: "murmur2" (Java and Odradek),
+        "crc32" (librdkafka and confluent-kafka), "fnv1a" (Sarama), or a function of the key's bytes and the partition count.
         """
         source = self._source(self.graph.names.node("KSTREAM-SOURCE-", name), topics, key, value, timestamp, offset_reset)
+        source.partitioner = self.graph.partitioners[source.name] = key_partitioner(partitioner)
         step = self._step_with_same_topics(source, timestamp) or self.graph.add(self.graph.root, SourceStep(source.name, source))
         return Stream(self.graph, step, source.key_serde, source.value_serde, frozenset([step.name]))
 
@@ -80,10 +87,11 @@ class StreamsBuilder:
         for step in self.graph.root.children:
             if isinstance(step, SourceStep) and (set(step.source.topics), step.source.pattern) == (set(source.topics), source.pattern):
                 first = step.source
-                if (first.key_serde, first.value_serde, first.offset_reset) != (
+                if (first.key_serde, first.value_serde, first.offset_reset, first.partitioner) != (
                     source.key_serde,
                     source.value_serde,
                     source.offset_reset,
+                    source.partitioner,
                 ) or (getattr(first.timestamp_extractor, "__wrapped__", None) is not timestamp):
                     raise TopologyError(
                         f"the same topics are read with other options at {first.location}; read them once and reuse the stream"
@@ -100,10 +108,12 @@ class StreamsBuilder:
         value: SerdeLike[V] | ClientSerde | None = None,
         timestamp: TimestampFunction | None = None,
         offset_reset: str | None = None,
+        partitioner: str | KeyPartitioner = "murmur2",
         name: str | None = None,
     ) -> Table[K, V]:
         """Read a topic as a table. Each record replaces its key's value, a null value deletes the key, and a null key is dropped."""
         source, operator, name = self._table_source(topic, store, key, value, timestamp, offset_reset, name)
+        source.partitioner = self.graph.partitioners[source.name] = key_partitioner(partitioner)
         step = TableSourceStep(name, source, operator, is_versioned=materialized(store).history is not None)
         self.graph.add(self.graph.root, step)
         return Table(self.graph, step, source.key_serde, source.value_serde, frozenset([source.name]), operator=operator)
@@ -155,6 +165,8 @@ class StreamsBuilder:
     def topology(self) -> Topology:
         if self._built is None or self._built[0] != self.graph.step_count:
             topology = optimize(self.graph).write()
+            align_partitioners(topology)
+            align_query_keys(topology)
             if str(self.settings.get("ensure.explicit.internal.resource.naming")).lower() == "true":
                 _check_explicit_names(topology)
             self._built = self.graph.step_count, topology

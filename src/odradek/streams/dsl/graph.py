@@ -14,6 +14,7 @@ from odradek.streams.processors.stream_time import Timing
 from odradek.streams.processors.tables import TableOperator, TableSource
 from odradek.streams.serdes.serde import Serde
 from odradek.streams.stores.store import StoreSpec
+from odradek.streams.topology.key_partitioners import KeyPartitioner
 from odradek.streams.topology.names import NameCounter, caller_location
 from odradek.streams.topology.nodes import Partitioner, ProcessorNode, SinkNode, SourceNode
 from odradek.streams.topology.topology import Topology
@@ -177,6 +178,8 @@ class Graph:
     stores: list[StoreSpec] = field(default_factory=list)
     # Sets of source node names whose topics need the same partition count.
     copartitioned_sources: list[frozenset[str]] = field(default_factory=list)
+    # The partitioners of the sources of input topics, by node name.
+    partitioners: dict[str, KeyPartitioner] = field(default_factory=dict)
     step_count: int = 0
 
     def add(self, parents: GraphNode | Iterable[GraphNode], step: GraphNode) -> GraphNode:

@@ -4,8 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Any, Generic, Literal, TypeVar, overload
+from functools import partial
+from typing import TYPE_CHECKING, Any, Generic, Literal, TypeVar, overload
 
+import msgspec
+
+from odradek.streams import aggregations
+from odradek.streams.aggregations import Aggregator, Selector
 from odradek.streams.dsl.graph import Graph, ProcessorStep, RepartitionStep
 from odradek.streams.dsl.handles import StreamHandle
 from odradek.streams.dsl.materialized import AnySerde, Materialized, StoreLike, materialized, spec_arguments, table_store
@@ -14,13 +19,18 @@ from odradek.streams.dsl.table import Table
 from odradek.streams.dsl.windows import Windows
 from odradek.streams.durations import to_ms
 from odradek.streams.errors import TopologyError
+from odradek.streams.processors import sequences
 from odradek.streams.processors.aggregates import Aggregation, CogroupMerge, StreamAggregate
 from odradek.streams.processors.functions import UserFunction
 from odradek.streams.processors.tables import TableOperator
 from odradek.streams.records import Windowed
+from odradek.streams.serdes.inference import UNKNOWN
 from odradek.streams.serdes.primitives import LONG
 from odradek.streams.serdes.serde import Serde
 from odradek.streams.stores.store import StoreSpec
+
+if TYPE_CHECKING:
+    from odradek.streams.dsl.stream import Stream
 
 K = TypeVar("K")
 V = TypeVar("V")
@@ -146,6 +156,56 @@ class AggregatableStream(Generic[K, V, ResultKey]):
         )
         return self._aggregate("KSTREAM-AGGREGATE-", aggregation, options, aggregate_serde(self._graph, options, aggregation), name)
 
+    def sum(self, of: Selector = None, store: StoreLike = None) -> Table[ResultKey, Any]:
+        """Add up the values, or what `of` selects: a function of the value, or the name of a field. None is skipped."""
+        return self._single("sum", aggregations.sum(of), store)
+
+    def mean(self, of: Selector = None, store: StoreLike = None) -> Table[ResultKey, Any]:
+        """The arithmetic mean. `of` is as in `sum`."""
+        return self._single("mean", aggregations.mean(of), store)
+
+    def min(self, of: Selector = None, store: StoreLike = None) -> Table[ResultKey, Any]:
+        """The smallest item. `of` is as in `sum`."""
+        return self._single("min", aggregations.min(of), store)
+
+    def max(self, of: Selector = None, store: StoreLike = None) -> Table[ResultKey, Any]:
+        """The largest item. `of` is as in `sum`."""
+        return self._single("max", aggregations.max(of), store)
+
+    def first(self, of: Selector = None, store: StoreLike = None) -> Table[ResultKey, Any]:
+        """The item with the earliest timestamp. `of` is as in `sum`."""
+        return self._single("first", aggregations.first(of), store)
+
+    def last(self, of: Selector = None, store: StoreLike = None) -> Table[ResultKey, Any]:
+        """The item with the latest timestamp. `of` is as in `sum`."""
+        return self._single("last", aggregations.last(of), store)
+
+    def collect(self, of: Selector = None, store: StoreLike = None) -> Table[ResultKey, Any]:
+        """The list of all items in timestamp order, which must fit in one record. `of` is as in `sum`."""
+        return self._single("collect", aggregations.collect(of), store)
+
+    def summarize(self, store: StoreLike = None, **columns: Aggregator) -> Table[ResultKey, dict[str, Any]]:
+        """Compute several `aggregations` in one store. Each result is a dict with the names of the arguments."""
+        if not columns or not all(isinstance(each, Aggregator) for each in columns.values()):
+            raise TopologyError('summarize needs named aggregations, as in summarize(total=aggregations.sum("cents"))')
+        return self._summarize(columns, store, lambda states: {name: each.finish(states.get(name)) for name, each in columns.items()})
+
+    def _single(self, name: str, aggregator: Aggregator, store: StoreLike) -> Table[ResultKey, Any]:
+        return self._summarize({name: aggregator}, store, lambda states: aggregator.finish(states.get(name)))
+
+    def _summarize(self, columns: dict[str, Aggregator], store: StoreLike, view: Callable[[Any], Any]) -> Table[ResultKey, Any]:
+        def add(key: Any, value: Any, states: Any, record: Any) -> Any:
+            return {name: each.add(states.get(name), value, record.timestamp) for name, each in columns.items()}
+
+        def merge(first: Any, second: Any) -> Any:
+            return {name: each.merge(first.get(name), second.get(name)) for name, each in columns.items()}
+
+        aggregation = Aggregation(dict, UserFunction(add, 2), None, UserFunction(merge, 2))
+        table = self._aggregate("KSTREAM-AGGREGATE-", aggregation, _without_value_type(store), UNKNOWN, None)
+        assert table.operator.store is not None
+        table.operator.store.view = view
+        return table.map_values(view)
+
     def _aggregate(
         self, prefix: str, aggregation: Aggregation, options: Materialized, value_serde: Serde[Any] | None, name: str | None
     ) -> Table[ResultKey, Any]:
@@ -168,6 +228,19 @@ class GroupedStream(AggregatableStream[K, V, K]):
         if emit not in ("update", "close"):
             raise TopologyError(f"emit must be 'update' or 'close', not {emit!r}")
         return AggregatableStream(self._grouping, _Windowing(windows, emit == "close"))
+
+    def count_windows(self, size: int, store: StoreLike = None, *, advance: int | None = None) -> Stream[K, list[V]]:
+        """Emit each key's values in lists of `size`, in order of arrival. A list starts every `advance` values, by default `size`."""
+        graph, stream, advance = self._graph, self._grouping.stream, size if advance is None else advance
+        if not 1 <= advance <= size:
+            raise TopologyError(f"a count window needs 1 <= advance <= size, but size is {size} and advance is {advance}")
+        serde: Serde[Any] = Serde.of(msgspec.msgpack.encode, msgspec.msgpack.decode)
+        spec = table_store(graph, _without_value_type(store), "KSTREAM-COUNT-WINDOW-", stream.key_serde, serde)
+        spec.is_queryable = False
+        operator = partial(sequences.count_windows, spec.name, stream.value_serde or graph.default_value_serde, size, advance)
+        step = ProcessorStep(graph.names.node("KSTREAM-COUNT-WINDOW-"), operator, [spec], changes_value=True)
+        windows: Stream[K, list[V]] = self._grouping.partitioned_by_key(spec.name)._then(step, value_serde=None)
+        return windows
 
     @overload
     def cogroup(self, aggregator: Callable[[V, A], A]) -> CogroupedStreams[K, A, K]: ...
@@ -207,17 +280,23 @@ class CogroupedStreams(Generic[K, A, ResultKey]):
         """Create the table. Session windows also need `merger`, which combines two aggregates."""
         first, windowing, options = next(iter(self._aggregators)).stream, self._windowing, materialized(store, None, value)
         graph, prefix = first.graph, "COGROUPKSTREAM-AGGREGATE-"
-        aggregations = [windowing.aggregation(initializer, adder, merger) for adder in self._aggregators.values()]
-        spec = windowing.store(graph, options, prefix, first.key_serde, aggregate_serde(graph, options, aggregations[0]))
+        parts = [windowing.aggregation(initializer, adder, merger) for adder in self._aggregators.values()]
+        spec = windowing.store(graph, options, prefix, first.key_serde, aggregate_serde(graph, options, parts[0]))
         streams = [grouping.partitioned_by_key(spec.name) for grouping in self._aggregators]
         sources = streams[0]._copartition_with(*streams[1:])
         steps = []
-        for number, (stream, aggregation) in enumerate(zip(streams, aggregations, strict=True)):
+        for number, (stream, aggregation) in enumerate(zip(streams, parts, strict=True)):
             steps.append(windowing.step(graph.names.node(prefix, name, f"-cogroup-agg-{number}"), spec, aggregation, options))
             graph.add(stream.step, steps[-1])
         operator = CogroupMerge([_table_operator(step) for step in steps])
         merge = graph.add(steps, ProcessorStep(graph.names.node("COGROUPKSTREAM-MERGE-", name, "-cogroup-merge"), operator))
         return Table(graph, merge, windowing.key_serde(spec), spec.value_serde, sources, operator=operator)
+
+
+def _without_value_type(store: StoreLike) -> Materialized:
+    if (options := materialized(store)).value is not None:
+        raise TopologyError("this operator chooses the format of its store; remove value= from Materialized")
+    return options
 
 
 def _table_operator(step: ProcessorStep) -> TableOperator:

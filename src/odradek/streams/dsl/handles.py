@@ -10,6 +10,7 @@ from odradek.streams.errors import TopologyError
 from odradek.streams.processors.node import Operator
 from odradek.streams.processors.tables import Lookup, TableOperator
 from odradek.streams.serdes.serde import Serde
+from odradek.streams.topology.key_partitioners import KeyPartitioner
 
 K = TypeVar("K")
 V = TypeVar("V")
@@ -31,6 +32,10 @@ class Handle(Generic[K, V]):
     def _check_same_application(self, other: Handle[Any, Any]) -> None:
         if other.graph is not self.graph:
             raise TopologyError(f"{self!r} and {other!r} belong to different applications")
+
+    def _partitioners(self) -> set[KeyPartitioner]:
+        """Empty after a repartition topic, which adopts the partitioner of what it is joined with."""
+        return {self.graph.partitioners[name] for name in self.sources if name in self.graph.partitioners}
 
     def _copartition_with(self, *others: Handle[Any, Any]) -> frozenset[str]:
         """Require equal partition counts of all sources, and return those sources."""

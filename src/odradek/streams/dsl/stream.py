@@ -13,13 +13,16 @@ from odradek.streams.dsl.grouped_stream import GroupedStream
 from odradek.streams.dsl.materialized import AnySerde, StoreLike, materialized, table_store
 from odradek.streams.dsl.stream_joins import StreamJoins
 from odradek.streams.dsl.table import Table
+from odradek.streams.durations import Duration, to_ms
 from odradek.streams.errors import TopologyError
-from odradek.streams.processors import stateless
+from odradek.streams.processors import sequences, stateless
 from odradek.streams.processors.api import Processor, StoreDefinition, custom_processor
 from odradek.streams.processors.functions import UserFunction, with_all_arguments
 from odradek.streams.processors.tables import TableSource
 from odradek.streams.records import RecordMetadata
-from odradek.streams.serdes.inference import element_type, inferred_serde, pair_serdes, result_type, serde_or
+from odradek.streams.serdes.inference import UNKNOWN, element_type, inferred_serde, pair_serdes, result_type, serde_or
+from odradek.streams.serdes.primitives import STRING
+from odradek.streams.stores.window import WindowSpec
 from odradek.streams.topology.names import checked_name
 from odradek.streams.topology.nodes import Partitioner, SinkNode
 
@@ -168,6 +171,28 @@ class Stream(StreamJoins[K, V], AsyncOperators[K, V]):
             self.sources | other.sources,
             self.needs_repartition or other.needs_repartition,
         )
+
+    def deduplicate(
+        self, within: Duration, *, grace: Duration, by: Callable[..., Any] | None = None, store: str | None = None
+    ) -> Stream[K, V]:
+        """Drop a record if one with the same key, and a timestamp at most `within` away, has already passed.
+
+        With `by`, the ids that this function returns must be equal too. A record whose id is None passes, as does a null key without `by`.
+        `grace` is how far out of order a duplicate may arrive and still be recognized.
+        """
+        graph, within_ms = self.graph, to_ms(within, "within")
+        spec = WindowSpec(
+            name=graph.names.store("KSTREAM-DEDUPLICATE-", store),
+            key_serde=(self.key_serde or graph.default_key_serde) if by is None else UNKNOWN,
+            value_serde=STRING,
+            size_ms=0,
+            retention_ms=within_ms + to_ms(grace, "grace") + 1,
+            is_queryable=False,
+        )
+        operator = partial(sequences.deduplicate, spec.name, None if by is None else UserFunction(by), within_ms)
+        step = ProcessorStep(graph.names.node("KSTREAM-DEDUPLICATE-"), operator, [spec], accepts_null_keys=True)
+        stream: Stream[K, V] = (self.repartition(spec.name) if self.needs_repartition else self)._then(step)
+        return stream
 
     def repartition(
         self,

@@ -19,6 +19,7 @@ from odradek.streams.processors.stream_time import Timing
 from odradek.streams.serdes.inference import inferred_serde, result_type, serde_or
 from odradek.streams.stores.grace_buffer import GraceBufferSpec
 from odradek.streams.stores.join_window import LEFT, RIGHT, JoinWindowSpec, UnmatchedSpec
+from odradek.streams.topology.key_partitioners import KeyPartitioner
 from odradek.streams.topology.names import checked_name
 
 if TYPE_CHECKING:
@@ -172,9 +173,12 @@ class StreamJoins(StreamHandle[K, V]):
             raise TopologyError(f"a join with a {kind} has no argument {unknown[0]!r}; it takes {', '.join(known)}")
         return join(other, UserFunction(joiner, 2), outer_sides, **options)
 
-    def _partitioned_by_key(self, name: str | None, suffix: str, key: AnySerde, value: AnySerde) -> StreamHandle[K, V]:
+    def _partitioned_by_key(
+        self, name: str | None, suffix: str, key: AnySerde, value: AnySerde, required: set[KeyPartitioner]
+    ) -> StreamHandle[K, V]:
+        """`required` has the partitioner of the other side, if that is fixed."""
         key_serde, value_serde = serde_or(key, self.key_serde), serde_or(value, self.value_serde)
-        if not self.needs_repartition:
+        if not self.needs_repartition and len(self._partitioners() | required) < 2:
             return StreamHandle(self.graph, self.step, key_serde, value_serde, self.sources)
         step = self.graph.repartition_step(self.step.name if name is None else checked_name(name) + suffix, key_serde, value_serde)
         if self._join_repartition is None or name is not None:
@@ -206,8 +210,8 @@ class StreamJoins(StreamHandle[K, V]):
                 "the window and the grace period determine the retention of a join's stores; remove retention= and history="
             )
         key_serde = serde_or(options.key, self.key_serde or other.key_serde)
-        left = self._partitioned_by_key(name, "-left", key_serde, options.value)
-        right = other._partitioned_by_key(name, "-right", key_serde, other_value)
+        left = self._partitioned_by_key(name, "-left", key_serde, options.value, set())
+        right = other._partitioned_by_key(name, "-right", key_serde, other_value, left._partitioners())
         sources = left._copartition_with(right)
 
         window_names = names.node("KSTREAM-WINDOWED-", name, "-this-windowed"), names.node("KSTREAM-WINDOWED-", name, "-other-windowed")
@@ -226,7 +230,10 @@ class StreamJoins(StreamHandle[K, V]):
         shared: dict[str, Any] = _store_arguments(options) | {"key_serde": key_serde or graph.default_key_serde}
         stores = []
         # Java's retention is too short for a window that does not extend to both sides of the record.
-        retention = {"retention_ms": before_ms + after_ms + grace_ms, "extra_retention_ms": max(1 - min(before_ms, after_ms), 0)}
+        retention: dict[str, Any] = {
+            "retention_ms": before_ms + after_ms + grace_ms,
+            "extra_retention_ms": max(1 - min(before_ms, after_ms), 0),
+        }
         for side, window_name, default_name, suffix in zip((left, right), window_names, generated, suffixes, strict=True):
             store_name = f"{default_name if options.name is None else options.name + suffix}-store"
             value_serde = side.value_serde or graph.default_value_serde
@@ -268,7 +275,7 @@ class StreamJoins(StreamHandle[K, V]):
         if grace is not None and not table.step.output_is_versioned():
             raise TopologyError("a join with a grace period needs a versioned table; create the table with Materialized(name, history=...)")
         graph, is_left = self.graph, bool(outer_sides)
-        stream = self._partitioned_by_key(name, "", serde_or(key, self.key_serde or table.key_serde), value)
+        stream = self._partitioned_by_key(name, "", serde_or(key, self.key_serde or table.key_serde), value, table._partitioners())
         sources, lookup = stream._copartition_with(table), table.operator.lookup()
         name = graph.names.node("KSTREAM-LEFTJOIN-" if is_left else "KSTREAM-JOIN-", name)
         if grace is None:

@@ -6,7 +6,8 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any
 
-from odradek.streams.context import TaskContext
+from odradek.streams.processors import mistakes
+from odradek.streams.processors.copies import unshared
 from odradek.streams.processors.functions import UserFunction
 from odradek.streams.processors.node import NodeContext, Process
 from odradek.streams.processors.tables import Lookup, TableOperator, isolating_rows, value_of
@@ -43,8 +44,11 @@ class Aggregation:
             UserFunction(lambda key, first, second: second if first is None else reducer(first, second), 2),
         )
 
-    def add_function(self, context: TaskContext) -> Callable[[Any, Any, Any], Any]:
-        return self.adder.with_key(context)
+    def functions(
+        self, node: NodeContext, replace_adder: Callable[[mistakes.Function], None] | None = None
+    ) -> tuple[Callable[[], Any], mistakes.Function]:
+        """The initializer, and the adder in the form that takes the key. See `mistakes.checked` for `replace_adder`."""
+        return unshared(self.initializer), mistakes.checked(self.adder.with_key(node.context), node, mistakes.is_aggregate, replace_adder)
 
 
 class StreamAggregate(TableOperator):
@@ -56,7 +60,14 @@ class StreamAggregate(TableOperator):
 
     def __call__(self, node: NodeContext) -> Process:
         context, store = node.context, self.open_store(node)
-        initializer, add = self._aggregation.initializer, self._aggregation.add_function(context)
+
+        add: mistakes.Function
+
+        def use(bare: mistakes.Function) -> None:
+            nonlocal add
+            add = bare
+
+        initializer, add = self._aggregation.functions(node, use)
         write, sends_old = self.writer(node), self.sends_old
 
         def process(key: Any, value: Any) -> None:
@@ -99,7 +110,7 @@ class TableAggregate(TableOperator):
     def __call__(self, node: NodeContext) -> Process:
         assert self._aggregation.subtractor is not None
         context, read, write, sends_old = node.context, self.open_store(node).read, self.writer(node), self.sends_old
-        initializer, add = self._aggregation.initializer, self._aggregation.add_function(context)
+        initializer, add = self._aggregation.functions(node)
         subtract = self._aggregation.subtractor.with_key(context)
 
         def process(key: Any, change: Change) -> None:

@@ -11,6 +11,7 @@ from typing import Any, Generic, TypeVar, overload
 from odradek.client import Header
 from odradek.streams.durations import TIME_MAX, Duration, to_ms
 from odradek.streams.errors import TopologyError
+from odradek.streams.processors import mistakes
 from odradek.streams.processors.node import NodeContext, Process
 from odradek.streams.processors.punctuation import Schedule
 from odradek.streams.records import Record, RecordMetadata
@@ -68,7 +69,7 @@ class ProcessorContext(Generic[KOut, VOut]):
         if timestamp is not None:
             if not 0 <= index(timestamp) <= TIME_MAX:
                 raise ValueError(f"a timestamp must be a non-negative 64-bit integer, not {timestamp}")
-            task.timestamp = timestamp
+            task.timestamp = index(timestamp)
         if headers is not None:
             task.headers = tuple(Header(*header) for header in headers)
         try:
@@ -95,6 +96,7 @@ class ProcessorContext(Generic[KOut, VOut]):
         wall-clock time. `start` sets the timestamp of the first call instead. `cancel()` on the result ends the calls.
         """
         interval_ms, node = to_ms(interval, "interval", minimum=1), self._node
+        callback = mistakes.checked(callback, node, mistakes.has_run)
         if wall_clock:
             first = self._task.now_ms() + interval_ms if start is None else start
             return node.wall_clock_punctuations.add(first, interval_ms, node.name, callback)
@@ -146,8 +148,18 @@ def custom_processor(supplier: Callable[[], Processor[Any, Any, Any, Any]], keep
         node.forward = _checking_key(node.forward, current_key)
         node.children = {name: _checking_key(child, current_key) for name, child in node.children.items()}
     processor.context = context = ProcessorContext[Any, Any](node)
-    node.on_start, node.on_close = lambda: processor.init(context), processor.close
-    process = processor.process
+    node.on_start, node.on_close = (
+        lambda: mistakes.checked(processor.init, node, mistakes.has_run)(context),
+        mistakes.checked(processor.close, node, mistakes.has_run),
+    )
+
+    process: mistakes.Function
+
+    def use(bare: mistakes.Function) -> None:
+        nonlocal process
+        process = bare
+
+    process = mistakes.checked(processor.process, node, mistakes.is_processed, use)
 
     def process_with_fixed_key(key: Any, value: Any) -> None:
         current_key.append(key)

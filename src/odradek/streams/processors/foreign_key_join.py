@@ -79,6 +79,11 @@ class ForeignKeyJoin:
                     new_key, (digest, SUBSCRIBE_AND_RESPOND if is_left or has_moved else SUBSCRIBE_AND_RESPOND_IF_PRESENT, key, partition)
                 )
 
+        def resubscribe(key: Any, value: Any) -> None:
+            digest, foreign_key = hash_of(encode_value(value)), extract(key, value)
+            forward(foreign_key, (digest, SUBSCRIBE_AND_RESPOND, key, partition))
+
+        node.context.resubscribers[self.topic] = resubscribe
         return isolating_rows(process, node)
 
     def store_subscriptions(self, node: NodeContext) -> Process:
@@ -149,6 +154,17 @@ class ForeignKeyJoin:
                 forward(key, None if right is None and not is_left else join(key, row[0], right))
             else:
                 node.drop("stale-response")
+                if right is None and not is_left and not node.environment.follows_java:
+                    repeat_deletion(key)
+
+        def repeat_deletion(key: Any) -> None:
+            """An update has overtaken a deletion of the result. If the update has no match, it gets no response, so request one."""
+            while any([node.store(name).flush() for name in self.left.stores]):  # noqa: C419
+                pass
+            if (row := read(key)) is None:
+                forward(key, None)
+            else:
+                node.context.resubscribers[self.topic](key, row[0])
 
         return process
 

@@ -33,6 +33,10 @@ class UserFunction:
         self.omits_key = self._extra == 0
         self.parameter_count = operands + self._extra
 
+    def shortest(self, context: TaskContext) -> Callable[..., Any]:
+        """Like `with_key`, but a function that omits the key stays as it is."""
+        return self.function if self.omits_key else self.with_key(context)
+
     def with_key(self, context: TaskContext) -> Callable[..., Any]:
         """Return the function in the form that takes the key and the operands."""
         function, metadata = self.function, context.metadata

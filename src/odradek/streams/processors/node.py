@@ -14,6 +14,7 @@ from typing import Any, TypeAlias
 from odradek.client import Header
 from odradek.streams.context import TaskContext, logger
 from odradek.streams.errors import ErrorHandler, FatalError, ProcessingError, RecordError, TopologyError, fail
+from odradek.streams.processors.copies import separate_copy
 from odradek.streams.processors.punctuation import PunctuationQueue
 from odradek.streams.processors.stream_time import OperatorTime
 from odradek.streams.records import RawRecord
@@ -134,13 +135,15 @@ class NodeContext:
 Operator: TypeAlias = Callable[[NodeContext], Process]
 
 
-def fan_out(children: Sequence[Process]) -> Process:
-    """Return one function that calls each child in order."""
-    if len(children) == 1:
-        return children[0]
+def fan_out(children: Sequence[tuple[Process, bool]]) -> Process:
+    """Return one function that calls each child in order. A child that may modify the value gets a copy, unless it is the last."""
+    if not children:
+        return lambda key, value: None
+    *others, (last, _) = children
 
     def forward(key: Any, value: Any) -> None:
-        for child in children:
-            child(key, value)
+        for child, may_modify in others:
+            child(key, separate_copy(value) if may_modify else value)
+        last(key, value)
 
-    return forward
+    return forward if others else last

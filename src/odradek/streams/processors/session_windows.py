@@ -45,11 +45,7 @@ class SessionWindowAggregate(WindowAggregate):
         assert self.aggregation.merger is not None
         context, time, gap_ms, grace_ms = node.context, node.time, self._gap_ms, self._grace_ms
         store: SessionStore[Any, Any] = self.open_store(node)
-        initializer, add, merge = (
-            self.aggregation.initializer,
-            self.aggregation.add_function(context),
-            self.aggregation.merger.with_key(context),
-        )
+        (initializer, add), merge = self.aggregation.functions(node), self.aggregation.merger.with_key(context)
         (write, closed), sends_old = self.outputs(node, 1, grace_ms + gap_ms), self.sends_old
         # The store's retention can lag behind the operator's time, and a late record must not extend a session that was emitted.
         reach_ms = TIME_MAX if node.environment.follows_java else store.retention_ms - 1

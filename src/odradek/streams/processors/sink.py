@@ -16,7 +16,7 @@ _DYNAMIC_TOPICS_CACHED = 1024
 
 
 def sink(spec: SinkNode, node: NodeContext) -> Process:
-    choose_topic = spec.topic
+    choose_topic: Any = spec.topic
     if isinstance(choose_topic, str):
         return _topic_sink(spec, node, node.topic_name(choose_topic))
     sink_for = lru_cache(_DYNAMIC_TOPICS_CACHED)(lambda topic: _topic_sink(spec, node, topic))
@@ -32,9 +32,11 @@ def sink(spec: SinkNode, node: NodeContext) -> Process:
 
 
 def _topic_sink(spec: SinkNode, node: NodeContext, topic: str) -> Process:
-    context, append = node.context, node.context.output.append
-    encode_key = spec.key_serde.encoder(SerdeUse(topic, True, context))
-    encode_value = spec.value_serde.encoder(SerdeUse(topic, False, context))
+    context = node.context
+    # A custom serde may return any buffer, which compiled code would reject as `bytes`.
+    output: list[Any] = context.output
+    encode_key: Any = spec.key_serde.encoder(SerdeUse(topic, True, context))
+    encode_value: Any = spec.value_serde.encoder(SerdeUse(topic, False, context))
     choose_partitions = _partitioner(spec, node, topic)
 
     def process(key: Any, value: Any) -> None:
@@ -47,27 +49,30 @@ def _topic_sink(spec: SinkNode, node: NodeContext, topic: str) -> Process:
             node.handle(error, SerializationError, node.environment.on_serialization_error)
         else:
             if choose_partitions is None:
-                append((topic, None, key_bytes, value_bytes, context.timestamp, context.headers, context.record))
+                output.append((topic, None, key_bytes, value_bytes, context.timestamp, context.headers, context.record))
             else:
                 for partition in choose_partitions(key, value, key_bytes):
-                    append((topic, partition, key_bytes, value_bytes, context.timestamp, context.headers, context.record))
+                    output.append((topic, partition, key_bytes, value_bytes, context.timestamp, context.headers, context.record))  # noqa: PERF401
         context.headers = headers
 
     return process
 
 
-def _partitioner(spec: SinkNode, node: NodeContext, topic: str) -> Callable[[Any, Any, bytes | None], Iterable[int | None]] | None:
-    custom, partition_count = spec.partitioner, node.environment.partition_count
+def _partitioner(spec: SinkNode, node: NodeContext, topic: str) -> Callable[[Any, Any, Any], Iterable[Any]] | None:
+    custom: Any = spec.partitioner
+    partition_count = node.environment.partition_count
     # As in Java, a repartition topic is partitioned by the whole windowed key.
     suffix_bytes = spec.key_serde.window_suffix_bytes if node.topic_name(str(spec.topic)) == str(spec.topic) else 0
 
-    def by_inner_key(key: Any, value: Any, key_bytes: bytes | None) -> Iterable[int | None]:
-        return (None if key_bytes is None else partition_of_key(key_bytes[:-suffix_bytes], partition_count(topic)),)
+    by_key = spec.key_partitioner or partition_of_key
+
+    def by_inner_key(key: Any, value: Any, key_bytes: Any) -> Iterable[Any]:
+        return (None if key_bytes is None else by_key(key_bytes[: -suffix_bytes or None], partition_count(topic)),)
 
     if custom is None:
-        return by_inner_key if suffix_bytes else None
+        return by_inner_key if suffix_bytes or spec.key_partitioner else None
 
-    def by_function(key: Any, value: Any, key_bytes: bytes | None) -> Iterable[int | None]:
+    def by_function(key: Any, value: Any, key_bytes: Any) -> Iterable[Any]:
         count = partition_count(topic)
         chosen = custom(topic, key, value, count)
         if chosen is None:

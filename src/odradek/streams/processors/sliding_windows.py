@@ -40,7 +40,7 @@ class _SlidingWindows:
         self._node, self._context, self._time = node, node.context, node.time
         self._store: WindowStore[Any, Any] = operator.open_store(node)
         self._difference, self._grace_ms, self._sends_old = operator.difference_ms, operator.grace_ms, operator.sends_old
-        self._initializer, self._add = operator.aggregation.initializer, operator.aggregation.add_function(node.context)
+        self._initializer, self._add = operator.aggregation.functions(node)
         self._write, self._closed = operator.outputs(node, self._difference + 1, self._grace_ms)
 
     def process(self, key: Any, value: Any) -> None:

@@ -10,7 +10,7 @@ from odradek.streams.context import TaskContext
 from odradek.streams.errors import FatalError
 from odradek.streams.processors.timestamps import to_timestamp
 from odradek.streams.records import RawRecord, RecordMetadata
-from odradek.streams.serdes.serde import SerdeUse
+from odradek.streams.serdes.serde import InputUse, SerdeUse
 from odradek.streams.stores.store import StoreSpec
 from odradek.streams.topology.nodes import SourceNode
 
@@ -33,8 +33,8 @@ def as_changelog(
     Lookups use the store's serialization of a key, which can differ from the producer's. A record that fails is omitted if a handler
     may have skipped it. Otherwise it is stored unchanged, so that a wrong serde causes errors instead of an empty table.
     """
-    decode_key = source.key_serde.decoder(SerdeUse(topic, True, context))
-    decode_value = source.value_serde.decoder(SerdeUse(topic, False, context))
+    decode_key = source.key_serde.decoder(InputUse(topic, True, context))
+    decode_value = source.value_serde.decoder(InputUse(topic, False, context))
     encode_key, encode_value = store.key_serde.encoder(SerdeUse(topic, True)), store.value_serde.encoder(SerdeUse(topic, False))
     for record in records:
         if record.key is None:

@@ -4,10 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
 from copy import deepcopy
+from functools import partial
 from typing import Any
 
 from odradek.streams.context import SavedContext
 from odradek.streams.errors import StreamsError
+from odradek.streams.processors import mistakes
+from odradek.streams.processors.copies import is_mutable_data
 from odradek.streams.processors.functions import UserFunction
 from odradek.streams.processors.node import NodeContext, Process
 
@@ -17,24 +20,36 @@ def pass_through(node: NodeContext) -> Process:
 
 
 def filter_records(predicate: UserFunction, node: NodeContext) -> Process:
-    forward, accepts_value, accepts = node.forward, predicate.function, predicate.with_key(node.context)
+    function: mistakes.Function
+
+    def use(bare: mistakes.Function) -> None:
+        nonlocal function
+        function = bare
+
+    forward, function = node.forward, mistakes.checked(predicate.shortest(node.context), node, mistakes.has_run, use)
 
     def by_value(key: Any, value: Any) -> None:
-        if accepts_value(value):
+        if function(value):
             forward(key, value)
 
     def by_key_and_value(key: Any, value: Any) -> None:
-        if accepts(key, value):
+        if function(key, value):
             forward(key, value)
 
     return by_value if predicate.omits_key else by_key_and_value
 
 
 def filter_not(predicate: UserFunction, node: NodeContext) -> Process:
-    forward, rejects = node.forward, predicate.with_key(node.context)
+    function: mistakes.Function
+
+    def use(bare: mistakes.Function) -> None:
+        nonlocal function
+        function = bare
+
+    forward, function = node.forward, mistakes.checked(predicate.with_key(node.context), node, mistakes.has_run, use)
 
     def process(key: Any, value: Any) -> None:
-        if not rejects(key, value):
+        if not function(key, value):
             forward(key, value)
 
     return process
@@ -53,21 +68,39 @@ def drop_null_keys(node: NodeContext) -> Process:
 
 
 def map_values(mapper: UserFunction, node: NodeContext) -> Process:
-    forward, of_value, of_both = node.forward, mapper.function, mapper.with_key(node.context)
+    function: mistakes.Function
+
+    def use(bare: mistakes.Function) -> None:
+        nonlocal function
+        function = bare
+
+    forward, function = node.forward, mistakes.checked(mapper.shortest(node.context), node, mistakes.value_check(), use)
     if mapper.omits_key:
-        return lambda key, value: forward(key, of_value(value))
-    return lambda key, value: forward(key, of_both(key, value))
+        return lambda key, value: forward(key, function(value))
+    return lambda key, value: forward(key, function(key, value))
 
 
 def select_key(selector: UserFunction, node: NodeContext) -> Process:
-    forward, of_value, of_both = node.forward, selector.function, selector.with_key(node.context)
+    function: mistakes.Function
+
+    def use(bare: mistakes.Function) -> None:
+        nonlocal function
+        function = bare
+
+    forward, function = node.forward, mistakes.checked(selector.shortest(node.context), node, mistakes.value_check(), use)
     if selector.omits_key:
-        return lambda key, value: forward(of_value(value), value)
-    return lambda key, value: forward(of_both(key, value), value)
+        return lambda key, value: forward(function(value), value)
+    return lambda key, value: forward(function(key, value), value)
 
 
 def map_records(mapper: UserFunction, node: NodeContext) -> Process:
-    forward, function = node.forward, mapper.with_key(node.context)
+    function: mistakes.Function
+
+    def use(bare: mistakes.Function) -> None:
+        nonlocal function
+        function = bare
+
+    forward, function = node.forward, mistakes.checked(mapper.with_key(node.context), node, mistakes.is_pair, use)
 
     def process(key: Any, value: Any) -> None:
         new_key, new_value = function(key, value)
@@ -77,7 +110,13 @@ def map_records(mapper: UserFunction, node: NodeContext) -> Process:
 
 
 def flat_map_values(mapper: UserFunction, node: NodeContext) -> Process:
-    forward, function = node.forward, mapper.with_key(node.context)
+    function: mistakes.Function
+
+    def use(bare: mistakes.Function) -> None:
+        nonlocal function
+        function = bare
+
+    forward, function = node.forward, mistakes.checked(mapper.with_key(node.context), node, mistakes.is_list, use)
 
     def process(key: Any, value: Any) -> None:
         for result in function(key, value):
@@ -87,7 +126,13 @@ def flat_map_values(mapper: UserFunction, node: NodeContext) -> Process:
 
 
 def flat_map(mapper: UserFunction, node: NodeContext) -> Process:
-    forward, function = node.forward, mapper.with_key(node.context)
+    function: mistakes.Function
+
+    def use(bare: mistakes.Function) -> None:
+        nonlocal function
+        function = bare
+
+    forward, function = node.forward, mistakes.checked(mapper.with_key(node.context), node, mistakes.is_list_of_pairs, use)
 
     def process(key: Any, value: Any) -> None:
         for new_key, new_value in function(key, value):
@@ -97,7 +142,13 @@ def flat_map(mapper: UserFunction, node: NodeContext) -> Process:
 
 
 def peek(action: UserFunction, node: NodeContext) -> Process:
-    forward, function = node.forward, action.with_key(node.context)
+    function: mistakes.Function
+
+    def use(bare: mistakes.Function) -> None:
+        nonlocal function
+        function = bare
+
+    forward, function = node.forward, mistakes.checked(action.with_key(node.context), node, mistakes.has_run, use)
 
     def process(key: Any, value: Any) -> None:
         function(key, value)
@@ -108,7 +159,19 @@ def peek(action: UserFunction, node: NodeContext) -> Process:
 
 def branch(branches: Sequence[tuple[str, UserFunction | None]], node: NodeContext) -> Process:
     """Forward to the first child whose predicate accepts the record. The default branch has no predicate."""
-    targets = [(None if predicate is None else predicate.with_key(node.context), node.children[name]) for name, predicate in branches]
+
+    def use(position: int, bare: mistakes.Function) -> None:
+        targets[position] = bare, targets[position][1]
+
+    targets = [
+        (
+            None
+            if predicate is None
+            else mistakes.checked(predicate.with_key(node.context), node, mistakes.has_run, partial(use, position)),
+            node.children[name],
+        )
+        for position, (name, predicate) in enumerate(branches)
+    ]
 
     def process(key: Any, value: Any) -> None:
         for accepts, child in targets:
@@ -122,6 +185,7 @@ def branch(branches: Sequence[tuple[str, UserFunction | None]], node: NodeContex
 def map_batches(mapper: Callable[[list[Any]], Iterable[Any]], size_max: int, node: NodeContext) -> Process:
     """Buffer values until the task has processed its current batch of input, and map them with one call."""
     context, forward = node.context, node.forward
+    mapper = mistakes.checked(mapper, node, mistakes.is_list)
     pending: list[tuple[Any, Any, SavedContext]] = []
 
     def apply(batch: list[tuple[Any, Any, SavedContext]], forwards: bool = True) -> None:
@@ -156,6 +220,8 @@ def map_batches(mapper: Callable[[list[Any]], Iterable[Any]], size_max: int, nod
             context.load(saved)
 
     def process(key: Any, value: Any) -> None:
+        if pending and value is pending[-1][1] and is_mutable_data(value.__class__):
+            node.warn_once("a batch has the same object twice, so a change to it affects both records; create a new object for each")
         pending.append((key, value, (context.record, context.timestamp, context.headers)))
         if len(pending) >= size_max:
             drain()

@@ -6,6 +6,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable
 from typing import Any, NamedTuple, Protocol, TypeAlias
 
+from odradek.streams.processors import mistakes
 from odradek.streams.processors.functions import UserFunction
 from odradek.streams.processors.node import UNSKIPPABLE, NodeContext, Process
 from odradek.streams.processors.stream_time import Timing
@@ -53,7 +54,7 @@ class TableOperator(ABC):
 
         def open_getter(node: NodeContext) -> Getter:
             store = node.store(name)
-            read: Getter = store.read
+            read: Getter = store.cache.reader(store.encode_key) if isinstance(store, KeyValueStore) else store.read
             if isinstance(store, SegmentedStore):
                 read = store.with_delayed_expiry(read)
             return store.cache.as_flushed(read) if node.reads_flushed and isinstance(store, KeyValueStore | SegmentedStore) else read
@@ -188,7 +189,7 @@ class TableFilter(DerivedTable):
         self.sends_old = parent.enable_old_values(False)
 
     def row_function(self, node: NodeContext) -> Callable[[Any, Any], Any]:
-        accepts, is_negated = self._predicate.with_key(node.context), self._is_negated
+        accepts, is_negated = mistakes.checked(self._predicate.with_key(node.context), node, mistakes.has_run), self._is_negated
         return lambda key, value: value if bool(accepts(key, value)) is not is_negated else None
 
     def skips_absent_rows(self) -> bool:

@@ -9,16 +9,16 @@ from types import FunctionType
 from typing import Any
 
 from odradek.streams.context import TaskContext
-from odradek.streams.durations import TIME_MAX
-from odradek.streams.errors import DeserializationError, ProcessingError, StreamsError, fail
+from odradek.streams.errors import ProcessingError, StreamsError, fail
 from odradek.streams.processors.node import NodeContext, Process, TaskEnvironment, fan_out
 from odradek.streams.processors.punctuation import PunctuationQueue
+from odradek.streams.processors.record_loop import guarded, process_records
 from odradek.streams.processors.sink import sink
 from odradek.streams.processors.source_restoration import as_changelog
 from odradek.streams.processors.stream_time import OperatorTime
 from odradek.streams.processors.timestamps import TimestampCheck, to_timestamp
 from odradek.streams.records import OutputRecord, RawRecord, RecordMetadata
-from odradek.streams.serdes.serde import SerdeUse
+from odradek.streams.serdes.serde import InputUse, SerdeUse
 from odradek.streams.stores.store import StateStore, StoreContext
 from odradek.streams.topology.nodes import Node, ProcessorNode, SinkNode, SourceNode
 from odradek.streams.topology.topology import SubTopology, Topology
@@ -105,7 +105,7 @@ class Task:
                 self.context,
                 self.environment,
                 {name: built[name] for name in child_names[spec.name]},
-                fan_out([built[name] for name in child_names[spec.name]]),
+                fan_out([(built[name], not isinstance(self.topology.nodes[name], SinkNode)) for name in child_names[spec.name]]),
                 {name: self.stores[name] for name in spec.stores} if isinstance(spec, ProcessorNode) else {},
                 self._stream_time_punctuations,
                 self._wall_clock_punctuations,
@@ -136,17 +136,7 @@ class Task:
             renamed = FunctionType(code, process.__globals__, node.name, process.__defaults__, process.__closure__)
             renamed.__kwdefaults__ = process.__kwdefaults__
             return renamed
-        context = self.context
-
-        def guarded(key: Any, value: Any) -> None:
-            record, timestamp, headers = context.record, context.timestamp, context.headers
-            try:
-                process(key, value)
-            except Exception as error:
-                self._failed_node(error, node).handle(error)
-                context.load((record, timestamp, headers))
-
-        return guarded
+        return guarded(process, node, self._failed_node)
 
     def _failed_node(self, error: Exception, outermost: NodeContext) -> NodeContext:
         node, traceback = outermost, error.__traceback__
@@ -160,8 +150,9 @@ class Task:
             spec = self.sub_topology.source_for(topic, self.topology)
             if spec is None:
                 raise StreamsError(f"task {self.context.task_id} has no source for topic {topic!r}")
-            decode_key = spec.key_serde.decoder(SerdeUse(topic, True, self.context))
-            self._sources[topic] = spec, decode_key, spec.value_serde.decoder(SerdeUse(topic, False, self.context))
+            use = SerdeUse if topic in self.sub_topology.repartition_sources else InputUse
+            decode_key = spec.key_serde.decoder(use(topic, True, self.context))
+            self._sources[topic] = spec, decode_key, spec.value_serde.decoder(use(topic, False, self.context))
         return self._sources[topic]
 
     def has_timestamp_extractor(self, topic: str) -> bool:
@@ -181,49 +172,16 @@ class Task:
             return -1
 
     def process(self, topic: str, records: Iterable[RawRecord]) -> None:
-        """Process consecutive records of one topic, and run the stream-time punctuators that become due."""
+        """Process consecutive records of one topic, and run the stream-time punctuators that become due.
+
+        After `context.is_interrupted` is set, the remaining records stay in the iterator.
+        """
         spec, decode_key, decode_value = self._source(topic)
-        context, node, extract = self.context, self.nodes[spec.name], spec.timestamp_extractor
-        forward, partition_time = node.forward, self.partition_times.get(topic, -1)
-        check = self._timestamp_check
-        unchecked_max = TIME_MAX if topic in self.sub_topology.repartition_sources else check.unchecked_max.get(spec.name, -1)
-        for record in records:
-            context.record = record
-            context.headers = record.headers
-            context.timestamp = timestamp = record.timestamp_ms
-            key: Any = record.key
-            value: Any = record.value
-            try:
-                if key is not None:
-                    key = decode_key(key)
-                if value is not None:
-                    value = decode_value(value)
-            except Exception as error:
-                node.handle(error, DeserializationError, self.environment.on_deserialization_error)
-                continue
-            try:
-                if extract is not None:
-                    timestamp = extract(key, value, context.metadata())
-                    if type(timestamp) is not int:
-                        timestamp = to_timestamp(timestamp)
-                    context.timestamp = timestamp
-                if timestamp > unchecked_max:
-                    unchecked_max = check.check(node, timestamp, is_extracted=extract is not None)
-                if timestamp > partition_time:
-                    partition_time = timestamp
-                    if timestamp > context.stream_time:
-                        context.stream_time = timestamp
-                elif timestamp < 0:
-                    if extract is None and not spec.drops_untimed:
-                        raise ValueError("the record has no timestamp; pass timestamp= to the source to extract one from its value")
-                    node.drop("negative-timestamp")
-                    continue
-                forward(key, value)
-            except Exception as error:
-                self._failed_node(error, node).handle(error)
-            if context.stream_time >= context.next_stream_punctuation:
-                self._punctuate(self._stream_time_punctuations, context.stream_time)
-        self.partition_times[topic] = partition_time
+        check = None if topic in self.sub_topology.repartition_sources else self._timestamp_check
+        punctuate, before = partial(self._punctuate, self._stream_time_punctuations), self.partition_times.get(topic, -1)
+        self.partition_times[topic] = process_records(
+            records, spec, self.nodes[spec.name], decode_key, decode_value, before, check, self._failed_node, punctuate
+        )
         self._drain()
         self.limit_cache()
 

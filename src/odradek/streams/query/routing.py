@@ -9,13 +9,14 @@ import asyncio
 from collections.abc import Awaitable, Callable, Collection
 from typing import Final, TypeAlias, final
 
-from odradek.client import ClientError, partition_of_key
+from odradek.client import ClientError
 from odradek.streams.assignment.task_id import HostInfo
 from odradek.streams.query.model import InvalidQuery, Page, Query, StoreUnavailable, merged
 from odradek.streams.query.scans import read_page
 from odradek.streams.runtime.instance import Instance, PartitionHosts
 from odradek.streams.runtime.status import State
 from odradek.streams.runtime.worker_process import WorkerFailed
+from odradek.streams.topology.copartitioning import store_source
 
 TIMEOUT_S: Final = 10.0
 # Partition counts rarely change, and a change also causes a rebalance, which forgets them.
@@ -49,13 +50,15 @@ class Router:
             raise StoreUnavailable(str(error)) from error
 
     async def partitions(self, query: Query, chosen: int | None = None, *, searches_all: bool = False) -> frozenset[int]:
-        """The partitions that a query needs. Unless the caller chooses, a key is in the partition that Java's partitioner selects."""
+        """The partitions that a query needs. Unless the caller chooses, a key is in the partition that its source's partitioner selects."""
         count = await self._partition_count(query.store)
         if chosen is not None:
             if not 0 <= chosen < count:
                 raise InvalidQuery(f"the store {query.store} has the partitions 0 to {count - 1}, not {chosen}")
             return frozenset([chosen])
-        return frozenset(range(count) if query.key is None or searches_all else [partition_of_key(query.key, count)])
+        if query.key is None or searches_all:
+            return frozenset(range(count))
+        return frozenset([store_source(self._instance.topology, query.store).partitioner(query.key, count)])
 
     async def _partition_count(self, store: str) -> int:
         instance, clock = self._instance, asyncio.get_running_loop().time

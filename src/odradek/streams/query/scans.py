@@ -38,6 +38,9 @@ class StoreCodec:
         keys, values = (SerdeUse(topology.changelog_topic(name), is_key) for is_key in (True, False))
         self.encode_key, self.decode_key = spec.key_serde.encoder(keys), spec.key_serde.decoder(keys)
         self.encode_value, self.decode_value = spec.value_serde.encoder(values), spec.value_serde.decoder(values)
+        if (view := spec.view) is not None:
+            decode = self.decode_value
+            self.decode_value = lambda data: view(decode(data))
 
 
 def queryable_stores(topology: Topology) -> dict[str, StoreSpec]:

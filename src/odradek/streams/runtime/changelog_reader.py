@@ -41,6 +41,7 @@ log = logging.getLogger("odradek.streams")
 
 Offsets = Mapping[TopicPartition, OffsetAndMetadata]
 
+_LOADING_OFFSETS_MIN: Final = 20_000
 _POLL_S: Final = 0.05
 _RETRY_S: Final = 0.1
 _LOOKUP_S: Final = 30.0
@@ -247,6 +248,8 @@ class ChangelogReader:
             state.core.process(partition.topic, records)
             state.core.flush()
         else:
+            if replica.ends[partition] - state.positions[partition] > _LOADING_OFFSETS_MIN:
+                state.start_loading()
             state.core.restore(state.changelogs[partition].name, records)
         if records:
             state.positions[partition] = records[-1].offset + 1
@@ -286,7 +289,8 @@ class ChangelogReader:
         now_s = self._clock()
         is_due = now_s >= self._saved_s + _CHECKPOINT_INTERVAL_S
         for replica in self._replicas:
-            if is_due or replica.state.uncommitted_bytes > UNCOMMITTED_BYTES_MAX:
+            is_worthwhile = replica.is_caught_up or not replica.state.is_commit_wasteful
+            if (is_due and is_worthwhile) or replica.state.uncommitted_bytes > UNCOMMITTED_BYTES_MAX:
                 self._save(replica)
         if is_due:
             self._saved_s = now_s

@@ -19,6 +19,8 @@ from odradek.client import (
     Subscriber,
     TopicPartition,
 )
+from odradek.client.streams_group.keepalive import classic_heartbeat
+from odradek.protocol.message import Message
 from odradek.streams.assignment.group_assignment import Member, MemberAssignment, assign_group, error_assignments
 from odradek.streams.assignment.partitions import AssignmentError, MissingSourceTopics, SubtopologyTopics, TaskLayout
 from odradek.streams.assignment.task_id import TaskId
@@ -105,6 +107,9 @@ class ClassicMembership(PartitionAssignor):
 
     async def committed_offsets(self, partitions: Collection[TopicPartition]) -> dict[TopicPartition, OffsetAndMetadata]:
         return await self.consumer.committed_offsets(partitions)
+
+    def spare_heartbeat(self) -> Message | None:
+        return classic_heartbeat(self.identity)
 
     async def all_publish_watermarks(self) -> bool:
         return self._has_watermarks

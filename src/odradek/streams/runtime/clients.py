@@ -21,6 +21,8 @@ class Environment:
     token: TokenSource | None = None
     new_rng: Callable[[], random.Random] = field(default=random.Random)
     time_ns: Callable[[], int] = field(default=time.time_ns)
+    # False on virtual time, where nothing can block.
+    uses_threads: bool = True
     # While this returns True, the workers keep their tasks and answer queries, but process no records.
     is_paused: Callable[[], bool] = field(default=lambda: False)
 

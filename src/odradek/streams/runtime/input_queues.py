@@ -64,6 +64,16 @@ class InputQueues:
             queue.timestamps += map(queue.timestamp_of, records)
         self.count += len(records)
 
+    def put_back(self, records: list[ConsumerRecord]) -> None:
+        """Return the unprocessed end of the latest run. The iterator from `take` must not be used afterwards."""
+        if records:
+            queue = self._queues[TopicPartition(records[0].topic, records[0].partition)]
+            if queue.records:
+                queue.head -= len(records)
+                self.count += len(records)
+            else:
+                self.add(queue.partition, records)
+
     def size(self, partition: TopicPartition) -> int:
         """The number of waiting records."""
         queue = self._queues[partition]

@@ -47,9 +47,7 @@ class InternalTopics:
         layout = lay_out_tasks(self.subtopologies, counts)
         existing = await self._existing(counts, layout)
         for reason in find_incompatibilities(self._settings.application_id, layout.internal_topics, existing):
-            if self._settings[TOPOLOGY_CHANGE] == "fail":
-                raise IncompatibleTopology(f"{reason}. To start anyway, set topology.change.check=warn")
-            log.warning("the topology is incompatible with the existing internal topics: %s", reason)
+            report_incompatibility(reason, self._settings)
         return layout
 
     async def layout(self) -> TaskLayout:
@@ -117,6 +115,13 @@ class InternalTopics:
             if topic.error_code in (ErrorCode.TOPIC_AUTHORIZATION_FAILED, ErrorCode.INVALID_TOPIC_EXCEPTION):
                 raise AssignmentError(f"the topic {name} cannot be used: {BrokerError(topic.error_code)}")
         return {name: len(topic.partitions) for name, topic in topics.items() if topic.partitions and not topic.is_internal}
+
+
+def report_incompatibility(reason: str, settings: StreamsSettings) -> None:
+    """Raise IncompatibleTopology or log a warning, as `topology.change.check` selects."""
+    if settings[TOPOLOGY_CHANGE] == "fail":
+        raise IncompatibleTopology(f"{reason}. To start anyway, set topology.change.check=warn")
+    log.warning("the topology is incompatible with the existing internal topics: %s", reason)
 
 
 def _matches(subtopology: SubtopologyTopics, topics: Collection[str]) -> bool:

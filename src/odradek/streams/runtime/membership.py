@@ -13,6 +13,7 @@ from typing import Protocol
 
 from odradek.base.errors import OdradekError
 from odradek.client import Consumer, GroupMembership, OffsetAndMetadata, TopicPartition
+from odradek.protocol.message import Message
 from odradek.streams.assignment.task_id import TaskId
 from odradek.streams.assignment.user_data import PartitionsByHost
 
@@ -76,6 +77,9 @@ class Membership(Protocol):
 
     async def committed_offsets(self, partitions: Collection[TopicPartition]) -> dict[TopicPartition, OffsetAndMetadata]:
         """The group's stable offsets, from the coordinator of this member."""
+
+    def spare_heartbeat(self) -> Message | None:
+        """The heartbeat to send while the event loop is blocked, if any. Another thread calls this."""
 
     async def all_publish_watermarks(self) -> bool:
         """False if the group has a member that follows Java's rule. Raises ClientError."""

@@ -8,6 +8,8 @@ import zlib
 from collections.abc import Mapping
 from typing import Final
 
+from odradek.streams.stores.signatures import SIGNATURE_PREFIX
+
 UNKNOWN_TIME: Final = -1
 _VERSION: Final = 2
 _HEAD: Final = struct.Struct(">bq")
@@ -25,12 +27,13 @@ def changelog_end_name(topic_id: str) -> str:
 
 
 def encode_offset_metadata(partition_time_ms: int, values: Mapping[str, int]) -> str:
-    """Version 2, which Kafka Streams writes since 3.3. Changelog ends are only a safeguard, so those that do not fit are omitted."""
+    """Version 2, which Kafka Streams writes since 3.3. Signatures and changelog ends are safeguards, omitted if they do not fit."""
     entries = {name: struct.pack(f">i{len(name.encode())}sq", len(name.encode()), name.encode(), value) for name, value in values.items()}
     size = _HEAD.size + 4 + sum(map(len, entries.values()))
-    for name in reversed(list(entries)):
-        if size > _BYTES_MAX and name.startswith(CHANGELOG_END_PREFIX):
-            size -= len(entries.pop(name))
+    for prefix in (SIGNATURE_PREFIX, CHANGELOG_END_PREFIX):
+        for name in reversed(list(entries)):
+            if size > _BYTES_MAX and name.startswith(prefix):
+                size -= len(entries.pop(name))
     parts = [_HEAD.pack(_VERSION, partition_time_ms)]
     if entries:
         parts += [struct.pack(">i", len(entries)), *entries.values()]

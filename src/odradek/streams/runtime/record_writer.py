@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import defaultdict, deque
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from operator import itemgetter
 from typing import Final, TypeAlias, final
@@ -34,9 +34,11 @@ from odradek.streams.records import OutputRecord
 from odradek.streams.runtime.clients import Clients
 from odradek.streams.runtime.error_handling import ErrorHandlers, ProductionError
 from odradek.streams.runtime.status import WorkerCounters
+from odradek.streams.stores.store import StoreSpec
 
 # How long a producer that is replaced or closed may take to abort its transaction.
 _CLOSE_S: Final = 5.0
+_HELD_CHANGES_MAX: Final = 10_000
 # The broker's errors that concern a record itself. After any other error, the same record can succeed later.
 _RECORD_ERRORS: Final = frozenset(
     {ErrorCode.MESSAGE_TOO_LARGE, ErrorCode.RECORD_LIST_TOO_LARGE, ErrorCode.INVALID_RECORD, ErrorCode.INVALID_TIMESTAMP}
@@ -52,7 +54,9 @@ _Watched: TypeAlias = tuple[TaskContext, OutputRecord, Delivery]
 class RecordWriter:
     """After any method has raised ClientError, call `reset` before the next record."""
 
-    def __init__(self, clients: Clients, handlers: ErrorHandlers, counters: WorkerCounters, changelog_topics: Collection[str]) -> None:
+    def __init__(
+        self, clients: Clients, handlers: ErrorHandlers, counters: WorkerCounters, changelog_topics: Mapping[str, StoreSpec]
+    ) -> None:
         self._clients = clients
         self._handlers = handlers
         self._counters = counters
@@ -63,6 +67,7 @@ class RecordWriter:
         self._is_in_transaction = False
         self._block = BlockDelivery()
         self._last_changes: dict[TopicPartition, Delivery] = {}
+        self._held_changes: dict[TopicPartition, list[OutputRecord]] = {}
         self._watched: deque[_Watched] = deque()
         # Whether anything was sent since the last commit.
         self.has_written = False
@@ -82,11 +87,25 @@ class RecordWriter:
         for topic, records in _by_topic(output).items():
             self._begin()
             if topic in self._changelog_topics:
-                await self._send_changes(TopicPartition(topic, task.partition), records)
+                if self._changelog_topics[topic].holds_results and not self._is_transactional:
+                    self._held_changes.setdefault(TopicPartition(topic, task.partition), []).extend(records)
+                else:
+                    await self._send_changes(TopicPartition(topic, task.partition), records)
                 self._counters.changelog_records += len(records)
             else:
                 await self._send_results(task, topic, records)
         await self._send_dead_letters()
+        if sum(map(len, self._held_changes.values())) > _HELD_CHANGES_MAX:
+            await self._send_held_changes()
+
+    async def _send_held_changes(self) -> None:
+        """Log the deletion of a result only after the result is written. In the other order, a crash in between would lose it."""
+        await self.producer.flush()
+        await self._check_watched()
+        if (error := self._block.error) is not None:
+            raise error
+        while self._held_changes:
+            await self._send_changes(*self._held_changes.popitem())
 
     def _begin(self) -> None:
         self.has_written = True
@@ -182,6 +201,8 @@ class RecordWriter:
 
     async def flush(self) -> dict[TopicPartition, int]:
         """Wait until all records are written. Return the offset after the last record of each changelog that was written."""
+        if self._held_changes:
+            await self._send_held_changes()
         await self.producer.flush()
         await self._check_watched()
         if self._handlers.dead_letters:
@@ -205,6 +226,7 @@ class RecordWriter:
         """Discard everything that is not committed. A producer that cannot abort is replaced."""
         self._block, self._last_changes, self._handlers.dead_letters = BlockDelivery(), {}, []
         self._watched.clear()
+        self._held_changes.clear()
         if self.has_written and not await self._abort():
             await self.close()
         self.has_written = False

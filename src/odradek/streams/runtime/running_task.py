@@ -71,13 +71,17 @@ class RunningTask:
 
     def process(self, count_max: int, lag_of: Callable[[TopicPartition], int | None], now_ms: int) -> int:
         """Process up to `count_max` records, and return their number."""
+        self.core.context.is_interrupted = False
         count_before, process = self.queues.count, self.core.process
         if self.async_calls:
             self.async_calls.forward_finished()
             count_max = min(count_max, self.async_calls.free_slots())
         for topic, run in self.queues.take(count_max, lag_of, now_ms, self.async_calls.blocks if self.async_calls else None):
             self.state.is_dirty = True
-            process(topic, run)
+            process(topic, remaining := iter(run))
+            if self.core.context.is_interrupted:
+                self.queues.put_back(list(remaining))
+                break
         self.async_calls.next_calls()
         self.records_processed += count_before - self.queues.count
         return count_before - self.queues.count

@@ -17,6 +17,8 @@ from odradek.client import (
     StreamsTopic,
     TopicPartition,
 )
+from odradek.client.streams_group.keepalive import streams_heartbeat
+from odradek.protocol.message import Message
 from odradek.streams.assignment.partitions import AssignmentError, InternalTopic, MissingSourceTopics, SubtopologyTopics
 from odradek.streams.assignment.task_id import HostInfo, TaskId
 from odradek.streams.assignment.user_data import WATERMARKS_TAG
@@ -92,6 +94,9 @@ class StreamsMembership:
 
     async def committed_offsets(self, partitions: Collection[TopicPartition]) -> dict[TopicPartition, OffsetAndMetadata]:
         return await self._member.committed_offsets(partitions)
+
+    def spare_heartbeat(self) -> Message | None:
+        return streams_heartbeat(self._member)
 
     async def all_publish_watermarks(self) -> bool:
         if (now_ms := self._clients.environment.now_ms()) >= self._describe_due_ms:

@@ -101,6 +101,8 @@ class TaskFactory:
 
 def _self_partitioned_topics(topology: Topology) -> list[str]:
     sinks = (
-        node for node in topology.nodes.values() if isinstance(node, SinkNode) and (node.partitioner or node.key_serde.window_suffix_bytes)
+        node
+        for node in topology.nodes.values()
+        if isinstance(node, SinkNode) and (node.partitioner or node.key_partitioner or node.key_serde.window_suffix_bytes)
     )
     return [topology.topic_name(node.topic) for node in sinks if isinstance(node.topic, str)]

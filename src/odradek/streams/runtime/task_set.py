@@ -22,13 +22,16 @@ from odradek.streams.assignment.user_data import RUNNING
 from odradek.streams.runtime.changelog_reader import ChangelogReader, Replica
 from odradek.streams.runtime.clients import Clients
 from odradek.streams.runtime.input_queues import by_partition
+from odradek.streams.runtime.internal_topics import report_incompatibility
 from odradek.streams.runtime.membership import Membership, TaskAssignment
+from odradek.streams.runtime.partitioner_check import PartitionerCheck
 from odradek.streams.runtime.running_task import RunningTask
 from odradek.streams.runtime.state_directory import StateDirectory
 from odradek.streams.runtime.status import TaskStatus
 from odradek.streams.runtime.task_factory import TaskFactory
 from odradek.streams.runtime.task_state import TaskState
 from odradek.streams.settings import BUFFERED_RECORDS, MAX_TASK_IDLE_MS
+from odradek.streams.stores.signatures import update_signatures
 from odradek.streams.watermarks.task_progress import TaskProgress
 
 
@@ -55,6 +58,7 @@ class TaskSet:
         # Where reading started in partitions without a committed offset, so that a recovery returns to the same record.
         self._start_offsets: dict[TopicPartition, int] = {}
         self._is_changed = False
+        self._partitioner_check = PartitionerCheck(factory.topology, self._consumer)
 
     # Rebalances
 
@@ -167,6 +171,7 @@ class TaskSet:
 
     async def _find_offsets(self, task_id: TaskId, partitions: frozenset[TopicPartition]) -> dict[TopicPartition, OffsetAndMetadata]:
         """Return the committed offsets, and find where to start in partitions that have none."""
+        await self._partitioner_check.watch(self._factory.parts[task_id.subtopology], partitions)
         committed = await self._membership.committed_offsets(sorted(partitions))
         by_time: dict[int, list[TopicPartition]] = {}
         for partition in sorted(partitions - committed.keys() - self._start_offsets.keys()):
@@ -203,6 +208,8 @@ class TaskSet:
             self._consumer.set_offset_reset(partition.topic, self._reset_policy(task_id, partition.topic))
             self._consumer.seek(partition, replica.committed.get(partition) or self._start_offsets[partition])
         self._consumer.resume(sorted(partitions))
+        for change in update_signatures(task.core.sub_topology.stores.values(), task.core.context.offset_metadata):
+            report_incompatibility(f"{change}; undo that, rename the store, or reset the application", self._clients.settings)
         task.start()
         if (plan := self._factory.watermarks) is not None and not plan.needed.isdisjoint(task.core.nodes):
             task.progress = TaskProgress(task.core, plan, partitions, self._clients.settings)
@@ -218,6 +225,7 @@ class TaskSet:
         """Queue the result of a poll. The consumer delivers only partitions of running tasks, because all others are paused."""
         for partition, run in by_partition(records):
             self._task_of[partition].queues.add(partition, run)
+            self._partitioner_check.sample(partition.topic, run)
 
     def limit_input(self, task: RunningTask) -> None:
         """Pause the task's partitions that have more than `buffered.records.per.partition` waiting, and resume the others."""

@@ -129,6 +129,14 @@ class TaskState:
     def uncommitted_bytes(self) -> int:
         return 0 if self._database is None else self._database.uncommitted_bytes
 
+    def start_loading(self) -> None:
+        if self._database is not None:
+            self._database.start_loading()
+
+    @property
+    def is_commit_wasteful(self) -> bool:
+        return self._database is not None and self._database.is_commit_wasteful
+
     def commit(self) -> None:
         """Make the data and `positions` durable. Kafka must have committed the changelog records up to `positions`."""
         if self._database is not None:
@@ -140,6 +148,7 @@ class TaskState:
     def release_core(self) -> None:
         """Drop the operators and caches of a task that has stopped, and whatever it wrote after its last commit."""
         self._core = None
+        self.positions = {one: position for one, position in self.positions.items() if self.changelogs[one].uses_backend}
         if self._database is not None:
             self._database.rollback()
         if self.is_dirty:

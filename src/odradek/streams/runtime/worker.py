@@ -28,6 +28,7 @@ from odradek.streams.runtime.internal_topics import InternalTopics
 from odradek.streams.runtime.membership import Membership, ShutdownRequested, TaskAssignment
 from odradek.streams.runtime.record_writer import RecordWriter
 from odradek.streams.runtime.running_task import RunningTask
+from odradek.streams.runtime.stall_guard import StallGuard
 from odradek.streams.runtime.state_directory import StateDirectory
 from odradek.streams.runtime.status import State, WorkerCounters, WorkerStatus
 from odradek.streams.runtime.streams_membership import StreamsMembership
@@ -47,6 +48,12 @@ _RECORDS_PER_TURN_MAX: Final = 2_000
 # The poll timeout while a task waits for something other than records.
 _SHORT_POLL_S: Final = 0.01
 _RETRY_S: Final = 0.1
+# A task whose batch takes this long ends the turn, and makes the worker cautious for `_SLOW_PERIOD_S`.
+_SLOW_BATCH_S: Final = 0.5
+_SLOW_PERIOD_S: Final = 600.0
+# With exactly_once_v2 and at most this commit interval, output waits for the commit, so no transaction is open while operators run.
+_DEFERRING_INTERVAL_MS_MAX: Final = 1_000
+_DEFERRED_RECORDS_MAX: Final = 20_000
 # The default of the broker's `message.timestamp.after.max.ms`.
 _BROKER_MAX_AHEAD_MS: Final = 3_600_000
 _SHUTDOWN_REQUEST_S: Final = 60.0
@@ -86,14 +93,16 @@ class Worker:
         self._handlers = ErrorHandlers(settings, counters)
         self._factory = TaskFactory(topology, clients, directory, self._handlers)
         self._subtopologies = subtopology_topics(topology, settings)
-        self._writer = RecordWriter(clients, self._handlers, counters, {topic for one in self._subtopologies for topic in one.changelogs})
+        changelogs = {topology.changelog_topic(name): spec for name, spec in topology.stores.items() if topology.is_logged(name)}
+        self._writer = RecordWriter(clients, self._handlers, counters, changelogs)
         self._clock = asyncio.get_running_loop().time
         self._poll_s = settings[POLL_MS] / 1_000
         self._timeout_s = settings[TASK_TIMEOUT_MS] / 1_000
         self._background: list[asyncio.Task[None]] = []
         self._state = State.CREATED
         self._records_per_turn = 1
-        self._commit_due_s = 0.0
+        self._commit_due_s = self._slow_until_s = 0.0
+        self._processing: RunningTask | None = None
         self._is_stopping = self._is_busy = False
         self._needs_reset = True
         # The times of the first and the latest recovery since the last commit.
@@ -149,6 +158,10 @@ class Worker:
         if self._subtopologies:
             await self._membership.start()
             await self._check_sinks(admin)
+            if self._clients.environment.uses_threads:
+                guard = StallGuard(self._clients, self._membership, self._interrupt)
+                guard.start()
+                stack.callback(guard.close)
         if (plan := self._factory.watermarks) is not None:
             self._watermarks = WatermarkExchange(plan, self._clients, admin, topics, self._membership, self._tasks)
             await self._watermarks.look_up_layout()
@@ -281,18 +294,25 @@ class Worker:
         start_s, now_ms, lags = self._clock(), self._clients.environment.now_ms(), cache(self._membership.consumer.lag)
         count_max, largest = self._records_per_turn, 0
         self._is_busy = False
-        is_paused = self._clients.environment.is_paused()
+        # A join needs the event loop, and the guard cannot send heartbeats for a generation that the member has not seen.
+        is_paused = self._clients.environment.is_paused() or (start_s < self._slow_until_s and self._membership.is_rebalancing)
         ahead = () if is_paused or self._watermarks is None else self._watermarks.prepare_turn()
-        for task in self._tasks.running.values():
+        for task in list(self._tasks.running.values()):
             if is_paused:
                 self._tasks.limit_input(task)
                 continue
+            self._processing, batch_start_s = task, self._clock()
             count = task.process(0 if task.id in ahead else count_max, lambda partition: lags().get(partition), now_ms)
             task.punctuate()
             self._tasks.limit_input(task)
             largest = max(largest, count)
             self._is_busy |= count > 0 and task.queues.count > 0
-            await self._send_output(task)
+            self._processing, is_slow = None, self._clock() - batch_start_s > _SLOW_BATCH_S
+            if is_slow:
+                # The other tasks go first in the next turn.
+                self._tasks.running[task.id] = self._tasks.running.pop(task.id)
+                self._slow_until_s, is_paused = self._clock() + _SLOW_PERIOD_S, True
+            await self._send_or_defer_output(task, is_slow)
         elapsed_s = self._clock() - start_s
         self.counters.process_s += elapsed_s
         if elapsed_s > 2 * _TURN_S and largest:
@@ -302,6 +322,22 @@ class Worker:
         if largest:
             # Restoration and the producer need turns of the loop even if no task has output.
             await asyncio.sleep(0)
+
+    def _interrupt(self) -> None:
+        if (task := self._processing) is not None:
+            task.core.context.is_interrupted = True
+
+    async def _send_or_defer_output(self, task: RunningTask, is_slow: bool) -> None:
+        settings, context = self._settings, task.core.context
+        is_deferring = settings.commit_interval_ms <= _DEFERRING_INTERVAL_MS_MAX or self._clock() < self._slow_until_s
+        if settings.is_exactly_once and is_deferring:
+            context.commit_requested |= is_slow or len(context.output) > _DEFERRED_RECORDS_MAX
+            return
+        await self._send_output(task)
+        if is_slow:
+            # Records would expire in the producer during further slow calls, and responses need several turns of the loop.
+            await self._writer.producer.flush()
+            await asyncio.sleep(_SHORT_POLL_S)
 
     async def _send_output(self, task: RunningTask) -> None:
         if (output := task.take_output(is_transactional=self._settings.is_exactly_once)) or self._handlers.dead_letters:

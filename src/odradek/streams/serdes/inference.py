@@ -7,6 +7,7 @@ import typing
 import uuid
 from collections.abc import Callable, Iterable
 from functools import lru_cache
+from numbers import Number
 from typing import Any, Protocol, TypeAlias, TypeVar
 
 from odradek.streams.durations import Duration, to_ms
@@ -15,7 +16,9 @@ from odradek.streams.records import Windowed
 from odradek.streams.serdes.json_serde import encode_json, is_json_type, json
 from odradek.streams.serdes.primitives import BOOLEAN, BYTES, DOUBLE, LONG, STRING, UUID
 from odradek.streams.serdes.registry import RegistrySerde
+from odradek.streams.serdes.round_trip import or_tagged
 from odradek.streams.serdes.serde import Serde, SerdeUse
+from odradek.streams.serdes.tagged import encode_tagged, is_numpy_scalar
 from odradek.streams.serdes.windowed import SessionWindowedSerde, TimeWindowedSerde
 
 T = TypeVar("T")
@@ -122,38 +125,59 @@ def pair_serdes(kind: Any) -> tuple[Serde[Any] | None, Serde[Any] | None]:
 
 
 class UnknownType(Serde[Any]):
-    """The serde where no type is known, as after a lambda. In stores and internal topics, keys are strings and values are plain JSON.
+    """The serde where no type is known, as after a lambda. Strings as keys are UTF-8, and plain values are JSON.
 
-    It rejects other objects, because they would be read back as a different type.
+    Everything else is written in the tagged format, which keeps its type.
     """
 
     def encoder(self, use: SerdeUse) -> Callable[[Any], bytes]:
-        argument = "key" if use.is_key else "value"
-        allowed = {str} if use.is_key else {dict, list, str, int, float, bool}
-        write: Callable[[Any], bytes] = str.encode if use.is_key else json(object).encoder(use)
-
-        def encode(value: Any) -> bytes:
-            if type(value) not in allowed:
-                name = type(value).__name__
-                raise TypeError(
-                    f"the {argument} type for {use.topic} is unknown, so a {name} could not be read back; "
-                    f"pass {argument}={name} to the operator, or annotate the return type of the function that produces it"
-                )
-            return write(value)
-
-        return encode
+        return _encode_key if use.is_key else json(object).encoder(use)
 
     def decoder(self, use: SerdeUse) -> Callable[[bytes], Any]:
-        return bytes.decode if use.is_key else json(object).decoder(use)
+        return or_tagged(bytes.decode) if use.is_key else json(object).decoder(use)
 
     def for_sink(self) -> Serde[Any]:
         return _ByRuntimeType()
 
 
+def _encode_key(key: Any) -> bytes:
+    return key.encode() if type(key) is str else encode_tagged(key, is_key=True)
+
+
+def _encode_text_key(key: Any) -> bytes:
+    if type(key) is not str:
+        name = type(key).__name__
+        raise TypeError(f"the key type is unknown, so a {name} would not match the declared keys of a join or store; pass key={name}")
+    return key.encode()
+
+
+class _WideningLong(Serde[Any]):
+    """The serde of an aggregate that starts as an int. An int is Java's Long, and any other number is tagged and longer than that."""
+
+    is_immutable = True
+
+    def encoder(self, use: SerdeUse) -> Callable[[Any], bytes]:
+        encode_long = LONG.encoder(use)
+
+        def encode(number: Any) -> bytes:
+            if (isinstance(number, int) and -(2**63) <= number < 2**63) or not isinstance(number, Number):
+                return encode_long(number)
+            return encode_tagged(number).ljust(9)
+
+        return encode
+
+    def decoder(self, use: SerdeUse) -> Callable[[bytes], Any]:
+        return or_tagged(LONG.decoder(use))
+
+    def for_sink(self) -> Serde[Any]:
+        return _ByRuntimeType(bools=LONG)
+
+
 class _ByRuntimeType(Serde[Any]):
     """Writes each object with the serde of its class. It reads the class that it wrote last, which is what the test driver needs."""
 
-    def __init__(self) -> None:
+    def __init__(self, bools: Serde[Any] = BOOLEAN) -> None:
+        self._bools = bools
         self._last: Serde[Any] = BYTES
 
     def encoder(self, use: SerdeUse) -> Callable[[Any], bytes]:
@@ -164,7 +188,9 @@ class _ByRuntimeType(Serde[Any]):
         def encode(value: Any) -> bytes:
             nonlocal kind, write
             if type(value) is not kind:
-                serde = inferred_serde(type(value)) or json(object)
+                if is_numpy_scalar(value):
+                    return encode(value.item())
+                serde = self._bools if type(value) is bool else inferred_serde(type(value)) or json(object)
                 if serde in (LONG, DOUBLE):
                     if numbers - {serde}:
                         raise TypeError(
@@ -183,3 +209,5 @@ class _ByRuntimeType(Serde[Any]):
 
 
 UNKNOWN: Serde[Any] = UnknownType()
+TEXT_KEY: Serde[Any] = Serde.of(_encode_text_key, bytes.decode)
+WIDENING_LONG: Serde[Any] = _WideningLong()

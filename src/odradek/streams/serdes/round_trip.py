@@ -8,32 +8,100 @@ import decimal
 import math
 import uuid
 from collections.abc import Callable, Iterable
+from contextlib import suppress
+from functools import lru_cache
 from typing import Any
 
 import msgspec
+
+from odradek.streams.context import logger
+from odradek.streams.serdes.record_classes import is_record_class
+from odradek.streams.serdes.tagged import MARKER, decode_tagged, encode_tagged, is_plain
 
 # As dict keys, these must stay distinct from the strings that JSON turns them into.
 _KEPT_TYPES = (bytes, datetime.datetime, datetime.date, datetime.time, datetime.timedelta, decimal.Decimal, uuid.UUID)
 
 
 def checked_encoder(encode: Callable[[Any], bytes], decode: Callable[[bytes], Any]) -> Callable[[Any], bytes]:
-    """Read back each value, and reject it if that fails, loses a key, turns a float into null, or resets or masks a model's field.
-
-    Other differences are documented, such as a tuple or a dataclass in a plain list, which is read back as plain JSON.
-    """
+    """Read back each value, and reject it if that fails, loses a key, turns a float into null, or resets or masks a model's field."""
 
     def encode_and_check(value: Any) -> bytes:
         data = encode(value)
-        try:
-            copy = decode(data)
-        except (ValueError, msgspec.DecodeError) as error:
-            raise ValueError(f"the value does not match its declared type, so it could not be read back: {error}") from error
-        if copy != value:
-            _compare(value, copy)
-            _compare_models(value, copy)
+        _is_read_back(value, data, decode)
         return data
 
     return encode_and_check
+
+
+def exact_encoder(encode: Callable[[Any], bytes], decode: Callable[[bytes], Any], topic: str) -> Callable[[Any], bytes]:
+    """Like `checked_encoder`, but use the tagged format for a value that would come back changed, such as an instance of a subclass."""
+
+    def encode_exactly(value: Any) -> bytes:
+        data = encode(value)
+        if _is_read_back(value, data, decode):
+            return data
+        try:
+            tagged = encode_tagged(value)
+            # Some classes do not compare by value.
+            return data if tagged == encode_tagged(decode(data)) else tagged
+        except TypeError as error:
+            _warn_once(topic, str(error))
+            return data
+
+    return encode_exactly
+
+
+def untyped_encoder(encode: Callable[[Any], bytes], decode: Callable[[bytes], Any], container: type, topic: str) -> Callable[[Any], bytes]:
+    """For a container without declared contents: JSON if that is read back exactly, and otherwise the tagged format."""
+    declared, is_array = exact_encoder(encode, decode, topic), container in (tuple, set, frozenset)
+
+    def encode_untyped(value: Any) -> bytes:
+        if (type(value) is container or container is object) and is_plain(list(value) if is_array else value):
+            data = encode(value)
+            # JSON has null for inf and nan.
+            if b"null" not in data or decode(data) == value:
+                return data
+        if isinstance(value, container):
+            with suppress(TypeError):
+                return encode_tagged(value)
+        return declared(value)
+
+    return encode_untyped
+
+
+def or_tagged(decode: Callable[[bytes], Any]) -> Callable[[bytes], Any]:
+    """Extend a decoder that rejects the tagged format."""
+
+    def decode_either(data: bytes) -> Any:
+        try:
+            return decode(data)
+        except (ValueError, msgspec.DecodeError):
+            if not data.startswith(MARKER):
+                raise
+        return decode_tagged(data)
+
+    return decode_either
+
+
+@lru_cache(maxsize=1_024)
+def _warn_once(topic: str, reason: str) -> None:
+    logger.warning("a value is stored as plain JSON and will come back changed, in %s: %s", topic, reason)
+
+
+def _is_read_back(value: Any, data: bytes, decode: Callable[[bytes], Any]) -> bool:
+    try:
+        copy = decode(data)
+    except (ValueError, msgspec.DecodeError) as error:
+        raise ValueError(f"the value does not match its declared type, so it could not be read back: {error}") from error
+    if type(copy) is not type(value) and isinstance(value, type(copy)) and is_record_class(type(copy)):
+        return False
+    if copy != value:
+        _compare(value, copy)
+        _compare_models(value, copy)
+        return False
+    if type(copy) is not type(value):
+        return not isinstance(value, dict | list | tuple | set)
+    return getattr(copy, "__dict__", None) == getattr(value, "__dict__", None)
 
 
 def _compare(written: Any, read: Any) -> None:

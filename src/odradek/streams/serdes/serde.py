@@ -19,6 +19,10 @@ class SerdeUse(NamedTuple):
     context: TaskContext | None = None
 
 
+class InputUse(SerdeUse):
+    """The use for a topic that other programs write, where the tagged format is not accepted."""
+
+
 class Serde(ABC, Generic[T]):
     """Creates the functions that serialize and deserialize one type. The functions never receive None, which is always a null."""
 

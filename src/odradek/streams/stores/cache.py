@@ -1,11 +1,11 @@
-"""The cache between a typed store and its backend. It also writes the changelog."""
+"""The cache between a typed store and its backend. It also writes the changelog. mypyc compiles this module."""
 
 from __future__ import annotations
 
 import struct
 from collections.abc import Callable, Iterator, Sequence
 from itertools import islice
-from typing import Any, TypeAlias, TypeVar
+from typing import Any, Final, TypeAlias, TypeVar, final
 
 from odradek.client import Header
 from odradek.streams.errors import StoreError
@@ -16,11 +16,11 @@ from odradek.streams.stores.store import FlushListener, StoreContext
 
 T = TypeVar("T")
 
-_TIMESTAMP = struct.Struct(">q")
+_TIMESTAMP: Final = struct.Struct(">q")
 # The memory of an entry apart from its key and value: the dict slot, the tuple and the object headers.
-_ENTRY_BYTES = 200
+_ENTRY_BYTES: Final = 200
 # Objects can grow with each update, so they are measured again after this many updates per key.
-_UPDATES_PER_MEASUREMENT = 6
+_UPDATES_PER_MEASUREMENT: Final = 6
 
 # The held value, its timestamp, and the entry's size.
 _Entry: TypeAlias = tuple[Any, int, int]
@@ -34,6 +34,7 @@ def stored_form(value: bytes | None, timestamp: int) -> bytes | None:
     return None if value is None else _TIMESTAMP.pack(timestamp) + value
 
 
+@final
 class StoreCache:
     """Maps backend keys to timestamped values.
 
@@ -51,7 +52,8 @@ class StoreCache:
         self._context, self._task, self._backend = context, context.task, context.backend
         self._changelog_key, self._public_key = changelog_key, public_key
         use = context.serde_use(is_key=False)
-        self._encode, self._decode = serde.encoder(use), serde.decoder(use)
+        self._encoder: Any = serde.encoder(use)
+        self._decode = serde.decoder(use)
         self._holds_objects = serde.is_immutable and not context.serializes_each_write
         self._clean: dict[bytes, _Entry] = {}
         self._dirty: dict[bytes, _Update] = {}
@@ -62,18 +64,38 @@ class StoreCache:
         self._fully_cached_suffixes: tuple[bytes, ...] = ()
         self._listener: FlushListener | None = None
         self._sends_old = False
-        self.put: Callable[[bytes, Any, int], None] = self._put_cached if context.is_cached else self._put_through
+        self._is_cached = context.is_cached
+
+    def _encode(self, value: Any) -> bytes:
+        encoder = self._encoder
+        data = encoder(value)
+        return data if type(data) is bytes else bytes(memoryview(data))
 
     def forward_on_flush(self, listener: FlushListener, sends_old: bool) -> bool:
         self._listener, self._sends_old = listener, sends_old
         return self._context.is_cached
 
     def get(self, key: bytes) -> tuple[Any, int] | None:
-        entry = self._dirty.get(key) or self._clean.get(key) or self._load(key)
-        held = entry[0]
-        if held is None:
-            return None
-        return (held if self._holds_objects else self._decode(held)), entry[1]
+        row = self.lookup(key)
+        return None if row[0] is None else row
+
+    def lookup(self, key: bytes) -> tuple[Any, int]:
+        """Like `get`, but a missing key has the value None."""
+        update = self._dirty.get(key)
+        if update is not None:
+            held, timestamp = update[0], update[1]
+        else:
+            entry = self._clean.get(key)
+            held, timestamp, _ = self._load(key) if entry is None else entry
+        return (held if held is None or self._holds_objects else self._decode(held)), timestamp
+
+    def reader(self, encode_key: Callable[[Any], bytes]) -> Callable[..., tuple[Any, int] | None]:
+        """Return `get` for keys that are not serialized, with the signature of a table's lookup."""
+
+        def read(key: Any, as_of: object = None) -> tuple[Any, int] | None:
+            return self.get(encode_key(key))
+
+        return read
 
     def as_flushed(self, read: Callable[..., T]) -> Callable[..., T]:
         """Wrap a function that reads this store, so that it does not see the updates that the listener has not received yet."""
@@ -130,7 +152,10 @@ class StoreCache:
             self._clean[key] = (value if self._holds_objects else data), timestamp, size
             self._clean_bytes += size - previous[2]
 
-    def _put_cached(self, key: bytes, value: Any, timestamp: int) -> None:
+    def put(self, key: bytes, value: Any, timestamp: int) -> None:
+        if not self._is_cached:
+            self._put_through(key, value, timestamp)
+            return
         task, dirty = self._task, self._dirty
         if value is None:
             held, timestamp = None, task.timestamp
@@ -216,11 +241,10 @@ class StoreCache:
     def _serialized_updates(self, dirty: dict[bytes, _Update]) -> list[bytes | None]:
         if not self._holds_objects:
             return [update[0] for update in dirty.values()]
-        encode = self._encode
         results: list[bytes | None] = []
         for held, _, record, _ in dirty.values():
             try:
-                results.append(None if held is None else encode(held))
+                results.append(None if held is None else self._encode(held))
             except Exception as error:
                 source = "a punctuator" if record is None else f"offset {record.offset} of {record.topic}-{record.partition}"
                 raise StoreError(f"cannot serialize the value that {source} produced for {self._context.topic}: {error}") from error

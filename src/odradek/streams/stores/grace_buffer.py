@@ -26,6 +26,7 @@ _SEQUENCE = b"\xff"
 @dataclass(kw_only=True, eq=False)
 class GraceBufferSpec(StoreSpec):
     kind = "join-buffer"
+    holds_results = True
 
     grace_ms: int
 

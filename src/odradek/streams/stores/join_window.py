@@ -117,6 +117,7 @@ class UnmatchedSpec(StoreSpec):
     """`value_serde` is that of the left side."""
 
     kind = "join-unmatched"
+    holds_results = True
 
     right_serde: Serde[Any]
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
+from operator import index
 from typing import Any, Generic, TypeVar
 
 from odradek.streams.records import RawRecord
@@ -39,7 +40,7 @@ class KeyValueStore(StateStore, Generic[K, V]):
 
     def put(self, key: K, value: V | None, timestamp: int | None = None) -> None:
         """Set a key; None deletes it. The timestamp defaults to that of the record in process."""
-        self.cache.put(self.encode_key(key), value, self._context.task.timestamp if timestamp is None else timestamp)
+        self.cache.put(self.encode_key(key), value, self._context.task.timestamp if timestamp is None else index(timestamp))
 
     def put_if_absent(self, key: K, value: V) -> V | None:
         """Set a key unless it has a value, and return the value that it had."""

@@ -93,6 +93,10 @@ class StoreSpec(ABC):
 
     kind: ClassVar[str]
     has_retention: ClassVar[bool] = False
+    # False for a store whose data is lost with the store object.
+    uses_backend: ClassVar[bool] = True
+    # True for a store that deletes a result when it is emitted.
+    holds_results: ClassVar[bool] = False
 
     name: str
     key_serde: Serde[Any]
@@ -102,6 +106,8 @@ class StoreSpec(ABC):
     in_memory: bool = False
     # False if the name was generated.
     is_queryable: bool = True
+    # Turns a stored value into what queries show, such as a sum and a count into a mean.
+    view: Callable[[Any], Any] | None = None
     topic_settings: Mapping[str, str] = field(default_factory=dict)
 
     @abstractmethod

@@ -45,6 +45,8 @@ class _Row(NamedTuple):
 @dataclass(kw_only=True, eq=False)
 class SuppressionSpec(StoreSpec):
     kind = "suppression"
+    holds_results = True
+    uses_backend = False
 
     def open(self, context: StoreContext) -> SuppressionBuffer:
         return SuppressionBuffer(self, context)

@@ -7,10 +7,12 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from typing import Any, TypeAlias
 
+from odradek.client import partition_of_key
 from odradek.streams.processors.node import Operator
 from odradek.streams.processors.stream_time import Timing
 from odradek.streams.records import RecordMetadata
 from odradek.streams.serdes.serde import Serde
+from odradek.streams.topology.key_partitioners import KeyPartitioner
 
 # Takes the key, the value and the record's metadata. A negative result drops the record.
 TimestampExtractor: TypeAlias = Callable[[Any, Any, RecordMetadata], int]
@@ -40,6 +42,8 @@ class SourceNode(Node):
     offset_reset: str | None = None
     # Whether a record without a timestamp is dropped. Otherwise it is a processing error.
     drops_untimed: bool = False
+    # How the topics' producers place keys.
+    partitioner: KeyPartitioner = field(default_factory=lambda: partition_of_key)
 
 
 @dataclass(kw_only=True, eq=False)
@@ -55,3 +59,5 @@ class SinkNode(Node):
     key_serde: Serde[Any]
     value_serde: Serde[Any]
     partitioner: Partitioner | None = None
+    # Replaces the default partitioner for a repartition topic that is joined with an input topic.
+    key_partitioner: KeyPartitioner | None = None

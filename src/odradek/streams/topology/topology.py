@@ -135,7 +135,7 @@ class Topology:
             sink_topics=tuple(dict.fromkeys(map(self.topic_name, sinks))),
             repartition_sources={self.topic_name(topic): self.internal_topics[topic] for topic in topics if topic in self.internal_topics},
             changelogs={name: self.changelog_topic(name) for name in stores if self.is_logged(name) or name in self.source_changelogs},
-            copartition_groups=_merged(groups),
+            copartition_groups=merged_groups(groups),
         )
 
 
@@ -143,7 +143,7 @@ def _reads(source: SourceNode, topic: str) -> bool:
     return topic in source.topics or (source.pattern is not None and source.pattern.fullmatch(topic) is not None)
 
 
-def _merged(groups: list[frozenset[str]]) -> tuple[frozenset[str], ...]:
+def merged_groups(groups: list[frozenset[str]]) -> tuple[frozenset[str], ...]:
     """Unite the groups that share a topic."""
     result: list[frozenset[str]] = []
     for group in filter(None, groups):

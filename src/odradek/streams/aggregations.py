@@ -1,0 +1,92 @@
+"""Ready-made aggregations, for `summarize`.
+
+`of` selects what to aggregate: a function of the value, the name of a field, or by default the value itself. As in SQL, None is skipped.
+"""
+
+from __future__ import annotations
+
+import builtins
+import operator
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+from typing import Any, TypeAlias
+
+from odradek.streams.errors import TopologyError
+
+__all__ = ["Aggregator", "collect", "count", "first", "last", "max", "mean", "min", "sum"]
+
+Selector: TypeAlias = Callable[[Any], Any] | str | None
+_TIME = operator.itemgetter(0)
+
+
+@dataclass(frozen=True, slots=True)
+class Aggregator:
+    """`start` makes a state from one item and its timestamp, `combine` unites two states, and `finish` makes the result from a state."""
+
+    of: Selector
+    start: Callable[[Any, int], Any]
+    combine: Callable[[Any, Any], Any]
+    finish: Callable[[Any], Any] = lambda state: state
+
+    def __post_init__(self) -> None:
+        if not (self.of is None or isinstance(self.of, str) or callable(self.of)):
+            raise TopologyError(f"expected a function or the name of a field, not {self.of!r:.80}")
+
+    def add(self, state: Any, value: Any, timestamp: int) -> Any:
+        """The state is None until there is an item."""
+        if value is not None and (of := self.of) is not None:
+            value = of(value) if callable(of) else value[of] if isinstance(value, Mapping) else getattr(value, of)
+        return state if value is None else self.merge(state, self.start(value, timestamp))
+
+    def merge(self, state: Any, other: Any) -> Any:
+        return other if state is None else state if other is None else self.combine(state, other)
+
+
+def _number(item: Any) -> Any:
+    if isinstance(item, str | bytes | list | tuple):
+        raise TypeError(f"{item!r:.60} is not a number; convert it first")
+    return int(item) if isinstance(item, bool) else item
+
+
+def count(of: Selector = None) -> Aggregator:
+    """The number of items."""
+    return Aggregator(of, lambda item, time: 1, operator.add, lambda state: state or 0)
+
+
+def sum(of: Selector = None) -> Aggregator:
+    """The sum of the items."""
+    return Aggregator(of, lambda item, time: _number(item), operator.add)
+
+
+def mean(of: Selector = None) -> Aggregator:
+    """The arithmetic mean of the items."""
+    return Aggregator(
+        of, lambda item, time: [_number(item), 1], lambda a, b: [a[0] + b[0], a[1] + b[1]], lambda state: state and state[0] / state[1]
+    )
+
+
+def min(of: Selector = None) -> Aggregator:
+    """The smallest item."""
+    return Aggregator(of, lambda item, time: item, builtins.min)
+
+
+def max(of: Selector = None) -> Aggregator:
+    """The largest item."""
+    return Aggregator(of, lambda item, time: item, builtins.max)
+
+
+def first(of: Selector = None) -> Aggregator:
+    """The item with the earliest timestamp. Among equal timestamps, the first to arrive wins."""
+    return Aggregator(of, lambda item, time: [time, item], lambda a, b: b if b[0] < a[0] else a, lambda state: state and state[1])
+
+
+def last(of: Selector = None) -> Aggregator:
+    """The item with the latest timestamp. Among equal timestamps, the last to arrive wins."""
+    return Aggregator(of, lambda item, time: [time, item], lambda a, b: a if b[0] < a[0] else b, lambda state: state and state[1])
+
+
+def collect(of: Selector = None) -> Aggregator:
+    """The list of all items in timestamp order. It must fit in one record."""
+    return Aggregator(
+        of, lambda item, time: [[time, item]], operator.add, lambda state: [item for _, item in sorted(state or (), key=_TIME)]
+    )

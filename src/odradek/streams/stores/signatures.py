@@ -1,0 +1,55 @@
+"""Records each store's formats and window size in the offset metadata, and detects a change that its data would not survive."""
+
+from __future__ import annotations
+
+import zlib
+from collections.abc import Iterable, MutableMapping
+from typing import Any, Final
+
+from odradek.streams.serdes import primitives
+from odradek.streams.serdes.inference import UNKNOWN, WIDENING_LONG
+from odradek.streams.serdes.json_serde import JsonSerde
+from odradek.streams.serdes.registry import RegistrySerde
+from odradek.streams.serdes.serde import Serde
+from odradek.streams.stores.store import StoreSpec
+from odradek.streams.stores.window import WindowSpec
+
+SIGNATURE_PREFIX: Final = "type:"
+# The positions are stored, so new formats go at the end. The first stands for bytes and custom serdes, which cannot be compared.
+_FORMATS: Final = ("", "str", "int", "float", "bool", "INTEGER", "SHORT", "FLOAT", "JSON", "a registry format")
+_NAMES: Final[dict[int, str]] = {
+    id(serde): name
+    for name, serdes in {
+        "str": (primitives.STRING, primitives.UUID),
+        "int": (primitives.LONG, WIDENING_LONG),
+        "float": (primitives.DOUBLE,),
+        "bool": (primitives.BOOLEAN,),
+        "INTEGER": (primitives.INTEGER,),
+        "SHORT": (primitives.SHORT,),
+        "FLOAT": (primitives.FLOAT,),
+    }.items()
+    for serde in serdes
+}
+_SIZE_MS_MAX: Final = (1 << 47) - 1
+
+
+def _format(serde: Serde[Any], if_unknown: str) -> int:
+    by_class = "JSON" if isinstance(serde, JsonSerde) else _FORMATS[-1] if isinstance(serde, RegistrySerde) else ""
+    return _FORMATS.index(if_unknown if serde is UNKNOWN else _NAMES.get(id(serde), by_class))
+
+
+def update_signatures(stores: Iterable[StoreSpec], metadata: MutableMapping[str, int]) -> list[str]:
+    """Replace the signatures in `metadata`, and describe the incompatible changes."""
+    changes, recorded = [], {name: metadata.pop(name) for name in list(metadata) if name.startswith(SIGNATURE_PREFIX)}
+    for spec in stores:
+        name = f"{SIGNATURE_PREFIX}{zlib.crc32(spec.name.encode()):08x}"
+        size_ms = min(spec.size_ms, _SIZE_MS_MAX) if isinstance(spec, WindowSpec) else 0
+        key, value = _format(spec.key_serde, "str"), _format(spec.value_serde, "JSON")
+        metadata[name] = size_ms << 16 | key << 8 | value
+        before = recorded.get(name, metadata[name])
+        if before >> 16 != size_ms:
+            changes.append(f"the window size of the store {spec.name} has changed from {before >> 16} ms to {size_ms} ms")
+        for part, old, new in (("key", before >> 8 & 0xFF, key), ("value", before & 0xFF, value)):
+            if new and old != new and 0 < old < len(_FORMATS):
+                changes.append(f"the {part} type of the store {spec.name} has changed from {_FORMATS[old]} to {_FORMATS[new]}")
+    return changes

@@ -1,0 +1,30 @@
+"""A sample of the comparison with plain loops. More seeds: `python -m tests.streams.plain_loop`."""
+
+import pytest
+
+from odradek.streams import Streams
+from tests.streams.plain_loop.cases import OUTPUT, build, generate
+from tests.streams.plain_loop.loops import difference, expected_results
+from tests.streams.plain_loop.runs import run
+
+
+@pytest.mark.parametrize("seed", [0, 1, 2, 62])
+def test_the_runtime_gives_the_results_of_a_plain_loop(seed):
+    outcome = run(seed)
+    assert outcome.failure is None, outcome.scenario()
+    assert outcome.counts["results"]
+
+
+def test_the_comparison_finds_the_records_that_javas_rule_drops():
+    assert "missing" in run(62, {"stream.time.rule": "java"}).failure
+
+
+@pytest.mark.parametrize("seed", range(30))
+def test_a_driver_with_partitions_gives_the_results_of_a_plain_loop(seed):
+    app, case = Streams("app"), generate(seed, 1_000_000)
+    build(app, case)
+    with app.test(partitions=case.partition_count) as driver:
+        for topic, key, ids, time in sorted(case.events, key=lambda event: event.topic):
+            if topic in driver.task.sub_topology.source_topics:
+                driver.send(topic, ids, key=key, timestamp=time)
+        assert difference(case, expected_results(case), driver.read_pairs(OUTPUT)) == ([], [])
