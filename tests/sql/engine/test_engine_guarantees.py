@@ -3,6 +3,7 @@
 import asyncio
 import json
 import ssl
+import zlib
 
 import httpx
 import pytest
@@ -214,3 +215,18 @@ def test_a_headless_server_processes_the_first_records_that_arrive_while_it_is_d
                 return [row async for batch in rows for row in batch]
 
         assert asyncio.run_coroutine_threadsafe(first_row(), server.engine.services._loop).result(60) == [(1,)]
+
+
+def test_a_backlog_is_joined_with_a_crc32_table_and_counted_in_full(broker, server):
+    users, views = broker.create_topic(partitions=3), broker.create_topic(partitions=3)
+    for number, user in enumerate("abcdef"):
+        users.send('{"city": "rome"}', key=user, partition=zlib.crc32(user.encode()) % 3, timestamp_ms=1)
+        views.send(json.dumps({"who": user}), partition=number // 2, timestamp_ms=1_000 + number % 2 * 60_000)
+    with connect(server.url, settings={"auto.offset.reset": "earliest"}) as sql:
+        sql.execute(f"""
+            CREATE TABLE users (id STRING PRIMARY KEY, city STRING) WITH (KAFKA_TOPIC='{users}', VALUE_FORMAT='JSON', PARTITIONER='crc32');
+            CREATE STREAM views (who STRING) WITH (KAFKA_TOPIC='{views}', VALUE_FORMAT='JSON');
+            CREATE TABLE counts AS SELECT city, COUNT(*) AS n FROM views JOIN users ON who = id
+                WINDOW TUMBLING (SIZE 1 SECOND, RETENTION 1 HOUR, GRACE PERIOD 0 SECONDS) GROUP BY city;
+        """)
+        eventually(lambda: sql.execute("SELECT n FROM counts").fetchall(), [(3,), (3,)])

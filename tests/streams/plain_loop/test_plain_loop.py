@@ -8,7 +8,7 @@ from tests.streams.plain_loop.loops import difference, expected_results
 from tests.streams.plain_loop.runs import run
 
 
-@pytest.mark.parametrize("seed", [0, 1, 2, 62])
+@pytest.mark.parametrize("seed", [0, 2, 62, 1015])
 def test_the_runtime_gives_the_results_of_a_plain_loop(seed):
     outcome = run(seed)
     assert outcome.failure is None, outcome.scenario()

@@ -182,7 +182,7 @@ class Task:
         self.partition_times[topic] = process_records(
             records, spec, self.nodes[spec.name], decode_key, decode_value, before, check, self._failed_node, punctuate
         )
-        self._drain()
+        self.drain()
         self.limit_cache()
 
     def punctuate_wall_clock(self) -> bool:
@@ -200,12 +200,12 @@ class Task:
         return self._wall_clock_punctuations.next_due()
 
     def _punctuate(self, queue: PunctuationQueue, now: int) -> None:
-        self._drain()
+        self.drain()
         for schedule in queue.take_due(now):
             self.context.load((None, now, ()))
             self.run(self.nodes[schedule.operator], partial(schedule.callback, now))
         self.context.next_stream_punctuation = self._stream_time_punctuations.next_due()
-        self._drain()
+        self.drain()
 
     def run(self, node: NodeContext, action: Callable[[], object]) -> None:
         """Run code that forwards records outside `process`, with the same error handling."""
@@ -219,20 +219,21 @@ class Task:
         if node.time.on_advance is not None:
             self.context.load((None, node.time.now, ()))
             self.run(node, node.time.on_advance)
-            self._drain()
+            self.drain()
 
     def flush_stores(self, names: Iterable[str]) -> None:
         for store in map(self.stores.__getitem__, names):
             self._in_store(store, store.flush)
 
-    def _drain(self) -> None:
+    def drain(self) -> None:
+        """Forward the records that operators have collected into batches."""
         for node in self._buffering:
             assert node.on_drain is not None
             self.run(node, node.on_drain)
 
     def flush(self) -> None:
         """Flush all caches, which emits results and changelog records. Call this before each commit."""
-        self._drain()
+        self.drain()
         # Flushing one store can update another one that was already flushed.
         while any([self._in_store(store, store.flush) for store in self.stores.values()]):  # noqa: C419
             pass
@@ -269,7 +270,7 @@ class Task:
                 raise
             node = self._failed_node(error, owner)
             raise ProcessingError(node.name, node.location, self.context.task_id, self.context.record, error) from error
-        self._drain()
+        self.drain()
         self.context.is_flushing = False
         return result
 

@@ -49,6 +49,8 @@ class Propagation:
     def advance(self, sources: Mapping[str, int], seen: Mapping[str, int], idle_time: int, partition_counts: Mapping[str, int]) -> None:
         """Apply the sources' watermarks, which can emit results. `seen` has the highest timestamps of the operators in all tasks."""
         self.needs_flush = False
+        # The results of async calls can be waiting in a batch.
+        self._task.drain()
         for spec in self._nodes:
             name, node = spec.name, self._task.nodes[spec.name]
             watermark = self._inputs[name] = lowest(self._outputs[parent] for parent in spec.parents) if spec.parents else sources[name]
