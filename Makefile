@@ -30,7 +30,7 @@ GENERATORS := tools.generate_protocol tools.generate_compatibility tools.generat
 # The slowest comes first, so that `make -j2` runs the others alongside it.
 CHECKS := check-types check-types-darwin check-layers check-generated check-format check-lint
 
-.PHONY: help audit run test known-room simulate seeds type-matrix planted-bugs torture torture-cluster churn exactly-once generations migration elasticity large-cluster integrations faults check $(CHECKS) format compile wheel benchmark pure clean
+.PHONY: help audit run test known-room simulate seeds type-matrix plain-loop planted-bugs torture torture-cluster churn exactly-once generations migration elasticity large-cluster integrations faults check $(CHECKS) format compile wheel benchmark pure clean
 .DEFAULT_GOAL := help
 
 help:
@@ -45,6 +45,7 @@ help:
 	@echo 'make audit            check the libraries in $(VENV) for known vulnerabilities'
 	@echo 'make simulate         simulate SEEDS=200 of each scenario for SECONDS=20 (FIRST= sets the first seed); keeps failing seeds'
 	@echo 'make seeds            simulate all scenarios for MINUTES=60, and add the counts to COUNTS=$(VENV)/seeds.txt'
+	@echo 'make plain-loop       compare generated Streams applications with plain loops (twenty minutes)'
 	@echo 'make planted-bugs     check that the simulator finds every planted bug (ten minutes)'
 	@echo 'make type-matrix      compare every reader and writer of records with confluent-kafka'
 	@echo 'make faults           fail each storage operation in turn, and crash between any two (a few minutes)'
@@ -103,6 +104,9 @@ type-matrix: $(VENV)/.development $(VENV)/.compiled
 
 seeds: $(VENV)/.development $(VENV)/.compiled
 	PYTHONPATH=src:. $(BIN)/python -m tests.simulator.volume --counts $(or $(COUNTS),$(VENV)/seeds.txt) --minutes $(or $(MINUTES),60)
+
+plain-loop: $(VENV)/.development $(VENV)/.compiled
+	$(BIN)/python -m tests.streams.plain_loop --seeds $(or $(SEEDS),0:1000)
 
 planted-bugs: $(VENV)/.development $(VENV)/.compiled
 	ODRADEK_PLANTED=all $(BIN)/pytest $(PYTEST_ARGUMENTS) -k bug tests/system/simulation/test_planted_bugs.py tests/raft

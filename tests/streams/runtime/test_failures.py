@@ -94,7 +94,8 @@ async def test_an_aborted_transaction_rolls_the_state_back_without_a_full_restor
             await may_continue.wait()
         return value
 
-    settings = {"transaction.timeout.ms": 1_000, "commit.interval.ms": 300, "linger.ms": 0, "statestore.cache.max.bytes": 0}
+    # With a shorter commit interval, no transaction would be open during the call.
+    settings = {"transaction.timeout.ms": 2_500, "commit.interval.ms": 1_001, "linger.ms": 0, "statestore.cache.max.bytes": 0}
     app = kafka.app(EXACTLY_ONCE | settings)
     source = app.stream(kafka.source, value=str)
     source.group_by_key().count("counts").to_stream().map_values(str).to(kafka.sink, value=str)

@@ -144,7 +144,7 @@ async def test_a_failed_call_does_not_lose_an_unmatched_record(kafka):
         return value
 
     def app(commit_interval_ms):
-        app = kafka.app({"commit.interval.ms": commit_interval_ms, "linger.ms": 0})
+        app = kafka.app({"commit.interval.ms": commit_interval_ms, "linger.ms": 0, "watermark.idle.partition.ms": 0})
         joined = app.stream(kafka.source, value=str).left_join(app.stream(other, value=str), lambda left, right: left, within=10, grace=0)
         joined.map_values_async(deliver).to(kafka.sink)
         return app
@@ -157,7 +157,7 @@ async def test_a_failed_call_does_not_lose_an_unmatched_record(kafka):
         async with app(600_000).start() as instance:
             await instance.wait()
     async with app(50).start():
-        await until(lambda: committed_sum(kafka, 2))
+        await kafka.read(1)
     assert await kafka.values(0) == ["unmatched"]
 
 
