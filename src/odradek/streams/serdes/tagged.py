@@ -27,6 +27,8 @@ from odradek.streams.serdes.record_classes import class_name, rebuild, state_of
 MARKER: Final = b"\xc1"
 DEPTH_MAX: Final = 100
 _JSON_SCALARS: Final = frozenset({str, int, float, bool, type(None)})
+# Numbers, times and text. An object type would make numpy read the bytes of a record as a pointer.
+_NUMPY_KINDS: Final = "biufcmMSU"
 _TEXT: Final = frozenset({str})
 # By type: the conversions to and from JSON.
 _SCALARS: Final[dict[type, tuple[Callable[[Any], Any], Callable[[Any], Any]]]] = {
@@ -77,7 +79,7 @@ def _tagged(value: Any, is_key: bool, depth: int) -> Any:
         return [kind.__name__, _SCALARS[kind][0](value)]
     if kind in (datetime, time):
         return [kind.__name__, value.isoformat(), value.tzinfo.key if isinstance(value.tzinfo, ZoneInfo) else None, value.fold]
-    if is_numpy_scalar(value) and value.dtype.kind in "biufcmMSU":
+    if is_numpy_scalar(value) and value.dtype.kind in _NUMPY_KINDS:
         return ["numpy", value.dtype.str, value.tobytes()]
     return _tagged_container(value, is_key, lambda items: [_tagged(item, is_key, depth + 1) for item in items])
 
@@ -114,7 +116,10 @@ def _untagged(tree: Any) -> Any:
     if name == "object":
         return rebuild(content, _untagged(rest[0]))
     if name == "numpy":
-        return import_module("numpy").ndarray((), content, base64.b64decode(rest[0]))[()]
+        numpy = import_module("numpy")
+        if numpy.dtype(content).kind not in _NUMPY_KINDS:
+            raise ValueError(f"{content!r} is not a supported numpy type")
+        return numpy.ndarray((), content, base64.b64decode(rest[0]))[()]
     kind = _TYPES[name]
     if kind in _SCALARS:
         return _SCALARS[kind][1](content)
