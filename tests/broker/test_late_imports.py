@@ -38,6 +38,7 @@ AT_THE_START = {
     "odradek.broker.fetch.remote_access",
     "odradek.broker.metrics.endpoint",
     "odradek.broker.metrics.health",
+    "odradek.broker.metrics.high_watermarks",
     "odradek.broker.metrics.lag",
     "odradek.broker.metrics.process",
     "odradek.broker.metrics.quorum",

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import socket
 import ssl
-import subprocess
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
@@ -44,6 +43,7 @@ from odradek.protocol.messages.metadata import (
 from odradek.protocol.messages.offset_fetch import OffsetFetchRequest, OffsetFetchResponse, OffsetFetchResponseGroup
 from odradek.protocol.messages.sasl_handshake import SaslHandshakeRequest
 from tests.client.scripted_broker import HangUp, ScriptedBroker
+from tests.support.certificates import Authority
 
 TIMEOUT_S = 20.0
 # For what never responds.
@@ -170,11 +170,8 @@ def test_port_that_speaks_something_else_is_named() -> None:
 
 
 def test_port_with_tls_is_named(tmp_path: Path) -> None:
-    key, chain = tmp_path / "key.pem", tmp_path / "chain.pem"
-    made = ["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-nodes", "-subj", "/CN=x"]
-    subprocess.run([*made, "-keyout", str(key), "-out", str(chain)], check=True, capture_output=True)
     context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
-    context.load_cert_chain(chain, key)
+    context.load_cert_chain(Authority().issue().write(tmp_path / "chain.pem"))
 
     async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         writer.close()

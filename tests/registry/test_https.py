@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import ssl
-import subprocess
 from pathlib import Path
 
 import httpx
@@ -11,14 +10,14 @@ import httpx
 from odradek.testing import Kafka
 from odradek.web.serving import TlsFiles
 from tests.registry.registry_server import RegistryServer
+from tests.support.certificates import Authority
 
 
 def test_schemas_are_served_and_forwarded_when_the_registries_have_a_certificate(broker: Kafka, tmp_path: Path) -> None:
-    key, certificate = str(tmp_path / "key.pem"), str(tmp_path / "certificate.pem")
-    made = ["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-nodes", "-subj", "/CN=registry"]
-    subprocess.run([*made, "-addext", "subjectAltName=IP:127.0.0.1", "-keyout", key, "-out", certificate], check=True, capture_output=True)
-    tls = TlsFiles(certificate=certificate, key=key)
-    trusting = ssl.create_default_context(cafile=certificate)
+    authority = Authority()
+    certificate = authority.issue().write(tmp_path / "certificate.pem")
+    tls = TlsFiles(certificate=certificate, key=certificate)
+    trusting = ssl.create_default_context(cadata=authority.pem())
 
     with (
         RegistryServer(broker.bootstrap, topic="https", tls=tls, leader_tls=trusting) as first,

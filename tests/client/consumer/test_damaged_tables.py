@@ -46,5 +46,5 @@ def test_table_needs_a_library_and_says_how_to_get_it(monkeypatch: pytest.Monkey
     monkeypatch.delitem(sys.modules, "odradek.client.consumer.arrow_batches", raising=False)
     monkeypatch.setitem(sys.modules, "pyarrow", None)
 
-    with pytest.raises(Misuse, match="install the extra `tables`"):
+    with pytest.raises(Misuse, match=r"pip install .*pyarrow"):
         asyncio.run(Consumer("127.0.0.1:1").get_table())
