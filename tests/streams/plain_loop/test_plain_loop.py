@@ -19,7 +19,7 @@ def test_the_comparison_finds_the_records_that_javas_rule_drops():
     assert "missing" in run(62, {"stream.time.rule": "java"}).failure
 
 
-@pytest.mark.parametrize("seed", range(30))
+@pytest.mark.parametrize("seed", [*range(30), 2149])
 def test_a_driver_with_partitions_gives_the_results_of_a_plain_loop(seed):
     app, case = Streams("app"), generate(seed, 1_000_000)
     build(app, case)

@@ -117,13 +117,14 @@ class WatermarkPlan:
         first, upstream = self._processors[nodes[0]], self._upstream(nodes) - set(nodes)
         assert first.timing is not None
         local = (node for name, node in self._processors.items() if name in upstream and self.part_of[name] == self.part_of[first.name])
-        downstream = [others[0] for others in groups if others != nodes and first.name in self._upstream(others)]
-        emitters = self._holding.intersection([first.name, *downstream])
+        downstream = [others for others in groups if others != nodes and first.name in self._upstream(others)]
+        related = [name for each in (nodes, *downstream) for name in each]
+        emitters = self._holding.intersection(related)
         return TimedGroup(
             nodes=nodes,
             oldest_held=first.timing.oldest_held,
             chain=self._chains[first.name] if len(nodes) == 1 else None,
             caches=tuple(dict.fromkeys(store for node in local for store in node.stores if self.topology.stores[store].caching)),
-            seen_keys=tuple(metadata_key("seen", name) for name in (first.name, *downstream)),
-            is_shared=bool(emitters and (upstream & self.sinks or emitters & self._upstream(self.sinks))),
+            seen_keys=tuple(metadata_key("seen", each[0]) for each in (nodes, *downstream)),
+            is_shared=bool(emitters and (self._upstream(related) & self.sinks or emitters & self._upstream(self.sinks))),
         )
