@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, Callable, Sequence
+from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Protocol, Self, final
 
@@ -46,6 +46,9 @@ class Rows:
         # The text with which ksqlDB's HTTP API ends this query's result, if any.
         self.final_message: str | None = None
         self.on_close: list[Callable[[], object]] = []
+        # An ad hoc query sets these. The first implements `settle`. After a call of the second, each batch holds one Arrow table.
+        self.find_columns: Callable[[], Awaitable[Sequence[Column]]] | None = None
+        self.use_arrow: Callable[[], None] | None = None
         self._batches = batches
         self._is_stopped = self._is_reading = False
         self._error: Exception | None = None
@@ -60,6 +63,15 @@ class Rows:
         result = cls(columns, batches(), query_id)
         result.complete = rows
         return result
+
+    async def settle(self) -> None:
+        """Read ahead, so that inferred types can widen. Call this before using `columns`; otherwise a narrow type is an error."""
+        find, self.find_columns = self.find_columns, None
+        try:
+            self.columns = self.columns if find is None else tuple(await find())
+        except BaseException:
+            await self.close()
+            raise
 
     def __aiter__(self) -> Self:
         return self

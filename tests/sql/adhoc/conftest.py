@@ -46,6 +46,7 @@ class Cluster:
     def query(self, text, **options):
         async def work(context):
             async with await run_query(parse_statement(text).query, context) as rows:
+                await rows.settle()
                 found = [row async for batch in rows for row in batch]
             self.warnings, self.columns = rows.warnings, rows.columns
             return found

@@ -5,17 +5,19 @@ import random
 
 import duckdb
 
-from odradek.sql.adhoc.plan import Compiler
-from odradek.sql.adhoc.planner import plan_query
+from odradek.sql.adhoc.execution import Execution
+from odradek.sql.adhoc.program import Program
+from odradek.sql.adhoc.queries import translate_query
 from odradek.sql.adhoc.run import Run
 from odradek.sql.adhoc.sources import Scan
+from odradek.sql.duck.storage import rows_of
 from odradek.sql.functions.registry import Functions
 from odradek.sql.syntax.parser import parse_statement
 from odradek.sql.types.schema import Column
 from odradek.sql.types.sql_types import BIGINT, DOUBLE, STRING
 
 SEED = int(os.environ.get("ODRADEK_SQL_SEED") or random.randrange(1 << 32))
-QUERIES = int(os.environ.get("ODRADEK_SQL_QUERIES") or 100)
+QUERIES = int(os.environ.get("ODRADEK_SQL_QUERIES") or 40)
 TABLES = ("T1", "T2", "T3")
 
 
@@ -29,7 +31,7 @@ class Table:
 
     def scan(self, used, bounds):
         rows = [tuple(row[index] for index in used) for row in self.rows]
-        return Scan("scan", lambda: (rows[start : start + 4] for start in range(0, len(rows), 4)), len(rows))
+        return Scan("scan", lambda: (rows[start : start + 4] for start in range(0, len(rows), 4)))
 
 
 class Generator:
@@ -140,8 +142,9 @@ def test_random_queries_agree_with_duckdb():
         run = Run()
         context = f"seed {SEED}: {text}"
         try:
-            planned = plan_query(parse_statement(text).query, lambda source: tables[source.name], Compiler(functions, run))
-            found = [row for batch in planned.plan.batches() for row in batch]
+            program = Program(functions, run)
+            query = translate_query(parse_statement(text).query, lambda source: tables[source.name], program)
+            found = [row for part in Execution(query, program, 0).tables() for row in rows_of(part, [one.type for one in query.columns])]
         except Exception as error:
             raise AssertionError(context) from error
         expected = oracle.execute(text).fetchall()

@@ -39,9 +39,8 @@ def test_random_value_is_not_a_bound(cluster):
     assert "2,100 of 2,100 records" in cluster.explain("SELECT COUNT(*) FROM events WHERE ROWOFFSET < RANDOM() * 1000")
 
 
-def test_nested_field_outside_the_sample_is_reported(cluster):
-    assert cluster.query("SELECT `INNER` FROM events WHERE n = 1050") == [({"A": 1},)]
-    assert "fields that the sample did not have: 1. First: 'b'" in cluster.warnings[0]
+def test_nested_field_outside_the_sample_is_found(cluster):
+    assert cluster.query("SELECT `INNER` FROM events WHERE n = 1050") == [({"A": 1, "B": 2},)]
 
 
 def test_unsigned_64_bit_numbers_stay_exact(cluster):
@@ -76,7 +75,7 @@ def test_large_computed_values_come_in_small_batches(cluster):
         async with await run_query(parse_statement("SELECT RPAD(n::STRING, 1000000, 'x') FROM events WHERE n < 30").query, context) as rows:
             return [len(batch) async for batch in rows]
 
-    assert cluster.run(sizes) == [9, 9, 9, 3]
+    assert cluster.run(sizes) == [8, 8, 8, 6]
 
 
 def test_carriage_return_ends_a_comment(cluster):

@@ -61,12 +61,9 @@ def test_records_that_do_not_fit_are_kept_and_reported(cluster):
     values[1400:1404] = [{"n": 1.5}, b"{broken", None, {"n": 1, "extra": 2}]
     cluster.fill("misfits", values)
 
-    assert cluster.query("SELECT COUNT(*), SUM(n) FROM misfits") == [(3000, 2997)]
-    assert (
-        "do not fit the inferred schema and have NULL instead: 2. First: N is a BIGINT column, but a record has 1.5" in cluster.warnings[0]
-    )
-    assert "fields that the sample did not have: 1. First: 'extra'" in cluster.warnings[1]
-    assert cluster.query("SELECT ROWVALUE FROM misfits WHERE n IS NULL") == [('{"n": 1.5}',), ("{broken",), (None,)]
+    assert cluster.query("SELECT COUNT(*), SUM(n) FROM misfits") == [(3000, 2998.5)]
+    assert "do not fit the inferred schema and have NULL instead: 1. First: the value '{broken'" in cluster.warnings[0]
+    assert cluster.query("SELECT ROWVALUE FROM misfits WHERE n IS NULL") == [("{broken",), (None,)]
 
 
 def test_values_that_are_not_json_objects_have_one_column(cluster):
@@ -121,19 +118,19 @@ def test_query_ends_at_the_offsets_of_its_start(cluster):
 
 
 @pytest.mark.parametrize(
-    ("text", "step"),
-    [
-        ("SELECT * FROM orders ORDER BY amount", "ORDER BY"),
-        ("SELECT id, COUNT(*) FROM orders GROUP BY id", "GROUP BY"),
-        ("SELECT COUNT(DISTINCT id) FROM orders", "The aggregation"),
-        ("SELECT DISTINCT id FROM orders", "DISTINCT"),
-        ("SELECT 1 FROM orders a JOIN orders b ON a.id = b.id", "The join"),
-        ("SELECT 1 WHERE 1 IN (SELECT id FROM orders)", "The subquery"),
-    ],
+    "text", ["SELECT a.id, b.id FROM orders a, orders b ORDER BY a.id + b.id", "SELECT REPEAT(country, 9000) FROM orders"]
 )
-def test_step_fails_when_it_exceeds_the_memory_limit(cluster, text, step):
-    with pytest.raises(LimitExceeded, match=f"^{step} needs more than"):
-        cluster.query(text, memory_bytes=100_000)
+def test_query_fails_when_it_exceeds_its_limits(cluster, text):
+    with pytest.raises(LimitExceeded, match="needs more than"):
+        cluster.query(text, memory_bytes=100_000, spill_bytes=0)
+
+
+def test_limit_stops_the_scan(cluster):
+    assert "[6,000 rows]" not in cluster.explain("SELECT id FROM orders WHERE LEN(country) = 2 LIMIT 1")
+
+
+def test_quotes_in_literals_and_names_stay_data(cluster):
+    assert cluster.query("SELECT '''; --\\' AS `\"; --`, '\u00a0\0'") == [("'; --\\", "\u00a0\0")]
 
 
 def test_top_rows_need_no_memory_for_the_others(cluster):
@@ -179,7 +176,11 @@ def test_failed_expression_is_null_and_reported(cluster):
         ("SELECT 1 FROM orders WHERE SUM(id) > 1", "SUM", "Use HAVING"),
         ("SELECT amount FROM orders a JOIN orders b ON a.id = b.id", "amount", "ambiguous"),
         ("SELECT id FROM orders ORDER BY 2", "2", "out of range"),
-        ("SELECT 1 FROM orders a WHERE EXISTS (SELECT 1 FROM orders b WHERE b.id < a.amount)", "amount", "only in an equality"),
+        ("SELECT 1 FROM orders WHERE rank() OVER () = 1", "rank", "Use QUALIFY"),
+        ("SELECT * FROM read_csv('a.csv')", "read_csv", "not allowed in FROM"),
+        ("SELECT current_setting('threads')", "current_setting", "Can't find any functions"),
+        ("SELECT kurtosis(1) OVER ()", "kurtosis", "Can't find any functions"),
+        ("SELECT * FROM duckdb_tables", "duckdb_tables", "does not exist"),
     ],
 )
 def test_error_points_at_the_token(cluster, text, token, message):

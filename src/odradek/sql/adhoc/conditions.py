@@ -7,15 +7,17 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from decimal import Decimal
 from typing import Any, Final, final
 
-from odradek.sql.adhoc.plan import Compiler, Slot
-from odradek.sql.codegen.compiler import constant_value
+from odradek.sql.codegen.compiler import compile_predicate, compile_value
 from odradek.sql.errors import SqlError
 from odradek.sql.expressions.checker import type_of
+from odradek.sql.expressions.scope import Scope
 from odradek.sql.functions.iso_time import parse_timestamp
+from odradek.sql.functions.registry import Functions
 from odradek.sql.syntax.expressions import Between, ColumnRef, Comparison, Expression, FunctionCall, InList, Logical, walk
 from odradek.sql.types.sql_types import DATE, INTEGER, TIME
 
@@ -75,28 +77,34 @@ def columns_in(expression: Expression) -> set[ColumnRef]:
     return {node for node in walk(expression) if isinstance(node, ColumnRef)}
 
 
-def bounds_of(conditions: Sequence[Expression], alias: str, compiler: Compiler) -> Bounds:
+def is_volatile(expression: Expression, functions: Functions, *, with_user_functions: bool = True) -> bool:
+    """Return whether two evaluations may differ. Nothing is known about a user function."""
+    names = {node.name for node in walk(expression) if isinstance(node, FunctionCall) and functions.kind(node.name)}
+    return any(name in _VOLATILE or (with_user_functions and functions.get(name).path != "internal") for name in names)
+
+
+def bounds_of(conditions: Sequence[Expression], alias: str, functions: Functions, *, is_standard: bool) -> Bounds:
     """Derive the bounds of the source called `alias` from conditions that all its rows must meet."""
-    conditions = [one for one in conditions if not any(isinstance(node, FunctionCall) and node.name in _VOLATILE for node in walk(one))]
+    conditions = [one for one in conditions if not is_volatile(one, functions, with_user_functions=False)]
     partition = ColumnRef("ROWPARTITION", alias)
-    on_partition = [condition for condition in conditions if columns_in(condition) == {partition}]
-    has_partition = None
-    if on_partition:
-        matches = compiler.predicate(all_of(on_partition), [Slot(partition, INTEGER)], "WHERE")
-
-        def has_partition(index: int) -> bool:
-            return matches((index,))
-
-    offsets, timestamps = (_span_of(conditions, ColumnRef(name, alias), compiler) for name in ("ROWOFFSET", "ROWTIME"))
+    scope = Scope(lambda node: (0, INTEGER) if node == partition else None, functions, standard=is_standard)
+    tests = []
+    for condition in conditions:
+        if columns_in(condition) == {partition}:
+            # A condition with a subquery does not compile, and gives no bound.
+            with suppress(SqlError):
+                tests.append(compile_predicate(condition, scope, lambda *_: None))
+    has_partition = (lambda index: all(test((index,)) for test in tests)) if tests else None
+    offsets, timestamps = (_span_of(conditions, ColumnRef(name, alias), scope) for name in ("ROWOFFSET", "ROWTIME"))
     return Bounds(has_partition, offsets, timestamps)
 
 
-def _span_of(conditions: Sequence[Expression], column: ColumnRef, compiler: Compiler) -> Span:
+def _span_of(conditions: Sequence[Expression], column: ColumnRef, scope: Scope) -> Span:
     firsts: list[int] = []
     lasts: list[int] = []
     for condition in conditions:
         for operator, operands in _comparisons(condition, column):
-            values = [_number(operand, column, compiler) for operand in operands]
+            values = [_number(operand, column, scope) for operand in operands]
             if None in values:
                 continue
             if operator in ("=", ">", ">="):
@@ -120,15 +128,15 @@ def _comparisons(condition: Expression, column: ColumnRef) -> Iterator[tuple[str
             yield "=", values
 
 
-def _number(expression: Expression, column: ColumnRef, compiler: Compiler) -> Any:
+def _number(expression: Expression, column: ColumnRef, scope: Scope) -> Any:
     """Evaluate a constant bound. Return None if it is not constant or not a finite number."""
     if columns_in(expression):
         return None
     try:
-        value = constant_value(expression, compiler.functions)
+        value = compile_value(expression, scope)(())
         if isinstance(value, str) and column.name == "ROWTIME":
             return parse_timestamp(value)
-        sql_type = type_of(expression, compiler.scope(()))
+        sql_type = type_of(expression, scope)
     except (SqlError, ValueError):
         return None
     if value is None or sql_type == TIME:

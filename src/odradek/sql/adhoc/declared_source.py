@@ -10,17 +10,18 @@ from typing import Any, Final, TypeAlias, final
 from odradek.client.consumer.core.fetched_part import ConsumerRecord
 from odradek.sql.adhoc.conditions import Bounds, Span
 from odradek.sql.adhoc.loop_bridge import LoopBridge
-from odradek.sql.adhoc.plan import Batch, hashable, in_batches, picker
-from odradek.sql.adhoc.run import Run, size_of_all
+from odradek.sql.adhoc.run import Batch, Run, in_batches, picker, size_of_all
 from odradek.sql.adhoc.sources import Scan
-from odradek.sql.adhoc.steps import ENTRY_BYTES
-from odradek.sql.adhoc.topics import Ranges, Topics, location, offset_count
+from odradek.sql.adhoc.topics import Ranges, Topics, location
 from odradek.sql.catalog import model
 from odradek.sql.errors import FormatError
 from odradek.sql.formats.codecs import Formats
+from odradek.sql.functions.values import hashable
 from odradek.sql.planner.source_rows import key_reader, record_reader, source_columns
 from odradek.sql.types.sql_types import Row
 
+# The memory of one entry in a dictionary.
+_ENTRY_BYTES: Final = 64
 _TABLE_HINT: Final = "A table that CREATE TABLE AS or CREATE SOURCE TABLE made is read from its state instead."
 # Each pass is shorter than the previous one, but a busy topic always has new records.
 _CATCH_UPS_MAX: Final = 3
@@ -66,8 +67,8 @@ class DeclaredSource:
         ranges = self._topics.ranges(source.topic, bounds)
         label = f"scan {source.kind.lower()} {source.name} from topic {source.topic}: {self._topics.describe(source.topic, ranges)}"
         if source.kind == "TABLE":
-            return Scan(label, lambda: self._latest_rows(ranges, used), offset_count(ranges))
-        return Scan(label, lambda: self._stream_rows(ranges, used, bounds.timestamps), offset_count(ranges))
+            return Scan(label, lambda: self._latest_rows(ranges, used))
+        return Scan(label, lambda: self._stream_rows(ranges, used, bounds.timestamps))
 
     def _from_state(self, used: Sequence[int]) -> Scan | None:
         stored = [column for column in self.columns if column.part != "headers" and column.name not in ("ROWPARTITION", "ROWOFFSET")]
@@ -94,7 +95,9 @@ class DeclaredSource:
         return lambda record: None if (row := read(record)) is None else pick(row)
 
     def _skip(self, record: ConsumerRecord, reason: str) -> None:
-        self._run.report(f"Records of {self._source.name} that cannot be read and were skipped", f"{location(record)}: {reason}")
+        self._run.report_unreadable(
+            self._source.name, f"Records of {self._source.name} that cannot be read and were skipped", f"{location(record)}: {reason}"
+        )
 
     def _stream_rows(self, ranges: Ranges, used: Sequence[int], timestamps: Span) -> Iterator[Batch]:
         read = self._reader(used)
@@ -128,7 +131,7 @@ class DeclaredSource:
                 try:
                     if record.key is None:
                         raise FormatError("a table's record needs a key")
-                    key, row = hashable(read_key(record.key, record.headers)), read(record)
+                    key, row = hashable(list(read_key(record.key, record.headers))), read(record)
                 except FormatError as error:
                     self._skip(record, error.message)
                     continue
@@ -138,7 +141,7 @@ class DeclaredSource:
                     version = by_partition[record.partition][key] = (record.timestamp_ms, row)
                     written.append((key, version))
             new_count = max(0, sum(map(len, by_partition.values())) - count)
-            size_bytes = new_count * (size_of_all(written) // max(1, len(written)) + ENTRY_BYTES)
+            size_bytes = new_count * (size_of_all(written) // max(1, len(written)) + _ENTRY_BYTES)
             reserved_bytes += size_bytes
             self._run.reserve(size_bytes, purpose, _TABLE_HINT)
         yield from in_batches(self._merged(by_partition))

@@ -1,104 +1,118 @@
-"""Plans a FROM clause: reads only the columns that the query uses, and applies each condition as close to its source as possible."""
+"""The sources and joins of one SELECT: their names, their text in DuckDB, and the records that their scans can skip."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Sequence
-from dataclasses import dataclass
-from typing import TypeAlias, final
+from dataclasses import dataclass, field
+from typing import final
 
-from odradek.sql.adhoc.conditions import all_of, bounds_of, columns_in
-from odradek.sql.adhoc.joining import joined
-from odradek.sql.adhoc.names import NamedColumns
-from odradek.sql.adhoc.plan import Compiler, Plan, Slot
-from odradek.sql.adhoc.sources import Source
-from odradek.sql.adhoc.steps import filtered
-from odradek.sql.syntax.expressions import ColumnRef, Expression
+from odradek.sql.adhoc.conditions import all_of, bounds_of, conjuncts
+from odradek.sql.adhoc.names import NamedColumns, Namespace
+from odradek.sql.adhoc.program import Program, SourceUse, Sql, Translated
+from odradek.sql.errors import SqlError
+from odradek.sql.syntax.expressions import ColumnRef, Comparison, Expression, FunctionCall
+from odradek.sql.syntax.queries import Join
 
 
-@final
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class Leaf:
-    """A source, or the plan of a subquery or CTE, with its name in the query."""
+    """A source, subquery or CTE. The fields after `is_lateral` describe its join with the leaves before it."""
 
     names: NamedColumns
-    origin: Source | Plan
-    is_declared: bool
+    origin: SourceUse | Translated
+    is_lateral: bool = False
+    join: Join | None = None
+    conditions: list[Expression] = field(default_factory=list)
+    on: str = "true"
+    # The name of the column that numbers the rows, if an aggregate needs their order.
+    ordinal: str | None = None
 
 
 @final
-@dataclass(frozen=True, slots=True)
-class Joined:
-    kind: str
-    left: Tree
-    right: Leaf
-    conditions: Sequence[Expression]
+class FromClause:
+    def __init__(self, program: Program) -> None:
+        self.leaves: dict[str | None, Leaf] = {}
+        self.names = Namespace([])
+        self._program = program
+        # What the ON condition of each leaf can name.
+        self._visible: list[Namespace] = []
 
+    @property
+    def is_declared(self) -> bool:
+        origins = [leaf.origin for leaf in self.leaves.values() if not leaf.is_lateral]
+        return bool(origins) and all(one.source.is_declared if isinstance(one, SourceUse) else one.is_declared for one in origins)
 
-Tree: TypeAlias = Leaf | Joined
+    def add(self, leaf: Leaf, join: Join | None) -> None:
+        merged = {}
+        if join is not None:
+            if join.within is not None:
+                hint = "Add EMIT CHANGES, or compare the ROWTIME columns of both sides in ON."
+                raise SqlError("WITHIN needs a push or persistent query.", join.within.position or join.position, hint)
+            if leaf.names.alias in self.leaves:
+                raise SqlError(f"FROM has two sources named `{leaf.names.alias}`.", join.right.position, "Give one of them an alias.")
+            self._program.has_joins = True
+            merged = {} if join.using is None else self._using(leaf, join)
+        leaf.join = join
+        self.leaves[leaf.names.alias] = leaf
+        self.names = self.names.joined(leaf.names, merged, leaf.conditions)
+        self._visible.append(self.names)
 
+    def _using(self, leaf: Leaf, join: Join) -> dict[str, Expression]:
+        """Add the conditions of USING or NATURAL, and return the columns that replace each pair."""
+        own, merged = Namespace([leaf.names]), {}
+        names = join.using or [name for name, _ in self.names.visible() if name in dict(own.visible())]
+        if not names:
+            raise SqlError("The sides of the NATURAL JOIN have no common column.", join.position, "Use ON or CROSS JOIN.")
+        for name in names:
+            left, right = (side.bind(ColumnRef(name, position=join.position)) for side in (self.names, own))
+            leaf.conditions.append(Comparison(">=" if join.is_asof and name == names[-1] else "=", left, right, position=join.position))
+            merged[name] = FunctionCall("COALESCE", (left, right)) if join.kind == "FULL" else right if join.kind == "RIGHT" else left
+        return merged
 
-def leaves_of(tree: Tree | None) -> list[Leaf]:
-    if tree is None:
-        return []
-    return [tree] if isinstance(tree, Leaf) else [*leaves_of(tree.left), tree.right]
+    def translate_joins(self, bind: Callable[[Expression, Namespace], Expression], condition: Callable[[Expression, str], str]) -> None:
+        for leaf, names in zip(self.leaves.values(), self._visible, strict=True):
+            leaf.conditions += [bind(one, names) for one in conjuncts(leaf.join.condition if leaf.join else None)]
+            if leaf.conditions:
+                leaf.on = condition(all_of(leaf.conditions), "ON")
 
+    def column(self, bound: ColumnRef) -> Sql:
+        leaf = self.leaves[bound.source]
+        index, column = next((index, one) for index, one in enumerate(leaf.names.columns) if one.name == bound.name)
+        if isinstance(leaf.origin, Translated):
+            return Sql(leaf.origin.outputs[index].text, column.type)
+        if index not in leaf.origin.used:
+            leaf.origin.used[index] = self._program.name()
+        return Sql(leaf.origin.used[index], column.type)
 
-def join_conditions(tree: Tree | None) -> list[Expression]:
-    return [*join_conditions(tree.left), *tree.conditions] if isinstance(tree, Joined) else []
+    def input_order(self, preferred: Collection[str | None]) -> list[str]:
+        """Return the sort keys that restore the order of the records, first of those in the sources with these aliases."""
+        keys = []
+        for leaf in sorted(self.leaves.values(), key=lambda one: (one.is_lateral, one.names.alias not in preferred)):
+            leaf.ordinal = leaf.ordinal or self._program.name()
+            keys.append(leaf.ordinal)
+        return keys
 
+    def restrict(self, where: Sequence[Expression], *, is_never_true: bool) -> None:
+        """Give each scan the bounds of the conditions that all its rows must meet."""
+        conditions = list(where)
+        for leaf in reversed(self.leaves.values()):
+            kind, is_asof = (leaf.join.kind, leaf.join.is_asof) if leaf.join else ("INNER", False)
+            keeps_left, keeps_right = kind in ("LEFT", "FULL"), kind in ("RIGHT", "FULL")
+            # WHERE also sees the NULLs with which an outer join pads a side, and ON removes no row from a side that it keeps.
+            # An ASOF join would match an older row in place of a skipped one.
+            own = [] if is_asof else conditions * (not keeps_left) + leaf.conditions * (not keeps_right)
+            if isinstance(leaf.origin, SourceUse):
+                bounds = bounds_of(own, leaf.names.alias, self._program.functions, is_standard=not self.is_declared)
+                leaf.origin.bounds = None if is_never_true else bounds
+            conditions = conditions * (not keeps_right) + leaf.conditions * (not keeps_left)
 
-def plan_from(tree: Tree, conditions: Sequence[Expression], used: Collection[ColumnRef], compiler: Compiler) -> Plan:
-    """Plan the rows of `tree` that meet all the conditions. The rows have at least the `used` columns."""
-    if isinstance(tree, Leaf):
-        plan, remaining = _plan_leaf(tree, conditions, used, compiler), list(conditions)
-    else:
-        plan, remaining = _plan_join(tree, conditions, used, compiler)
-    return filtered(plan, all_of(remaining), compiler, "WHERE") if remaining else plan
-
-
-def _plan_leaf(leaf: Leaf, conditions: Sequence[Expression], used: Collection[ColumnRef], compiler: Compiler) -> Plan:
-    alias = leaf.names.alias
-    slots = [Slot(ColumnRef(column.name, alias), column.type) for column in leaf.names.columns]
-    if isinstance(leaf.origin, Plan):
-        return leaf.origin.then(f"subquery {alias}", leaf.origin.batches, slots)
-    indexes = [index for index, slot in enumerate(slots) if slot.expression in used]
-    scan = leaf.origin.scan(indexes, bounds_of(conditions, alias, compiler))
-    label = f"{scan.label}, columns: {', '.join(leaf.names.columns[index].name for index in indexes) or 'none'}"
-    return Plan(label, tuple(slots[index] for index in indexes), scan.produce, rows_estimate=scan.rows_estimate)
-
-
-def _plan_join(tree: Joined, where: Sequence[Expression], used: Collection[ColumnRef], compiler: Compiler) -> tuple[Plan, list[Expression]]:
-    """Return the join, and the WHERE conditions that must be tested after it."""
-    is_left, is_right = _reads_only(tree.left), _reads_only(tree.right)
-    keeps_left, keeps_right = tree.kind in ("LEFT", "FULL"), tree.kind in ("RIGHT", "FULL")
-    left: list[Expression] = []
-    right: list[Expression] = []
-    on: list[Expression] = []
-    after: list[Expression] = []
-    for condition in where:
-        # WHERE also sees the NULLs with which an outer join pads a side, so it cannot filter that side in advance.
-        if is_left(condition) and not keeps_right:
-            left.append(condition)
-        elif is_right(condition) and not keeps_left:
-            right.append(condition)
-        else:
-            (after if keeps_left or keeps_right else on).append(condition)
-    for condition in tree.conditions:
-        # ON removes no row from a side that an outer join keeps.
-        if is_left(condition) and not keeps_left:
-            left.append(condition)
-        elif is_right(condition) and not keeps_right:
-            right.append(condition)
-        else:
-            on.append(condition)
-    return joined(plan_from(tree.left, left, used, compiler), plan_from(tree.right, right, used, compiler), tree.kind, on, compiler), after
-
-
-def _reads_only(tree: Tree) -> Callable[[Expression], bool]:
-    aliases = {leaf.names.alias for leaf in leaves_of(tree)}
-
-    def reads_only(condition: Expression) -> bool:
-        sources = {column.source for column in columns_in(condition)}
-        return bool(sources) and sources <= aliases
-
-    return reads_only
+    def text(self) -> str:
+        parts = []
+        for leaf in self.leaves.values():
+            text = leaf.origin.name if isinstance(leaf.origin, SourceUse) else f"({leaf.origin.text})"
+            if leaf.ordinal is not None:
+                text = f"(SELECT *, row_number() OVER () AS {leaf.ordinal} FROM {text})"
+            if (join := leaf.join) is not None:
+                text = f"{'ASOF ' * join.is_asof}{join.kind} JOIN {text}" + f" ON {leaf.on}" * (join.kind != "CROSS")
+            parts.append(text)
+        return " ".join(parts) or f"(SELECT true AS {self._program.name()})"

@@ -11,6 +11,7 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from decimal import Decimal
+from functools import partial
 from typing import Annotated, Any, Final, final
 
 import msgspec
@@ -35,7 +36,7 @@ _FAST_TYPES: Final[dict[SqlType, Any]] = {
 }
 
 
-OnUnknown = Callable[[str], None] | None
+OnUnknown = Callable[[str | None], None] | None
 
 
 class Misfit(ValueError):
@@ -51,6 +52,8 @@ class Shape:
     convert: Callable[[Any], Any]
     # Whether the JSON decoder's own result is already right for the values that were sampled.
     is_plain: bool = False
+    # Whether a part had no value in the sample, so that its type is a guess.
+    is_guess: bool = False
 
 
 @final
@@ -64,7 +67,8 @@ class JsonField:
 def fields_of(objects: Iterable[dict[str, Any]], reserved: Iterable[str] = (), on_nested: OnUnknown = None) -> list[JsonField]:
     """Infer the fields of some objects. Names are in upper case, except those that would then collide.
 
-    `on_nested` later receives the keys that a STRUCT drops because it has no field for them.
+    `on_nested` later receives the keys that a STRUCT drops because it has no field for them, and None for a value that is not text
+    where the sample had only nulls.
     """
     columns = [(key, values) for key, values in values_by_key(objects).items() if key][:COLUMNS_MAX]
     return _fields({key: _INFERENCE.type_of(values, 1) for key, values in columns}, set(reserved), on_nested)
@@ -100,7 +104,15 @@ def _shape(type_: Type, on_nested: OnUnknown) -> Shape:
             return _array_shape(_shape(type_.item, on_nested))
         case "struct" | "map":
             return _object_shape(type_, on_nested)
+        case "null" if on_nested is not None:
+            return Shape(STRING, partial(_guessed_text, on_nested), is_plain=True, is_guess=True)
     return Shape(STRING, _text, is_plain=type_.kind in ("string", "null"))
+
+
+def _guessed_text(on_other: Callable[[None], None], value: Any) -> Any:
+    if type(value) is not str:
+        on_other(None)
+    return _text(value)
 
 
 def _wide_integer(value: Any) -> Any:
@@ -137,7 +149,7 @@ def _array_shape(item: Shape) -> Shape:
             raise Misfit
         return [None if one is None else item.convert(one) for one in value]
 
-    return Shape(ArrayType(item.type), convert)
+    return Shape(ArrayType(item.type), convert, is_guess=item.is_guess)
 
 
 def _object_shape(type_: Type, on_nested: OnUnknown) -> Shape:
@@ -149,7 +161,7 @@ def _object_shape(type_: Type, on_nested: OnUnknown) -> Shape:
                 raise Misfit
             return {key: None if one is None else item.convert(one) for key, one in value.items()}
 
-        return Shape(MapType(STRING, item.type), convert_map)
+        return Shape(MapType(STRING, item.type), convert_map, is_guess=item.is_guess or type_.kind == "struct")
     fields = _fields({one.name: one.type for one in type_.fields if one.name}, set(), on_nested)
     keys = {field.key for field in fields}
 
@@ -160,7 +172,11 @@ def _object_shape(type_: Type, on_nested: OnUnknown) -> Shape:
             on_nested(next(key for key in value if key not in keys))
         return {field.name: None if (one := value.get(field.key)) is None else field.shape.convert(one) for field in fields}
 
-    return Shape(StructType(tuple(Field(field.name, field.shape.type) for field in fields)), convert)
+    return Shape(
+        StructType(tuple(Field(field.name, field.shape.type) for field in fields)),
+        convert,
+        is_guess=any(one.shape.is_guess for one in fields),
+    )
 
 
 def batch_decoder(

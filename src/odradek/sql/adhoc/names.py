@@ -6,20 +6,29 @@ that matches nothing exactly may match in another case, because JSON fields have
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Final, final
 
-from odradek.sql.errors import SqlError, nearest
-from odradek.sql.syntax.expressions import ColumnRef, Dereference, Expression
+from odradek.sql.errors import Position, SqlError, nearest
+from odradek.sql.syntax.expressions import ColumnRef, Dereference, Expression, Subscript, children
+from odradek.sql.syntax.formatting import format_expression
 from odradek.sql.syntax.queries import AllColumns
 from odradek.sql.types.schema import Column
-from odradek.sql.types.sql_types import SqlType, StructType
+from odradek.sql.types.sql_types import ArrayType, MapType, SqlType, StructType
 
 _LISTED_MAX: Final = 20
 
 
-class UnknownColumn(SqlError):
+class UnknownName(SqlError):
+    """A column or a struct field does not exist. A topic may still have `name` in records that were not sampled."""
+
+    def __init__(self, name: str, message: str, position: Position | None, hint: str | None) -> None:
+        super().__init__(message, position, hint)
+        self.name = name
+
+
+class UnknownColumn(UnknownName):
     """No source of the SELECT has a column with this name."""
 
 
@@ -40,16 +49,37 @@ def matching(name: str, candidates: Iterable[str]) -> list[str]:
     return [candidate for candidate in similar if candidate == name] or similar
 
 
+def field_name(struct: StructType, base: Expression, name: str, position: Position | None) -> str:
+    """Return the exact name of a field. Raises UnknownName."""
+    names = [field.name for field in struct.fields]
+    if len(found := matching(name, names)) != 1:
+        raise UnknownName(name, f"Could not find field '{name}' in '{format_expression(base)}'.", position, nearest(name, names))
+    return found[0]
+
+
 @final
 class Namespace:
     """The columns that a SELECT can name."""
 
     def __init__(self, sources: Sequence[NamedColumns]) -> None:
         self._sources = sources
+        # USING replaces each pair of columns with one, unless a name has a qualifier.
+        self._merged: dict[str, Expression] = {}
+        self._replaced: set[Expression] = set()
         self._columns = {ColumnRef(column.name, source.alias): column for source in sources for column in source.columns}
         self._by_folded_name: dict[str, list[ColumnRef]] = {}
         for reference in self._columns:
             self._by_folded_name.setdefault(reference.name.upper(), []).append(reference)
+
+    def joined(self, source: NamedColumns, merged: Mapping[str, Expression], equalities: Iterable[Expression]) -> Namespace:
+        """Add a source. The `merged` columns replace the sides of `equalities`."""
+        result = Namespace([*self._sources, source])
+        result._merged = {**merged, **self._merged, **merged}
+        result._replaced = self._replaced.union(*map(children, equalities))
+        return result
+
+    def visible(self) -> list[tuple[str, Expression]]:
+        return self.expand(AllColumns())
 
     def column(self, bound: Expression) -> Column | None:
         """Return the column if the expression is a bound reference to one."""
@@ -63,6 +93,8 @@ class Namespace:
             if not aliases:
                 return self._field_of_column(reference.source, reference)
             candidates = [one for one in candidates if one.source in aliases]
+        elif (merged := matching(reference.name, self._merged)) and self._replaced.issuperset(candidates):
+            return self._merged[merged[0]]
         found = [one for one in candidates if one.name == reference.name] or candidates
         if not found:
             raise self._unknown(reference)
@@ -74,10 +106,10 @@ class Namespace:
     def field(self, base: Expression, written: Dereference) -> Dereference:
         """Return `base->name`, with the case of the name corrected if the base is a column or one of its fields."""
         base_type = self._type(base)
-        names = matching(written.name, (field.name for field in base_type.fields)) if isinstance(base_type, StructType) else []
-        return Dereference(base, names[0] if len(names) == 1 else written.name, position=written.position)
+        name = field_name(base_type, base, written.name, written.position) if isinstance(base_type, StructType) else written.name
+        return Dereference(base, name, position=written.position)
 
-    def expand(self, star: AllColumns) -> list[ColumnRef]:
+    def expand(self, star: AllColumns) -> list[tuple[str, Expression]]:
         sources = self._sources
         if star.source is not None:
             aliases = matching(star.source, (source.alias for source in sources))
@@ -87,18 +119,24 @@ class Namespace:
             sources = [source for source in sources if source.alias in aliases]
         if not sources:
             raise SqlError("SELECT * needs a FROM clause.", star.position)
-        return [
+        columns = [
             ColumnRef(column.name, source.alias, position=star.position)
             for source in sources
             for column in source.columns
             if column.name not in source.hidden
         ]
+        if star.source is not None:
+            return [(one.name, one) for one in columns]
+        return [*self._merged.items(), *((one.name, one) for one in columns if one not in self._replaced)]
 
     def _type(self, bound: Expression) -> SqlType | None:
         if isinstance(bound, Dereference):
             base_type = self._type(bound.base)
             field = base_type.field(bound.name) if isinstance(base_type, StructType) else None
             return None if field is None else field.type
+        if isinstance(bound, Subscript):
+            base_type = self._type(bound.base)
+            return base_type.item if isinstance(base_type, ArrayType) else base_type.value if isinstance(base_type, MapType) else None
         column = self.column(bound)
         return None if column is None else column.type
 
@@ -108,7 +146,7 @@ class Namespace:
             base = self.bind(ColumnRef(qualifier, position=reference.position))
             return self.field(base, Dereference(base, reference.name, position=reference.position))
         hint = nearest(qualifier, (source.alias for source in self._sources))
-        raise UnknownColumn(f"'{qualifier}' is not a valid stream/table name or alias.", reference.position, hint)
+        raise UnknownColumn(qualifier, f"'{qualifier}' is not a valid stream/table name or alias.", reference.position, hint)
 
     def _unknown(self, reference: ColumnRef) -> UnknownColumn:
         sources = [one for one in self._sources if reference.source is None or one.alias.upper() == reference.source.upper()]
@@ -117,7 +155,7 @@ class Namespace:
         if hint is None and visible:
             hint = f"The columns are {', '.join(visible[:_LISTED_MAX])}{', ...' if len(visible) > _LISTED_MAX else '.'}"
         name = reference.name if reference.source is None else f"{reference.source}.{reference.name}"
-        return UnknownColumn(f"Column '{name}' cannot be resolved.", reference.position, hint)
+        return UnknownColumn(reference.name, f"Column '{name}' cannot be resolved.", reference.position, hint)
 
 
 def unique_names(names: Iterable[str]) -> list[str]:

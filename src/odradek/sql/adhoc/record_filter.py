@@ -21,6 +21,7 @@ from odradek.sql.codegen.writer import EvaluationError
 from odradek.sql.errors import SqlError
 from odradek.sql.expressions.scope import Scope
 from odradek.sql.functions.registry import FunctionKind, Functions
+from odradek.sql.syntax.batch_features import batch_feature
 from odradek.sql.syntax.expressions import (
     Between,
     ColumnRef,
@@ -79,6 +80,8 @@ def sql_condition(text: str) -> Predicate:
     for node in walk(parsed):
         if isinstance(node, FunctionCall) and functions.get(node.name).kind is not FunctionKind.SCALAR:
             raise SqlError(f"{node.name} is not a function of one record.", node.position)
+        if feature := batch_feature(node):
+            raise SqlError(f"{feature} is not supported in a record filter.", node.position)
         if isinstance(node, ScalarSubquery | InSubquery | Exists | Parameter):
             raise SqlError("A record filter cannot have subqueries or parameters.", node.position)
     condition = rewrite(parsed, numbered)

@@ -3,14 +3,18 @@
 from __future__ import annotations
 
 import sys
-from collections.abc import Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from itertools import islice
-from typing import Any, Final, final
+from operator import itemgetter
+from typing import Any, Final, TypeAlias, final
 
 from odradek.sql.errors import LimitExceeded, SqlError
 from odradek.sql.types.sql_types import Row
 
+Batch: TypeAlias = list[Row]
+
+SPILL_BYTES_DEFAULT: Final = 8 << 30
 MEMORY_BYTES_DEFAULT: Final = 256 << 20
 # The most rows in a batch. A query notices its cancellation between two batches.
 BATCH_ROWS: Final = 4096
@@ -34,12 +38,18 @@ class _Problem:
 class Run:
     """Any thread may call `cancel` and `progress_text`. Everything else belongs to the query's thread."""
 
-    def __init__(self, memory_bytes: int = MEMORY_BYTES_DEFAULT) -> None:
+    def __init__(self, memory_bytes: int = MEMORY_BYTES_DEFAULT, *, is_strict: bool = False) -> None:
+        self.memory_bytes = memory_bytes
+        # Whether the query can be planned again with other column types, because its client has seen nothing yet.
+        self.may_restart = False
+        self._is_strict = is_strict
+        self._is_cancelled = False
+        self.reset()
+
+    def reset(self) -> None:
         self.offsets_total = 0
         self.offsets_done = 0
-        self._memory_bytes_max = memory_bytes
-        self._memory_bytes = 0
-        self._is_cancelled = False
+        self._reserved_bytes = 0
         self._problems: dict[str, _Problem] = {}
 
     def cancel(self) -> None:
@@ -56,17 +66,25 @@ class Run:
         return f"scanned {done:,} of {total:,} records ({done * 100 // total}%)" if total else "scanning"
 
     def reserve(self, size_bytes: int, purpose: str, hint: str) -> None:
-        """Account for memory that a step holds. A negative size releases memory.
+        """Account for memory that a scan holds outside DuckDB. A negative size releases memory.
 
         Raises:
-            LimitExceeded: the steps of the query together hold more than its limit.
+            LimitExceeded: the scans of the query together hold more than its limit.
         """
-        self._memory_bytes += size_bytes
-        if size_bytes > 0 and self._memory_bytes > self._memory_bytes_max:
-            raise LimitExceeded(
-                f"{purpose} needs more than the {self._memory_bytes_max / (1 << 20):g} MiB of memory that a query may use.",
-                hint=f"{hint} For larger jobs, write the topic to Parquet with `odradek topic export` and query it with DuckDB.",
-            )
+        self._reserved_bytes += size_bytes
+        if size_bytes > 0 and self._reserved_bytes > self.memory_bytes:
+            raise self.memory_error(purpose, hint)
+
+    def memory_error(self, purpose: str, hint: str) -> LimitExceeded:
+        message = f"{purpose} needs more than the {self.memory_bytes / (1 << 20):g} MiB of memory that a query may use."
+        return LimitExceeded(message, hint=f"{hint} The limit is ksql.query.adhoc.max.bytes.")
+
+    def report_unreadable(self, source: str, what: str, detail: str, hint: str = "") -> None:
+        """Like `report`, but a strict query raises SqlError."""
+        if self._is_strict:
+            message = f"A record of {source} cannot be read: {detail[:_DETAIL_LENGTH_MAX].rstrip('.')}."
+            raise SqlError(message, hint="With ksql.query.adhoc.strict=false, the query continues with a warning.")
+        self.report(what, detail, hint)
 
     def report(self, what: str, detail: str, hint: str = "", count: int = 1) -> None:
         """Count a problem that does not stop the query. Only the first `detail` of each `what` is kept."""
@@ -101,3 +119,15 @@ def size_of_all(values: Sequence[Any]) -> int:
         return 0
     sample = values[:: max(1, len(values) // _SAMPLED)]
     return sum(map(size_of, sample)) * len(values) // len(sample)
+
+
+def picker(indexes: Sequence[int]) -> Callable[[Row], Any]:
+    """Return a function that selects these positions of a row into a tuple."""
+    if len(indexes) > 1:
+        return itemgetter(*indexes)
+    return itemgetter(slice(indexes[0], indexes[0] + 1) if indexes else slice(0))
+
+
+def in_batches(values: list[Any]) -> Iterator[list[Any]]:
+    for start in range(0, len(values), BATCH_ROWS):
+        yield values[start : start + BATCH_ROWS]

@@ -1,36 +1,49 @@
-"""Runs an ad hoc query from asyncio. Each query plans and computes in its own thread, and advances only while its rows are read."""
+"""Runs an ad hoc query from asyncio. Each query has a thread that feeds its DuckDB process, and advances only while it is read."""
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import AsyncGenerator, AsyncIterator, Callable, Sequence
+from collections import deque
+from collections.abc import AsyncGenerator, AsyncIterator, Callable, Generator, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import Final, TypeVar, final
+
+import pyarrow as pa
 
 from odradek.base.errors import OdradekError
 from odradek.client.admin.admin_client import AdminClient
 from odradek.sql.adhoc.declared_source import DeclaredSource
+from odradek.sql.adhoc.execution import Execution
+from odradek.sql.adhoc.json_topic import ColumnsChanged
 from odradek.sql.adhoc.loop_bridge import LoopBridge
-from odradek.sql.adhoc.names import matching
-from odradek.sql.adhoc.plan import Batch, Compiler
-from odradek.sql.adhoc.planner import plan_query
-from odradek.sql.adhoc.run import MEMORY_BYTES_DEFAULT, Run
-from odradek.sql.adhoc.select_planner import Planned
+from odradek.sql.adhoc.names import UnknownName, matching
+from odradek.sql.adhoc.program import Program
+from odradek.sql.adhoc.queries import translate_query
+from odradek.sql.adhoc.run import MEMORY_BYTES_DEFAULT, SPILL_BYTES_DEFAULT, Batch, Run
 from odradek.sql.adhoc.sources import Source, UnknownSource
 from odradek.sql.adhoc.topic_source import TopicSource
 from odradek.sql.adhoc.topics import Topics
 from odradek.sql.catalog.catalog import Catalog
+from odradek.sql.duck.arrow_results import from_storage
+from odradek.sql.duck.storage import rows_of
 from odradek.sql.errors import LimitExceeded, SqlError, nearest
 from odradek.sql.formats.codecs import Formats
 from odradek.sql.functions.registry import Functions
 from odradek.sql.results import Rows
 from odradek.sql.syntax.queries import Query, SourceRef
+from odradek.sql.types.schema import Column
 from odradek.sql.types.sql_types import Row
 
 T = TypeVar("T")
 
 PROGRESS_INTERVAL_S: Final = 0.25
+# How often a query is planned again because the inferred columns of a topic have changed.
+RESTARTS_MAX: Final = 20
+# This much of a result is held back while inferred types may still change.
+HELD_ROWS: Final = 100_000
+HELD_BYTES: Final = 16 << 20
 
 
 @final
@@ -47,65 +60,133 @@ class QueryContext:
     admin: AdminClient
     scan_table: Callable[[str, Sequence[Row] | None], AsyncIterator[Batch] | None] = lambda name, keys: None
     memory_bytes: int = MEMORY_BYTES_DEFAULT
+    spill_bytes: int = SPILL_BYTES_DEFAULT
+    is_strict: bool = False
     on_progress: Callable[[str], None] | None = None
 
 
 async def run_query(query: Query, context: QueryContext) -> Rows:
     """Plan a query without EMIT, and return its rows. Reading them runs it. Both raise SqlError."""
-    execution = _Execution(context)
-    planned = await execution.plan(query)
+    running = _RunningQuery(query, context)
+    try:
+        columns = await running.in_thread(running.plan)
+    except BaseException:
+        running.close()
+        raise
     warnings: list[str] = []
-    rows = Rows(planned.columns, execution.batches(planned, warnings), warnings=warnings)
-    rows.on_close.append(execution.close)
+    rows = Rows(columns, running.batches(warnings), warnings=warnings)
+    rows.find_columns, rows.use_arrow = lambda: running.in_thread(running.settle), running.use_arrow
+    rows.on_close.append(running.close)
     return rows
 
 
 async def explain_query(query: Query, context: QueryContext, analyze: bool = False) -> str:
     """Describe the plan of a query. With `analyze`, run it and add the number of rows that each step produced."""
-    execution = _Execution(context)
-    planned = await execution.plan(query)
-    warnings: list[str] = []
+    running = _RunningQuery(query, context)
     try:
-        if analyze:
-            async for _ in execution.batches(planned, warnings):
-                pass
+        return await running.in_thread(lambda: running.explain(analyze=analyze))
     finally:
-        execution.close()
-    return "\n".join([planned.plan.explain(with_counts=analyze), *warnings])
+        running.close()
 
 
 @final
-class _Execution:
-    def __init__(self, context: QueryContext) -> None:
+class _RunningQuery:
+    """`plan`, `settle` and `explain` block, so they run through `in_thread`."""
+
+    def __init__(self, query: Query, context: QueryContext) -> None:
+        self._query = query
         self._context = context
         self._loop = asyncio.get_running_loop()
-        self._run = Run(context.memory_bytes)
+        self._run = Run(context.memory_bytes, is_strict=context.is_strict)
         self._bridge = LoopBridge(self._loop, self._run)
         self._topics = Topics(context.admin, self._bridge, self._run)
         self._thread = ThreadPoolExecutor(1, "odradek sql query")
-        self._topic_sources: dict[str, Source] = {}
+        self._topic_sources: dict[str, TopicSource] = {}
         self._topic_names: list[str] | None = None
         self._progress_due_s = self._loop.time() + PROGRESS_INTERVAL_S
+        self._tables: Generator[pa.Table, None, None] = (one for one in list[pa.Table]())
+        self._held: deque[pa.Table] = deque()
+        self._plan_count = 0
+        self._is_arrow = False
 
     def close(self) -> None:
         self._run.cancel()
         self._bridge.close()
+        # An interpreter that is shutting down accepts no work. The DuckDB process then ends with it.
+        with suppress(RuntimeError):
+            self._thread.submit(lambda: self._tables.close())
         self._thread.shutdown(wait=False)
 
-    async def plan(self, query: Query) -> Planned:
-        try:
-            return await self._in_thread(lambda: plan_query(query, self._source, Compiler(self._context.functions, self._run)))
-        except BaseException:
-            self.close()
-            raise
+    def use_arrow(self) -> None:
+        self._is_arrow = True
 
-    async def batches(self, planned: Planned, warnings: list[str]) -> AsyncGenerator[Batch, None]:
-        batches = planned.plan.batches()
-        while (batch := await self._in_thread(lambda: next(batches, None))) is not None:
-            yield batch
+    def plan(self) -> tuple[Column, ...]:
+        while True:
+            self._plan_count += 1
+            self._run.reset()
+            for source in self._topic_sources.values():
+                source.update_columns()
+            program = Program(self._context.functions, self._run)
+            try:
+                translated = translate_query(self._query, self._source, program)
+                break
+            except SqlError as error:
+                if self._plan_count > RESTARTS_MAX or not self._search(error, program):
+                    raise
+        self._execution = Execution(translated, program, self._context.spill_bytes)
+        if self._query.limit != 0:
+            self._tables = self._execution.tables()
+        return translated.columns
+
+    def _search(self, error: SqlError, program: Program) -> bool:
+        """Scan the topics for what their samples lack, in case that caused the error."""
+        name = error.name if isinstance(error, UnknownName) else None
+        return any(
+            source.search(name, [index for use in program.uses if use.source is source for index in use.used])
+            for source in self._topic_sources.values()
+        )
+
+    def _restarting(self, work: Callable[[], T]) -> T:
+        while True:
+            self._run.may_restart = self._plan_count <= RESTARTS_MAX
+            try:
+                return work()
+            except ColumnsChanged:
+                self._bridge.close()
+                self.plan()
+            finally:
+                self._run.may_restart = False
+
+    def settle(self) -> tuple[Column, ...]:
+        if any(source.is_provisional for source in self._topic_sources.values()):
+            self._held = self._restarting(self._read_ahead)
+        return self._execution.columns
+
+    def _read_ahead(self) -> deque[pa.Table]:
+        held: deque[pa.Table] = deque()
+        for table in self._tables:
+            held.append(table)
+            if sum(map(len, held)) >= HELD_ROWS or sum(one.nbytes for one in held) >= HELD_BYTES:
+                break
+        return held
+
+    def explain(self, *, analyze: bool) -> str:
+        self.plan()
+        return "\n".join([self._restarting(lambda: self._execution.explain(analyze=analyze)), *self._run.warnings()])
+
+    def _next_batch(self) -> Batch | None:
+        table, columns = self._held.popleft() if self._held else next(self._tables, None), self._execution.columns
+        if table is None:
+            return None
+        return [from_storage(table, columns)] if self._is_arrow else rows_of(table, [column.type for column in columns])
+
+    async def batches(self, warnings: list[str]) -> AsyncGenerator[Batch, None]:
+        while (batch := await self.in_thread(self._next_batch)) is not None:
+            if batch:
+                yield batch
         warnings += self._run.warnings()
 
-    async def _in_thread(self, work: Callable[[], T]) -> T:
+    async def in_thread(self, work: Callable[[], T]) -> T:
         future, on_progress = self._loop.run_in_executor(self._thread, work), self._context.on_progress
         try:
             while on_progress is not None and not future.done():

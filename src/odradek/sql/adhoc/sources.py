@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import Protocol, final
 
 from odradek.sql.adhoc.conditions import Bounds
-from odradek.sql.adhoc.plan import ROWS_UNKNOWN, Batch
+from odradek.sql.adhoc.run import Batch
 from odradek.sql.errors import SqlError
 from odradek.sql.syntax.queries import SourceRef
 from odradek.sql.types.schema import Column
@@ -24,7 +24,6 @@ class Scan:
 
     label: str
     produce: Callable[[], Iterator[Batch]]
-    rows_estimate: int = ROWS_UNKNOWN
 
 
 class Source(Protocol):

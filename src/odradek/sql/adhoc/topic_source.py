@@ -5,19 +5,16 @@ Every record is a row, whatever its content, so COUNT(*) does not depend on the 
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import replace
 from typing import Any, Final, NamedTuple, final
-
-import msgspec
 
 from odradek.client.consumer.core.fetched_part import ConsumerRecord
 from odradek.serde.frame import find_frame
 from odradek.sql.adhoc.conditions import Bounds
-from odradek.sql.adhoc.json_columns import DECODE_ERRORS, batch_decoder, fields_of
+from odradek.sql.adhoc.json_topic import JsonTopic, json_objects
 from odradek.sql.adhoc.names import unique_names
-from odradek.sql.adhoc.plan import Batch
-from odradek.sql.adhoc.run import Run
+from odradek.sql.adhoc.run import Batch, Run
 from odradek.sql.adhoc.sources import Scan
 from odradek.sql.adhoc.topics import Topics, offset_count
 from odradek.sql.errors import FormatError
@@ -63,13 +60,32 @@ class TopicSource:
         values = [record.value for record in sample if record.value is not None]
         self._key = self._registered(sample, is_key=True) or self._raw("ROWKEY", keys)
         self._raw_value = self._raw("ROWVALUE", values)
-        self._value = self._registered(sample, is_key=False) or self._json(values)
+        self._has_keys = bool(keys)
+        self._value = self._registered(sample, is_key=False)
+        self._json: JsonTopic | None = None
+        if self._value is None and 2 * len(objects := json_objects(values)) >= len(values):
+            self._json = JsonTopic(topic, objects, _RESERVED, run, self._on_misfit)
+        # Whether a scan may change the columns.
+        self.is_provisional = self._json is not None and len(sample) < offset_count(topics.ranges(topic, Bounds()))
+        self.update_columns()
+
+    def search(self, name: str | None, used: Iterable[int]) -> bool:
+        """Scan for a field with this name, or else for a value of a used column whose type is a guess. Return whether columns changed."""
+        if self._json is None or not self.is_provisional:
+            return False
+        fields = dict(enumerate(self._json.fields, len(self._key.columns)))
+        names = [name] if name else [fields[index].key for index in used if index in fields and fields[index].shape.is_guess]
+        return bool(names) and self._json.search(self._topics.values(self._topics.ranges(self._topic, Bounds())), names)
+
+    def update_columns(self) -> None:
+        if self._json is not None and self._json.fields:
+            self._value = _Part("JSON", [Column(field.name, field.shape.type) for field in self._json.fields], self._json.decoder)
         value_columns = () if self._value is None else self._value.columns
         names = unique_names([*_RESERVED, *(column.name for column in (*value_columns, *self._key.columns))])[len(_RESERVED) :]
         names = names[len(value_columns) :] + names[: len(value_columns)]
         decoded = [replace(column, name=name) for column, name in zip((*self._key.columns, *value_columns), names, strict=True)]
         self.columns = (*decoded, *self._raw_value.columns, *_METADATA)
-        unused_keys = [] if keys else names[: len(self._key.columns)]
+        unused_keys = [] if self._has_keys else names[: len(self._key.columns)]
         self.hidden = frozenset([*(column.name for column in _METADATA), *unused_keys, *["ROWVALUE"] * (self._value is not None)])
 
     def scan(self, used: Sequence[int], bounds: Bounds) -> Scan:
@@ -98,18 +114,12 @@ class TopicSource:
 
         label = f"scan topic {self._topic} as {(self._value or self._raw_value).format}: {self._topics.describe(self._topic, ranges)}"
         needs_records = getters or any(part is self._key or part.takes_records for part, _ in decoders)
-        return Scan(label, from_records if needs_records else from_values, offset_count(ranges))
+        return Scan(label, from_records if needs_records else from_values)
 
     def _on_misfit(self, detail: str) -> None:
-        self._run.report(f"Records of {self._topic} that do not fit the inferred schema and have NULL instead", detail, _MISFIT_HINT)
-
-    def _on_unknown_field(self, key: str) -> None:
-        hint = "Read them with EXTRACTJSONFIELD(ROWVALUE, '$.name')."
-        self._run.report(f"Records of {self._topic} with fields that the sample did not have", repr(key), hint)
-
-    def _on_unknown_nested_field(self, key: str) -> None:
-        hint = "Read them with EXTRACTJSONFIELD(ROWVALUE, '$.object.name')."
-        self._run.report(f"Nested objects in {self._topic} with fields that the sample did not have", repr(key), hint)
+        self._run.report_unreadable(
+            self._topic, f"Records of {self._topic} that do not fit the inferred schema and have NULL instead", detail, _MISFIT_HINT
+        )
 
     def _registered(self, sample: Sequence[ConsumerRecord], *, is_key: bool) -> _Part | None:
         """Use the topic's subject, or else the newest schema id in the sample, if the records are in the registry's wire format."""
@@ -145,18 +155,6 @@ class TopicSource:
 
         return _Part(spec.name, columns, decoder, takes_records=True)
 
-    def _json(self, sample: Sequence[bytes]) -> _Part | None:
-        objects = [value for value in map(_json_or_none, sample) if type(value) is dict]
-        fields = fields_of(objects, reserved=_RESERVED, on_nested=self._on_unknown_nested_field)
-        if not fields or 2 * len(objects) < len(sample):
-            return None
-
-        def decoder(indexes: Sequence[int]) -> Decoder:
-            on_unknown = self._on_unknown_field if len(indexes) == len(fields) else None
-            return batch_decoder([fields[index] for index in indexes], self._on_misfit, on_unknown)
-
-        return _Part("JSON", [Column(field.name, field.shape.type) for field in fields], decoder)
-
     def _raw(self, name: str, sample: Sequence[bytes]) -> _Part:
         """Return one column with the whole key or value, as a STRING if most of the sample is text."""
         if 2 * sum(map(_is_text, sample)) < len(sample):
@@ -170,13 +168,6 @@ class TopicSource:
                 return (None,)
 
         return _Part("text", [Column(name, STRING)], lambda _: lambda values: list(map(decode, values)))
-
-
-def _json_or_none(data: bytes) -> Any:
-    try:
-        return msgspec.json.decode(data)
-    except DECODE_ERRORS:
-        return None
 
 
 def _is_text(data: bytes) -> bool:

@@ -7,6 +7,7 @@ Only a table reads past them, with `appended`.
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
+from contextlib import aclosing
 from typing import Final, TypeAlias, final
 
 from odradek.base.error_codes import ErrorCode
@@ -19,8 +20,7 @@ from odradek.client.consumer.core.reading_plan import OffsetRange, ReadingPlan
 from odradek.client.consumer.partition_reader import PartitionReader, ReadBatches
 from odradek.sql.adhoc.conditions import Bounds, Span
 from odradek.sql.adhoc.loop_bridge import LoopBridge
-from odradek.sql.adhoc.plan import in_batches
-from odradek.sql.adhoc.run import BATCH_ROWS, Run
+from odradek.sql.adhoc.run import BATCH_ROWS, Run, in_batches
 from odradek.sql.errors import SqlError
 
 Ranges: TypeAlias = Mapping[TopicPartition, OffsetRange]
@@ -107,15 +107,13 @@ class Topics:
         for partition, whole in ranges.items():
             count = SAMPLE_RECORDS // (2 * len(ranges))
             middle = min(whole.first + count, whole.until)
-            for part in (OffsetRange(whole.first, middle), OffsetRange(max(middle, whole.until - count), whole.until)):
-                fetches = reader.read(ReadingPlan({partition: part}))
-                try:
-                    async for read in fetches:
-                        if records := next(_records(read), None):
-                            sample += records
-                            break
-                finally:
-                    await fetches.aclose()
+            sample += await _first_fetch(reader, partition, OffsetRange(whole.first, middle))
+            tail = await _first_fetch(reader, partition, OffsetRange(max(middle, whole.until - count), whole.until))
+            sample += tail
+            if tail and tail[-1].offset + 1 < whole.until:
+                # The records are too large for one fetch to reach the newest ones.
+                first = max(tail[-1].offset + 1, whole.until - len(tail) // 2 - 1)
+                sample += await _first_fetch(reader, partition, OffsetRange(first, whole.until))
         return sample
 
     def records(self, ranges: Ranges, timestamps: Span) -> Iterator[list[ConsumerRecord]]:
@@ -150,6 +148,14 @@ class Topics:
             for gap in plan.deleted:
                 detail = f"offsets {gap.offsets.first} to {gap.offsets.until - 1} of {gap.partition}"
                 run.report("Records that were deleted before the query could read them", detail, count=len(gap.offsets))
+
+
+async def _first_fetch(reader: PartitionReader, partition: TopicPartition, offsets: OffsetRange) -> list[ConsumerRecord]:
+    async with aclosing(reader.read(ReadingPlan({partition: offsets}))) as fetches:
+        async for read in fetches:
+            if records := next(_records(read), None):
+                return records
+    return []
 
 
 def offset_count(ranges: Ranges) -> int:

@@ -74,7 +74,15 @@ class Embedded:
 
         self._open.add(outcome)
         batches = self._batches(outcome)
-        return Result(outcome.columns, batches, close=close, warnings=outcome.warnings, is_push=outcome.is_push, is_text=outcome.is_text)
+        return Result(
+            outcome.columns,
+            batches,
+            close=close,
+            warnings=outcome.warnings,
+            is_push=outcome.is_push,
+            is_text=outcome.is_text,
+            use_arrow=outcome.use_arrow,
+        )
 
     async def _execute(self, text: str) -> Rows | Answer:
         with as_sql_errors():

@@ -3,18 +3,17 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
+from importlib import import_module
 from typing import TYPE_CHECKING, Any, Self, final
 
 from odradek.base.install_hint import import_hint
 from odradek.sql.json_values import row_to_python
 from odradek.sql.results import Answer, Tombstone
 from odradek.sql.types.schema import Column
-from odradek.sql.types.sql_types import ArrayType, DecimalType, MapType, Row, SqlType, StructType
+from odradek.sql.types.sql_types import Row
 
 if TYPE_CHECKING:
     import pyarrow as pa
-
-_DECIMAL128_DIGITS = 38
 
 
 @final
@@ -33,6 +32,7 @@ class Result:
         warnings: list[str] | None = None,
         is_push: bool = False,
         is_text: bool = False,
+        use_arrow: Callable[[], None] | None = None,
     ) -> None:
         self.columns = tuple(columns)
         self.warnings = [] if warnings is None else warnings
@@ -40,6 +40,7 @@ class Result:
         self.is_text = is_text
         self.message = ""
         self.entity: dict[str, Any] | None = None
+        self._use_arrow = use_arrow
         self._batches = batches
         self._close: Callable[[], None] | None = close
 
@@ -80,13 +81,26 @@ class Result:
         with import_hint("to_arrow", "tables"):
             import pyarrow as pa
 
-        schema = pa.schema([(column.name, _arrow_type(column.type)) for column in self.columns])
+            from odradek.sql.duck.arrow_results import result_schema
+
+        schema = result_schema(self.columns)
         tables = [schema.empty_table()]
+        if self._use_arrow is not None:
+            self._use_arrow()
+            return pa.concat_tables([*tables, *(table for (table,) in self.raw_batches())])
         for batch in self.raw_batches():
             if rows := [row for row in batch if type(row) is not Tombstone]:
                 arrays = [pa.array(values, field.type) for values, field in zip(zip(*rows, strict=True), schema, strict=True)]
                 tables.append(pa.Table.from_arrays(arrays, schema=schema))
         return pa.concat_tables(tables)
+
+    def to_pandas(self) -> Any:
+        """Return all rows as a pandas DataFrame with Arrow's types, so that integers stay exact beside NULLs. This needs pandas."""
+        return self.to_arrow().to_pandas(types_mapper=import_module("pandas").ArrowDtype)
+
+    def to_polars(self) -> Any:
+        """Return all rows as a Polars DataFrame. This needs Polars."""
+        return import_module("polars").from_arrow(self.to_arrow())
 
     def close(self) -> None:
         close, self._close = self._close, None
@@ -98,19 +112,3 @@ class Result:
 
     def __exit__(self, *_: object) -> None:
         self.close()
-
-
-def _arrow_type(sql_type: SqlType) -> pa.DataType:
-    import pyarrow as pa
-
-    if isinstance(sql_type, DecimalType):
-        return (pa.decimal128 if sql_type.precision <= _DECIMAL128_DIGITS else pa.decimal256)(sql_type.precision, sql_type.scale)
-    if isinstance(sql_type, ArrayType):
-        return pa.list_(_arrow_type(sql_type.item))
-    if isinstance(sql_type, MapType):
-        return pa.map_(_arrow_type(sql_type.key), _arrow_type(sql_type.value))
-    if isinstance(sql_type, StructType):
-        return pa.struct([(field.name, _arrow_type(field.type)) for field in sql_type.fields])
-    numbers = {"BOOLEAN": pa.bool_(), "INTEGER": pa.int32(), "BIGINT": pa.int64(), "DOUBLE": pa.float64()}
-    others = {"STRING": pa.string(), "BYTES": pa.binary(), "DATE": pa.date32(), "TIME": pa.time32("ms"), "TIMESTAMP": pa.timestamp("ms")}
-    return (numbers | others)[sql_type.base]

@@ -6,7 +6,7 @@ import asyncio
 import random
 from collections import Counter
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, fields, is_dataclass, replace
 from typing import Final, final
 
@@ -21,6 +21,8 @@ from odradek.sql.engine.services import Services
 from odradek.sql.engine.settings import (
     ADHOC_BYTES,
     ADHOC_MAX,
+    ADHOC_SPILL_BYTES,
+    ADHOC_STRICT,
     PULL_ENABLED,
     PULL_MAX,
     PULL_RATE_MAX,
@@ -135,18 +137,23 @@ class ClientQueries:
                 return keep(rows)
         with self._slot(ADHOC_MAX) as keep:
             rows = await run_query(query, self.adhoc_context(settings, on_progress))
+            await rows.settle()
             rows.query_id = query_id
             rows.warnings += warnings
             return keep(rows)
 
-    async def columns(self, query: Query, settings: SqlSettings) -> tuple[Column, ...]:
-        """The columns of a query's result. The query does not run."""
+    async def columns(self, query: Query, settings: SqlSettings, *, settles: bool = False) -> tuple[Column, ...]:
+        """The columns of a query's result. With `settles`, an ad hoc query runs until its inferred types are final."""
         source = None if query.emit else pull_source(query, self._services.state.catalog, self._services.functions)
         if query.emit is not None or (source is not None and source.kind == "STREAM"):
             return (await self._push_query(replace(query, emit=query.emit or "CHANGES"), settings, is_bounded=True)).rows.columns
         if source is not None and isinstance(query, Select) and self._tables.is_readable(source.name):
             return self._pulls.columns(query, source)
         async with await run_query(query, self.adhoc_context(settings, None)) as rows:
+            if settles and query.limit != 0:
+                # The parameters are placeholders, which may cause an error that the real values would not.
+                with self._slot(ADHOC_MAX), suppress(SqlError):
+                    await rows.settle()
             return rows.columns
 
     async def _push_query(self, query: Query, settings: SqlSettings, *, is_bounded: bool) -> PushQuery:
@@ -173,6 +180,8 @@ class ClientQueries:
             admin=services.cluster.admin,
             scan_table=scan_table,
             memory_bytes=settings[ADHOC_BYTES],
+            spill_bytes=settings[ADHOC_SPILL_BYTES],
+            is_strict=settings[ADHOC_STRICT],
             on_progress=on_progress,
         )
 

@@ -19,6 +19,7 @@ from odradek.sql.expressions.coercion import CoercionError
 from odradek.sql.expressions.scope import Scope
 from odradek.sql.functions.registry import FunctionKind, Functions
 from odradek.sql.results import Rows
+from odradek.sql.syntax.batch_features import BATCH_AGGREGATES, batch_feature
 from odradek.sql.syntax.expressions import ColumnRef, Comparison, Dereference, Expression, FunctionCall, InList, Literal, Logical, walk
 from odradek.sql.syntax.formatting import format_expression
 from odradek.sql.syntax.queries import AllColumns, AllFields, Exists, InSubquery, Query, ScalarSubquery, Select, SelectExpression, SourceRef
@@ -38,7 +39,7 @@ def pull_source(query: Query, catalog: Catalog, functions: Functions) -> Source 
         return None
     if query.window or query.group_by or query.partition_by or query.having or query.distinct or query.order_by or query.ctes:
         return None
-    if query.offset is not None or (source := catalog.sources.get(query.source.name)) is None:
+    if query.offset is not None or batch_feature(query) or (source := catalog.sources.get(query.source.name)) is None:
         return None
     roots = [item.base if isinstance(item, AllFields) else item.expression for item in query.items if not isinstance(item, AllColumns)]
     for node in (node for root in (*roots, query.where) if root is not None for node in walk(root)):
@@ -46,10 +47,10 @@ def pull_source(query: Query, catalog: Catalog, functions: Functions) -> Source 
             if node.name in ("ROWPARTITION", "ROWOFFSET"):
                 return None
         elif isinstance(node, FunctionCall):
-            kind = functions.kind(node.name)
+            kind = functions.kind(node.name) or (FunctionKind.AGGREGATE if node.name in BATCH_AGGREGATES else None)
             if kind is FunctionKind.AGGREGATE or (kind is FunctionKind.TABLE and source.kind == "TABLE"):
                 return None
-        elif isinstance(node, ScalarSubquery | InSubquery | Exists):
+        elif isinstance(node, ScalarSubquery | InSubquery | Exists) or batch_feature(node):
             return None
     return source
 

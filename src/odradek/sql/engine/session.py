@@ -95,7 +95,7 @@ class EngineSession:
     async def columns_of(self, statement: s.Statement) -> tuple[Column, ...] | None:
         if isinstance(statement, s.QueryStatement):
             with as_sql_errors():
-                return await self._parts.clients.columns(statement.query, self.settings)
+                return await self._parts.clients.columns(statement.query, self.settings, settles=True)
         if not isinstance(statement, s.Show | s.Describe | s.Explain | s.Print):
             return None
         result = await self.execute(statement)

@@ -60,6 +60,7 @@ PULL_MAX = integer("ksql.query.pull.max.concurrent.requests", 256, "The most con
 PULL_RATE_MAX = integer("ksql.query.pull.max.qps", _INT_MAX, "The most pull queries per second and server.", minimum=1)
 ADHOC_MAX = integer("ksql.query.adhoc.max.concurrent", 8, "The most concurrent ad hoc queries per server.", minimum=1)
 ADHOC_BYTES = long("ksql.query.adhoc.max.bytes", 256 << 20, "The memory for the sorts, groups and joins of an ad hoc query.", minimum=1)
+ADHOC_SPILL_BYTES = long("ksql.query.adhoc.max.spill.bytes", 8 << 30, "The temporary disk space of an ad hoc query.", minimum=0)
 PUSH_STATE_BYTES = long("ksql.query.push.max.state.bytes", 1 << 30, "The disk space for the state of a push query.", minimum=1)
 LOG_TOPIC = optional_string("ksql.logging.processing.topic.name", "The processing log; by default SERVICE_ID + ksql_processing_log.")
 LOG_CREATES_TOPIC = boolean("ksql.logging.processing.topic.auto.create", True, "Whether a server creates that topic.")
@@ -80,6 +81,7 @@ STREAM_PULLS = boolean("ksql.query.pull.stream.enabled", True, "Whether a pull q
 STANDBY_READS = boolean("ksql.query.pull.enable.standby.reads", False, "Whether standby and restoring replicas answer pull queries.")
 PULL_TIMEOUT_MS = long("ksql.query.pull.forwarding.timeout.ms", 30_000, "How long a pull query waits for a partition.", minimum=0)
 CATCH_UP_MS = long("ksql.query.pull.catch.up.ms", 0, "How long a pull query waits until earlier records are processed.", minimum=0)
+ADHOC_STRICT = boolean("ksql.query.adhoc.strict", False, "Whether an unreadable record or field fails an ad hoc query.")
 ASSERT_TOPIC_MS = integer("ksql.assert.topic.default.timeout.ms", 1_000, "The default timeout of ASSERT TOPIC.", minimum=0)
 ASSERT_SCHEMA_MS = integer("ksql.assert.schema.default.timeout.ms", 1_000, "The default timeout of ASSERT SCHEMA.", minimum=0)
 SUBSTITUTION = boolean("ksql.variable.substitution.enable", True, "Whether ${name} is replaced.")
@@ -128,6 +130,7 @@ OVERRIDABLE: Final = frozenset(
     one.name
     for one in (
         *(TABLE_SCANS, STREAM_PULLS, STANDBY_READS, PULL_TIMEOUT_MS, CATCH_UP_MS, ASSERT_TOPIC_MS, ASSERT_SCHEMA_MS, SUBSTITUTION),
+        ADHOC_STRICT,
         *PLANNING,
         *(one for one in _UNSUPPORTED if one.name.startswith("ksql.") and one.effect is REFUSED),
     )

@@ -23,6 +23,7 @@ from odradek.sql.functions.regexes import like_matcher
 from odradek.sql.functions.signatures import CallSite, FunctionKind
 from odradek.sql.functions.values import hashable
 from odradek.sql.syntax import expressions as ast
+from odradek.sql.syntax.batch_features import batch_feature
 from odradek.sql.syntax.formatting import format_expression as text_of
 from odradek.sql.types.sql_types import (
     BIGINT,
@@ -163,7 +164,7 @@ class Checker:
                 raise SqlError("An INTERVAL can only be added to or subtracted from a date or time.")
             case ast.Lambda() | ast.IntervalUnit():
                 raise SqlError(f"{text_of(expression)} is only valid as an argument of a function.")
-        raise SqlError("A subquery is not supported here.")
+        raise SqlError(f"{batch_feature(expression) or 'A subquery'} is not supported here.")
 
     def _operand(self, expression: ast.Expression, expected: SqlType, operator: str) -> Typed:
         node = self.check(expression)
@@ -184,9 +185,10 @@ class Checker:
         if operator == "||":
             return self._concatenation(expression)
         if operator in "+-" and isinstance(right, ast.Interval):
-            return operators.shifted(self.check(left), right.ms if operator == "+" else -right.ms, standard)
+            sign = 1 if operator == "+" else -1
+            return operators.shifted(self.check(left), sign * right.ms, sign * right.months, standard)
         if operator == "+" and isinstance(left, ast.Interval):
-            return operators.shifted(self.check(right), left.ms, standard)
+            return operators.shifted(self.check(right), left.ms, left.months, standard)
         operands = self.check(left), self.check(right)
         try:
             return operators.arithmetic(operator, *operands, standard)

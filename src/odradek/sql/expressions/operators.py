@@ -6,6 +6,8 @@ from typing import Final
 
 from odradek.base.java.calendar import (
     DAY_MS,
+    calendar_date,
+    epoch_days,
 )
 from odradek.sql.errors import SqlError
 from odradek.sql.expressions.casts import cast
@@ -126,14 +128,23 @@ def signed(operator: str, operand: Typed, standard: bool) -> Typed:
     return Operation(DOUBLE, "-{0}", (operand,)) if operand.type == DOUBLE else _in_range(operand.type, "-{0}", (operand,), standard)
 
 
-def shifted(operand: Typed, ms: int, standard: bool) -> Typed:
+def shifted(operand: Typed, ms: int, months: int, standard: bool) -> Typed:
     """Add an INTERVAL. A BIGINT, such as ROWTIME, counts milliseconds."""
     if operand.type == TIME:
         return Operation(TIME, "({0} + {1}) % {2}", (operand, Constant(None, ms), Constant(None, DAY_MS)))
     if operand.type not in (BIGINT, DATE, TIMESTAMP, None) and not is_string_literal(operand):
         raise SqlError(f"An INTERVAL cannot be added to {operand.type}.")
     sql_type = BIGINT if operand.type == BIGINT else TIMESTAMP
-    return _in_range(sql_type, "{0} + {1}", (cast(operand, sql_type), Constant(None, ms)), standard)
+    operand = call(sql_type, _add_months, cast(operand, sql_type), Constant(None, months)) if months else cast(operand, sql_type)
+    return _in_range(sql_type, "{0} + {1}", (operand, Constant(None, ms)), standard)
+
+
+def _add_months(ms: int, months: int) -> int:
+    """A day that the new month lacks becomes its last day."""
+    year, month, day = calendar_date(ms // DAY_MS)
+    index = year * 12 + month - 1 + months
+    first, following = (epoch_days(one // 12, one % 12 + 1, 1) for one in (index, index + 1))
+    return min(first + day - 1, following - 1) * DAY_MS + ms % DAY_MS
 
 
 def comparison_name(operator: str) -> str:

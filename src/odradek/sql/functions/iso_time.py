@@ -52,6 +52,16 @@ def parse_timestamp(text: str) -> int:
         raise _failure("timestamp", text, error, "yyyy-MM-dd'T'HH:mm:ss.SSS") from None
 
 
+def sortable_time(text: str) -> str | None:
+    """Rewrite a date with a time of day in UTC with nine fraction digits, so that text order is time order. Other text gives None."""
+    if (found := _TIMESTAMP.fullmatch(text)) is None or not (found[3] and found[5]):
+        return None
+    try:
+        return timestamp_text(parse_timestamp(text)) + (found[7] or "").ljust(9, "0")[3:]
+    except ValueError:
+        return None
+
+
 def _groups(pattern: re.Pattern[str], text: str) -> tuple[str, ...]:
     if (found := pattern.fullmatch(text.strip())) is None:
         raise ValueError("the text does not match the format")

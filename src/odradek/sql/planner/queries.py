@@ -14,6 +14,8 @@ from odradek.sql.errors import LimitExceeded, SqlError
 from odradek.sql.planner.environment import Environment, Facts
 from odradek.sql.planner.projection import star_names
 from odradek.sql.planner.select import SelectPlanner
+from odradek.sql.syntax.batch_features import batch_feature
+from odradek.sql.syntax.parameters import nodes_of
 from odradek.sql.syntax.queries import Join, Query, Select, SourceRef, Subquery
 from odradek.sql.types.schema import Column
 from odradek.sql.types.sql_types import backquoted
@@ -95,7 +97,10 @@ class _QueryPlanner:
 
     def _supported(self, query: Query, is_nested: bool) -> Select:
         if not isinstance(query, Select):
-            raise SqlError("UNION is not supported in a streaming query.", query.position, "Merge streams with INSERT INTO.")
+            raise SqlError(f"{query.operator} is not supported in a streaming query.", query.position, "Merge streams with INSERT INTO.")
+        for node in () if is_nested else nodes_of(query):
+            if feature := batch_feature(node):
+                raise SqlError(f"{feature} is not supported in a streaming query.", node.position, "It works in a SELECT without EMIT.")
         for is_used, what in ((query.distinct, "DISTINCT"), (query.order_by, "ORDER BY"), (query.offset is not None, "OFFSET")):
             if is_used:
                 raise SqlError(f"{what} is not supported in a streaming query.", query.position, "It works in a SELECT without EMIT.")

@@ -75,7 +75,7 @@ async def source_columns(session: Session, source: SourceRef) -> tuple[Column, .
     """Return the columns that `SELECT *` has for a stream, table or topic."""
     if (declared := session.catalog.sources.get(source.name)) is not None and declared.window is None:
         return declared.schema.columns
-    return await session.columns_of(QueryStatement(Select((AllColumns(),), source))) or ()
+    return await session.columns_of(QueryStatement(Select((AllColumns(),), source, limit=0))) or ()
 
 
 async def query_catalog(

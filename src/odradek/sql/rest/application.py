@@ -197,6 +197,12 @@ class Application:
         if OWN_CLIENT_HEADER in exchange.headers:
             progress = latest = list[str]()
             session.on_progress = lambda line: latest.__setitem__(slice(None), [line])
+        # An ad hoc query can run for a long time before its columns are known.
+        await exchange.while_connected(self._send_rows(exchange, session, text, media_type, progress, is_old=is_old))
+
+    async def _send_rows(
+        self, exchange: Exchange, session: EngineSession, text: str, media_type: str, progress: list[str] | None, *, is_old: bool
+    ) -> None:
         try:
             rows = await self._rows(session, text)
         except SqlError as error:

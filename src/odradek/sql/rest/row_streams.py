@@ -77,7 +77,7 @@ async def stream_rows(exchange: Exchange, rows: Rows, media_type: str, progress:
     def framed(data: bytes) -> bytes:
         return data.removeprefix(b",\n") + b",\n" if is_eager and data else data
 
-    async def pump() -> None:
+    async with rows:
         await exchange.start(media_type)
         await exchange.write(framed(stream.head()))
         error = None
@@ -95,6 +95,3 @@ async def stream_rows(exchange: Exchange, rows: Rows, media_type: str, progress:
             await exchange.write(framed(data) or (b"\n" if rows.is_push and not batch and media_type == KSQL_JSON else b""))
         tail = stream.tail(error, with_warnings=has_notes)
         await exchange.write(tail.removeprefix(b",\n") if is_eager else tail, is_last=True)
-
-    async with rows:
-        await exchange.while_connected(pump())

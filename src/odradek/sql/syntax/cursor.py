@@ -27,6 +27,7 @@ _OTHER_TYPE_NAMES: Final = {
     **dict.fromkeys(("TEXT", "CHAR"), sql_types.STRING),
     **dict.fromkeys(("INT2", "INT4", "SMALLINT"), sql_types.INTEGER),
     **dict.fromkeys(("FLOAT4", "FLOAT8", "FLOAT", "REAL"), sql_types.DOUBLE),
+    "TIMESTAMPTZ": sql_types.TIMESTAMP,
     "INT8": sql_types.BIGINT,
     "BOOL": sql_types.BOOLEAN,
     "BYTEA": sql_types.BYTES,
@@ -215,6 +216,8 @@ class Cursor:
             if self.accept("<>"):
                 return StructType(())
             return StructType(self.enclosed(lambda: Field(self.name(), self.sql_type()), "<", ">", may_be_empty=True))
+        if self.peek(1).key != "(" and self.accept("NUMERIC"):
+            return DecimalType(38, 12)
         if self.accept("DECIMAL") or self.accept("NUMERIC"):
             self.expect("(")
             precision = self.integer("DECIMAL(PRECISION)")
@@ -233,7 +236,7 @@ class Cursor:
             # ksqlDB accepts and ignores parameters, as in VARCHAR(255).
             self.enclosed(self._type_parameter)
         if name in ("TIME", "TIMESTAMP"):
-            self.accept("WITHOUT", "TIME", "ZONE")
+            self.accept("WITH" if name == "TIMESTAMP" and self.at("WITH") else "WITHOUT", "TIME", "ZONE")
         found = (
             sql_types.PRIMITIVES.get(name.upper()) or self._types.get(name) or self._types.get(name.upper()) or _OTHER_TYPE_NAMES.get(name)
         )

@@ -9,9 +9,10 @@ from typing import Final
 
 from odradek.sql.errors import LimitExceeded, Position, SqlError
 from odradek.sql.syntax import expressions as ast
+from odradek.sql.syntax.analytic_parser import AnalyticParser
 from odradek.sql.syntax.cursor import Cursor, time_unit
 from odradek.sql.syntax.expressions import Expression
-from odradek.sql.syntax.queries import UNIT_MS, Exists, InSubquery, Query, ScalarSubquery
+from odradek.sql.syntax.queries import UNIT_MS, Exists, FieldText, InSubquery, Query, ScalarSubquery
 from odradek.sql.types import sql_types
 
 # Later stages recurse over the tree. Chains of AND and OR are balanced, so only their logarithm counts.
@@ -22,6 +23,15 @@ _PRECEDENCE: Final = {"||": 1, "+": 2, "-": 2, "*": 3, "/": 3, "%": 3}
 _COMPARISONS: Final = {"=": "=", "<>": "<>", "!=": "<>", "<": "<", "<=": "<=", ">": ">", ">=": ">="}
 # The functions whose first argument is a time unit. Elsewhere, DAY or HOUR is a column.
 _TAKE_A_UNIT: Final = frozenset(["DATEADD", "DATESUB", "TIMEADD", "TIMESUB", "TIMESTAMPADD", "TIMESTAMPSUB"])
+_NEGATED: Final = {"=": "<>", "<>": "=", "<": ">=", "<=": ">", ">": "<=", ">=": "<"}
+# The milliseconds and the months of each unit.
+_INTERVAL_UNITS: Final = {
+    **{unit.removesuffix("S"): (ms, 0) for unit, ms in UNIT_MS.items()},
+    "WEEK": (7 * UNIT_MS["DAYS"], 0),
+    "MONTH": (0, 1),
+    "QUARTER": (0, 3),
+    "YEAR": (0, 12),
+}
 _INTERVAL_PART: Final = re.compile(r"\s*([+-]?[0-9]{1,12})\s*([A-Za-z]+)\s*")
 
 
@@ -29,6 +39,7 @@ class ExpressionParser:
     def __init__(self, cursor: Cursor, query: Callable[[], Query]) -> None:
         self._cursor = cursor
         self._query = query
+        self.analytics = AnalyticParser(cursor, self.expression)
         self._lambda_variables: list[str] = []
         # The token index of the latest `= ANY(array)`.
         self._any_index = -1
@@ -67,10 +78,12 @@ class ExpressionParser:
     def _predicate(self, left: Expression, start: int) -> Expression:
         cursor = self._cursor
         position = cursor.position
+        if cursor.peek().key in _COMPARISONS and cursor.peek(1).key in ("ANY", "SOME", "ALL") and self._at_subquery(2):
+            operator, is_all = _COMPARISONS[cursor.take().key], cursor.take().key == "ALL"
+            found = InSubquery(left, self._subquery(), _NEGATED[operator] if is_all else operator, position=position)
+            return ast.Not(found, position=position) if is_all else found
         if cursor.at("=", "ANY", "("):
             cursor.expect("=", "ANY")
-            if self._at_subquery():
-                return InSubquery(left, self._subquery(), position=position)
             array = self._primary()
             if self._any_index >= start:
                 # The result repeats both operands, so nesting would make the tree grow exponentially.
@@ -146,6 +159,8 @@ class ExpressionParser:
             if cursor.accept("["):
                 base = ast.Subscript(base, self._boolean(), position=position)
                 cursor.expect("]")
+            elif cursor.accept("->", ">"):
+                base = FieldText(base, cursor.string(), position=position)
             elif cursor.at("->") and not cursor.at("->", "*"):
                 cursor.take()
                 position = cursor.position
@@ -209,12 +224,15 @@ class ExpressionParser:
     def _typed_literal(self) -> Expression | None:
         cursor = self._cursor
         word, position = cursor.peek().key, cursor.position
+        if word == "INTERVAL" and cursor.peek(1).kind == "integer":
+            cursor.take()
+            return self._interval(cursor.take().text)
         if cursor.peek(1).kind != "string" or word not in ("DATE", "TIME", "TIMESTAMP", "DECIMAL", "INTERVAL"):
             return None
         cursor.take()
         text = cursor.string()
         if word == "INTERVAL":
-            return ast.Interval(self._interval_ms(text), position=position)
+            return self._interval(text)
         if word == "DECIMAL":
             if not re.fullmatch(r"[+-]?(?:[0-9]+\.?[0-9]*|\.[0-9]+)(?:[eE][+-]?[0-9]{1,3})?", text):
                 raise SqlError(f"Invalid numeric literal: {text[:80]}", position)
@@ -223,20 +241,23 @@ class ExpressionParser:
         text = text.replace(" ", "T", 1) if word == "TIMESTAMP" else text
         return ast.Cast(ast.Literal(text, sql_types.STRING, position=position), sql_types.PRIMITIVES[word], position=position)
 
-    def _interval_ms(self, text: str) -> int:
+    def _interval(self, text: str) -> ast.Interval:
         cursor = self._cursor
-        position = cursor.peek(-1).position
-        if time_unit(cursor.peek().key):
+        start, position = cursor.peek(-2).position, cursor.peek(-1).position
+        if not text.rstrip()[-1:].isalpha() and cursor.peek().key.removesuffix("S") in _INTERVAL_UNITS:
             text += cursor.take().key
-        total, index = 0, 0
+            if cursor.at("("):
+                # The precision in `DAY (3)` only limits the digits of the literal.
+                cursor.enclosed(cursor.number)
+        ms = months = index = 0
         while index == 0 or index < len(text):
             part = _INTERVAL_PART.match(text, index)
-            unit = part and time_unit(part.group(2).upper())
+            unit = part and _INTERVAL_UNITS.get(part.group(2).upper().removesuffix("S"))
             if not part or not unit:
-                raise SqlError(f"Invalid interval: '{text[:80]}'", position, "Use whole days, hours, minutes, seconds or milliseconds.")
-            total += int(part.group(1)) * UNIT_MS[unit]
-            index = part.end()
-        return total
+                hint = "Use whole years, quarters, months, weeks, days, hours, minutes, seconds or milliseconds."
+                raise SqlError(f"Invalid interval: '{text[:80]}'", position, hint)
+            ms, months, index = ms + int(part.group(1)) * unit[0], months + int(part.group(1)) * unit[1], part.end()
+        return ast.Interval(ms, months, position=start)
 
     def _named(self) -> Expression:
         cursor = self._cursor
@@ -257,8 +278,8 @@ class ExpressionParser:
     def _call(self, name: str) -> Expression:
         cursor = self._cursor
         position = cursor.peek(-1).position
-        if cursor.accept("(", "*", ")"):
-            return ast.FunctionCall(name, (), position=position)
+        if cursor.accept("(", "*"):
+            return self.analytics.finish_call(ast.FunctionCall(name, (), position=position))
         cursor.expect("(")
         distinct = cursor.accept("DISTINCT")
         arguments: tuple[Expression, ...] = ()
@@ -266,12 +287,17 @@ class ExpressionParser:
             part = ast.Literal(cursor.name(), sql_types.STRING, position=position)
             cursor.take()
             name, arguments = "DATE_PART", (part, self._boolean())
+        elif name == "POSITION" and not cursor.at(")"):
+            with cursor.nested():
+                arguments = cursor.separated(self._value)
+                if cursor.accept("IN"):
+                    name, arguments = "STRPOS", (self._value(), *arguments)
         elif distinct or not cursor.at(")"):
             first = cursor.index
             arguments = cursor.separated(lambda: self._argument(takes_unit=name in _TAKE_A_UNIT and cursor.index == first))
-        if not cursor.accept(")"):
-            raise cursor.expecting(",", ")")
-        return ast.FunctionCall(name, arguments, distinct, position=position)
+            if name == "SUBSTRING" and len(arguments) == 1 and cursor.accept("FROM"):
+                arguments += (self._boolean(), *([self._boolean()] if cursor.accept("FOR") else []))
+        return self.analytics.finish_call(ast.FunctionCall(name, arguments, distinct, position=position))
 
     def _argument(self, *, takes_unit: bool) -> Expression:
         cursor = self._cursor
@@ -312,8 +338,8 @@ class ExpressionParser:
         cursor.expect("END")
         return ast.Case(operand, tuple(whens), default, position=position)
 
-    def _at_subquery(self) -> bool:
-        return self._cursor.at("(", "SELECT") or self._cursor.at("(", "WITH")
+    def _at_subquery(self, ahead: int = 0) -> bool:
+        return self._cursor.peek(ahead).key == "(" and self._cursor.peek(ahead + 1).key in ("SELECT", "WITH", "VALUES")
 
     def _subquery(self) -> Query:
         self._cursor.expect("(")

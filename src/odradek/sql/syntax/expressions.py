@@ -65,9 +65,10 @@ class IntervalUnit(Expression):
 
 @dataclass(frozen=True)
 class Interval(Expression):
-    """`INTERVAL '5' MINUTES` or `INTERVAL '5 minutes'`."""
+    """`INTERVAL '5' MINUTES` or `INTERVAL '5 minutes'`. Months have no fixed length, so they are counted separately."""
 
     ms: int
+    months: int = 0
 
 
 @dataclass(frozen=True)

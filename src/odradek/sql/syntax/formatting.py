@@ -48,8 +48,8 @@ def format_expression(expression: e.Expression, quote: Quote = bare) -> str:
             return f"({', '.join(map(quote, variables))}) => {text(body)}"
         case e.IntervalUnit(unit):
             return unit
-        case e.Interval(ms):
-            return f"INTERVAL '{ms}' MILLISECONDS"
+        case e.Interval(ms, months):
+            return f"INTERVAL '{months} MONTHS {ms} MILLISECONDS'" if months else f"INTERVAL '{ms}' MILLISECONDS"
         case e.FunctionCall(name, arguments, distinct):
             inside = "*" if name == "COUNT" and not arguments else listed(arguments)
             return f"{name if name in ('LEFT', 'RIGHT') else quote(name)}({'DISTINCT ' * distinct}{inside})"
@@ -87,10 +87,29 @@ def format_expression(expression: e.Expression, quote: Quote = bare) -> str:
             return "STRUCT(" + ", ".join(f"{quote(name)}:={text(value)}" for name, value in zip(names, values, strict=True)) + ")"
         case q.ScalarSubquery(query):
             return f"({format_query(query, quote)})"
-        case q.InSubquery(operand, query):
-            return f"({text(operand)} IN ({format_query(query, quote)}))"
+        case q.InSubquery(operand, query, operator):
+            return f"({text(operand)} {'IN' if operator == '=' else f'{operator} ANY'} ({format_query(query, quote)}))"
         case q.Exists(query):
             return f"EXISTS ({format_query(query, quote)})"
+        case q.FieldText(base, name):
+            return f"({text(base)})->>{string_literal(name)}"
+        case q.OrderItem():
+            return _order_item(expression, quote)
+        case q.FrameBound(side, distance):
+            return side if side == "CURRENT ROW" else f"{text(distance) if distance else 'UNBOUNDED'} {side}"
+        case q.Over(window, partition_by, order_by, frame, bounds, exclusion):
+            clauses = {
+                "": window and quote(window),
+                "PARTITION BY ": listed(partition_by),
+                "ORDER BY ": listed(order_by),
+                f"{frame} BETWEEN ": " AND ".join(map(text, bounds)),
+                "EXCLUDE ": exclusion,
+            }
+            return f"({' '.join(words + clause for words, clause in clauses.items() if clause)})"
+        case q.AnalyticCall(name, arguments, distinct, order_by, test, over, ignores_nulls):
+            call = text(e.FunctionCall(name, arguments, distinct)) + f" WITHIN GROUP (ORDER BY {listed(order_by)})" * bool(order_by)
+            call += (f" FILTER (WHERE {text(test)})" if test else "") + " IGNORE NULLS" * ignores_nulls
+            return f"{call} OVER {text(over)}" if over else call
     raise TypeError(f"cannot format {type(expression).__name__}")
 
 
@@ -113,7 +132,9 @@ def format_query(query: q.Query, quote: Quote = quoted_if_needed) -> str:
     if query.ctes:
         lines.append("WITH " + ", ".join(f"{quote(cte.name)} AS ({format_query(cte.query, quote)})" for cte in query.ctes))
     if isinstance(query, q.Union):
-        lines.append(("\nUNION\n" if query.distinct else "\nUNION ALL\n").join(f"({format_query(part, quote)})" for part in query.parts))
+        lines.append(
+            f"\n{query.operator}{'' if query.distinct else ' ALL'}\n".join(f"({format_query(part, quote)})" for part in query.parts)
+        )
     else:
         lines += _select_lines(query, quote)
     if query.order_by:
@@ -126,20 +147,26 @@ def format_query(query: q.Query, quote: Quote = quoted_if_needed) -> str:
 
 def _select_lines(select: q.Select, quote: Quote) -> list[str]:
     items = [_select_item(item, quote) for item in select.items]
-    lines = ["SELECT" + " DISTINCT" * select.distinct + (f" {items[0]}" if len(items) == 1 else "\n  " + ",\n  ".join(items))]
+
+    def listed(expressions: Iterable[e.Expression | None]) -> str:
+        return ", ".join(format_expression(each, quote) for each in expressions if each is not None)
+
+    distinct = f" DISTINCT ON ({listed(select.distinct_on)})" if select.distinct_on else " DISTINCT" * select.distinct
+    lines = ["SELECT" + distinct + (f" {items[0]}" if len(items) == 1 else "\n  " + ",\n  ".join(items))]
     if select.source:
         lines.append(f"FROM {_relation(select.source, quote)}")
     if select.window:
         lines.append(f"WINDOW {format_window(select.window)}")
-    for word, expressions in (
-        ("WHERE", [select.where] if select.where else []),
-        ("GROUP BY", select.group_by),
-        ("PARTITION BY", select.partition_by),
-        ("HAVING", [select.having] if select.having else []),
-    ):
-        if expressions:
-            lines.append(f"{word} " + ", ".join(format_expression(each, quote) for each in expressions))
-    return lines
+    sets = ", ".join(f"({listed(select.group_by[index] for index in one)})" for one in select.grouping_sets)
+    clauses = {
+        "WHERE": listed([select.where]),
+        "GROUP BY": f"GROUPING SETS ({sets})" if sets else listed(select.group_by),
+        "PARTITION BY": listed(select.partition_by),
+        "HAVING": listed([select.having]),
+        "WINDOW": ", ".join(f"{quote(name)} AS {listed([over])}" for name, over in select.windows),
+        "QUALIFY": listed([select.qualify]),
+    }
+    return lines + [f"{word} {clause}" for word, clause in clauses.items() if clause]
 
 
 def _select_item(item: q.SelectItem, quote: Quote) -> str:
@@ -158,18 +185,22 @@ def _order_item(item: q.OrderItem, quote: Quote) -> str:
 def _relation(relation: q.Relation, quote: Quote) -> str:
     if isinstance(relation, q.Join):
         kind = relation.kind if relation.kind in ("INNER", "CROSS") else f"{relation.kind} OUTER"
+        kind = "ASOF " * relation.is_asof + "NATURAL " * (relation.using == ()) + kind
         text = f"{_relation(relation.left, quote)}\n{kind} JOIN {_relation(relation.right, quote)}"
         if within := relation.within:
             text += f" WITHIN {within.before}" if within.before == within.after else f" WITHIN ({within.before}, {within.after})"
             text += f" GRACE PERIOD {within.grace}" if within.grace else ""
+        if relation.using:
+            return f"{text} USING ({', '.join(map(quote, relation.using))})"
         return f"{text} ON {format_expression(relation.condition, quote)}" if relation.condition else text
     if isinstance(relation, q.Subquery):
-        text = f"({format_query(relation.query, quote)})"
+        text = f"{'LATERAL ' * relation.is_lateral}({format_query(relation.query, quote)})"
     else:
         # Topic names are case-sensitive, so an unquoted name keeps its spelling.
         text = relation.written if relation.written not in ("", relation.name) else quote(relation.name)
         text = f"{quote(relation.schema)}.{text}" if relation.schema else text
-    return f"{text} AS {quote(relation.alias)}" if relation.alias else text
+    text += f" AS {quote(relation.alias)}" if relation.alias else ""
+    return f"{text} ({', '.join(map(quote, relation.columns))})" if isinstance(relation, q.Subquery) and relation.columns else text
 
 
 def format_window(window: q.Window) -> str:

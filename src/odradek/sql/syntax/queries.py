@@ -77,29 +77,76 @@ class SourceRef(Node):
 
 @dataclass(frozen=True)
 class Subquery(Node):
+    """`columns` renames the first columns. A lateral subquery can use the columns of the sources before it."""
+
     query: Query
     alias: str | None = None
+    columns: tuple[str, ...] = ()
+    is_lateral: bool = False
 
 
 @dataclass(frozen=True)
 class Join(Node):
-    """Joins nest to the left. Only a CROSS join, which a comma in FROM also makes, has no condition."""
+    """Joins nest to the left. A comma makes a CROSS join. `using` replaces the condition, and is empty for a NATURAL join."""
 
     kind: Literal["INNER", "LEFT", "RIGHT", "FULL", "CROSS"]
     left: Relation
     right: SourceRef | Subquery
     condition: Expression | None
     within: Within | None = None
+    using: tuple[str, ...] | None = None
+    is_asof: bool = False
 
 
 Relation: TypeAlias = SourceRef | Subquery | Join
 
 
 @dataclass(frozen=True)
-class OrderItem(Node):
+class OrderItem(Expression):
     expression: Expression
     descending: bool = False
     nulls_first: bool | None = None
+
+
+@dataclass(frozen=True)
+class FrameBound(Expression):
+    """`side` is PRECEDING, FOLLOWING or CURRENT ROW. The first two are UNBOUNDED without a distance."""
+
+    side: str
+    distance: Expression | None = None
+
+
+@dataclass(frozen=True)
+class Over(Expression):
+    """The window of a window function. `base` names a definition in the WINDOW clause, and `unit` is ROWS, RANGE or GROUPS."""
+
+    base: str | None = None
+    partition_by: tuple[Expression, ...] = ()
+    order_by: tuple[OrderItem, ...] = ()
+    unit: str | None = None
+    bounds: tuple[FrameBound, ...] = ()
+    exclusion: str | None = None
+
+
+@dataclass(frozen=True)
+class AnalyticCall(Expression):
+    """A call that only ad hoc queries support: one with ORDER BY, WITHIN GROUP, FILTER or OVER."""
+
+    name: str
+    arguments: tuple[Expression, ...]
+    distinct: bool = False
+    order_by: tuple[OrderItem, ...] = ()
+    filter: Expression | None = None
+    over: Over | None = None
+    ignores_nulls: bool = False
+
+
+@dataclass(frozen=True)
+class FieldText(Expression):
+    """`base->>'name'`."""
+
+    base: Expression
+    name: str
 
 
 @dataclass(frozen=True)
@@ -125,11 +172,16 @@ class Select(Node):
     limit: int | None = None
     offset: int | None = None
     ctes: tuple[CommonTable, ...] = ()
+    distinct_on: tuple[Expression, ...] = ()
+    # Each set has indexes into `group_by`. A plain GROUP BY has no sets.
+    grouping_sets: tuple[tuple[int, ...], ...] = ()
+    windows: tuple[tuple[str, Over], ...] = ()
+    qualify: Expression | None = None
 
 
 @dataclass(frozen=True)
 class Union(Node):
-    """`a UNION [ALL] b ...`. `distinct` is false for UNION ALL."""
+    """`a UNION [ALL] b ...`, or the same with INTERSECT or EXCEPT. `distinct` is false for ALL."""
 
     parts: tuple[Query, ...]
     distinct: bool = False
@@ -138,6 +190,7 @@ class Union(Node):
     limit: int | None = None
     offset: int | None = None
     ctes: tuple[CommonTable, ...] = ()
+    operator: str = "UNION"
 
 
 Query: TypeAlias = Select | Union
@@ -150,8 +203,11 @@ class ScalarSubquery(Expression):
 
 @dataclass(frozen=True)
 class InSubquery(Expression):
+    """`operand IN (query)`, or `operand < ANY (query)` with another operator."""
+
     operand: Expression
     query: Query
+    operator: str = "="
 
 
 @dataclass(frozen=True)

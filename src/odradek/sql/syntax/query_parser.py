@@ -3,22 +3,30 @@
 from __future__ import annotations
 
 import dataclasses
+from collections.abc import Callable
 from typing import Final, Literal, cast
 
 from odradek.sql.errors import LimitExceeded, SqlError
+from odradek.sql.syntax import expressions
 from odradek.sql.syntax import queries as ast
 from odradek.sql.syntax.cursor import Cursor
 from odradek.sql.syntax.expression_parser import ExpressionParser
-from odradek.sql.syntax.expressions import Expression
+from odradek.sql.syntax.expressions import Expression, FunctionCall
 from odradek.sql.syntax.queries import Duration, Query
+from odradek.sql.types.sql_types import INTEGER
 
 MAX_JOINS: Final = 32
 MAX_QUERY_NESTING: Final = 16
 
+_TABLE_FUNCTIONS: Final = ("UNNEST", "EXPLODE", "GENERATE_SERIES")
+_ONE: Final = expressions.Literal(1, INTEGER)
+_JOIN_STARTS: Final = ("JOIN", "INNER", "LEFT", "RIGHT", "FULL")
 # These words are allowed as names, but after an expression or a source they start the next clause.
 _CLAUSE_STARTS: Final = (
     *(("EMIT", "CHANGES"), ("EMIT", "FINAL"), ("PARTITION", "BY"), ("ORDER", "BY"), ("CROSS", "JOIN")),
-    *(("UNION", "ALL"), ("UNION", "SELECT"), ("UNION", "DISTINCT"), ("UNION", "(")),
+    *((operator, word) for operator in ("UNION", "EXCEPT", "INTERSECT") for word in ("ALL", "SELECT", "DISTINCT", "VALUES", "(")),
+    *((kind, word) for kind in ("ASOF", "NATURAL") for word in _JOIN_STARTS),
+    *(("USING", "("), ("FETCH", "FIRST"), ("FETCH", "NEXT"), *(("QUALIFY", word) for word in ("(", "NOT", "CASE", "CAST"))),
 )
 
 
@@ -27,6 +35,7 @@ class QueryParser:
         self._cursor = cursor
         self._nesting = 0
         self.expressions = ExpressionParser(cursor, self.query)
+        self._analytics = self.expressions.analytics
 
     def query(self) -> Query:
         cursor = self._cursor
@@ -35,10 +44,12 @@ class QueryParser:
             raise LimitExceeded(
                 f"Statement is too large to parse: queries nest more than {MAX_QUERY_NESTING} levels deep.", cursor.position
             )
+        if cursor.at("WITH", "RECURSIVE") and cursor.at_name(2):
+            raise SqlError("Recursive CTEs are not supported.", cursor.peek(1).position)
         ctes = cursor.separated(self._common_table) if cursor.accept("WITH") else ()
-        result = self._term()
-        while cursor.at("UNION"):
-            result = self._union(result)
+        result = self._intersection()
+        while cursor.peek().key in ("UNION", "EXCEPT"):
+            result = self._union(result, self._intersection)
         result = self._final_clauses(result, ctes)
         self._nesting -= 1
         return result
@@ -46,8 +57,15 @@ class QueryParser:
     def _common_table(self) -> ast.CommonTable:
         cursor = self._cursor
         position, name = cursor.position, cursor.name()
+        columns = self._column_aliases()
         cursor.expect("AS")
-        return ast.CommonTable(name, self._parenthesized(), position=position)
+        query = self._parenthesized()
+        if columns:
+            query = ast.Select((ast.AllColumns(),), ast.Subquery(query, name, columns, position=position), position=position)
+        return ast.CommonTable(name, query, position=position)
+
+    def _column_aliases(self) -> tuple[str, ...]:
+        return self._cursor.enclosed(self._cursor.name) if self._cursor.at("(") else ()
 
     def _parenthesized(self) -> Query:
         self._cursor.expect("(")
@@ -55,33 +73,50 @@ class QueryParser:
         self._cursor.expect(")")
         return query
 
-    def _term(self) -> Query:
-        return self._parenthesized() if self._cursor.at("(") else self._select()
+    def _intersection(self) -> Query:
+        result = self._term()
+        while self._cursor.at("INTERSECT"):
+            result = self._union(result, self._term)
+        return result
 
-    def _union(self, first: Query) -> ast.Union:
-        """Parse a run of UNION or of UNION ALL."""
+    def _term(self) -> Query:
         cursor = self._cursor
-        position = cursor.position
-        distinct = not cursor.at("UNION", "ALL")
+        if cursor.accept("VALUES"):
+            rows = cursor.separated(self._values_row)
+            return rows[0] if len(rows) == 1 else ast.Union(rows, position=rows[0].position)
+        return self._parenthesized() if cursor.at("(") else self._select()
+
+    def _values_row(self) -> ast.Select:
+        position, values = self._cursor.position, self._cursor.enclosed(self.expressions.expression)
+        return ast.Select(tuple(ast.SelectExpression(one, f"COLUMN{n}") for n, one in enumerate(values, 1)), None, position=position)
+
+    def _union(self, first: Query, term: Callable[[], Query]) -> ast.Union:
+        """Parse a run of one set operator, such as UNION or UNION ALL."""
+        cursor = self._cursor
+        position, operator = cursor.position, cursor.peek().key
+        distinct = not cursor.at(operator, "ALL")
         parts = [first]
-        while cursor.at("UNION") and cursor.at("UNION", "ALL") != distinct:
+        while cursor.at(operator) and cursor.at(operator, "ALL") != distinct:
             cursor.take()
             cursor.accept("DISTINCT" if distinct else "ALL")
-            parts.append(self._term())
+            parts.append(term())
         depth, inner = 0, first
         while isinstance(inner, ast.Union):
             depth, inner = depth + 1, inner.parts[0]
         if depth > MAX_QUERY_NESTING:
             raise LimitExceeded(f"A query may switch between UNION and UNION ALL at most {MAX_QUERY_NESTING} times.", position)
-        return ast.Union(tuple(parts), distinct, position=position)
+        return ast.Union(tuple(parts), distinct, operator=operator, position=position)
 
     def _final_clauses(self, query: Query, ctes: tuple[ast.CommonTable, ...]) -> Query:
         cursor = self._cursor
-        order_by = cursor.separated(self._order_item) if cursor.accept("ORDER", "BY") else ()
+        order_by = self._analytics.order_by()
         emit = cast("Literal['CHANGES', 'FINAL']", cursor.one_of("CHANGES", "FINAL")) if cursor.accept("EMIT") else None
         offset = self._count("OFFSET")
         limit = None if cursor.accept("LIMIT", "ALL") else self._count("LIMIT")
         offset = self._count("OFFSET") if offset is None else offset
+        if limit is None and cursor.accept("FETCH"):
+            limit = self._count("NEXT" if cursor.at("NEXT") else "FIRST")
+            cursor.expect("ONLY")
         if not (ctes or order_by or emit) and limit is None and offset is None:
             return query
         if query.ctes or query.order_by or query.emit or query.limit is not None or query.offset is not None:
@@ -97,32 +132,40 @@ class QueryParser:
         count = cursor.integer(clause)
         if count < 0:
             raise SqlError(f"Queries don't support negative integers in the {clause} clause.", position)
+        cursor.accept("ROW" if cursor.at("ROW") else "ROWS")
         return count
-
-    def _order_item(self) -> ast.OrderItem:
-        cursor = self._cursor
-        position = cursor.position
-        expression = self.expressions.expression()
-        descending = not cursor.accept("ASC") and cursor.accept("DESC")
-        nulls_first = cursor.one_of("FIRST", "LAST") == "FIRST" if cursor.accept("NULLS") else None
-        return ast.OrderItem(expression, descending, nulls_first, position=position)
 
     def _select(self) -> ast.Select:
         cursor = self._cursor
         position = cursor.position
         cursor.expect("SELECT")
         distinct = not cursor.accept("ALL") and cursor.accept("DISTINCT")
+        distinct_on = cursor.enclosed(self.expressions.expression) if distinct and cursor.accept("ON") else ()
+        items = cursor.separated(self._select_item)
+        source = self._relation() if cursor.accept("FROM") else None
+        window = self._window() if cursor.at("WINDOW") and cursor.peek(2).key != "AS" else None
+        where = self.expressions.expression() if cursor.accept("WHERE") else None
+        group_by, grouping_sets = self._analytics.group_by() if self._accept_keys("GROUP") else ((), ())
         return ast.Select(
-            items=cursor.separated(self._select_item),
-            source=self._relation() if cursor.accept("FROM") else None,
-            window=self._window() if cursor.at("WINDOW") else None,
-            where=self.expressions.expression() if cursor.accept("WHERE") else None,
-            group_by=self._keys("GROUP BY") if cursor.accept("GROUP", "BY") else (),
-            partition_by=self._keys("PARTITION BY") if cursor.accept("PARTITION", "BY") else (),
+            items,
+            source,
+            window,
+            where,
+            group_by,
+            partition_by=self._partition_keys() if self._accept_keys("PARTITION") else (),
             having=self.expressions.expression() if cursor.accept("HAVING") else None,
-            distinct=distinct,
+            windows=cursor.separated(self._named_window) if cursor.peek(2).key == "AS" and cursor.accept("WINDOW") else (),
+            qualify=self.expressions.expression() if cursor.accept("QUALIFY") else None,
+            distinct=distinct and not distinct_on,
+            distinct_on=distinct_on,
+            grouping_sets=grouping_sets,
             position=position,
         )
+
+    def _named_window(self) -> tuple[str, ast.Over]:
+        name = self._cursor.name()
+        self._cursor.expect("AS")
+        return name, self._analytics.window()
 
     def _select_item(self) -> ast.SelectItem:
         cursor = self._cursor
@@ -142,28 +185,25 @@ class QueryParser:
         cursor = self._cursor
         if cursor.accept("AS"):
             return cursor.name()
-        if any(cursor.at(*words) for words in _CLAUSE_STARTS) or (cursor.at("OFFSET") and cursor.peek(1).kind == "integer"):
+        if not cursor.at_name() or self._at_clause(0):
             return None
-        return cursor.name() if cursor.at_name() else None
+        is_qualify = cursor.at("QUALIFY") and (cursor.at_name(1) or cursor.peek(1).kind == "integer") and not self._at_clause(1)
+        return None if is_qualify else cursor.name()
 
-    def _keys(self, clause: str) -> tuple[Expression, ...]:
-        """Parse the expressions of GROUP BY or PARTITION BY. The whole list may be in parentheses."""
-        cursor = self._cursor
-        if cursor.at("(", ")"):
-            raise SqlError(f"{clause} requires at least one expression", cursor.position)
-        return cursor.enclosed(self.expressions.value) if self._at_enclosed_list() else cursor.separated(self.expressions.value)
+    def _at_clause(self, ahead: int) -> bool:
+        first, second = self._cursor.peek(ahead), self._cursor.peek(ahead + 1)
+        return (first.key, second.key) in _CLAUSE_STARTS or (first.key == "OFFSET" and second.kind == "integer")
 
-    def _at_enclosed_list(self) -> bool:
+    def _accept_keys(self, word: str) -> bool:
         cursor = self._cursor
-        if not cursor.at("(") or cursor.at("(", "SELECT"):
-            return False
-        ahead, depth = 1, 1
-        while depth and (token := cursor.peek(ahead)).kind != "end":
-            if token.key == "," and depth == 1:
-                return True
-            depth += (token.key in ("(", "[")) - (token.key in (")", "]"))
-            ahead += 1
-        return False
+        if cursor.at(word, "BY", "(", ")"):
+            raise SqlError(f"{word} BY requires at least one expression", cursor.peek(2).position)
+        return cursor.accept(word, "BY")
+
+    def _partition_keys(self) -> tuple[Expression, ...]:
+        """The whole list may be in parentheses."""
+        cursor = self._cursor
+        return cursor.enclosed(self.expressions.value) if self._analytics.at_enclosed_list() else cursor.separated(self.expressions.value)
 
     def _relation(self) -> ast.Relation:
         cursor = self._cursor
@@ -175,7 +215,8 @@ class QueryParser:
             if cursor.accept(",") or cursor.accept("CROSS", "JOIN"):
                 result = ast.Join("CROSS", result, self._source(), None, position=position)
                 continue
-            if cursor.peek().key not in ("JOIN", "INNER", "LEFT", "RIGHT", "FULL"):
+            modifier = cursor.take().key if cursor.peek().key in ("ASOF", "NATURAL") and self._at_clause(0) else None
+            if cursor.peek().key not in _JOIN_STARTS:
                 return result
             kind = cast("Literal['INNER', 'LEFT', 'RIGHT', 'FULL']", "INNER" if cursor.at("JOIN") else cursor.take().key)
             if has_comma and kind in ("RIGHT", "FULL"):
@@ -186,21 +227,41 @@ class QueryParser:
             cursor.expect("JOIN")
             right = self._source()
             within = self._within() if cursor.at("WITHIN") else None
-            cursor.expect("ON")
-            result = ast.Join(kind, result, right, self.expressions.expression(), within, position=position)
+            using = () if modifier == "NATURAL" else cursor.enclosed(cursor.name) if cursor.accept("USING") else None
+            if using is None:
+                cursor.expect("ON")
+            condition = self.expressions.expression() if using is None else None
+            result = ast.Join(kind, result, right, condition, within, using, modifier == "ASOF", position=position)
         raise LimitExceeded(f"A query may have at most {MAX_JOINS} joins.", cursor.position)
 
     def _source(self) -> ast.SourceRef | ast.Subquery:
         cursor = self._cursor
         position = cursor.position
+        is_lateral = cursor.peek(1).key in ("(", *_TABLE_FUNCTIONS) and cursor.accept("LATERAL")
         if cursor.at("("):
-            return ast.Subquery(self._parenthesized(), self._alias(), position=position)
+            return ast.Subquery(self._parenthesized(), self._alias(), self._column_aliases(), is_lateral, position=position)
+        if cursor.at_name() and cursor.peek(1).key == "(":
+            return self._table_function()
         token, name, schema = cursor.peek(), cursor.name(), None
         if cursor.accept("."):
             schema, token, name = name, cursor.peek(), cursor.name()
         if cursor.at("-") or cursor.at("."):
             raise cursor.unexpected("Put a name that contains '-' or '.' in backquotes, as in `page-views`.")
         return ast.SourceRef(name, self._alias(), token.text if token.kind == "word" else name, schema, position=position)
+
+    def _table_function(self) -> ast.Subquery:
+        """Parse a function in FROM as a lateral subquery that selects it."""
+        cursor = self._cursor
+        position, name = cursor.position, cursor.name()
+        if name not in _TABLE_FUNCTIONS:
+            raise SqlError(f"The function {name} is not allowed in FROM.", position, f"Use one of {', '.join(_TABLE_FUNCTIONS)}.")
+        arguments = cursor.enclosed(self.expressions.expression)
+        if name == "GENERATE_SERIES":
+            # Without a step, ksqlDB's function would count down to a smaller end.
+            arguments = (FunctionCall(name, (*arguments, *[_ONE] * (len(arguments) == 2)), position=position),)
+        alias = self._alias() or name
+        select = ast.Select((ast.SelectExpression(FunctionCall("EXPLODE", arguments, position=position), alias),), None, position=position)
+        return ast.Subquery(select, alias, self._column_aliases(), is_lateral=True, position=position)
 
     def _within(self) -> ast.Within:
         cursor = self._cursor

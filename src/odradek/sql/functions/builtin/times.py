@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import time
 from collections.abc import Callable
 from typing import Final
@@ -15,7 +16,7 @@ from odradek.base.java.calendar import (
     offset_ms,
     time_zone,
 )
-from odradek.sql.functions.iso_time import UNIT_MS
+from odradek.sql.functions.iso_time import UNIT_MS, sortable_time
 from odradek.sql.functions.java_numbers import divide_integers, wrap_bigint, wrap_int
 from odradek.sql.functions.signatures import Library
 
@@ -153,6 +154,70 @@ _declare_shifts("TIMESTAMP", f"MINUTES, 30, {_EXAMPLE}", "", lambda value, ms: w
 def _convert_zone(ms: int, source: str, target: str) -> int:
     """Shifts a timestamp by the difference between two time zones."""
     return wrap_bigint(ms + offset_ms(ms, time_zone(target)) - offset_ms(ms, time_zone(source)))
+
+
+@library.declare("SORTABLE_TIME", "STRING input -> STRING", "SORTABLE_TIME('2024-05-17 14:30+02:00')", is_addition=True)
+def _sortable_time(text: str) -> str:
+    """Rewrites an ISO date with a time of day in UTC with nanoseconds, so that text order is time order. Other text is unchanged."""
+    return sortable_time(text) or text
+
+
+# PostgreSQL's template fields, and Java's. A field precedes those that are a prefix of it.
+_TEMPLATE_FIELDS: Final = {
+    "YYYY": "yyyy",
+    "YY": "yy",
+    "MM": "MM",
+    "Mon": "MMM",
+    "DDD": "DDD",
+    "DD": "dd",
+    "Dy": "EEE",
+    "HH24": "HH",
+    "HH12": "hh",
+    "HH": "hh",
+    "MI": "mm",
+    "SS": "ss",
+    "MS": "SSS",
+    "US": "SSSSSS",
+    "AM": "a",
+    "PM": "a",
+    '"T"': "'T'",
+    '"Z"': "'Z'",
+}
+_TEMPLATE_PART: Final = re.compile("|".join([*_TEMPLATE_FIELDS, "[^-/:., ]"]))
+
+
+def _java_pattern(template: str) -> str:
+    try:
+        return _TEMPLATE_PART.sub(lambda found: _TEMPLATE_FIELDS[found[0]], template)
+    except KeyError:
+        raise ValueError(f"The template '{template[:100]}' can have only the fields {', '.join(_TEMPLATE_FIELDS)}") from None
+
+
+@library.declare("TO_CHAR", "TIMESTAMP timestamp, STRING template -> STRING", f"TO_CHAR({_EXAMPLE}, 'YYYY-MM')", is_addition=True)
+def _to_char(ms: int, template: str) -> str:
+    """Formats a timestamp with a PostgreSQL template of `YYYY`, `YY`, `MM`, `Mon`, `DD`, `DDD`, `Dy`, `HH24`, `HH12`, `MI`, `SS`, `MS`,
+    `US` and `AM`."""
+    return date_time_formatter.format_timestamp(ms, _java_pattern(template))
+
+
+@library.declare("TO_TIMESTAMP", "DOUBLE seconds -> TIMESTAMP", "TO_TIMESTAMP(1.5)", is_addition=True)
+def _from_seconds(seconds: float) -> int:
+    """Converts seconds since 1970 to a timestamp."""
+    if wrap_bigint(ms := round(seconds * 1000)) != ms:
+        raise ValueError("The timestamp is out of range")
+    return ms
+
+
+@library.declare("TO_TIMESTAMP", "STRING input, STRING template -> TIMESTAMP")
+def _to_timestamp(text: str, template: str) -> int:
+    """With a template as in TO_CHAR, it parses text."""
+    return date_time_formatter.parse_timestamp(text, _java_pattern(template))
+
+
+@library.declare("TO_DATE", "STRING input, STRING template -> DATE", "TO_DATE('17.05.2024', 'DD.MM.YYYY')", is_addition=True)
+def _to_date(text: str, template: str) -> int:
+    """Parses a date with a template as in TO_CHAR."""
+    return _to_timestamp(text, template) // DAY_MS
 
 
 def _unit(name: str) -> str:

@@ -1,0 +1,177 @@
+"""Translates aggregate calls. Where DuckDB has no equal function, it collects each group's arguments, and Python folds them."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Sequence
+from decimal import Decimal
+from typing import Any, Final, final
+
+import pyarrow as pa
+
+from odradek.sql.adhoc.lowering import lowered
+from odradek.sql.adhoc.program import Sql
+from odradek.sql.adhoc.run import BATCH_ROWS
+from odradek.sql.adhoc.scalars import Scalars
+from odradek.sql.codegen.writer import EvaluationError
+from odradek.sql.duck.storage import DECIMAL_DIGITS_MAX, literal, tuple_storage
+from odradek.sql.errors import SqlError
+from odradek.sql.expressions.checker import Checker
+from odradek.sql.expressions.coercion import widens
+from odradek.sql.functions.accumulator import Accumulator
+from odradek.sql.functions.signatures import FunctionKind
+from odradek.sql.syntax.batch_features import BATCH_AGGREGATES
+from odradek.sql.syntax.expressions import ColumnRef, Expression, FunctionCall, Literal
+from odradek.sql.syntax.formatting import format_expression, quoted_if_needed
+from odradek.sql.syntax.queries import AnalyticCall
+from odradek.sql.types.sql_types import BIGINT, DOUBLE, STRING, ArrayType, DecimalType, Field, SqlType, StructType
+
+_SAME_IN_DUCKDB: Final = {
+    **{name: name for name in ("COUNT", "MIN", "MAX", "BOOL_AND", "BOOL_OR", "MEDIAN", "STDDEV_POP", "VAR_POP", "VAR_SAMP", "VARIANCE")},
+    **dict.fromkeys(("STDDEV", "STDDEV_SAMP", "STDDEV_SAMPLE"), "STDDEV_SAMP"),
+}
+# The results of these depend only on the set of values.
+_OVER_SETS: Final = ("COUNT_DISTINCT", "APPROX_COUNT_DISTINCT", "TOPKDISTINCT", "ATTR")
+# A sum of narrower decimals cannot overflow DuckDB's in fewer than ten billion rows.
+_SUMMED_DIGITS_MAX: Final = 28
+_NATIVE_TOP_MAX: Final = 1000
+
+
+def typed_arguments(call: AnalyticCall, parameters: Sequence[SqlType | None], scalars: Scalars, optional: int = 0) -> list[Sql]:
+    """Check and convert the arguments of a function that only DuckDB implements. None accepts any type."""
+    if not len(parameters) - optional <= len(call.arguments) <= len(parameters):
+        count = f"{len(parameters) - optional} to " * bool(optional) + str(len(parameters))
+        raise SqlError(f"The number of arguments of {call.name} must be {count}, but is {len(call.arguments)}.", call.position)
+    return [_argument(call, one, wanted, scalars) for one, wanted in zip(call.arguments, parameters, strict=False)]
+
+
+def _argument(call: AnalyticCall, argument: Expression, wanted: SqlType | None, scalars: Scalars) -> Sql:
+    found = scalars.type(argument)
+    if wanted is not None and found is not None and not widens(found, wanted):
+        raise SqlError(f"{call.name} needs a {wanted} here, not {found}.", argument.position, _cast_hint(argument, wanted))
+    return scalars.value(argument, wanted or found or STRING)
+
+
+def _cast_hint(argument: Expression, target: SqlType) -> str:
+    shown = ColumnRef(argument.name) if isinstance(argument, ColumnRef) else argument
+    return f"To convert the argument, write CAST({format_expression(shown, quoted_if_needed)} AS {target})."
+
+
+@final
+class AggregateWriter:
+    """`input_order` returns the sort keys that restore the order of the records. `over` is empty, or the text of a window."""
+
+    def __init__(self, call: AnalyticCall, scalars: Scalars, input_order: Callable[[], list[str]], over: str = "") -> None:
+        self._call = call
+        self._scalars = scalars
+        self._input_order = input_order
+        self._over = over
+        self._filters = [] if call.filter is None else [scalars.condition(call.filter, "FILTER")]
+        self._order = scalars.sort_keys(call.order_by)
+
+    def write(self) -> Sql:
+        call, scalars, functions = self._call, self._scalars, self._scalars.program.functions
+        if functions.kind(call.name) is None and call.name in BATCH_AGGREGATES:
+            return self._batch_aggregate()
+        scope, _ = scalars.scope()
+        checker = Checker(scope)
+        plain = FunctionCall(call.name, tuple(lowered(one, scope) for one in call.arguments), call.distinct, position=call.position)
+        try:
+            accumulator, checked = checker.aggregate(plain, in_memory=True)
+        except SqlError as error:
+            if (
+                len(call.arguments) == 1
+                and functions.kind(call.name) is FunctionKind.AGGREGATE
+                and scalars.type(call.arguments[0]) == STRING
+            ):
+                error.hint = _cast_hint(call.arguments[0], DOUBLE)
+            raise
+        parameters = checker.resolve_call(plain, FunctionKind.AGGREGATE).parameters
+        varying = [one for one, parameter in zip(call.arguments, parameters, strict=True) if not parameter.is_literal]
+        arguments = [scalars.value(one, node.type or STRING) for one, node in zip(varying, checked, strict=True)]
+        is_built_in = functions.get(call.name).path == "internal"
+        if is_built_in and (text := self._native(arguments, accumulator)) is not None:
+            return Sql(text, accumulator.result_type)
+        return self._folded(arguments, accumulator, is_over_set=is_built_in and call.name in _OVER_SETS)
+
+    def _apply(self, function: str, arguments: str, *, is_ordered: bool = False, where: Sequence[str] = ()) -> str:
+        order = [*self._order, *self._input_order()] if is_ordered else []
+        filters = " AND ".join([*self._filters, *where])
+        return (
+            f"{function}({arguments}{' ORDER BY ' * bool(order)}{', '.join(order)}){filters and f' FILTER (WHERE {filters})'}{self._over}"
+        )
+
+    def _listed(self, arguments: Sequence[Sql]) -> str:
+        if self._call.distinct:
+            return "DISTINCT " + ", ".join(self._scalars.key(one).text for one in arguments)
+        return ", ".join(one.text for one in arguments) or "*"
+
+    def _native(self, arguments: Sequence[Sql], accumulator: Accumulator) -> str | None:
+        call, listed, result = self._call, self._listed(arguments), accumulator.result_type
+        match call.name, [one.type for one in arguments]:
+            case name, _ if name in _SAME_IN_DUCKDB:
+                return self._apply(_SAME_IN_DUCKDB[name], listed)
+            case "SUM", [DecimalType(precision, scale)]:
+                if precision <= _SUMMED_DIGITS_MAX:
+                    return self._scalars.converted(Sql(self._apply("sum", listed), DecimalType(DECIMAL_DIGITS_MAX, scale)), result).text
+            case "SUM", _:
+                return f"CAST({self._apply('sum', listed)} AS {'DOUBLE' if result == DOUBLE else 'BIGINT'})"
+            case "AVG", _:
+                return self._apply("avg", listed)
+            case "CORR" | "CORRELATION", _:
+                return f"coalesce({self._apply('corr', listed)}, 'NaN'::DOUBLE)"
+            case "LATEST_BY_OFFSET" | "EARLIEST_BY_OFFSET", [kind] if kind == result and not call.distinct:
+                where = [] if accumulator.accepts_null else [f"{listed} IS NOT NULL"]
+                return self._apply("last" if call.name == "LATEST_BY_OFFSET" else "first", listed, is_ordered=True, where=where)
+            case "TOPK", [_] if isinstance(k := call.arguments[1], Literal) and type(k.value) is int and k.value <= _NATIVE_TOP_MAX:
+                return f"coalesce({self._apply('max', f'{listed}, {k.value}')}, [])"
+        return None
+
+    def _folded(self, arguments: Sequence[Sql], accumulator: Accumulator, *, is_over_set: bool) -> Sql:
+        program = self._scalars.program
+        fields = tuple(Field(f"f{index}", one.type or STRING) for index, one in enumerate(arguments))
+        packed = ", ".join(f"{field.name} := {one.text}" for field, one in zip(fields, arguments, strict=True)) or "f0 := NULL"
+        lists = self._apply("list", f"{'DISTINCT ' * is_over_set}struct_pack({packed})", is_ordered=not is_over_set)
+        load = tuple_storage([field.type for field in fields]).load
+
+        def fold(group: pa.Array) -> Any:
+            state = accumulator.initial()
+            for start in range(0, len(group), BATCH_ROWS):
+                program.run.check()
+                for values in map(load, group.slice(start, BATCH_ROWS).to_pylist()):
+                    if accumulator.accepts_null or None not in values:
+                        state = accumulator.add(state, *values)
+            return state if accumulator.result is None else accumulator.result(state)
+
+        def compute(table: pa.Table) -> Iterator[Any]:
+            try:
+                yield from (fold(group.values if group.is_valid else ()) for group in table.column(0))
+            except Exception as error:
+                raise EvaluationError(f"Error computing aggregate {format_expression(self._call)[:500]}: {error}") from error
+
+        return program.call(compute, [Sql(lists, ArrayType(StructType(fields)))], accumulator.result_type)
+
+    def _batch_aggregate(self) -> Sql:
+        call = self._call
+        if call.name.startswith(("PERCENTILE", "QUANTILE")):
+            return self._percentile()
+        if call.name == "MODE" and not call.arguments and len(call.order_by) == 1:
+            value = self._scalars.value(call.order_by[0].expression)
+            return Sql(self._apply("mode", value.text, is_ordered=True), value.type)
+        *parameters, result = BATCH_AGGREGATES[call.name]
+        arguments = typed_arguments(call, parameters, self._scalars)
+        if call.name == "COUNT_IF":
+            return Sql(self._apply("count", self._listed(arguments), where=[arguments[0].text]), BIGINT)
+        return Sql(self._apply(call.name, self._listed(arguments), is_ordered=bool(call.order_by)), result or arguments[0].type)
+
+    def _percentile(self) -> Sql:
+        call, is_standard = self._call, self._call.name.startswith("PERCENTILE")
+        match [*(item.expression for item in call.order_by), *call.arguments]:
+            case [value, Literal(int() | float() | Decimal() as fraction)] if 0 <= fraction <= 1 and len(call.order_by) == is_standard:
+                argument = _argument(call, value, BATCH_AGGREGATES[call.name][0], self._scalars)
+                # DuckDB counts a negative fraction from the end.
+                position = (-float(fraction) or 1.0) if is_standard and call.order_by[0].descending else float(fraction)
+                return Sql(
+                    self._apply(f"quantile{call.name[-5:]}", f"{self._listed([argument])}, {literal(position, DOUBLE)}"), argument.type
+                )
+        usage = "(0.5) WITHIN GROUP (ORDER BY x)" if is_standard else "(x, 0.5)"
+        raise SqlError(f"{call.name} needs one value and a literal fraction from 0 to 1.", call.position, f"Write {call.name}{usage}.")

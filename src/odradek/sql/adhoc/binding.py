@@ -1,0 +1,110 @@
+"""Binds the expressions of one SELECT to its sources, its aliases and the enclosing SELECTs."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from typing import Final, NamedTuple, TypeAlias, final
+
+from odradek.sql.adhoc.from_clause import FromClause
+from odradek.sql.adhoc.names import Namespace, UnknownColumn, matching
+from odradek.sql.adhoc.program import Program, Sql
+from odradek.sql.adhoc.scalars import Scalars
+from odradek.sql.adhoc.windows import with_base
+from odradek.sql.errors import SqlError
+from odradek.sql.syntax.expressions import ColumnRef, Dereference, Expression, FunctionCall, Literal, rewrite
+from odradek.sql.syntax.queries import OrderItem, Over
+
+# Finds a column of an enclosing SELECT, or raises UnknownColumn.
+Outer: TypeAlias = Callable[[ColumnRef], Sql] | None
+
+_WITHOUT_PARENTHESES: Final = ("CURRENT_DATE", "CURRENT_TIME", "CURRENT_TIMESTAMP")
+
+
+class Output(NamedTuple):
+    name: str
+    expression: Expression
+
+
+@final
+class Binder:
+    def __init__(self, program: Program, sources: FromClause, outer: Outer, windows: Sequence[tuple[str, Over]]) -> None:
+        self.outputs: list[Output] = []
+        self.outer_columns: dict[Expression, Sql] = {}
+        # The bounds of a time window, which no source provides.
+        self.added_columns: dict[Expression, Sql] = {}
+        self._program = program
+        self._sources = sources
+        self._outer = outer
+        self._windows: dict[str, Over] = {}
+        for name, over in windows:
+            if name in self._windows:
+                raise SqlError(f"WINDOW defines `{name}` twice.", over.position)
+            self._windows[name] = with_base(over, self._windows)
+
+    def bind(self, expression: Expression, names: Namespace | None = None, *, with_aliases: bool = False) -> Expression:
+        visible = names or self._sources.names
+
+        def replacement(node: Expression) -> Expression | None:
+            if isinstance(node, Over) and node.base is not None:
+                return rewrite(with_base(node, self._windows), replacement)
+            if isinstance(node, Dereference):
+                return visible.field(rewrite(node.base, replacement), node)
+            if not isinstance(node, ColumnRef):
+                return None
+            try:
+                return visible.bind(node)
+            except UnknownColumn:
+                if (found := (self._output_named(node) if with_aliases else None) or self._outside(node)) is None:
+                    raise
+                return found
+
+        return rewrite(expression, replacement)
+
+    def column(self, bound: ColumnRef) -> Sql:
+        return self.outer_columns.get(bound) or self.added_columns.get(bound) or self._sources.column(bound)
+
+    def for_subquery(self, reference: ColumnRef) -> Sql:
+        """Implements `Outer`."""
+        return Scalars(self._program, lambda node: self.column(node) if isinstance(node, ColumnRef) else None).value(self.bind(reference))
+
+    def group_key(self, expression: Expression) -> Expression:
+        index = ordinal(expression, len(self.outputs), "GROUP BY")
+        return self.bind(expression, with_aliases=True) if index is None else self.outputs[index].expression
+
+    def order_key(self, expression: Expression) -> Expression:
+        """Unlike in GROUP BY, the name of a selected column takes precedence over that of a source's column."""
+        if (index := ordinal(expression, len(self.outputs), "ORDER BY")) is not None:
+            return self.outputs[index].expression
+        return self._output_named(expression) or self.bind(expression, with_aliases=True)
+
+    def order_item(self, item: OrderItem) -> OrderItem:
+        return replace(item, expression=self.order_key(item.expression))
+
+    def _outside(self, reference: ColumnRef) -> Expression | None:
+        if self._outer is not None:
+            with suppress(UnknownColumn):
+                bound = replace(reference, source=f"(outer) {reference.source or ''}".strip())
+                self.outer_columns[bound] = self._outer(reference)
+                return bound
+        is_function = reference.source is None and reference.name in _WITHOUT_PARENTHESES
+        return FunctionCall(reference.name, (), position=reference.position) if is_function else None
+
+    def _output_named(self, expression: Expression) -> Expression | None:
+        if not isinstance(expression, ColumnRef) or expression.source is not None:
+            return None
+        names = matching(expression.name, (output.name for output in self.outputs))
+        found = {output.expression for output in self.outputs if output.name in names}
+        if len(found) > 1:
+            raise SqlError(f"Column '{expression.name}' is ambiguous.", expression.position, "Several selected columns have this name.")
+        return next(iter(found), None)
+
+
+def ordinal(expression: Expression, column_count: int, clause: str) -> int | None:
+    """Return the index of the selected column to which a number in GROUP BY or ORDER BY refers."""
+    if not isinstance(expression, Literal) or type(expression.value) is not int:
+        return None
+    if not 1 <= expression.value <= column_count:
+        raise SqlError(f"{clause} {expression.value} is out of range: the query selects columns 1 to {column_count}.", expression.position)
+    return expression.value - 1

@@ -1,0 +1,92 @@
+"""Turns a translated query into a DuckDB job, and DuckDB's plans and errors into the engine's."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Generator, Iterator
+from typing import Any, Final, final
+
+import pyarrow as pa
+
+from odradek.sql.adhoc.program import Program, SourceUse, Translated
+from odradek.sql.adhoc.sources import Scan
+from odradek.sql.duck.jobs import MEMORY_BYTES_MIN, Input, Job, JobFailed, run_job
+from odradek.sql.duck.storage import storage_of
+from odradek.sql.errors import LimitExceeded, SqlError
+
+_MESSAGES: Final = {
+    "More than one row returned by a subquery": "A subquery that is used as a value returned more than one row.",
+    "INT128 with value": "Error computing aggregate SUM: the result is out of range for BIGINT.",
+    "Referenced column": "A subquery uses an outer column that is not in GROUP BY, or that a later join provides.",
+}
+_UNLISTED_STEPS: Final = ("PROJECTION", "RESULT_COLLECTOR", "EXPLAIN_ANALYZE")
+
+
+@final
+class Execution:
+    """One run of a query. The constructor plans the scans. The methods block, and raise SqlError."""
+
+    def __init__(self, query: Translated, program: Program, spill_bytes: int) -> None:
+        self.columns = query.columns
+        self._text = query.text
+        self._program = program
+        self._spill_bytes = spill_bytes
+        self._scans = [
+            (use, Scan("no rows", lambda: iter(())) if use.bounds is None else use.source.scan(sorted(use.used), use.bounds))
+            for use in program.uses
+        ]
+        self._row_counts = {use.name: 0 for use in program.uses}
+
+    def tables(self, prefix: str = "", *, reads_sources: bool = True) -> Generator[pa.Table, None, None]:
+        program, is_loaded = self._program, self._program.has_joins and reads_sources
+        job = Job(
+            query=self._text,
+            prefix=prefix,
+            setup=[f"CREATE TEMP TABLE {use.name} AS FROM {use.name}_input" for use in program.uses if is_loaded],
+            inputs=[self._input(use.name + "_input" * is_loaded, use, scan) for use, scan in self._scans],
+            callbacks=program.callbacks,
+            memory_bytes=program.run.memory_bytes,
+            spill_bytes=self._spill_bytes,
+        )
+        try:
+            yield from run_job(job, program.run.check)
+        except JobFailed as error:
+            if error.is_out_of_memory:
+                raise LimitExceeded(
+                    f"The query needs more than the {max(job.memory_bytes, MEMORY_BYTES_MIN) / (1 << 20):g} MiB of memory and "
+                    f"{job.spill_bytes / (1 << 20):g} MiB of disk space that it may use.",
+                    hint="Add a WHERE condition, or increase ksql.query.adhoc.max.bytes or ksql.query.adhoc.max.spill.bytes.",
+                ) from error
+            message = error.message.partition("\n")[0]
+            raise SqlError(next((ours for words, ours in _MESSAGES.items() if words in message), message), hint=error.hint) from error
+
+    def explain(self, *, analyze: bool) -> str:
+        (table,) = self.tables(f"EXPLAIN ({'ANALYZE, ' * analyze}FORMAT json) ", reads_sources=analyze)
+        plan = json.loads(table.column(1)[0].as_py())
+        lines = list(_step_lines(plan.get("operator", []) if isinstance(plan, dict) else plan, 0))
+        for use, scan in self._scans:
+            columns = ", ".join(use.source.columns[index].name for index in sorted(use.used)) or "none"
+            lines.append(f"> {scan.label}, columns: {columns}" + f"  [{self._row_counts[use.name]:,} rows]" * analyze)
+        return "\n".join(lines)
+
+    def _input(self, name: str, use: SourceUse, scan: Scan) -> Input:
+        storages = {use.used[index]: storage_of(use.source.columns[index].type) for index in sorted(use.used)}
+        # A relation needs a column even if the query only counts its rows.
+        schema = pa.schema([(column, one.arrow) for column, one in storages.items()] or [(f"{use.name}_row", pa.bool_())])
+
+        def batches() -> Iterator[pa.RecordBatch]:
+            for rows in filter(None, scan.produce()):
+                self._row_counts[use.name] += len(rows)
+                arrays = [one.array([row[index] for row in rows]) for index, one in enumerate(storages.values())]
+                yield pa.RecordBatch.from_arrays(arrays or [pa.nulls(len(rows), pa.bool_())], schema=schema)
+
+        return Input(name, schema, batches())
+
+
+def _step_lines(steps: list[dict[str, Any]], depth: int) -> Iterator[str]:
+    for step in steps:
+        name = step.get("name", "").strip()
+        if is_listed := name not in _UNLISTED_STEPS:
+            count = f"  [{step['intermediate_rows']:,} rows]" if "intermediate_rows" in step else ""
+            yield f"{'  ' * depth}> {'read a scan' if name in ('SEQ_SCAN', 'PYTHON_ARROW_SCAN') else name.lower().replace('_', ' ')}{count}"
+        yield from _step_lines(step.get("children", []), depth + is_listed)

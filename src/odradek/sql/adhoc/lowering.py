@@ -1,0 +1,101 @@
+"""Rewrites the expressions whose meaning depends on their operands' types: `->>`, and ISO times that are stored as text."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import replace
+from typing import Final, TypeAlias
+
+from odradek.sql.adhoc.names import field_name
+from odradek.sql.errors import SqlError
+from odradek.sql.expressions.checker import Checker
+from odradek.sql.expressions.scope import Scope
+from odradek.sql.functions.iso_time import sortable_time
+from odradek.sql.syntax import expressions as ast
+from odradek.sql.syntax.expressions import Cast, Comparison, Expression, FunctionCall, Literal
+from odradek.sql.syntax.queries import FieldText
+from odradek.sql.types.sql_types import DATE, DOUBLE, STRING, TIMESTAMP, MapType, SqlType, StructType
+
+_TypeOf: TypeAlias = Callable[[Expression], SqlType | None]
+# The positions of the arguments that are times.
+_TIME_ARGUMENTS: Final = {"DATE_TRUNC": (1,), "DATE_PART": (1,), "DATE_DIFF": (1, 2), "TO_CHAR": (0,), "CONVERT_TZ": (0,)}
+
+
+def lowered(expression: Expression, scope: Scope) -> Expression:
+    checker = Checker(scope)
+
+    def type_of(node: Expression) -> SqlType | None:
+        try:
+            return checker.check(node).type
+        except SqlError:
+            # The check of the whole expression reports it.
+            return None
+
+    def lower(node: Expression) -> Expression:
+        if isinstance(node, Literal) or scope.resolve(node) is not None:
+            return node
+        rebuilt = ast.rewrite(node, lambda child: None if child is node else lower(child))
+        if isinstance(rebuilt, FieldText):
+            return _field_text(rebuilt, type_of)
+        # ksqlDB's rules apply to declared sources, so that a filter selects the same rows as in a persistent query.
+        return _with_times(rebuilt, type_of) if scope.standard else rebuilt
+
+    return lower(expression)
+
+
+def _field_text(node: FieldText, type_of: _TypeOf) -> Expression:
+    base, position = type_of(node.base), node.position
+    value: Expression
+    if isinstance(base, StructType):
+        value = ast.Dereference(node.base, field_name(base, node.base, node.name, position), position=position)
+    elif isinstance(base, MapType):
+        value = ast.Subscript(node.base, Literal(node.name, STRING), position=position)
+    else:
+        path = node.name if node.name.startswith("$") else f"$.{node.name}"
+        return FunctionCall("EXTRACTJSONFIELD", (node.base, Literal(path, STRING)), position=position)
+    is_nested = (type_of(value) or STRING).base in ("ARRAY", "MAP", "STRUCT")
+    return FunctionCall("TO_JSON_STRING", (value,), position=position) if is_nested else Cast(value, STRING, position=position)
+
+
+def _with_times(node: Expression, type_of: _TypeOf) -> Expression:
+    def as_time(value: Expression) -> Expression:
+        return Cast(value, TIMESTAMP, position=value.position) if not isinstance(value, Literal) and type_of(value) == STRING else value
+
+    match node:
+        case Cast(operand, target) if target == DATE:
+            return replace(node, operand=as_time(operand))
+        case Comparison(operator, left, right):
+            if (types := {type_of(left), type_of(right)}) == {STRING, DATE}:
+                return replace(node, left=as_time(left), right=as_time(right))
+            orders_columns = operator in ("<", "<=", ">", ">=") and not isinstance(left, Literal) and not isinstance(right, Literal)
+            if types == {STRING} and (orders_columns or _is_time_literal(left) or _is_time_literal(right)):
+                return replace(node, left=_sortable(left), right=_sortable(right))
+        # Only a column is repeated, because nested expressions would grow exponentially.
+        case ast.Between(ast.ColumnRef() | ast.Dereference() as operand, low, high) if type_of(operand) == STRING:
+            one, other = (Comparison(sign, operand, bound, position=node.position) for sign, bound in ((">=", low), ("<=", high)))
+            return ast.Logical("AND", _with_times(one, type_of), _with_times(other, type_of), position=node.position)
+        case ast.Between(operand, low, high) if type_of(operand) == STRING:
+            if type_of(low) == type_of(high) == STRING:
+                return replace(node, operand=_sortable(operand), low=_sortable(low), high=_sortable(high))
+            if DATE in (type_of(low), type_of(high)):
+                return replace(node, operand=as_time(operand))
+        case ast.InList(operand, values) if any(map(_is_time_literal, values)) and {*map(type_of, (operand, *values))} <= {STRING, None}:
+            return replace(node, operand=_sortable(operand), values=tuple(map(_sortable, values)))
+        case ast.Arithmetic(_, left, ast.Interval()):
+            return replace(node, left=as_time(left))
+        case FunctionCall("DATE_PART", (Literal(str() as part), ast.Arithmetic("-", end, start))) if (
+            part.upper() == "EPOCH" and type_of(as_time(end)) == type_of(as_time(start)) == TIMESTAMP
+        ):
+            end_ms, start_ms = (FunctionCall("UNIX_TIMESTAMP", (as_time(side),)) for side in (end, start))
+            return ast.Arithmetic("/", ast.Arithmetic("-", end_ms, start_ms), Literal(1000.0, DOUBLE), position=node.position)
+        case FunctionCall(name, arguments) if name in _TIME_ARGUMENTS and type_of(node) is None:
+            return replace(node, arguments=tuple(as_time(one) if n in _TIME_ARGUMENTS[name] else one for n, one in enumerate(arguments)))
+    return node
+
+
+def _is_time_literal(node: Expression) -> bool:
+    return isinstance(node, Literal) and isinstance(node.value, str) and sortable_time(node.value) is not None
+
+
+def _sortable(node: Expression) -> Expression:
+    return FunctionCall("SORTABLE_TIME", (node,), position=node.position)

@@ -1,0 +1,84 @@
+"""What the translation of one query produces besides its text: the scans and the Python functions that DuckDB calls."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import dataclass, field
+from itertools import count
+from typing import Any, NamedTuple, final
+
+import pyarrow as pa
+
+from odradek.sql.adhoc.conditions import Bounds
+from odradek.sql.adhoc.run import Run, size_of
+from odradek.sql.adhoc.sources import Source
+from odradek.sql.duck.jobs import Callback
+from odradek.sql.duck.storage import storage_of
+from odradek.sql.functions.registry import Functions
+from odradek.sql.types.schema import Column
+from odradek.sql.types.sql_types import SqlType
+
+
+class Sql(NamedTuple):
+    """An expression in DuckDB's syntax. The type is None for a bare NULL."""
+
+    text: str
+    type: SqlType | None
+
+
+class Translated(NamedTuple):
+    """A query in DuckDB's syntax. `outputs` has the names that its `columns` have there."""
+
+    text: str
+    outputs: Sequence[Sql]
+    columns: tuple[Column, ...]
+    is_declared: bool
+
+
+@dataclass(slots=True)
+class SourceUse:
+    """One mention of a source in FROM. `used` maps the indexes of the columns that the query names to their names in DuckDB."""
+
+    name: str
+    source: Source
+    used: dict[int, str] = field(default_factory=dict)
+    # None if the query needs no rows.
+    bounds: Bounds | None = field(default_factory=Bounds)
+
+
+@final
+class Program:
+    def __init__(self, functions: Functions, run: Run) -> None:
+        self.functions = functions
+        self.run = run
+        self.uses: list[SourceUse] = []
+        self.callbacks: list[Callback] = []
+        # DuckDB cannot order joins without knowing the sizes of their inputs, so the sources are then loaded first.
+        self.has_joins = False
+        self._numbers = count(1)
+
+    def name(self, prefix: str = "c") -> str:
+        """Return a name that is unique in the whole query, so that no reference needs a qualifier."""
+        return f"{prefix}{next(self._numbers)}"
+
+    def call(
+        self, compute: Callable[[pa.Table], Iterable[Any]], arguments: Sequence[Sql], result: SqlType | None, *, is_volatile: bool = False
+    ) -> Sql:
+        """Return a call of a Python function, which yields one value for each row of arguments."""
+        storage, run = storage_of(result), self.run
+        may_be_large = result is not None and result.base in ("STRING", "BYTES", "ARRAY", "MAP", "STRUCT")
+
+        def evaluate(table: pa.Table) -> pa.Array:
+            values, size_bytes = [], 0
+            for value in compute(table):
+                run.check()
+                values.append(value)
+                if may_be_large and (size_bytes := size_bytes + size_of(value)) > run.memory_bytes:
+                    raise run.memory_error("An expression", "Compute smaller values.")
+            return storage.array(values)
+
+        # Without an argument, a function would not learn the number of rows.
+        typed = [(one.text, storage_of(one.type).name) for one in arguments] or [("0", "BIGINT")]
+        callback = Callback(self.name("python"), [name for _, name in typed], storage.name, is_volatile, evaluate)
+        self.callbacks.append(callback)
+        return Sql(f"{callback.name}({', '.join(f'CAST({text} AS {name})' for text, name in typed)})", result)

@@ -1,0 +1,150 @@
+"""Translates a query: CTEs, set operations, and the sources of each SELECT. A CTE is translated, and runs, once for each use."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
+from typing import Final, final
+
+from odradek.sql.adhoc.binding import Binder, Outer, ordinal
+from odradek.sql.adhoc.from_clause import FromClause, Leaf
+from odradek.sql.adhoc.names import NamedColumns, matching, unique_names
+from odradek.sql.adhoc.program import Program, SourceUse, Sql, Translated
+from odradek.sql.adhoc.scalars import Scalars, sort_key
+from odradek.sql.adhoc.select import SelectTranslator, final_clauses
+from odradek.sql.adhoc.sources import Sources
+from odradek.sql.errors import LimitExceeded, SqlError, nearest
+from odradek.sql.expressions.coercion import common_type
+from odradek.sql.syntax.expressions import ColumnRef, Expression
+from odradek.sql.syntax.queries import Join, Query, Relation, Select, SourceRef, Subquery, Union
+from odradek.sql.types.schema import Column
+from odradek.sql.types.sql_types import STRING, SqlType
+
+# The most SELECTs and sources in a query. CTEs that each use the previous one twice would otherwise double it at every level.
+PARTS_MAX: Final = 500
+TEXT_LENGTH_MAX: Final = 8 << 20
+
+
+@dataclass(frozen=True, slots=True)
+class _Cte:
+    query: Query
+    visible: Mapping[str, _Cte]
+    outer: Outer
+
+
+def translate_query(query: Query, sources: Sources, program: Program) -> Translated:
+    """Raises SqlError if the query is invalid."""
+    return _Translator(sources, program).query(query, {}, None)
+
+
+@final
+class _Translator:
+    def __init__(self, sources: Sources, program: Program) -> None:
+        self._sources = sources
+        self._program = program
+        self._part_count = 0
+
+    def query(self, query: Query, ctes: Mapping[str, _Cte], outer: Outer) -> Translated:
+        self._count_part(query)
+        if query.emit is not None:
+            raise SqlError("EMIT is allowed only at the end of the outermost query.", query.position)
+        defined: set[str] = set()
+        for cte in query.ctes:
+            if cte.name in defined:
+                raise SqlError(f"WITH defines `{cte.name}` twice.", cte.position)
+            defined.add(cte.name)
+            ctes = {**ctes, cte.name: _Cte(cte.query, ctes, outer)}
+        result = self._union(query, ctes, outer) if isinstance(query, Union) else self._select(query, ctes, outer)
+        if len(result.text) > TEXT_LENGTH_MAX:
+            raise LimitExceeded(f"The query is too large: its translation exceeds {TEXT_LENGTH_MAX:,} characters.", query.position)
+        return result
+
+    def _count_part(self, part: Query | Relation) -> None:
+        self._part_count += 1
+        if self._part_count > PARTS_MAX:
+            raise LimitExceeded(f"The query has more than {PARTS_MAX} SELECTs and sources, counting each use of a CTE.", part.position)
+
+    def _select(self, select: Select, ctes: Mapping[str, _Cte], outer: Outer) -> Translated:
+        if select.partition_by:
+            raise SqlError("Pull queries don't support PARTITION BY clauses.", select.partition_by[0].position, "Add EMIT CHANGES.")
+        sources = FromClause(self._program)
+        binder = Binder(self._program, sources, outer, select.windows)
+
+        def add(relation: Relation, join: Join | None) -> None:
+            if isinstance(relation, Join):
+                add(relation.left, None)
+                add(relation.right, relation)
+            elif isinstance(relation, Subquery):
+                sources.add(self._subquery(relation, ctes, binder.for_subquery if relation.is_lateral else outer), join)
+            else:
+                sources.add(self._source(relation, ctes), join)
+
+        if select.source is not None:
+            add(select.source, None)
+        return SelectTranslator(select, sources, binder, self._program, lambda one: self.query(one, ctes, binder.for_subquery)).translate()
+
+    def _subquery(self, relation: Subquery, ctes: Mapping[str, _Cte], outer: Outer) -> Leaf:
+        self._count_part(relation)
+        alias = relation.alias or f"SUBQUERY_{self._part_count}"
+        inner = self.query(relation.query, ctes, outer)
+        if len(relation.columns) > len(inner.columns):
+            raise SqlError(f"`{alias}` has {len(relation.columns)} column aliases for {len(inner.columns)} columns.", relation.position)
+        names = unique_names([*relation.columns, *(one.name for one in inner.columns[len(relation.columns) :])])
+        columns = [replace(one, name=name) for one, name in zip(inner.columns, names, strict=True)]
+        return Leaf(NamedColumns(alias, columns), inner, relation.is_lateral)
+
+    def _source(self, relation: SourceRef, ctes: Mapping[str, _Cte]) -> Leaf:
+        alias = relation.alias or relation.name
+        if relation.schema is None and (names := matching(relation.name, ctes)):
+            cte = ctes[names[0]]
+            return self._subquery(Subquery(cte.query, alias, position=relation.position), cte.visible, cte.outer)
+        self._count_part(relation)
+        try:
+            use = SourceUse(self._program.name("scan"), self._sources(relation))
+        except SqlError as error:
+            error.hint = nearest(relation.name, ctes) or error.hint
+            raise
+        self._program.uses.append(use)
+        return Leaf(NamedColumns(alias, use.source.columns, use.source.hidden), use)
+
+    def _union(self, union: Union, ctes: Mapping[str, _Cte], outer: Outer) -> Translated:
+        parts = [self.query(part, ctes, outer) for part in union.parts]
+        names = [column.name for column in parts[0].columns]
+        outputs = [Sql(self._program.name(), one) for one in _union_types(union, parts)]
+        scalars = Scalars(self._program, lambda _: None)
+
+        def item(value: Sql, output: Sql) -> str:
+            value = scalars.converted(value, output.type or STRING)
+            return f"{(scalars.key(value) if union.distinct or union.operator != 'UNION' else value).text} AS {output.text}"
+
+        texts = (f"SELECT {', '.join(map(item, part.outputs, outputs))} FROM ({part.text})" for part in parts)
+        text = f" {union.operator} {'' if union.distinct else 'ALL '}".join(texts)
+        keys = [sort_key(one, outputs[_union_position(one.expression, names)]) for one in union.order_by]
+        columns = tuple(Column(name, one.type or STRING) for name, one in zip(names, outputs, strict=True))
+        return Translated(f"SELECT * FROM ({text}) {final_clauses(union, keys)}", outputs, columns, all(one.is_declared for one in parts))
+
+
+def _union_types(union: Union, parts: Sequence[Translated]) -> list[SqlType | None]:
+    types = [one.type for one in parts[0].outputs]
+    for query, part in zip(union.parts, parts, strict=True):
+        if len(part.columns) != len(types):
+            message = f"Each query of a UNION must have the same number of columns, but they have {len(types)} and {len(part.columns)}."
+            raise SqlError(message, query.position)
+        for index, (known, (_, new)) in enumerate(zip(types, part.outputs, strict=True)):
+            shared = known or new if known is None or new is None else common_type(known, new)
+            if shared is None and known is not None:
+                raise SqlError(
+                    f"Column {index + 1} of the {union.operator} has the types {known} and {new}.", query.position, "Cast one of them."
+                )
+            types[index] = shared
+    return types
+
+
+def _union_position(expression: Expression, names: list[str]) -> int:
+    if (index := ordinal(expression, len(names), "ORDER BY")) is not None:
+        return index
+    if isinstance(expression, ColumnRef) and expression.source is None:
+        if found := matching(expression.name, names):
+            return names.index(found[0])
+        raise SqlError(f"Column '{expression.name}' cannot be resolved.", expression.position, nearest(expression.name, names))
+    raise SqlError("ORDER BY after a UNION accepts only the names and numbers of its columns.", expression.position)

@@ -1,0 +1,253 @@
+"""Translates one SELECT into nested SELECTs, one for each clause in the order in which SQL evaluates them. DuckDB flattens those."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from itertools import count
+from typing import Final, final
+
+from odradek.sql.adhoc.aggregates import AggregateWriter
+from odradek.sql.adhoc.binding import Binder, Output
+from odradek.sql.adhoc.conditions import all_of, columns_in, conjuncts
+from odradek.sql.adhoc.from_clause import FromClause
+from odradek.sql.adhoc.names import NamedColumns, unique_names
+from odradek.sql.adhoc.program import Program, Sql, Translated
+from odradek.sql.adhoc.scalars import Scalars, sort_key
+from odradek.sql.adhoc.windows import window_call
+from odradek.sql.codegen.compiler import compile_predicate
+from odradek.sql.duck.storage import literal
+from odradek.sql.errors import SqlError
+from odradek.sql.expressions.coercion import common_type
+from odradek.sql.functions.registry import FunctionKind
+from odradek.sql.syntax.batch_features import BATCH_AGGREGATES
+from odradek.sql.syntax.expressions import ColumnRef, Comparison, Dereference, Expression, FunctionCall, Literal, walk
+from odradek.sql.syntax.queries import AllColumns, AllFields, AnalyticCall, Exists, InSubquery, Query, ScalarSubquery, Select, Window
+from odradek.sql.types.schema import Column
+from odradek.sql.types.sql_types import BIGINT, BOOLEAN, STRING, StructType
+
+_WINDOW: Final = "(window)"
+_WINDOW_BOUNDS: Final = (ColumnRef("WINDOWSTART", _WINDOW), ColumnRef("WINDOWEND", _WINDOW))
+
+
+@final
+class SelectTranslator:
+    def __init__(
+        self, select: Select, sources: FromClause, binder: Binder, program: Program, subquery: Callable[[Query], Translated]
+    ) -> None:
+        self._select = select
+        self._sources = sources
+        self._binder = binder
+        self._program = program
+        self._translate_subquery = subquery
+        self._is_grouped = False
+        # The expressions that an earlier step has computed.
+        self._computed: dict[Expression, Sql] = {}
+        self._subqueries: dict[tuple[Expression, bool], Sql] = {}
+        # The select list of each step, and the clauses that follow its FROM.
+        self._steps: list[tuple[str, str]] = []
+
+    def translate(self) -> Translated:
+        select, binder, sources = self._select, self._binder, self._sources
+        sources.translate_joins(binder.bind, self._scalars("ON").condition)
+        if select.window is not None:
+            binder.added_columns = {one: Sql(self._program.name(), BIGINT) for one in _WINDOW_BOUNDS}
+            sources.names = sources.names.joined(NamedColumns(_WINDOW, [Column(one.name, BIGINT) for one in _WINDOW_BOUNDS]), {}, [])
+        binder.outputs = self._bind_outputs()
+        where = [binder.bind(one) for one in conjuncts(select.where)]
+        keys = list(map(binder.group_key, select.group_by))
+        having, qualify = ([binder.bind(one, with_aliases=True)] if one else [] for one in (select.having, select.qualify))
+        order, distinct_on = list(map(binder.order_item, select.order_by)), list(map(binder.order_key, select.distinct_on))
+        selected = [output.expression for output in binder.outputs]
+        needed = list(dict.fromkeys([*selected, *(item.expression for item in order), *distinct_on]))
+        if select.distinct and (only_ordered := [one for one in needed if one not in selected]):
+            raise SqlError("With SELECT DISTINCT, an ORDER BY expression must be selected too.", only_ordered[0].position)
+
+        if select.window is not None:
+            self._add_time_window(select.window)
+        self._filter(where, "WHERE")
+        sources.restrict(where, is_never_true=any(map(self._is_never_true, where)))
+        if (calls := self._calls([*needed, *having, *qualify], "aggregate")) or keys or having or select.grouping_sets:
+            self._group(keys, calls)
+        elif select.window is not None:
+            raise SqlError("WINDOW needs GROUP BY or an aggregate function.", select.window.position)
+        self._filter(having, "HAVING")
+        scalars = self._scalars("the arguments of a window function", is_standard=True)
+        self._add(
+            {one: window_call(call, call.over, scalars) for one, call in self._calls([*needed, *qualify], "window").items() if call.over}
+        )
+        self._filter(qualify, "QUALIFY")
+        self._add_table_functions(self._calls(needed, "table"))
+
+        scalars = self._scalars("SELECT")
+        values = {one: scalars.key(scalars.value(one)) if select.distinct or one in distinct_on else scalars.value(one) for one in needed}
+        named, listed = self._named(values)
+        self._steps.append(("DISTINCT " * select.distinct + listed, ""))
+        sort_keys = [sort_key(item, named[item.expression]) for item in order]
+        if distinct_on:
+            partition = ", ".join(named[one].text for one in distinct_on) + f" ORDER BY {', '.join(sort_keys)}" * bool(order)
+            self._steps.append(("*", f"QUALIFY row_number() OVER (PARTITION BY {partition}) = 1"))
+        outputs = [Sql(self._program.name(), named[one].type) for one in selected]
+        listed = ", ".join(f"{named[one].text} AS {output.text}" for one, output in zip(selected, outputs, strict=True))
+        text = sources.text()
+        for items, clauses in self._steps:
+            text = f"(SELECT {items} FROM {text} {clauses})"
+        return Translated(
+            f"SELECT {listed} FROM {text} {final_clauses(select, sort_keys)}", outputs, self._columns(outputs), sources.is_declared
+        )
+
+    # Steps
+
+    def _named(self, values: Mapping[Expression, Sql]) -> tuple[dict[Expression, Sql], str]:
+        named = {one: Sql(self._program.name(), value.type) for one, value in values.items()}
+        return named, ", ".join(
+            f"{value.text if value.type else literal(None, STRING)} AS {named[one].text}" for one, value in values.items()
+        )
+
+    def _add(self, values: Mapping[Expression, Sql]) -> None:
+        if values:
+            named, listed = self._named(values)
+            self._steps.append((f"*, {listed}", ""))
+            self._computed |= named
+
+    def _filter(self, conditions: Sequence[Expression], clause: str) -> None:
+        if conditions:
+            self._steps.append(("*", f"WHERE {self._scalars(clause).condition(all_of(conditions), clause)}"))
+
+    def _is_never_true(self, condition: Expression) -> bool:
+        """Recognize conditions such as `1 = 0`, with which tools request only the columns of a source."""
+        is_constant = all(isinstance(node, Literal | Comparison) for node in walk(condition))
+        return is_constant and not compile_predicate(condition, self._scalars("WHERE").scope()[0])(())
+
+    def _add_time_window(self, window: Window) -> None:
+        if window.kind == "SESSION":
+            raise SqlError("Session windows need a push or persistent query.", window.position, "Add EMIT CHANGES.")
+        size, advance = window.size.ms, (window.advance or window.size).ms
+        if not 0 < advance <= size:
+            raise SqlError("A window's ADVANCE BY must be positive and at most its SIZE.", window.position)
+        time = self._scalars("WINDOW").value(self._binder.bind(ColumnRef("ROWTIME", position=window.position))).text
+        start, end = (one.text for one in self._binder.added_columns.values())
+        first = f"greatest(0, {time} - {size - advance}) // {advance} * {advance}"
+        starts = first if size == advance else f"unnest(generate_series({first}, {time}, {advance}))"
+        self._steps += [(f"*, {starts} AS {start}", f"WHERE {time} >= 0"), (f"*, {start} + {size} AS {end}", "")]
+
+    def _add_table_functions(self, calls: Iterable[Expression]) -> None:
+        scalars = self._scalars("the arguments of a table function")
+        self._add({one: scalars.table_function(one) for one in calls if isinstance(one, FunctionCall)})
+
+    def _group(self, keys: Sequence[Expression], calls: Mapping[Expression, AnalyticCall]) -> None:
+        scalars, bounds = self._scalars("GROUP BY"), list(self._binder.added_columns)
+        values = {one: scalars.key(scalars.value(one)) for one in (*keys, *bounds)}
+        # A column keeps its name, by which correlated subqueries refer to it.
+        own = [one for one in values if isinstance(one, ColumnRef) and one not in self._binder.outer_columns]
+        named, listed = self._named({one: value for one, value in values.items() if not (one in own and value.text.isidentifier())})
+        if listed:
+            self._steps.append((f"*, {listed}", ""))
+        values |= named
+        results, listed = self._named({one: self._aggregate(call, values) for one, call in calls.items()})
+        sets = [[*(keys[index] for index in one), *bounds] for one in self._select.grouping_sets or [tuple(range(len(keys)))]]
+        grouping = ", ".join(f"({', '.join(values[key].text for key in one)})" for one in sets)
+        items = [*(one.text for one in values.values()), listed or f"count(*) AS {self._program.name()}"]
+        self._steps.append((", ".join(items), f"GROUP BY GROUPING SETS ({grouping})" if sets != [[]] else ""))
+        self._computed, self._is_grouped = values | results, True
+
+    def _aggregate(self, call: AnalyticCall, keys: Mapping[Expression, Sql]) -> Sql:
+        if call.name == "GROUPING" and self._program.functions.kind(call.name) is None:
+            if not call.arguments or not all(one in keys for one in call.arguments) or call != AnalyticCall(call.name, call.arguments):
+                raise SqlError("GROUPING accepts only expressions of GROUP BY.", call.position)
+            return Sql(f"grouping({', '.join(keys[one].text for one in call.arguments)})", BIGINT)
+        scalars = self._scalars("the arguments of an aggregate function", is_standard=True)
+        return AggregateWriter(call, scalars, lambda: self._sources.input_order({one.source for one in columns_in(call)})).write()
+
+    # Expressions
+
+    def _kind(self, node: Expression) -> str | None:
+        if isinstance(node, AnalyticCall):
+            return "window" if node.over else "aggregate"
+        if not isinstance(node, FunctionCall) or (kind := self._program.functions.kind(node.name)) is FunctionKind.SCALAR:
+            return None
+        return kind.lower() if kind else "aggregate" if node.name in BATCH_AGGREGATES else None
+
+    def _calls(self, expressions: Iterable[Expression], kind: str) -> dict[Expression, AnalyticCall]:
+        return {
+            node: node if isinstance(node, AnalyticCall) else AnalyticCall(node.name, node.arguments, node.distinct, position=node.position)
+            for expression in expressions
+            for node in walk(expression)
+            if isinstance(node, FunctionCall | AnalyticCall) and self._kind(node) == kind
+        }
+
+    def _scalars(self, clause: str, *, is_standard: bool = False) -> Scalars:
+        def resolve(node: Expression) -> Sql | None:
+            if (found := self._computed.get(node)) is not None:
+                return found
+            if isinstance(node, ColumnRef):
+                if self._is_grouped and node not in self._binder.outer_columns:
+                    raise SqlError(f"Column `{node.name}` must appear in GROUP BY or be used in an aggregate function.", node.position)
+                return self._binder.column(node)
+            if isinstance(node, ScalarSubquery | InSubquery | Exists):
+                if (key := (node, self._is_grouped)) not in self._subqueries:
+                    self._subqueries[key] = self._subquery(node, scalars)
+                return self._subqueries[key]
+            if isinstance(node, FunctionCall | AnalyticCall) and (kind := self._kind(node)):
+                hints = {"aggregate": "Use HAVING to filter on an aggregate.", "window": "Use QUALIFY to filter on a window function."}
+                hint = hints.get(kind) if clause == "WHERE" else None
+                raise SqlError(f"The {kind} function {node.name} is not allowed in {clause}.", node.position, hint)
+            return None
+
+        scalars = Scalars(self._program, resolve, is_standard or self._is_grouped or not self._sources.is_declared)
+        return scalars
+
+    def _subquery(self, node: ScalarSubquery | InSubquery | Exists, scalars: Scalars) -> Sql:
+        self._program.has_joins = True
+        inner = self._translate_subquery(node.query)
+        if isinstance(node, Exists):
+            return Sql(f"(EXISTS ({inner.text}))", BOOLEAN)
+        if len(inner.outputs) != 1:
+            raise SqlError(f"The subquery must return one column, but it returns {len(inner.outputs)}.", node.position)
+        if isinstance(node, ScalarSubquery):
+            return Sql(f"({inner.text})", inner.columns[0].type)
+        own, other = scalars.type(node.operand), inner.outputs[0].type
+        if (shared := common_type(own, other)) is None and own is not None:
+            raise SqlError(f"Cannot compare {own} to the subquery's {other}.", node.position, "Cast one side.")
+        operand, value = scalars.key(scalars.value(node.operand, shared)), scalars.key(scalars.converted(inner.outputs[0], shared))
+        text = f"({operand.text} {node.operator} ANY (SELECT {value.text} FROM ({inner.text})))"
+        return Sql(f"coalesce({text}, false)" if self._sources.is_declared else text, BOOLEAN)
+
+    # Columns
+
+    def _bind_outputs(self) -> list[Output]:
+        outputs: list[Output] = []
+        numbers = count()
+        for item in self._select.items:
+            if isinstance(item, AllColumns):
+                outputs += map(Output._make, self._sources.names.expand(item))
+            elif isinstance(item, AllFields):
+                base = self._binder.bind(item.base)
+                if not isinstance(struct := self._scalars("`->*`").type(base), StructType):
+                    raise SqlError(f"Expected STRUCT type, got: {struct}", base.position)
+                outputs += [Output(field.name, Dereference(base, field.name, position=base.position)) for field in struct.fields]
+            else:
+                bound = self._binder.bind(item.expression)
+                name = item.alias or self._natural_name(bound) or self._natural_name(item.expression)
+                outputs.append(Output(name or f"KSQL_COL_{next(numbers)}", bound))
+        if not outputs:
+            raise SqlError("The query selects no column.", self._select.position)
+        return outputs
+
+    def _natural_name(self, node: Expression) -> str | None:
+        if isinstance(node, FunctionCall):
+            return node.name if self._kind(node) == "aggregate" else None
+        return node.name if isinstance(node, ColumnRef | Dereference | AnalyticCall) else None
+
+    def _columns(self, values: Sequence[Sql]) -> tuple[Column, ...]:
+        outputs, columns = self._binder.outputs, []
+        for name, output, value in zip(unique_names(one.name for one in outputs), outputs, values, strict=True):
+            origin = self._sources.names.column(output.expression) if len(self._sources.leaves) == 1 and not self._is_grouped else None
+            columns.append(Column(name, value.type or STRING, "key" if origin is not None and origin.part == "key" else "value"))
+        return tuple(columns)
+
+
+def final_clauses(query: Query, sort_keys: Sequence[str]) -> str:
+    """Write ORDER BY, LIMIT and OFFSET. Rows with equal keys keep their order, so that the pages of a result do not overlap."""
+    text = f"ORDER BY {', '.join(sort_keys)}, row_number() OVER ()" if sort_keys else ""
+    counts = (("LIMIT", query.limit), ("OFFSET", query.offset))
+    return text + "".join(f" {word} {min(value, 1 << 61)}" for word, value in counts if value is not None)

@@ -1,0 +1,88 @@
+"""Translates window functions, the calls with OVER."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import replace
+from typing import Final
+
+from odradek.sql.adhoc.aggregates import AggregateWriter, typed_arguments
+from odradek.sql.adhoc.program import Sql
+from odradek.sql.adhoc.scalars import Scalars
+from odradek.sql.duck.storage import literal, storage_of
+from odradek.sql.errors import SqlError, nearest
+from odradek.sql.expressions.coercion import common_type
+from odradek.sql.syntax.expressions import Cast, Interval
+from odradek.sql.syntax.queries import AnalyticCall, FrameBound, Over
+from odradek.sql.types.sql_types import BIGINT, DATE, DOUBLE, INTEGER, STRING, TIME, TIMESTAMP, SqlType, is_number
+
+# The types of the parameters and then of the result. None is any type, and the result then has the type of the first argument.
+_FUNCTIONS: Final[Mapping[str, tuple[SqlType | None, ...]]] = {
+    **dict.fromkeys(("ROW_NUMBER", "RANK", "DENSE_RANK"), (BIGINT,)),
+    **dict.fromkeys(("PERCENT_RANK", "CUME_DIST"), (DOUBLE,)),
+    **dict.fromkeys(("FIRST_VALUE", "LAST_VALUE"), (None, None)),
+    **dict.fromkeys(("LAG", "LEAD"), (None, BIGINT, None, None)),
+    "NTILE": (BIGINT, BIGINT),
+    "NTH_VALUE": (None, BIGINT, None),
+}
+
+
+def with_base(over: Over, defined: Mapping[str, Over]) -> Over:
+    """Merge a window with the named one that it extends."""
+    if over.base is None:
+        return over
+    if (base := defined.get(over.base)) is None:
+        raise SqlError(f"The window `{over.base}` is not defined.", over.position, nearest(over.base, defined))
+    if over.partition_by or (over.order_by and base.order_by) or (over.unit and base.unit):
+        raise SqlError(f"A window can only add ORDER BY and a frame to `{over.base}`.", over.position)
+    return replace(over if over.unit else base, base=None, partition_by=base.partition_by, order_by=over.order_by or base.order_by)
+
+
+def window_call(call: AnalyticCall, over: Over, scalars: Scalars) -> Sql:
+    window = _window(over, scalars)
+    if call.name not in _FUNCTIONS:
+        if call.ignores_nulls:
+            raise SqlError(f"{call.name} does not support IGNORE NULLS.", call.position, "Use FILTER (WHERE x IS NOT NULL).")
+        return AggregateWriter(call, scalars, list, window).write()
+    if call.distinct or call.order_by or call.filter:
+        raise SqlError(f"{call.name} is not an aggregate function, so it cannot have DISTINCT, ORDER BY or FILTER.", call.position)
+    *parameters, result = _FUNCTIONS[call.name]
+    is_shift = call.name in ("LAG", "LEAD")
+    if is_shift and len(call.arguments) == len(parameters):
+        value, default = scalars.type(call.arguments[0]), scalars.type(call.arguments[2])
+        parameters[0] = parameters[2] = common_type(value, default) or value
+    arguments = typed_arguments(call, parameters, scalars, optional=2 * is_shift)
+    listed = ", ".join(one.text for one in arguments) + " IGNORE NULLS" * call.ignores_nulls
+    return Sql(f"{call.name}({listed}){window}", result or arguments[0].type)
+
+
+def _window(over: Over, scalars: Scalars) -> str:
+    order_by = over.order_by
+    key = scalars.type(order_by[0].expression) if len(order_by) == 1 else None
+    if key in (DATE, STRING) and any(isinstance(bound.distance, Interval) for bound in over.bounds):
+        order_by, key = (replace(order_by[0], expression=Cast(order_by[0].expression, TIMESTAMP)),), TIMESTAMP
+    clauses = {
+        "PARTITION BY": ", ".join(scalars.key(scalars.value(one)).text for one in over.partition_by),
+        "ORDER BY": ", ".join(scalars.sort_keys(order_by)),
+        f"{over.unit} BETWEEN": " AND ".join(_bound(one, over, key, scalars) for one in over.bounds),
+        "EXCLUDE": over.exclusion,
+    }
+    return f" OVER ({' '.join(f'{words} {clause}' for words, clause in clauses.items() if clause)})"
+
+
+def _bound(bound: FrameBound, over: Over, key: SqlType | None, scalars: Scalars) -> str:
+    if bound.distance is None:
+        return bound.side if bound.side == "CURRENT ROW" else f"UNBOUNDED {bound.side}"
+    if isinstance(bound.distance, Interval):
+        is_valid = over.unit == "RANGE" and key in (BIGINT, TIME, TIMESTAMP) and not bound.distance.months
+        text = literal(bound.distance.ms, BIGINT)
+    else:
+        text, kind = scalars.value(bound.distance)
+        are_numbers = all(is_number(one) and storage_of(one).is_plain for one in (key, kind))
+        is_valid = are_numbers if over.unit == "RANGE" else kind in (INTEGER, BIGINT)
+    if not is_valid:
+        hint = (
+            "ROWS and GROUPS need an integer. RANGE needs one sort key: a number with a number, or a time with an interval without months."
+        )
+        raise SqlError("This distance does not fit the window's frame.", bound.distance.position, hint)
+    return f"{text} {bound.side}"

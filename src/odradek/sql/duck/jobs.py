@@ -1,0 +1,171 @@
+"""Runs a query in a worker process, and serves that worker's requests for rows and function results.
+
+A job that ends early, for any reason, kills its worker. A few workers whose jobs finished are kept, because starting one is slow.
+"""
+
+from __future__ import annotations
+
+import atexit
+import os
+import shutil
+import subprocess
+import sys
+import tempfile
+from collections.abc import Callable, Generator, Iterator, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from multiprocessing import Pipe
+from typing import Any, Final, NamedTuple, final
+
+import msgpack
+import pyarrow as pa
+
+from odradek.sql.duck import worker
+from odradek.sql.duck.worker import packed, unpacked
+from odradek.sql.errors import SqlError
+
+# With less, DuckDB's operators cannot hold the buffers that they need in order to spill.
+MEMORY_BYTES_MIN: Final = 128 << 20
+IDLE_WORKERS_MAX: Final = 2
+_CHECK_INTERVAL_S: Final = 0.1
+_INHERITED_VARIABLES: Final = ("LD_LIBRARY_PATH", "DYLD_LIBRARY_PATH", "PYTHONHOME", "PYTHONDONTWRITEBYTECODE", "PYTHONPYCACHEPREFIX")
+
+
+class JobFailed(SqlError):
+    """DuckDB reported an error, or its process ended."""
+
+    @property
+    def is_out_of_memory(self) -> bool:
+        return any(words in self.message for words in ("Out of Memory", "bad_alloc", "Allocation failure", "malloc of size"))
+
+
+class Input(NamedTuple):
+    """A relation that the job's statements can read once."""
+
+    name: str
+    schema: pa.Schema
+    batches: Iterator[pa.RecordBatch]
+
+
+class Callback(NamedTuple):
+    """A function that runs in this process. It maps a table of arguments to an array of results. The types are DuckDB's."""
+
+    name: str
+    parameters: Sequence[str]
+    result: str
+    is_volatile: bool
+    evaluate: Callable[[pa.Table], pa.Array]
+
+
+@final
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Job:
+    """`query` must be one SELECT. The `setup` statements run before it, and `prefix` is empty or a form of EXPLAIN."""
+
+    query: str
+    memory_bytes: int
+    spill_bytes: int
+    prefix: str = ""
+    setup: Sequence[str] = ()
+    inputs: Sequence[Input] = ()
+    callbacks: Sequence[Callback] = ()
+
+
+@final
+class _Worker:
+    def __init__(self) -> None:
+        self._folder = tempfile.mkdtemp(prefix="odradek-sql-")
+        self._connection, other_end = Pipe()
+        environment = {name: os.environ[name] for name in _INHERITED_VARIABLES if name in os.environ}
+        # Arrow's default allocator and OpenBLAS's threads reserve address space, which would count against the worker's limit.
+        environment |= {"ARROW_DEFAULT_MEMORY_POOL": "system", "OPENBLAS_NUM_THREADS": "1"}
+        environment["PYTHONPATH"] = os.pathsep.join(filter(None, sys.path))
+        with other_end:
+            self.process = subprocess.Popen(
+                [sys.executable, "-P", worker.__file__, str(other_end.fileno()), str(os.getpid()), self._folder],
+                stdin=subprocess.DEVNULL,
+                stdout=subprocess.DEVNULL,
+                stderr=subprocess.DEVNULL,
+                pass_fds=[other_end.fileno()],
+                env=environment,
+                # Ctrl-C in the shell must reach only the parent.
+                start_new_session=True,
+            )
+
+    def exchange(self, message: object, check: Callable[[], None]) -> Any:
+        check()
+        try:
+            self._connection.send_bytes(msgpack.packb(message))
+            while not self._connection.poll(_CHECK_INTERVAL_S):
+                check()
+            return msgpack.unpackb(self._connection.recv_bytes())
+        except (EOFError, OSError):
+            self.close()
+            hint = "The machine may have run out of memory. Other queries are not affected."
+            raise JobFailed(f"The query's DuckDB process ended with status {self.process.returncode}.", hint=hint) from None
+
+    def close(self) -> None:
+        self.process.kill()
+        self.process.wait()
+        self._connection.close()
+        shutil.rmtree(self._folder, ignore_errors=True)
+
+
+_idle: Final[list[_Worker]] = []
+os.register_at_fork(after_in_child=_idle.clear)
+
+
+@atexit.register
+def close_idle_workers() -> None:
+    with suppress(IndexError):
+        while True:
+            _idle.pop().close()
+
+
+def _take_worker() -> _Worker:
+    with suppress(IndexError):
+        while (idle := _idle.pop()).process.poll() is not None:
+            idle.close()
+        return idle
+    try:
+        return _Worker()
+    except OSError as error:
+        raise JobFailed(f"The query cannot start its DuckDB process: {error}", hint="It needs a writable TMPDIR.") from error
+
+
+def run_job(job: Job, check: Callable[[], None]) -> Generator[pa.Table, None, None]:
+    """Yield the result in at least one part. This blocks, and calls `check` regularly, which raises to cancel. Raises JobFailed."""
+    inputs = {one.name: one.batches for one in job.inputs}
+    callbacks = {one.name: one.evaluate for one in job.callbacks}
+    reply: object = {
+        "query": job.query,
+        "prefix": job.prefix,
+        "setup": job.setup,
+        "memory_bytes": max(job.memory_bytes, MEMORY_BYTES_MIN),
+        "spill_bytes": job.spill_bytes,
+        "inputs": [(one.name, packed(pa.Table.from_batches([], one.schema))) for one in job.inputs],
+        "functions": [(one.name, one.parameters, one.result, one.is_volatile) for one in job.callbacks],
+    }
+    child, is_reusable = _take_worker(), False
+    try:
+        while True:
+            match child.exchange(reply, check):
+                case ["read", name]:
+                    reply = None if (batch := next(inputs[name], None)) is None else packed(batch)
+                case ["call", name, arguments]:
+                    reply = packed(pa.Table.from_arrays([callbacks[name](unpacked(arguments))], ["result"]))
+                case ["rows", data]:
+                    reply = None
+                    yield unpacked(data)
+                case ["end", None]:
+                    is_reusable = True
+                    return
+                case ["end", message]:
+                    error = JobFailed(message)
+                    is_reusable = not error.is_out_of_memory
+                    raise error
+    finally:
+        if is_reusable and len(_idle) < IDLE_WORKERS_MAX:
+            _idle.append(child)
+        else:
+            child.close()

@@ -1,0 +1,38 @@
+"""Finds the standard SQL in a query that only the ad hoc executor supports."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Final
+
+from odradek.sql.syntax.expressions import Node
+from odradek.sql.syntax.queries import AnalyticCall, FieldText, Join, Select, Subquery
+from odradek.sql.types.sql_types import BIGINT, BOOLEAN, DOUBLE, SqlType
+
+# The types of the parameters and then of the result. None is any type, and the result then has the type of the first argument.
+BATCH_AGGREGATES: Final[Mapping[str, tuple[SqlType | None, ...]]] = {
+    **dict.fromkeys(("ANY_VALUE", "MODE"), (None, None)),
+    **dict.fromkeys(("ARG_MAX", "ARG_MIN", "MAX_BY", "MIN_BY"), (None, None, None)),
+    **dict.fromkeys(("PERCENTILE_DISC", "QUANTILE_DISC"), (None, DOUBLE, None)),
+    **dict.fromkeys(("PERCENTILE_CONT", "QUANTILE_CONT"), (DOUBLE, DOUBLE, DOUBLE)),
+    **dict.fromkeys(("COVAR_POP", "COVAR_SAMP", "REGR_SLOPE", "REGR_INTERCEPT", "REGR_R2"), (DOUBLE, DOUBLE, DOUBLE)),
+    "COUNT_IF": (BOOLEAN, BIGINT),
+    "GROUPING": (None, BIGINT),
+}
+
+
+def batch_feature(node: Node) -> str | None:
+    """Return the name of such a feature if the node itself uses one."""
+    match node:
+        case AnalyticCall():
+            return "A window function" if node.over else "FILTER" if node.filter else "An ordered aggregate"
+        case FieldText():
+            return "The operator ->>"
+        case Join() if node.is_asof or node.using is not None:
+            return "An ASOF join" if node.is_asof else "A join without ON"
+        case Subquery() if node.is_lateral or node.columns:
+            return "A lateral subquery or a function in FROM" if node.is_lateral else "A list of column aliases"
+        case Select():
+            used = {"DISTINCT ON": node.distinct_on, "A grouping set": node.grouping_sets, "WINDOW ... AS": node.windows}
+            return "QUALIFY" if node.qualify else next((name for name, clause in used.items() if clause), None)
+    return None

@@ -1,0 +1,97 @@
+"""The limits of the DuckDB process. No translated statement can ask for these things, so the tests send DuckDB's SQL directly."""
+
+import socket
+import sys
+from pathlib import Path
+
+import pytest
+
+from odradek.sql.duck import jobs
+from odradek.sql.duck.jobs import Job, JobFailed, run_job
+
+ENDLESS = "SELECT sum(range) FROM range(1000000000000000)"
+
+
+def run(query="SELECT 1", check=lambda: None, **options):
+    job = Job(query=query, **{"memory_bytes": 128 << 20, "spill_bytes": 0} | options)
+    return [value for table in run_job(job, check) for value in table.column(0).to_pylist()]
+
+
+def next_worker():
+    run()
+    return jobs._idle[-1]
+
+
+@pytest.mark.parametrize(
+    "statement",
+    [
+        "FROM read_text('{}/a.csv')",
+        "FROM glob('{}/*')",
+        "COPY (SELECT 1) TO '{}/b.csv'",
+        "ATTACH '{}/b.db'",
+        "LOAD '{}/a.duckdb_extension'",
+    ],
+)
+def test_files_and_extensions_are_denied(tmp_path, statement):
+    (tmp_path / "a.csv").write_text("private")
+
+    with pytest.raises(JobFailed, match="Permission Error"):
+        run(setup=[statement.format(tmp_path)])
+    assert [path.name for path in tmp_path.iterdir()] == ["a.csv"]
+
+
+@pytest.mark.parametrize("statement", ["FROM read_csv('{}/a.csv')", "INSTALL inet FROM '{}'"])
+def test_network_is_denied(statement):
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        with pytest.raises(JobFailed, match="Permission Error"):
+            run(setup=[statement.format(f"http://127.0.0.1:{server.getsockname()[1]}")])
+        server.setblocking(False)
+        with pytest.raises(BlockingIOError):
+            server.accept()
+
+
+def test_settings_are_locked():
+    with pytest.raises(JobFailed, match="locked"):
+        run(setup=["SET memory_limit = '1GB'"])
+
+
+@pytest.mark.parametrize("query", ["CREATE TABLE t (a INT)", "SELECT 1; SELECT 2"])
+def test_only_one_select_runs(query):
+    with pytest.raises(JobFailed, match="Only one SELECT"):
+        run(query)
+
+
+def test_job_sees_nothing_of_the_previous_one():
+    assert run("FROM t", setup=["CREATE TABLE t AS SELECT 7"]) == [7]
+    with pytest.raises(JobFailed, match="does not exist"):
+        run("FROM t")
+
+
+def test_large_job_spills_within_its_limit():
+    query = "SELECT count(DISTINCT hash(range)) FROM range(8000000)"
+
+    assert run(query, spill_bytes=1 << 30) == [8_000_000]
+    with pytest.raises(JobFailed) as caught:
+        run(query, spill_bytes=1 << 20)
+    assert caught.value.is_out_of_memory
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux enforces RLIMIT_DATA")
+def test_allocation_outside_the_buffers_is_limited():
+    with pytest.raises(JobFailed) as caught:
+        run("SELECT strlen(repeat('x', 1500000000 + range)) FROM range(1)")
+    assert caught.value.is_out_of_memory
+
+
+def test_crash_fails_only_its_query():
+    with pytest.raises(JobFailed, match="ended with status -9"):
+        run(ENDLESS, check=next_worker().process.kill)
+    assert run() == [1]
+
+
+def test_cancellation_ends_the_process_and_deletes_its_files():
+    worker = next_worker()
+
+    with pytest.raises(IndexError):
+        run(ENDLESS, check=[None, None].pop)
+    assert (worker.process.returncode, Path(worker.process.args[-1]).exists()) == (-9, False)
