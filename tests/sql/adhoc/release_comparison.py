@@ -3,10 +3,16 @@
 python -m tests.sql.adhoc.release_comparison RELEASE/.venv/bin/python [COUNT [SEED]]
 """
 
+import asyncio
 import json
 import random
 import subprocess
 import sys
+
+from odradek.client import Admin
+from odradek.sql.adhoc.running import QueryContext, run_query
+from odradek.sql.errors import SqlError
+from odradek.sql.testing.engine import MemoryEngine
 
 VALUES = {
     "i": [0, 1, -7, 3, 2**31 - 1, -(2**31)],
@@ -78,16 +84,23 @@ def comparable(value):
 
 
 def outcomes(bootstrap, queries):
-    import odradek.sql
+    engine = MemoryEngine()
+    engine.run(DECLARATION)
 
-    with odradek.sql.connect(bootstrap=bootstrap) as sql:
-        for query in queries:
-            try:
-                result = sql.execute(query)
-                rows = [comparable(row) for batch in result.raw_batches() for row in batch]
-                yield {"columns": list(map(str, result.columns)), "rows": rows, "warns": bool(result.warnings)}
-            except odradek.sql.SqlError as error:
-                yield {"error": error.message}
+    async def outcome(query, context):
+        try:
+            async with await run_query(engine.parse(query).query, context) as result:
+                rows = [comparable(row) async for batch in result for row in batch]
+            return {"columns": list(map(str, result.columns)), "rows": rows, "warns": bool(result.warnings)}
+        except SqlError as error:
+            return {"error": error.message}
+
+    async def run_all():
+        async with Admin(bootstrap) as admin:
+            context = QueryContext(catalog=engine.catalog, formats=engine.formats, functions=engine.functions, admin=admin)
+            return [await outcome(query, context) for query in queries]
+
+    return asyncio.run(run_all())
 
 
 def main(release_python, count="500", seed=None):
@@ -104,7 +117,7 @@ def main(release_python, count="500", seed=None):
         def in_release(texts):
             return json.loads(subprocess.check_output([release_python, __file__], input=json.dumps([kafka.bootstrap, texts]), text=True))
 
-        for query, old, new in zip(queries, in_release([DECLARATION, *queries])[1:], outcomes(kafka.bootstrap, queries), strict=True):
+        for query, old, new in zip(queries, in_release(queries), outcomes(kafka.bootstrap, queries), strict=True):
             rejected += "error" in old
             if "error" not in old and old != new:
                 differences += 1

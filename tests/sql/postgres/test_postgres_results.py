@@ -1,6 +1,5 @@
 """Parameters and catalog queries give the results that PostgreSQL gives."""
 
-import psycopg
 import pytest
 from psycopg.types.numeric import Int8
 
@@ -52,5 +51,5 @@ def test_catalog_joins_an_array_into_a_string(connection):
 
 
 def test_catalog_does_not_ignore_the_order_of_an_aggregate(connection):
-    with pytest.raises(psycopg.errors.FeatureNotSupported, match="ORDER BY inside an aggregate"):
-        connection.execute("SELECT string_agg(tablename, ',' ORDER BY tablename DESC) FROM pg_tables")
+    text = "SELECT string_agg(tablename, ',' ORDER BY tablename DESC) FROM pg_tables WHERE tablename IN ('orders', 'prices')"
+    assert connection.execute(text).fetchall() == [("prices,orders",)]

@@ -13,7 +13,8 @@ from typing import Final, final
 
 from odradek.sql.errors import SqlError
 from odradek.sql.postgres import commands, messages
-from odradek.sql.postgres.catalog import Identity, query_catalog, source_columns
+from odradek.sql.postgres.catalog import query_catalog, source_columns
+from odradek.sql.postgres.catalog_functions import Identity
 from odradek.sql.postgres.commands import (
     CatalogQuery,
     CopyOut,
@@ -26,7 +27,7 @@ from odradek.sql.postgres.commands import (
     Transaction,
 )
 from odradek.sql.postgres.messages import PostgresError
-from odradek.sql.postgres.parameter_values import BIGINT_OID, TEXT_OID, UNSPECIFIED, inferred_oids, placeholder, widened
+from odradek.sql.postgres.parameter_values import BIGINT_OID, TEXT_OID, UNSPECIFIED, cast_oids, inferred_oids, placeholder, widened
 from odradek.sql.postgres.portal import Portal, Prepared
 from odradek.sql.postgres.settings import REPORTED, Settings
 from odradek.sql.results import Answer, Rows, Session
@@ -119,6 +120,8 @@ class Backend:
             statement = self._parsed(query, None)
             if unspecified:
                 inferred |= inferred_oids(statement, await self._column_types(statement))
+        elif isinstance(query, CatalogQuery):
+            inferred |= cast_oids(query.text)
         oids = [inferred.get(number, TEXT_OID) if number in unspecified else oid for number, oid in enumerate(oids, 1)]
         return Prepared(text, command, oids, unspecified)
 
@@ -152,6 +155,10 @@ class Backend:
         if isinstance(prepared.command, EngineCommand):
             statement = self._parsed(prepared.command, portal.values, prepared.oids)
             return await self._session.columns_of(statement) if isinstance(statement, _WITH_ROWS) else None
+        if isinstance(prepared.command, CatalogQuery):
+            # Unlike an empty string, this text also compares with a number or a boolean.
+            values = [Literal("0", STRING) if one == Literal("", STRING) else one for one in portal.values]
+            return (await query_catalog(prepared.command.text, values, self._session, self._identity, self.settings.values))[0].columns
         return await self.columns(portal)
 
     async def columns(self, portal: Portal) -> Sequence[Column] | None:
@@ -199,7 +206,10 @@ class Backend:
             case EngineCommand():
                 return await self._execute(self._parsed(command, portal.values, portal.prepared.oids))
             case CatalogQuery(text):
-                return await query_catalog(text, portal.values, self._session, self._identity, self.settings.values)
+                answer, assignments = await query_catalog(text, portal.values, self._session, self._identity, self.settings.values)
+                for assignment in assignments:
+                    await self.set(*assignment)
+                return answer
             case ShowSetting("all"):
                 return Answer(tag="SHOW", columns=(Column("name", STRING), Column("setting", STRING)), rows=[*self.settings.values.items()])
             case ShowSetting(name):

@@ -1,74 +1,51 @@
 """Answers queries of `pg_catalog` and `information_schema`, and calls of functions such as `version()`.
 
 Clients send such queries in PostgreSQL's own dialect, with subqueries and casts that the engine does not have. Each one therefore runs on a
-fresh in-memory SQLite database. That database holds only the catalog, may only be read, and has limits on time and size.
+fresh DuckDB database. That database holds only the catalog, may only be read, and has limits on time and size.
 """
 
 from __future__ import annotations
 
 import asyncio
-import json
-import re
-import sqlite3
+import threading
 import time
 import zlib
 from collections.abc import Callable, Mapping, Sequence
-from contextlib import closing, suppress
-from dataclasses import dataclass
-from functools import lru_cache
-from typing import Any, Final, final
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
+from typing import Any, Final
 
-import re2
+import pyarrow as pa
+from sqlglot import exp
+from sqlglot.errors import SqlglotError
 
+from odradek.sql.duck.jobs import MEMORY_BYTES_MIN, Job, JobFailed, run_job
 from odradek.sql.errors import SqlError
-from odradek.sql.postgres.catalog_dialect import columns_of_empty_result, required_relations, to_sqlite
-from odradek.sql.postgres.catalog_tables import PG_CLASS_OID, TYPES, Relation, create_tables
+from odradek.sql.postgres.catalog_dialect import CatalogTranslation
+from odradek.sql.postgres.catalog_functions import CatalogFunctions, Identity
+from odradek.sql.postgres.catalog_parsing import function_name, parse_catalog_query, required_relations, uncast, unsupported
+from odradek.sql.postgres.catalog_tables import Relation, catalog_rows, table_statement
 from odradek.sql.postgres.commands import name_of
-from odradek.sql.postgres.messages import LIMIT_EXCEEDED, NOT_SUPPORTED, PostgresError
+from odradek.sql.postgres.messages import LIMIT_EXCEEDED, PostgresError
 from odradek.sql.postgres.result_values import shown_name
-from odradek.sql.postgres.settings import SERVER_VERSION
 from odradek.sql.results import Answer, Session
-from odradek.sql.syntax.expressions import ArrayConstructor, Expression, Literal
+from odradek.sql.syntax.expressions import Expression
 from odradek.sql.syntax.queries import AllColumns, Select, SourceRef
 from odradek.sql.syntax.statements import QueryStatement
 from odradek.sql.syntax.tokens import scan
 from odradek.sql.types.schema import Column
-from odradek.sql.types.sql_types import BIGINT, BOOLEAN, DOUBLE, STRING, Row, SqlType
+from odradek.sql.types.sql_types import BIGINT, BOOLEAN, DOUBLE, STRING, ArrayType, Row, SqlType
 
-TIME_S_MAX: Final = 5
+# This includes the start of a DuckDB process.
+TIME_S_MAX: Final = 30
 ROWS_MAX: Final = 200_000
-ROW_BYTES_MAX: Final = 16 << 10
+CONCURRENT_MAX: Final = 2
 RESULT_BYTES_MAX: Final = 32 << 20
 # Listing the columns of all tables samples every topic, so it stops after this many.
 SAMPLED_TOPICS_MAX: Final = 100
 
 _FIRST_OID: Final = 16_384
-_READING: Final = (sqlite3.SQLITE_SELECT, sqlite3.SQLITE_READ, sqlite3.SQLITE_FUNCTION, sqlite3.SQLITE_RECURSIVE)
-# `fts3_tokenizer` reads and sets pointers in this process.
-_DENIED_FUNCTIONS: Final = ("fts3_tokenizer", "fts5", "load_extension")
-_ALWAYS_TRUE: Final = (
-    *("pg_table_is_visible", "pg_type_is_visible", "pg_collation_is_visible", "pg_function_is_visible"),
-    *("has_table_privilege", "has_schema_privilege", "has_column_privilege", "has_database_privilege"),
-)
-# These describe objects or properties that do not exist here.
-_ALWAYS_NULL: Final = (
-    *("pg_get_expr", "pg_get_constraintdef", "pg_get_indexdef", "pg_get_serial_sequence", "pg_get_viewdef", "pg_get_partkeydef"),
-    *("pg_table_size", "pg_relation_size", "pg_total_relation_size", "pg_size_pretty", "shobj_description"),
-    *("unnest", "generate_subscripts", "json_build_object"),
-)
-_TYPE_BY_PYTHON_TYPE: Final[Mapping[type, SqlType]] = {bool: BOOLEAN, int: BIGINT, float: DOUBLE}
-
-sqlite3.register_converter("ODRADEK_BOOLEAN", lambda data: data == b"1")
-
-
-@final
-@dataclass(frozen=True, slots=True)
-class Identity:
-    """The user and the database of a connection. Any database name is accepted."""
-
-    user: str
-    database: str
-    process_id: int
+_THREADS: Final = ThreadPoolExecutor(CONCURRENT_MAX, "odradek sql catalog")
 
 
 async def source_columns(session: Session, source: SourceRef) -> tuple[Column, ...]:
@@ -80,38 +57,35 @@ async def source_columns(session: Session, source: SourceRef) -> tuple[Column, .
 
 async def query_catalog(
     text: str, values: Sequence[Expression], session: Session, identity: Identity, settings: Mapping[str, str]
-) -> Answer:
-    """Raises PostgresError if the query is invalid, not supported, or exceeds a limit."""
-    parameters = [_parameter(value) for value in values]
+) -> tuple[Answer, list[tuple[str, str]]]:
+    """Return the result, and the settings that `set_config` assigns. Raises PostgresError."""
+    loop, is_abandoned = asyncio.get_running_loop(), threading.Event()
     warnings: list[str] = []
-    words = {name_of(token) for token in scan(text)} | {item for value in values for item in _texts(value)}
-    needs_relations = not words.isdisjoint(("pg_class", "pg_attribute", "pg_tables", "information_schema", "regclass", "to_regclass"))
-    by_parameter = {f"${number}": _texts(value) for number, value in enumerate(values, 1)}
-    required = {name for token in required_relations(text) for name in by_parameter.get(token.text, [name_of(token)])}
-    relations = await _relations(session, words, required, warnings) if needs_relations else []
-    names, rows = await asyncio.to_thread(_run, text, parameters, relations, identity, dict(settings))
-    types = [_column_type({type(row[index]) for row in rows}) for index in range(len(names))]
-    rows = [
-        tuple(str(value) if one == STRING and value is not None else value for value, one in zip(row, types, strict=True)) for row in rows
-    ]
-    return Answer(tag="SELECT", columns=tuple(map(Column, names, types)), rows=rows, warnings=warnings)
+    try:
+        tree = await loop.run_in_executor(_THREADS, parse_catalog_query, text, values)
+        assignments = _take_assignments(tree)
+        words = {name_of(token) for token in scan(text)} | {one.name for one in tree.find_all(exp.Literal)}
+        needs_relations = not words.isdisjoint(("pg_class", "pg_attribute", "pg_tables", "information_schema", "regclass", "to_regclass"))
+        relations = await _relations(session, words, required_relations(tree), warnings) if needs_relations else []
+        tables = catalog_rows(relations, identity.user, identity.database, settings)
+        columns, rows = await loop.run_in_executor(_THREADS, _run, tree, tables, identity, is_abandoned.is_set)
+    except (JobFailed, SqlglotError, RecursionError, ValueError) as error:
+        raise unsupported(str(error).partition("\n")[0]) from None
+    finally:
+        is_abandoned.set()
+    return Answer(tag="SELECT", columns=columns, rows=rows, warnings=warnings), assignments
 
 
-def _column_type(kinds: set[type]) -> SqlType:
-    kinds.discard(type(None))
-    return _TYPE_BY_PYTHON_TYPE.get(kinds.pop(), STRING) if len(kinds) == 1 else STRING
-
-
-def _parameter(value: Expression) -> Any:
-    if isinstance(value, ArrayConstructor):
-        return json.dumps([_parameter(item) for item in value.items], default=str)
-    if not isinstance(value, Literal):
-        return None
-    return value.value if isinstance(value.value, int | float | str | None) else str(value.value)
-
-
-def _texts(value: Expression) -> list[str]:
-    return [str(_parameter(item)) for item in (value.items if isinstance(value, ArrayConstructor) else [value])]
+def _take_assignments(tree: exp.Query) -> list[tuple[str, str]]:
+    """Replace each `set_config(name, value, false)` that runs exactly once with its value."""
+    assignments = []
+    for item in tree.selects if isinstance(tree, exp.Select) and not tree.find(exp.From, exp.Where) else ():
+        if isinstance(call := item.unalias(), exp.Anonymous) and function_name(call) == "set_config":
+            match list(map(uncast, call.expressions)):
+                case [exp.Literal() as name, exp.Literal() as value, exp.Boolean(this=False)]:
+                    assignments.append((name.name, value.name))
+                    call.replace(value)
+    return assignments
 
 
 async def _relations(session: Session, words: set[str], required: set[str], warnings: list[str]) -> list[Relation]:
@@ -143,130 +117,50 @@ async def _relations(session: Session, words: set[str], required: set[str], warn
 
 
 def _run(
-    text: str, parameters: Sequence[Any], relations: Sequence[Relation], identity: Identity, settings: Mapping[str, str]
-) -> tuple[list[str], list[Row]]:
-    with closing(sqlite3.connect(":memory:", detect_types=sqlite3.PARSE_DECLTYPES, isolation_level=None)) as database:
-        create_tables(database, relations, identity.user, identity.database, settings)
-        for name, function in _functions(database, relations, identity, settings).items():
-            database.create_function(name, -1, function)
-        # These replace SQLite's operators: LIKE, GLOB (for ILIKE), REGEXP (for ~) and MATCH (for ~*).
-        for name, flags, is_like in (("like", "(?s)", True), ("glob", "(?is)", True), ("regexp", "", False), ("match", "(?i)", False)):
-            database.create_function(name, 2, _matcher(flags, is_like=is_like))
-        # The first use of a table-valued function registers it, which the authorizer would deny.
-        database.execute("SELECT * FROM json_each('[]')")
-        database.set_authorizer(_authorize)
-        database.setlimit(sqlite3.SQLITE_LIMIT_LENGTH, ROW_BYTES_MAX)
-        deadline_s = time.monotonic() + TIME_S_MAX
-        database.set_progress_handler(lambda: time.monotonic() > deadline_s, 10_000)
-        try:
-            cursor = database.execute(to_sqlite(text), parameters)
-            return [_column_name(one[0]) for one in cursor.description], _limited(cursor)
-        except (sqlite3.Error, ValueError, MemoryError) as error:
-            if time.monotonic() > deadline_s:
-                raise PostgresError(LIMIT_EXCEEDED, f"a catalog query may run for {TIME_S_MAX} seconds") from None
-            if names := columns_of_empty_result(text):
-                return names, []
-            hint = "This server has only the parts of PostgreSQL's catalog that list tables and columns. Try SHOW STREAMS or DESCRIBE."
-            raise PostgresError(NOT_SUPPORTED, f"this catalog query is not supported: {error}", hint=hint) from None
+    tree: exp.Query, tables: Mapping[str, Sequence[Row]], identity: Identity, is_abandoned: Callable[[], bool]
+) -> tuple[tuple[Column, ...], list[Row]]:
+    functions = CatalogFunctions(tables, identity)
+    translation = CatalogTranslation(tree, functions)
+    setup = [table_statement(name, tables[name]) for name in translation.tables]
+    job = Job(query=translation.text, setup=setup, callbacks=functions.callbacks, memory_bytes=MEMORY_BYTES_MIN, spill_bytes=0)
+    deadline_s = time.monotonic() + TIME_S_MAX
+
+    def check() -> None:
+        if time.monotonic() > deadline_s or is_abandoned():
+            raise PostgresError(LIMIT_EXCEEDED, f"a catalog query may run for {TIME_S_MAX} seconds")
+
+    parts = []
+    with closing(run_job(job, check)) as results:
+        for part in results:
+            parts.append(part)
+            if sum(map(len, parts)) > ROWS_MAX or sum(one.nbytes for one in parts) > RESULT_BYTES_MAX:
+                raise PostgresError(LIMIT_EXCEEDED, f"a catalog query may return {ROWS_MAX:,} rows and {RESULT_BYTES_MAX >> 20} MiB")
+    result = pa.concat_tables(parts)
+    columns = tuple(Column(field.name, _column_type(field.type)) for field in result.schema)
+    values = [[_converted(one, column.type) for one in array.to_pylist()] for array, column in zip(result.columns, columns, strict=True)]
+    return columns, list(zip(*values, strict=True))
 
 
-def _authorize(action: int, _: str | None, name: str | None, *__: str | None) -> int:
-    is_denied = action not in _READING or (action == sqlite3.SQLITE_FUNCTION and name in _DENIED_FUNCTIONS)
-    return sqlite3.SQLITE_DENY if is_denied else sqlite3.SQLITE_OK
+def _column_type(arrow: pa.DataType) -> SqlType:
+    if pa.types.is_list(arrow):
+        # A client looks up other array types in the catalog, so that lookup must not return one.
+        return ArrayType(STRING)
+    if pa.types.is_decimal(arrow):
+        return DOUBLE if arrow.scale else BIGINT
+    return (
+        BOOLEAN
+        if pa.types.is_boolean(arrow)
+        else BIGINT
+        if pa.types.is_integer(arrow)
+        else DOUBLE
+        if pa.types.is_floating(arrow)
+        else STRING
+    )
 
 
-def _limited(cursor: sqlite3.Cursor) -> list[Row]:
-    rows: list[Row] = []
-    size_bytes = 0
-    for row in cursor:
-        rows.append(row)
-        size_bytes += sum(len(value) if isinstance(value, str | bytes) else 8 for value in row)
-        if len(rows) > ROWS_MAX or size_bytes > RESULT_BYTES_MAX:
-            raise PostgresError(LIMIT_EXCEEDED, f"a catalog query may return {ROWS_MAX:,} rows and {RESULT_BYTES_MAX >> 20} MiB")
-    return rows
-
-
-def _column_name(name: str) -> str:
-    """SQLite names a computed column after its whole expression. PostgreSQL uses the function's name, or `?column?`."""
-    if call := re.fullmatch(r"(\w+)\(.*\)", name, re.DOTALL):
-        return call[1]
-    return name if re.fullmatch(r"[^\W\d][\w /]*", name) else "?column?"
-
-
-def _matcher(flags: str, *, is_like: bool) -> Callable[[Any, Any], bool | None]:
-    @lru_cache(maxsize=16)
-    def compiled(pattern: str) -> Any:
-        if is_like:
-            parts = ({"%": ".*", "_": "."}.get(part) or re2.escape(part[-1]) for part in re.findall(r"\\.|.", pattern, re.DOTALL))
-            pattern = f"^{''.join(parts)}$"
-        options = re2.Options()
-        options.log_errors = False
-        return re2.compile(flags + pattern, options)
-
-    return lambda pattern, text: None if pattern is None or text is None else compiled(str(pattern)).search(str(text)) is not None
-
-
-def _functions(
-    database: sqlite3.Connection, relations: Sequence[Relation], identity: Identity, settings: Mapping[str, str]
-) -> dict[str, Callable[..., Any]]:
-    comments = {(oid, number): text for oid, number, text in database.execute("SELECT objoid, objsubid, description FROM pg_description")}
-    relation_names = {PG_CLASS_OID: "pg_class"} | {one.oid: one.name for one in relations}
-    type_names = {one.oid: one.sql_name for one in TYPES} | {one.array_oid: f"{one.sql_name}[]" for one in TYPES}
-    regclass = _alias_type(relation_names)
-    regtype = _alias_type(type_names, {one.name: one.oid for one in TYPES})
-
-    def format_type(oid: int | None, modifier: int | None) -> str | None:
-        name = type_names.get(oid or 0)
-        return f"numeric({modifier - 4 >> 16},{modifier - 4 & 0xFFFF})" if name == "numeric" and modifier and modifier > 0 else name
-
-    constants = {
-        **dict.fromkeys(_ALWAYS_TRUE, True),
-        **dict.fromkeys(_ALWAYS_NULL),
-        **dict.fromkeys(("current_user", "session_user", "current_role", "pg_get_userbyid"), identity.user),
-        **dict.fromkeys(("current_database", "current_catalog"), identity.database),
-        "current_schema": "public",
-        "current_schemas": '["pg_catalog", "public"]',
-        "version": f"PostgreSQL {SERVER_VERSION} (Odradek SQL)",
-        "pg_backend_pid": identity.process_id,
-        "pg_encoding_to_char": "UTF8",
-        "pg_is_in_recovery": False,
-    }
-    return {name: _constant(value) for name, value in constants.items()} | {
-        "current_setting": lambda name, *_: settings.get(name.lower()),
-        "format_type": format_type,
-        "array_to_string": _array_to_string,
-        "obj_description": lambda oid, *_: comments.get((oid, 0)),
-        "col_description": lambda oid, number: comments.get((oid, number)),
-        "quote_ident": lambda name: (
-            name if name is None or re.fullmatch(r"[a-z_][a-z0-9_]*", name) else '"' + name.replace('"', '""') + '"'
-        ),
-        "regclass": regclass,
-        "to_regclass": regclass,
-        "regtype": regtype,
-        "to_regtype": regtype,
-        "regnamespace": _alias_type(dict(database.execute("SELECT oid, nspname FROM pg_namespace"))),
-    }
-
-
-def _array_to_string(array: str | None, separator: str | None, null_text: str | None = None) -> str | None:
-    if array is None or separator is None:
-        return None
-    return separator.join(str(null_text if item is None else item) for item in json.loads(array) if (item, null_text) != (None, None))
-
-
-def _constant(value: object) -> Callable[..., object]:
-    return lambda *_: value
-
-
-def _alias_type(names: Mapping[int, str], aliases: Mapping[str, int] | None = None) -> Callable[[Any], Any]:
-    """Return a cast such as `::regclass`, which turns a name into its OID and an OID into its name."""
-    oids = {name: oid for oid, name in names.items()} | dict(aliases or {})
-
-    def cast(value: Any) -> Any:
-        if not isinstance(value, str):
-            return names.get(value)
-        with suppress(ValueError):
-            return int(value)
-        return oids.get(value.replace('"', "").removeprefix("pg_catalog.").removeprefix("public."))
-
-    return cast
+def _converted(value: Any, sql_type: SqlType) -> Any:
+    if value is None or sql_type == BOOLEAN:
+        return value
+    if isinstance(sql_type, ArrayType):
+        return [_converted(one, sql_type.item) for one in value]
+    return int(value) if sql_type == BIGINT else float(value) if sql_type == DOUBLE else str(value)

@@ -5,16 +5,17 @@ Each of those is an ordinary table in the schema `public`. The tables about obje
 
 from __future__ import annotations
 
-import sqlite3
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Final, NamedTuple
 
+from odradek.sql.duck.storage import literal
 from odradek.sql.postgres.result_values import JSON, SCALAR_TYPES, postgres_type, shown_name, type_modifier
 from odradek.sql.types.schema import Column
-from odradek.sql.types.sql_types import DecimalType
+from odradek.sql.types.sql_types import STRING, DecimalType, Row
 
 OWNER_OID: Final = 10
 PG_CLASS_OID: Final = 1259
+SYSTEM_RELATIONS: Final = {PG_CLASS_OID: "pg_class", 1247: "pg_type", 1255: "pg_proc", 2606: "pg_constraint", 2615: "pg_namespace"}
 _CATALOG_OID: Final = 11
 _PUBLIC_OID: Final = 2200
 
@@ -28,22 +29,23 @@ class Relation(NamedTuple):
     columns: Sequence[Column]
 
 
-# A column is `name` for text that is NULL by default, or `name=default`, whose type follows from the default. `#` is a NULL number.
+# A column is `name` for text that is NULL by default, or `name=default`, whose type follows from the default. `#` is a NULL number,
+# `?` a NULL boolean and `[]` a NULL array.
 _FILLED: Final = {
-    "pg_namespace": f"oid=# nspname nspowner={OWNER_OID} nspacl",
+    "pg_namespace": f"oid=# nspname nspowner={OWNER_OID} nspacl=[]",
     "pg_class": f"oid=# relname relnamespace={_PUBLIC_OID} reltype=0 reloftype=0 relowner={OWNER_OID} relam=0 relfilenode=0 "
     "reltablespace=0 relpages=0 reltuples=-1 reltoastrelid=0 relhasindex=false relisshared=false relpersistence='p' relkind='r' "
     "relnatts=0 relchecks=0 relhasrules=false relhastriggers=false relhassubclass=false relrowsecurity=false relforcerowsecurity=false "
-    "relispopulated=true relreplident='d' relispartition=false relacl reloptions relpartbound",
+    "relispopulated=true relreplident='d' relispartition=false relacl=[] reloptions=[] relpartbound",
     "pg_attribute": "attrelid=# attname atttypid=# attlen=# attnum=# atttypmod=# attndims=0 attstattarget=-1 attstorage='p' "
     "attcompression='' attnotnull=false atthasdef=false attidentity='' attgenerated='' attisdropped=false attislocal=true attinhcount=0 "
-    "attcollation=0 attacl attoptions attfdwoptions",
-    "pg_type": f"oid=# typname typlen=# typcategory typelem=# typarray=# typnamespace={_CATALOG_OID} typowner={OWNER_OID} typtype='b' "
-    "typdelim=',' typrelid=0 typnotnull=false typbasetype=0 typtypmod=-1 typndims=0 typcollation=0 typisdefined=true typdefault "
-    "typinput typreceive typacl",
+    "attcollation=0 attacl=[] attoptions=[] attfdwoptions=[]",
+    "pg_type": f"oid=# typname typlen=# typcategory typelem=# typarray=# typinput typnamespace={_CATALOG_OID} typowner={OWNER_OID} "
+    "typtype='b' typdelim=',' typrelid=0 typnotnull=false typbasetype=0 typtypmod=-1 typndims=0 typcollation=0 typisdefined=true "
+    "typdefault typreceive typacl=[]",
     "pg_description": f"objoid=# objsubid=# description classoid={PG_CLASS_OID}",
     "pg_database": f"datname oid=1 datdba={OWNER_OID} encoding=6 datlocprovider='c' datcollate='C' datctype='C' datistemplate=false "
-    "datallowconn=true datconnlimit=-1 dattablespace=0 daticulocale datacl",
+    "datallowconn=true datconnlimit=-1 dattablespace=0 daticulocale datacl=[]",
     "pg_roles": f"rolname oid={OWNER_OID} rolsuper=false rolinherit=true rolcreaterole=false rolcreatedb=false rolcanlogin=true "
     "rolreplication=false rolbypassrls=false rolconnlimit=-1 rolvaliduntil",
     "pg_settings": "name setting",
@@ -55,51 +57,50 @@ _FILLED: Final = {
     "udt_schema='pg_catalog' is_identity='NO' is_generated='NEVER'",
 }
 EMPTY_TABLES: Final = {
-    "pg_am": "oid amname amtype",
-    "pg_attrdef": "oid adrelid adnum adbin",
-    "pg_collation": "oid collname collnamespace",
-    "pg_constraint": "oid conname connamespace contype condeferrable condeferred convalidated conrelid contypid conindid conparentid "
-    "confrelid confupdtype confdeltype conkey confkey",
-    "pg_depend": "classid objid objsubid refclassid refobjid refobjsubid deptype",
-    "pg_enum": "oid enumtypid enumsortorder enumlabel",
-    "pg_extension": "oid extname extnamespace extversion",
-    "pg_index": "indexrelid indrelid indnatts indnkeyatts indisunique indnullsnotdistinct indisprimary indisclustered indisvalid "
-    "indisreplident indkey indcollation indclass indoption indexprs indpred",
+    "pg_am": "oid=# amname amtype",
+    "pg_attrdef": "oid=# adrelid=# adnum=# adbin",
+    "pg_collation": "oid=# collname collnamespace=#",
+    "pg_constraint": "oid=# conname connamespace=# contype condeferrable=? condeferred=? convalidated=? conrelid=# contypid=# "
+    "conindid=# conparentid=# confrelid=# confupdtype confdeltype conkey=#[] confkey=#[]",
+    "pg_depend": "classid=# objid=# objsubid=# refclassid=# refobjid=# refobjsubid=# deptype",
+    "pg_enum": "oid=# enumtypid=# enumsortorder=# enumlabel",
+    "pg_extension": "oid=# extname extnamespace=# extversion",
+    "pg_index": "indexrelid=# indrelid=# indnatts=# indnkeyatts=# indisunique=? indnullsnotdistinct=? indisprimary=? indisclustered=? "
+    "indisvalid=? indisreplident=? indkey=#[] indcollation=#[] indclass=#[] indoption=#[] indexprs indpred",
     "pg_indexes": "schemaname tablename indexname indexdef",
-    "pg_inherits": "inhrelid inhparent inhseqno inhdetachpending",
+    "pg_inherits": "inhrelid=# inhparent=# inhseqno=# inhdetachpending=?",
     "pg_matviews": "schemaname matviewname definition",
-    "pg_opclass": "oid opcname opcdefault opcmethod",
-    "pg_proc": "oid proname pronamespace prokind prorettype proargtypes",
-    "pg_range": "rngtypid rngsubtype rngmultitypid",
-    "pg_sequence": "seqrelid seqtypid seqstart seqincrement seqmax seqmin seqcache seqcycle",
-    "pg_tablespace": "oid spcname",
+    "pg_opclass": "oid=# opcname opcdefault=? opcmethod=#",
+    "pg_proc": "oid=# proname pronamespace=# prokind prorettype=# proargtypes=#[]",
+    "pg_range": "rngtypid=# rngsubtype=# rngmultitypid=#",
+    "pg_sequence": "seqrelid=# seqtypid=# seqstart=# seqincrement=# seqmax=# seqmin=# seqcache=# seqcycle=?",
+    "pg_shdescription": "objoid=# classoid=# description",
+    "pg_stat_user_tables": "relid=# schemaname relname n_live_tup=#",
+    "pg_tablespace": "oid=# spcname",
     "pg_views": "schemaname viewname viewowner definition",
-    **dict.fromkeys(("pg_auth_members", "pg_policy", "pg_publication", "pg_rewrite", "pg_statistic_ext", "pg_trigger"), "oid"),
+    "pg_auth_members": "oid=#",
+    "pg_policy": "oid=#",
+    "pg_publication": "oid=#",
+    "pg_rewrite": "oid=#",
+    "pg_statistic_ext": "oid=#",
+    "pg_trigger": "oid=#",
     "information_schema.key_column_usage": "constraint_catalog constraint_schema constraint_name table_catalog table_schema table_name "
-    "column_name ordinal_position",
-    "information_schema.table_constraints": "constraint_catalog constraint_schema constraint_name table_catalog table_schema table_name "
-    "constraint_type",
+    "column_name ordinal_position=#",
+    "information_schema.table_constraints": "constraint_catalog constraint_schema constraint_name table_catalog table_schema "
+    "table_name constraint_type",
     "information_schema.views": "table_catalog table_schema table_name view_definition",
 }
+_NULL_TYPES: Final = {"": "TEXT", "#": "BIGINT", "?": "BOOLEAN", "[]": "TEXT[]", "#[]": "BIGINT[]"}
 TABLE_NAMES: Final = frozenset([*_FILLED, *EMPTY_TABLES])
-BOOLEAN_COLUMNS: Final = frozenset(
-    column.partition("=")[0] for columns in _FILLED.values() for column in columns.split() if column.endswith(("=true", "=false"))
-)
 TYPES: Final = (*SCALAR_TYPES.values(), JSON)
 
 
-def create_tables(database: sqlite3.Connection, relations: Sequence[Relation], user: str, name: str, settings: Mapping[str, str]) -> None:
-    """Create and fill the tables. `name` is the database to which the client connected."""
-    database.execute("ATTACH ':memory:' AS information_schema")
-    for table, columns in (_FILLED | EMPTY_TABLES).items():
-        database.execute(f"CREATE TABLE {table} ({', '.join(map(_definition, columns.split()))})")
+def catalog_rows(relations: Sequence[Relation], user: str, name: str, settings: Mapping[str, str]) -> dict[str, list[Row]]:
+    """Return the rows of each table, with values for its first columns. `name` is the database to which the client connected."""
+    tables: dict[str, list[Row]] = {table: [] for table in TABLE_NAMES}
 
-    def fill(table: str, rows: Iterable[tuple[object, ...]]) -> None:
-        """Insert rows that have values for the first columns."""
-        listed = list(rows)
-        if listed:
-            names = [column.partition("=")[0] for column in _FILLED[table].split()][: len(listed[0])]
-            database.executemany(f"INSERT INTO {table} ({', '.join(names)}) VALUES ({', '.join('?' * len(names))})", listed)
+    def fill(table: str, rows: Iterable[Row]) -> None:
+        tables[table] += rows
 
     namespaces = ((_CATALOG_OID, "pg_catalog"), (_PUBLIC_OID, "public"), (13_000, "information_schema"))
     fill("pg_namespace", namespaces)
@@ -107,8 +108,10 @@ def create_tables(database: sqlite3.Connection, relations: Sequence[Relation], u
     fill("pg_database", [(name,)])
     fill("pg_roles", [(user,)])
     fill("pg_settings", settings.items())
-    fill("pg_type", ((one.oid, one.name, one.size, one.category, 0, one.array_oid) for one in TYPES))
-    fill("pg_type", ((one.array_oid, f"_{one.name}", -1, "A", one.oid, 0) for one in TYPES))
+    fill("pg_type", ((one.oid, one.name, one.size, one.category, 0, one.array_oid, f"{one.name}in") for one in TYPES))
+    fill("pg_type", ((one.array_oid, f"_{one.name}", -1, "A", one.oid, 0, "array_in") for one in TYPES))
+    # The JDBC driver reads the maximum length of a name from this type.
+    fill("pg_type", [(19, "name", 256, "S", 0, 0, "namein")])
     fill("pg_class", ((one.oid, one.name) for one in relations))
     fill("pg_tables", ((one.name, user) for one in relations))
     fill("pg_description", ((one.oid, 0, one.comment) for one in relations))
@@ -122,11 +125,20 @@ def create_tables(database: sqlite3.Connection, relations: Sequence[Relation], u
             fill("information_schema.columns", [(name, "public", relation.name, shown, number, data_type, mapped.name, *digits)])
             if comment := " ".join([*[str(column.type)] * (mapped == JSON), *["KEY"] * (column.part == "key")]):
                 fill("pg_description", [(relation.oid, number, comment)])
+    return tables
 
 
-def _definition(column: str) -> str:
-    name, _, default = column.partition("=")
-    if default in ("", "#"):
-        return f"{name} {'INTEGER' if default else 'TEXT'}"
-    kind = "ODRADEK_BOOLEAN" if default in ("true", "false") else "TEXT" if default.startswith("'") else "INTEGER"
-    return f"{name} {kind} DEFAULT {default}"
+def stored_name(table: str) -> str:
+    return f"catalog {table}"
+
+
+def table_statement(table: str, rows: Sequence[Row]) -> str:
+    """Return the statement that creates a table in DuckDB."""
+    width = len(rows[0]) if rows else 0
+    items = []
+    for index, column in enumerate((_FILLED | EMPTY_TABLES)[table].split()):
+        name, _, default = column.partition("=")
+        kind = _NULL_TYPES.get(default) or ("BOOLEAN" if default in ("true", "false") else "TEXT" if default[0] == "'" else "BIGINT")
+        items.append(f'CAST({f"col{index}" if index < width else "NULL" if default in _NULL_TYPES else default} AS {kind}) AS "{name}"')
+    values = ", ".join(f"({', '.join(literal(None if one is None else str(one), STRING) for one in row)})" for row in rows)
+    return f'CREATE TABLE "{stored_name(table)}" AS SELECT {", ".join(items)} {f"FROM (VALUES {values})" if rows else "WHERE false"}'

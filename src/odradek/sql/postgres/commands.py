@@ -22,7 +22,9 @@ _LISTINGS: Final = frozenset(
     ["STREAMS", "TABLES", "TOPICS", "QUERIES", "FUNCTIONS", "CONNECTORS", "CONNECTOR", "TYPES", "VARIABLES", "PROPERTIES", "SOURCE", "SINK"]
 )
 _SYSTEM_WORDS: Final = frozenset(["CURRENT_SCHEMA", "CURRENT_USER", "SESSION_USER", "CURRENT_CATALOG", "CURRENT_ROLE"])
-_SYSTEM_FUNCTIONS: Final = frozenset(["VERSION", "CURRENT_DATABASE", "CURRENT_SCHEMAS", "CURRENT_SETTING", "TO_REGCLASS", "TO_REGTYPE"])
+_SYSTEM_FUNCTIONS: Final = frozenset(
+    ["VERSION", "CURRENT_DATABASE", "CURRENT_SCHEMAS", "CURRENT_SETTING", "TO_REGCLASS", "TO_REGTYPE", "SET_CONFIG"]
+)
 _TRANSACTION_WORDS: Final = {
     "BEGIN": "BEGIN",
     "START": "BEGIN",
@@ -121,6 +123,9 @@ def classify(piece: StatementText) -> Command:
         if first == "DISCARD":
             return Release("DISCARD ALL", None) if second == "ALL" else Transaction("DISCARD")
         return Release("DEALLOCATE" if first == "DEALLOCATE" else "CLOSE CURSOR", None if keys[-1] == "ALL" else name_of(tokens[-1]))
+    if first == "UNLISTEN":
+        # LISTEN is not supported, so there is nothing to undo.
+        return Transaction("UNLISTEN")
     if first == "DECLARE":
         return _declare(piece, tokens)
     if first == "FETCH":

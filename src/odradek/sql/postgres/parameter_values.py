@@ -31,7 +31,14 @@ _BASE_BY_OID: Final = {one.oid: base for base, one in SCALAR_TYPES.items()} | {
     1184: "TIMESTAMP",
     2950: "UUID",
 }
-_ITEM_OID_BY_OID: Final = {one.array_oid: one.oid for one in SCALAR_TYPES.values()} | {1005: 21, 1015: 1043, 1021: 700, 1185: 1184}
+_ITEM_OID_BY_OID: Final = {one.array_oid: one.oid for one in SCALAR_TYPES.values()} | {
+    1028: 26,
+    1003: 19,
+    1005: 21,
+    1015: 1043,
+    1021: 700,
+    1185: 1184,
+}
 _ARRAY_ITEM: Final = re.compile(r'\s*+(?:"((?:[^"\\]|\\.)*+)"|([^",{}]++))\s*+(?:,|\Z)', re.DOTALL)
 _TRUTH: Final = dict.fromkeys(("t", "true", "y", "yes", "on", "1"), True) | dict.fromkeys(("f", "false", "n", "no", "off", "0"), False)
 _MILLISECOND: Final = datetime.timedelta(milliseconds=1)
@@ -44,7 +51,7 @@ def decode_parameter(data: bytes | None, oid: int, *, is_binary: bool, number: i
     try:
         if data is None or oid not in _ITEM_OID_BY_OID:
             return _scalar(data, oid, is_binary=is_binary)
-        items = _binary_items(data) if is_binary else _text_items(data.decode())
+        items = _binary_items(data) if is_binary else text_items(data.decode())
         decoded = tuple(_scalar(item, _ITEM_OID_BY_OID[oid], is_binary=is_binary) for item in items)
         return ast.ArrayConstructor(decoded) if decoded else _empty_array(_ITEM_OID_BY_OID[oid])
     except (ValueError, KeyError, ArithmeticError, struct.error, PostgresError):
@@ -90,6 +97,14 @@ def inferred_oids(statement: Statement, column_types: Mapping[str, SqlType]) -> 
         if isinstance(parameter, ast.Parameter) and sql_type is not None:
             found.setdefault(parameter.number, postgres_type(sql_type).oid)
     return found
+
+
+def cast_oids(text: str) -> dict[int, int]:
+    """Map the parameters of a catalog query to the types of their casts, as in `$1::oid[]`."""
+    known = {name: (one.oid, one.array_oid) for one in SCALAR_TYPES.values() for name in (one.name, one.sql_name)}
+    known |= {"oid": (26, 1028), "int": known["int4"], "name": known["text"]}
+    casts = re.findall(r"\$([0-9]{1,5})::(\w+)(\[)?", text.lower())
+    return {int(number): known[name][bool(bracket)] for number, name, bracket in casts if name in known}
 
 
 def _contexts(
@@ -204,7 +219,7 @@ def _binary_items(data: bytes) -> list[bytes | None]:
     return [body.sized() for _ in range(count)]
 
 
-def _text_items(text: str) -> Iterator[bytes | None]:
+def text_items(text: str) -> Iterator[bytes | None]:
     text = text.strip()
     if not (text.startswith("{") and text.endswith("}")):
         raise ValueError(text)

@@ -20,7 +20,7 @@ from odradek.sql.errors import SqlError
 from odradek.sql.postgres import messages
 from odradek.sql.postgres.authentication import Authenticator
 from odradek.sql.postgres.backend import Backend
-from odradek.sql.postgres.catalog import Identity
+from odradek.sql.postgres.catalog_functions import Identity
 from odradek.sql.postgres.channel import STARTUP_BYTES_MAX, Channel, open_channel
 from odradek.sql.postgres.connection import Connection
 from odradek.sql.postgres.messages import INT32, Body, PostgresError, violation

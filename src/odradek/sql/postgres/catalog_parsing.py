@@ -1,0 +1,139 @@
+"""Parses a catalog query with sqlglot, and finds what can be known without running it."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from typing import Any, Final
+
+import sqlglot
+from sqlglot import exp
+from sqlglot.optimizer.normalize_identifiers import normalize_identifiers
+
+from odradek.sql.postgres.catalog_tables import EMPTY_TABLES
+from odradek.sql.postgres.commands import name_of, unescaped
+from odradek.sql.postgres.messages import LIMIT_EXCEEDED, NOT_SUPPORTED, SYNTAX_ERROR, PostgresError
+from odradek.sql.syntax import expressions as ast
+from odradek.sql.syntax.formatting import string_literal
+from odradek.sql.syntax.tokens import scan
+
+NESTING_MAX: Final = 50
+# sqlglot parses the inside of square brackets twice, so its time doubles with each level.
+BRACKET_NESTING_MAX: Final = 4
+TOKENS_MAX: Final = 50_000
+
+_WITHOUT_PARENTHESES: Final = frozenset(["current_schema", "current_user", "session_user", "current_catalog", "current_role", "user"])
+_NAME_COLUMNS: Final = ("table_name", "tablename", "relname", "oid", "attrelid")
+# The parser treats a function with this prefix as unknown, and so leaves its name and its arguments as they are.
+OWN_PREFIX: Final = "own_"
+_OWN_NAMES: Final = _WITHOUT_PARENTHESES | {"version", "current_database", "current_schemas", "format", "generate_series", "unnest"}
+
+
+def unsupported(reason: object) -> PostgresError:
+    hint = "This server has only the parts of PostgreSQL's catalog that list tables and columns. Try SHOW STREAMS or DESCRIBE."
+    return PostgresError(NOT_SUPPORTED, f"this catalog query is not supported: {reason}", hint=hint)
+
+
+def parse_catalog_query(text: str, values: Sequence[ast.Expression]) -> exp.Query:
+    """Return the query with its parameters bound, and with PostgreSQL's names for its columns. Raises PostgresError."""
+    try:
+        tree = normalize_identifiers(sqlglot.parse_one(_simplified(text), read="postgres"), dialect="postgres")
+    except sqlglot.errors.SqlglotError as error:
+        raise unsupported(str(error).partition("\n")[0]) from None
+    if not isinstance(tree, exp.Query) or tree.find(exp.Insert, exp.Update, exp.Delete, exp.Merge, exp.Create, exp.Into, exp.Command):
+        raise unsupported("the catalog is read-only")
+    for select in list(tree.find_all(exp.Select)):
+        items = select.expressions
+        select.set("expressions", [one if isinstance(one, exp.Alias | exp.Column | exp.Star) else _aliased(one) for one in items])
+    for parameter in list(tree.find_all(exp.Parameter)):
+        if not parameter.name.isdigit() or not 1 <= int(parameter.name) <= len(values):
+            raise PostgresError(SYNTAX_ERROR, f"there is no parameter ${parameter.name}")
+        parameter.replace(_value(values[int(parameter.name) - 1]))
+    return tree
+
+
+def _simplified(text: str) -> str:
+    """Remove the qualifier `pg_catalog`, OPERATOR() and COLLATE, and decode E'' strings."""
+    tokens = [token for token in scan(text) if token.kind != "comment" and token.key != ";"]
+    qualifiers = {n for n, one in enumerate(tokens[:-1]) if name_of(one) == "pg_catalog" and tokens[n + 1].key == "."}
+    tokens = [one for n, one in enumerate(tokens) if n not in qualifiers and n - 1 not in qualifiers]
+    pieces, index, depth, brackets = [], 0, 0, 0
+    while index < len(tokens) - 1:
+        before, token, after = tokens[index - 1], tokens[index], tokens[index + 1]
+        depth, brackets = depth + (token.key == "(") - (token.key == ")"), brackets + (token.key == "[") - (token.key == "]")
+        if depth > NESTING_MAX or brackets > BRACKET_NESTING_MAX or len(tokens) > TOKENS_MAX:
+            limits = f"{TOKENS_MAX:,} tokens, {NESTING_MAX} levels of parentheses and {BRACKET_NESTING_MAX} of brackets"
+            raise PostgresError(LIMIT_EXCEEDED, f"a catalog query may have {limits}")
+        piece, count, name = token.text, 1, token.key.lower()
+        if name == "collate":
+            piece, count = "", 2
+        elif name == "operator" and after.key == "(" and ")" in (keys := [one.key for one in tokens[index + 2 : index + 8]]):
+            piece, count = "".join(keys[: keys.index(")")]), keys.index(")") + 3
+        elif name == "e" and after.kind == "string":
+            piece, count = string_literal(unescaped(after.unquoted)), 2
+        elif name in _OWN_NAMES and before.key not in (".", "AS") and (after.key == "(" or name in _WITHOUT_PARENTHESES):
+            piece = OWN_PREFIX + name + "()" * (after.key != "(")
+        pieces.append(" " * (token.start != before.start + len(before.text)) + piece)
+        index += count
+    return "".join(pieces)
+
+
+def function_name(call: exp.Func) -> str:
+    return (call.name if isinstance(call, exp.Anonymous) else call.sql_name()).lower().removeprefix(OWN_PREFIX)
+
+
+def _aliased(item: Any) -> exp.Alias:
+    inner = uncast(item)
+    is_call = isinstance(inner, exp.Func) and not isinstance(inner, exp.Binary)
+    name = function_name(inner) if is_call else inner.name if isinstance(inner, exp.Column) else "?column?"
+    return exp.Alias(this=item, alias=exp.to_identifier(name, quoted=True))
+
+
+def uncast(node: Any) -> Any:
+    while isinstance(node, exp.Cast | exp.Paren):
+        node = node.this
+    return node
+
+
+def _value(value: ast.Expression) -> Any:
+    if isinstance(value, ast.Literal):
+        return exp.convert(value.value if isinstance(value.value, int | float | str | None) else str(value.value))
+    return exp.Array(expressions=list(map(_value, value.items)) if isinstance(value, ast.ArrayConstructor) else [])
+
+
+def table_name(table: exp.Table) -> str:
+    return ".".join(part.name for part in table.parts)
+
+
+def is_always_empty(node: Any, cte_names: set[str]) -> bool:
+    """Return whether a relation has no rows because it needs a row of a table that is always empty here."""
+    if isinstance(node, exp.Table):
+        return table_name(node) in EMPTY_TABLES and node.name not in cte_names and not node.args.get("joins")
+    if isinstance(node, exp.Subquery):
+        return is_always_empty(node.this, cte_names)
+    if isinstance(node, exp.SetOperation):
+        return is_always_empty(node.left, cte_names) and is_always_empty(node.right, cte_names)
+    if not isinstance(node, exp.Select) or not node.args.get("from_"):
+        return False
+    joins = node.args.get("joins") or []
+    aggregates = not node.args.get("group") and any(one.parent_select is node for one in node.find_all(exp.AggFunc, exp.Having))
+    if aggregates or node.find(exp.Rollup, exp.Cube, exp.GroupingSets) or any(join.side in ("RIGHT", "FULL") for join in joins):
+        return False
+    return any(is_always_empty(one.this, cte_names) for one in (node.args["from_"], *(join for join in joins if not join.side)))
+
+
+def required_relations(tree: exp.Query) -> set[str]:
+    """Return the values of conditions such as `relname = 'a'` that restrict the query's only use of the columns."""
+    uses = [table for table in tree.find_all(exp.Table) if table.name in ("pg_attribute", "columns")]
+    if len(uses) != 1 or (select := uses[0].parent_select) is None or not select.args.get("where"):
+        return set()
+    return set(_required(select.args["where"].this))
+
+
+def _required(condition: Any) -> Iterator[str]:
+    condition = uncast(condition)
+    if isinstance(condition, exp.And):
+        yield from (*_required(condition.left), *_required(condition.right))
+    elif isinstance(condition, exp.EQ | exp.In) and isinstance(condition.this, exp.Column) and condition.this.name in _NAME_COLUMNS:
+        values = list(map(uncast, condition.expressions or [condition.expression]))
+        if all(isinstance(one, exp.Literal) for one in values):
+            yield from (one.name for one in values)

@@ -1,0 +1,84 @@
+"""asyncpg, the kinds of catalog queries that BI tools send, and the limits of catalog queries."""
+
+import asyncio
+
+import asyncpg
+import psycopg
+import pytest
+
+
+def test_asyncpg_pool_with_array_parameters(port):
+    async def work():
+        async with asyncpg.create_pool(host="127.0.0.1", port=port, user="ada", min_size=1, max_size=1) as pool:
+            return [
+                await pool.fetchval("SELECT COLLECT_LIST(id) FROM `page-visits` WHERE id = ANY($1::bigint[])", [0, 2]),
+                await pool.fetchval("SELECT COUNT(*) FROM orders WHERE amount = ANY($1)", [5.0]),
+                await pool.fetchval("SELECT relkind FROM pg_class WHERE relname = ANY($1::text[])", ["orders"]),
+            ]
+
+    assert asyncio.run(work()) == [[0, 2], 1, "r"]
+
+
+@pytest.mark.parametrize(
+    ("text", "expected"),
+    [
+        ("SELECT current_setting('server_version_num')::int / 100, user, array_length(parse_ident('a.\"B\"'), 1)", [(1500, "ada", 2)]),
+        (
+            "SELECT trim(p[n]) FROM generate_series(array_lower(ARRAY[7], 1), array_upper(ARRAY[7], 1)) AS n, "
+            "string_to_array(current_setting('search_path'), ',') p",
+            [("public",)],
+        ),
+        (
+            "SELECT col_description(CAST(format('%I.%I', table_schema, table_name)::regclass AS oid), ordinal_position) "
+            "FROM information_schema.columns WHERE table_name = 'prices' AND table_schema !~ '^pg_' ORDER BY 1",
+            [("KEY",), (None,)],
+        ),
+        (
+            "SELECT c.oid::regclass, nullif(s.n_live_tup, 0) FROM pg_class c LEFT JOIN pg_stat_user_tables s ON s.relname = c.relname "
+            "WHERE c.relname ~* '^ORD' AND c.relname NOT LIKE 'o\\_ders'",
+            [("orders", None)],
+        ),
+        ("SELECT n.oid, n.* FROM pg_catalog.pg_namespace n WHERE nspname = 'public'", [(2200, 2200, "public", 10, None)]),
+        ("SELECT word FROM pg_get_keywords() WHERE word LIKE 'with%' AND word <> ALL ('{with,a}'::text[])", [("within",)]),
+        ("SELECT count(*) FROM pg_index", [(0,)]),
+        ("SELECT TO_CHAR(TO_TIMESTAMP('2026-01-05 01:02:03.004000', 'YYYY-MM-DD HH24:MI:SS.US'), 'DD.MM. MS')", [("05.01. 004",)]),
+    ],
+)
+def test_tool_query(connection, text, expected):
+    assert connection.execute(text).fetchall() == expected
+
+
+def test_set_config_changes_the_setting(connection):
+    assert connection.execute("SELECT set_config('application_name', %s, false)", ["it's"]).fetchall() == [("it's",)]
+    assert connection.execute("SHOW application_name").fetchall() == [("it's",)]
+
+
+@pytest.mark.parametrize(
+    "source",
+    [
+        *(
+            "read_csv('{}')",
+            "read_text('{}')",
+            "LATERAL read_text('{}')",
+            '"{}"',
+            "duckdb_settings()",
+            "duckdb_tables",
+            "query('SELECT 1')",
+        ),
+        *(
+            "LATERAL main.duckdb_settings()",
+            "ROWS FROM (duckdb_settings())",
+            "(WITH duckdb_tables AS (SELECT 1) SELECT 1) a, duckdb_tables",
+        ),
+    ],
+)
+def test_catalog_query_reads_only_the_catalog(connection, tmp_path, source):
+    (path := tmp_path / "a.csv").write_text("private")
+
+    with pytest.raises(psycopg.errors.FeatureNotSupported):
+        connection.execute(f"SELECT * FROM pg_roles, {source.format(path)}")
+
+
+def test_catalog_result_is_limited(connection):
+    with pytest.raises(psycopg.Error, match="may return 200,000 rows"):
+        connection.execute("SELECT n FROM pg_roles, generate_series(1, 300000) n")
