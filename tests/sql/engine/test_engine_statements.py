@@ -253,3 +253,15 @@ def test_a_headless_server_runs_its_file_and_accepts_no_statements(broker, servi
         with pytest.raises(SqlError, match="headless"):
             connect(server.url).execute("SHOW STREAMS")
     assert not any(name.endswith(f"{service['ksql.service.id']}_command_topic") for name in names_in_cluster(broker))
+
+
+def test_pull_settings_limit_scans_and_limits(sql, service):
+    sql.execute(f"CREATE STREAM s (k INT KEY, n INT) WITH (KAFKA_TOPIC='{service['ksql.service.id']}s', FORMAT='JSON', PARTITIONS=2)")
+    sql.execute("CREATE TABLE t AS SELECT k, SUM(n) AS n FROM s GROUP BY k; INSERT INTO s VALUES (-1, 1), (2, 2), (10, 3)")
+    sql.execute("SET 'ksql.query.pull.table.scan.enabled' = 'false'; SET 'ksql.query.pull.limit.clause.enabled' = 'false'")
+
+    eventually(lambda: rows(sql, "SELECT n FROM t WHERE k > 2 OR k < 0"), [(1,), (3,)])
+    with pytest.raises(SqlError, match="missing key column"):
+        sql.execute("SELECT n FROM t WHERE k > 2 OR n = 1")
+    with pytest.raises(SqlError, match="LIMIT clause in pull queries is currently disabled"):
+        sql.execute("SELECT n FROM t WHERE k = 2 LIMIT 1")

@@ -154,7 +154,7 @@ class Producer(BulkSending, TransactionalSending):
         self._leaders = TopicLeaders(
             requester,
             age_ms_max=self._settings[METADATA_MAX_AGE_MS],
-            may_create=True,
+            may_create=self._settings[setting.ALLOW_AUTO_CREATE_TOPICS],
             on_change=self._on_topics,
             idle_ms_max=self._settings[setting.METADATA_MAX_IDLE_MS],
             call_in_loop=self._call_in_loop,

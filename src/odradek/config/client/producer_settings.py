@@ -14,6 +14,7 @@ ACKS = string(
     importance=LOW,
     validator=OneOf(("all", "-1", "0", "1")),
 )
+ALLOW_AUTO_CREATE_TOPICS = boolean("allow.auto.create.topics", True, "Whether sending to a missing topic may create it.")
 BATCH_SIZE = integer("batch.size", 16_384, "The maximum size of a batch for one partition, in bytes.", minimum=0)
 BUFFER_MEMORY = long("buffer.memory", 33_554_432, "The maximum bytes of records waiting to be sent.", importance=HIGH, minimum=0)
 COMPRESSION_TYPE = string(
@@ -59,6 +60,7 @@ PRODUCER_SETTINGS: dict[str, Setting[object]] = {
     for setting in (
         *COMMON_SETTINGS,
         ACKS,
+        ALLOW_AUTO_CREATE_TOPICS,
         BATCH_SIZE,
         BUFFER_MEMORY,
         COMPRESSION_TYPE,

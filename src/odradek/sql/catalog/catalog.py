@@ -23,6 +23,8 @@ class PersistentQuery:
     sink: str | None
     plan: QueryPlan
     settings: Mapping[str, Any] = field(default_factory=dict)
+    # Whether the plan departs from ksqlDB's to keep values exact. A replacement must do the same, because it keeps the state.
+    is_exact: bool = False
 
 
 @dataclass(frozen=True)

@@ -152,6 +152,8 @@ class Join(Step):
     foreign_key: Expression | None
     # True if the key is a new column, which follows those of both inputs.
     has_synthetic_key: bool
+    # True if the stored rows use MessagePack instead of the formats of their sources.
+    stores_exactly: bool = False
 
     @property
     def inputs(self) -> tuple[Step, ...]:

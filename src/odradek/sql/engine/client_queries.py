@@ -24,6 +24,7 @@ from odradek.sql.engine.settings import (
     ADHOC_SPILL_BYTES,
     ADHOC_STRICT,
     PULL_ENABLED,
+    PULL_LIMITS,
     PULL_MAX,
     PULL_RATE_MAX,
     PUSH_MAX,
@@ -121,6 +122,8 @@ class ClientQueries:
         if query.limit is not None and query.limit < 0:
             raise SqlError("Pull queries don't support negative integers in the LIMIT clause.")
         source = pull_source(query, services.state.catalog, services.functions)
+        if source is not None and query.limit is not None and not settings[PULL_LIMITS]:
+            raise SqlError("LIMIT clause in pull queries is currently disabled.", hint=f"Set {PULL_LIMITS.name}=true.")
         warnings: list[str] = []
         query_id = f"query_{random.getrandbits(_ID_BITS)}"
         with self._slot(PULL_MAX) as keep:

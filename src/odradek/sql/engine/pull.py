@@ -11,7 +11,7 @@ from typing import Any, Final, final
 from odradek.sql.catalog.catalog import Catalog
 from odradek.sql.catalog.model import Source
 from odradek.sql.codegen.compiler import compile_predicate, compile_row, constant_value
-from odradek.sql.engine.settings import TABLE_SCANS, SqlSettings
+from odradek.sql.engine.settings import RANGE_SCANS, TABLE_SCANS, SqlSettings
 from odradek.sql.engine.tables import Tables
 from odradek.sql.errors import SqlError, nearest
 from odradek.sql.expressions.checker import type_of
@@ -20,7 +20,18 @@ from odradek.sql.expressions.scope import Scope
 from odradek.sql.functions.registry import FunctionKind, Functions
 from odradek.sql.results import Rows
 from odradek.sql.syntax.batch_features import BATCH_AGGREGATES, batch_feature
-from odradek.sql.syntax.expressions import ColumnRef, Comparison, Dereference, Expression, FunctionCall, InList, Literal, Logical, walk
+from odradek.sql.syntax.expressions import (
+    Between,
+    ColumnRef,
+    Comparison,
+    Dereference,
+    Expression,
+    FunctionCall,
+    InList,
+    Literal,
+    Logical,
+    walk,
+)
 from odradek.sql.syntax.formatting import format_expression
 from odradek.sql.syntax.queries import AllColumns, AllFields, Exists, InSubquery, Query, ScalarSubquery, Select, SelectExpression, SourceRef
 from odradek.sql.types.schema import Column
@@ -90,7 +101,7 @@ class TablePulls:
             times = _window_starts(where) if source.window is not None else (None, None)
             stored = await self._tables.lookup(source.name, found.keys, settings, times)
             return Rows.of(projection.columns, [row for row in map(project, stored) if row is not None][: query.limit], query_id)
-        if not settings[TABLE_SCANS]:
+        if not (settings[TABLE_SCANS] or (settings[RANGE_SCANS] and _is_key_range(where, source.schema.keys))):
             raise SqlError(
                 "WHERE clause missing key column for disjunct." if where else "Missing WHERE clause.",
                 hint=f"Pull queries require a WHERE clause that includes a key equality expression, unless {TABLE_SCANS.name}=true.",
@@ -227,6 +238,19 @@ class _KeyFinder:
         if value is None:
             raise SqlError(f"Primary key columns can not be NULL: {column.name}", expression.position)
         return value
+
+
+def _is_key_range(condition: Expression | None, keys: Sequence[Column]) -> bool:
+    """Return whether every alternative of a condition compares the only key column with a constant."""
+    match condition:
+        case Logical(operator, left, right):
+            return (any if operator == "AND" else all)(_is_key_range(side, keys) for side in (left, right))
+        case Between(operand, low, _):
+            return _is_key_range(Comparison(">=", operand, low), keys)
+        case Comparison(operator, left, right) if operator in _MIRRORED and len(keys) == 1:
+            columns = [node for node in walk(condition) if isinstance(node, ColumnRef)]
+            return [one.name for one in columns] == [keys[0].name] and columns[0] in (left, right)
+    return False
 
 
 def _window_starts(where: Expression) -> tuple[int | None, int | None]:

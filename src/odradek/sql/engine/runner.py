@@ -47,6 +47,8 @@ def build_query(services: Services, deployment: Deployment, extra: dict[str, str
     record = deployment.record
     # Committed offsets implement "latest", so a partition without one is new or internal, and must be read from its start.
     streams = SqlSettings(services.settings.given | record.streams_properties).streams | {"auto.offset.reset": "earliest"} | (extra or {})
+    # A server that was stalled during DROP ... DELETE TOPIC would otherwise create the topic again.
+    streams["producer.allow.auto.create.topics"] = "false"
     environment = replace(services.environment(services.settings), settings=record.original_properties)
     on_failure = partial(services.processing_log.record, deployment.query.id)
     return build(deployment.query.plan, deployment.application_id, streams, environment, log=on_failure)

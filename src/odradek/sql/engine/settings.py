@@ -77,6 +77,8 @@ SHUTDOWN_TIMEOUT_MS = long("ksql.streams.shutdown.timeout.ms", 30_000, "How long
 
 # A request can override the following settings.
 TABLE_SCANS = boolean("ksql.query.pull.table.scan.enabled", True, "Whether a pull query may read a whole table.")
+RANGE_SCANS = boolean("ksql.query.pull.range.scan.enabled", True, "Whether a key range may be read while table scans are off.")
+PULL_LIMITS = boolean("ksql.query.pull.limit.clause.enabled", True, "Whether a pull query may have LIMIT.")
 STREAM_PULLS = boolean("ksql.query.pull.stream.enabled", True, "Whether a pull query may read a stream.")
 STANDBY_READS = boolean("ksql.query.pull.enable.standby.reads", False, "Whether standby and restoring replicas answer pull queries.")
 PULL_TIMEOUT_MS = long("ksql.query.pull.forwarding.timeout.ms", 30_000, "How long a pull query waits for a partition.", minimum=0)
@@ -101,7 +103,7 @@ _WITHOUT_EFFECT: Final = re.compile(
     r"ksql\.(heartbeat|lag\.reporting|query\.push\.v2|transient\.query\.cleanup|queryanonymizer|endpoint|metrics|logging\.server)\..+"
     r"|ksql\.(verticle\.instances|worker\.pool\.size|server\.websockets\.num\.threads|server\.install\.dir|healthcheck\.interval\.ms"
     r"|udf\.collect\.metrics|udf\.enable\.security\.manager|internal\.http2\.max\.pool\.size|query\.stream\.disconnect\.check"
-    r"|query\.pull\.(metrics\.enabled|interpreter\.enabled|range\.scan\.enabled|limit\.clause\.enabled|(router\.)?thread\.pool\.size)"
+    r"|query\.pull\.(metrics\.enabled|interpreter\.enabled|(router\.)?thread\.pool\.size)"
     r"|local\.commands\.location|query\.status\.running\.threshold\.seconds|connect\.basic\.auth\.credentials\.source)"
     r"|confluent\.support\..+|authentication\.realm|access\.control\.allow\.(methods|headers)"
 )
@@ -130,7 +132,7 @@ OVERRIDABLE: Final = frozenset(
     one.name
     for one in (
         *(TABLE_SCANS, STREAM_PULLS, STANDBY_READS, PULL_TIMEOUT_MS, CATCH_UP_MS, ASSERT_TOPIC_MS, ASSERT_SCHEMA_MS, SUBSTITUTION),
-        ADHOC_STRICT,
+        *(RANGE_SCANS, PULL_LIMITS, ADHOC_STRICT),
         *PLANNING,
         *(one for one in _UNSUPPORTED if one.name.startswith("ksql.") and one.effect is REFUSED),
     )

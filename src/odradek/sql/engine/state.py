@@ -22,6 +22,8 @@ from odradek.sql.syntax.parser import parse_statement
 from odradek.sql.syntax.statements import ControlQuery, Statement
 
 RECORD_VERSION: Final = 1
+# The version of a command with an exact plan. An older server would plan it differently, so it must not run it.
+EXACT_RECORD_VERSION: Final = 2
 TERMINATE_CLUSTER: Final = "TERMINATE CLUSTER;"
 TERMINATE_CLUSTER_ID: Final = "cluster/TerminateCluster/terminate"
 _CONTROL_MESSAGES: Final = {"TERMINATE": "Query terminated.", "PAUSE": "Query paused.", "RESUME": "Query resumed."}
@@ -81,7 +83,7 @@ def decode_record(data: bytes | None) -> CommandRecord:
         record = msgspec.json.decode(data or b"", type=CommandRecord)
     except msgspec.DecodeError as error:
         raise SqlError(f"it is not a command of Odradek ({error}); if ksqlDB uses this topic, choose another ksql.service.id") from None
-    if record.odradek_version != RECORD_VERSION:
+    if record.odradek_version not in (RECORD_VERSION, EXACT_RECORD_VERSION):
         raise SqlError(f"it has the format {record.odradek_version}; upgrade this server")
     return record
 

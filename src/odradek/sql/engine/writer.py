@@ -19,9 +19,19 @@ from odradek.client import BrokerError, ClientError, Fenced, NewTopic, Transacti
 from odradek.sql.engine.cluster import as_sql_errors
 from odradek.sql.engine.errors import Unavailable
 from odradek.sql.engine.settings import PERSISTENT_MAX, QUERIES_FILE, READ_ONLY_TOPICS, SqlSettings, normalized
-from odradek.sql.engine.state import RECORD_VERSION, TERMINATE_CLUSTER, CommandRecord, Deployment, Outcome, State, decide, replay
+from odradek.sql.engine.state import (
+    EXACT_RECORD_VERSION,
+    RECORD_VERSION,
+    TERMINATE_CLUSTER,
+    CommandRecord,
+    Deployment,
+    Outcome,
+    State,
+    decide,
+    replay,
+)
 from odradek.sql.errors import LimitExceeded, SqlError
-from odradek.sql.planner.environment import Environment
+from odradek.sql.planner.environment import EXACT_PLAN, Environment
 from odradek.sql.syntax.statements import Statement
 
 if TYPE_CHECKING:
@@ -70,7 +80,8 @@ def plan_change(state: State, change: Change, number: int, environment: Environm
             if outcome.command.warning is not None:
                 return record, outcome
             _check_limits(state, outcome, settings)
-            record = msgspec.structs.replace(record, facts=outcome.command.facts)
+            version = EXACT_RECORD_VERSION if EXACT_PLAN in outcome.command.facts else RECORD_VERSION
+            record = msgspec.structs.replace(record, odradek_version=version, facts=outcome.command.facts)
     # A record that cannot be replayed would stop every server, so it is tried in its serialized form first.
     record = msgspec.json.decode(msgspec.json.encode(record), type=CommandRecord)
     replayed = replay(state, record, environment, settings.topic_prefix)

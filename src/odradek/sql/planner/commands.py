@@ -14,12 +14,12 @@ from odradek.sql.catalog.plan import Aggregate, QueryPlan, first_source
 from odradek.sql.errors import SqlError
 from odradek.sql.planner.command import Command, command_id
 from odradek.sql.planner.declarations import check_column_names, declared_source
-from odradek.sql.planner.environment import Environment, Facts
+from odradek.sql.planner.environment import EXACT_PLAN, Environment, Facts
 from odradek.sql.planner.properties import CREATE_AS_PROPERTIES, CREATE_PROPERTIES, WithClause
 from odradek.sql.planner.queries import plan_persistent, plan_source_table
 from odradek.sql.planner.sinks import fitted_to, new_sink, persistent_plan
 from odradek.sql.planner.topics import topic_to_create
-from odradek.sql.planner.upgrades import check_plan_upgrade, check_source_upgrade
+from odradek.sql.planner.upgrades import changes_rows, check_plan_upgrade, check_source_upgrade
 from odradek.sql.syntax.statements import (
     AlterSource,
     CreateAsSelect,
@@ -60,7 +60,7 @@ def plan_command(
         raise SqlError("This statement does not change the catalog.", statement.position)
     if command.start is None:
         return replace(command, facts=known.recorded)
-    query = replace(command.start, settings=env.settings)
+    query = replace(command.start, settings=env.settings, is_exact=EXACT_PLAN in known.recorded)
     return replace(command, catalog=command.catalog.with_query(query), start=query, facts=known.recorded)
 
 
@@ -99,6 +99,7 @@ def _create_as(statement: CreateAsSelect, text: str, catalog: Catalog, facts: Fa
     clause, name = WithClause(statement.properties, CREATE_AS_PROPERTIES), statement.name
     if skipped := _skipped(statement, catalog):
         return skipped
+    facts.may_plan_exactly &= all(one.is_exact for one in catalog.writers(name))
     result = plan_persistent(statement.query, name, catalog, facts)
     sink = new_sink(statement, result, clause, text, facts)
     plan = persistent_plan(result, sink)
@@ -108,6 +109,12 @@ def _create_as(statement: CreateAsSelect, text: str, catalog: Catalog, facts: Fa
     retention_ms = next((window.retention.ms for window in windows if window.retention is not None), None)
     topic = topic_to_create(sink, clause, facts, facts.existing_topic(first_source(result).topic), retention_ms)
     replaced = _replaced_query(sink, plan, catalog)
+    if replaced and not facts.is_replay and (readers := catalog.readers(name)) and changes_rows(catalog.queries[replaced].plan, plan):
+        raise SqlError(
+            f"Cannot change the filter or the columns of table {backquoted(name)} while other queries read it: {_ids(readers)}. "
+            "Its topic keeps the rows that were already written, so their results would be stale.",
+            hint="Create the table under a new name, and create those queries again on it.",
+        )
     query_id = replaced or f"{'CTAS' if sink.kind == 'TABLE' else 'CSAS'}_{_id_part(name)}_{number}"
     return Command(
         catalog.with_source(sink, plan.sources),

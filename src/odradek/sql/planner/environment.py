@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
-from typing import Any, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from odradek.sql.errors import SqlError
 from odradek.sql.formats.codecs import Formats
@@ -12,6 +12,8 @@ from odradek.sql.formats.spec import FormatSpec
 from odradek.sql.functions.registry import Functions
 from odradek.sql.syntax.parser import parse_type
 from odradek.sql.types.schema import Column
+
+EXACT_PLAN: Final = "plan/exact"
 
 
 class TopicInfo(NamedTuple):
@@ -43,6 +45,15 @@ class Facts:
     def __init__(self, env: Environment, recorded: Mapping[str, Any] | None = None) -> None:
         self.formats, self.functions, self._env = env.formats, env.functions, env
         self.recorded: dict[str, Any] = dict(recorded or {})
+        self.is_replay = recorded is not None
+        # False for a query that has state from an earlier release.
+        self.may_plan_exactly = recorded is None or EXACT_PLAN in recorded
+
+    def plans_exactly(self) -> bool:
+        """Return whether to depart from ksqlDB's plan, which would lose values here. Call this only where the two plans differ."""
+        if self.may_plan_exactly:
+            self.recorded[EXACT_PLAN] = True
+        return self.may_plan_exactly
 
     def _answer(self, question: str, read: Callable[[], Any]) -> Any:
         if question not in self.recorded:

@@ -73,7 +73,8 @@ def plan_grouping(
     results = tuple(Column(names[call], sql_type) for call, sql_type in zip(calls, aggregates.result_types, strict=True))
     columns = tuple(Column(key.name, key.type) for key in keys) + (() if window is None else WINDOW_COLUMNS) + results
     info = None if window is None else WindowInfo(window.kind, None if window.kind == "SESSION" else window.size.ms)
-    grouped = Shape(columns, keys, internal_key_format(shape.key_format, keys, facts), info, True)
+    is_computed = not shape.is_keyed_by(group_by)
+    grouped = Shape(columns, keys, internal_key_format(shape.key_format, keys, facts, is_computed=is_computed), info, True)
     grace_ms = 0 if window is None else _checked_grace_ms(window, emits_final)
     step = Aggregate(f"{scope_name}Aggregate", grouped, step, group_by, calls, window, grace_ms, emits_final)
     if having is not None:

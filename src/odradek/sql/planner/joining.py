@@ -21,7 +21,8 @@ from odradek.streams import Serde, Table
 def side_serde(assembly: Assembly, side: Step, layout: Sequence[Column]) -> Serde[Any]:
     """Return the serde for the stored rows of a join's input: as in ksqlDB, the format of its source, if that can hold them."""
     spec, formats = first_source(side).value_format, assembly.env.formats
-    if any(isinstance(step, Derived) for step in side.walk()):
+    stores_exactly = any(isinstance(step, Join) and step.stores_exactly for step in assembly.steps)
+    if stores_exactly or any(isinstance(step, Derived) for step in side.walk()):
         return StateSerde(layout)
     try:
         properties = {name: value for name, value in spec.properties.items() if name != "schemaId"}

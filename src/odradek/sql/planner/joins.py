@@ -9,6 +9,7 @@ from itertools import chain
 from odradek.sql.analysis.join_conditions import JoinCondition
 from odradek.sql.analysis.resolution import FromClause, Input
 from odradek.sql.analysis.scopes import required_type, scope_of
+from odradek.sql.catalog.model import Source
 from odradek.sql.catalog.plan import Join, Rekey, Shape, Step, first_source
 from odradek.sql.errors import SqlError
 from odradek.sql.formats.spec import FormatSpec
@@ -38,9 +39,16 @@ class JoinPlanner:
     """`is_selected` tells whether the projection contains a qualified column. `scope` is the prefix of step ids."""
 
     def __init__(
-        self, clause: FromClause, conditions: Sequence[JoinCondition], is_selected: Callable[[ColumnRef], bool], scope: str, facts: Facts
+        self,
+        clause: FromClause,
+        conditions: Sequence[JoinCondition],
+        is_selected: Callable[[ColumnRef], bool],
+        scope: str,
+        facts: Facts,
+        group_by: Sequence[Expression],
     ) -> None:
         self._clause, self._is_selected, self._scope, self._facts = clause, is_selected, scope, facts
+        self._group_by = list(group_by)
         self._synthetic_key = clause.name_generator().numbered("ROWKEY")
         self._levels: list[_Level] = []
         for condition in conditions:
@@ -57,15 +65,19 @@ class JoinPlanner:
     def _key_columns(self, index: int) -> list[ColumnRef]:
         """Return the columns that can name the key of a join.
 
-        In a subquery, a column from the optional side of an outer join cannot: it must be null in unmatched rows, but the key is not.
+        In a subquery or as the GROUP BY, a column from the optional side of an outer join cannot: it must be null in unmatched rows, but
+        the key is not.
         """
         optional: set[str] = set()
-        for number, level in enumerate(self._levels[: index + 1] if self._scope else [], 1):
+        for number, level in enumerate(self._levels[: index + 1], 1):
             if level.condition.kind in ("LEFT", "FULL"):
                 optional.add(level.condition.right.alias)
             if level.condition.kind in ("RIGHT", "FULL"):
                 optional.update(each.alias for each in self._clause.inputs[:number])
-        return [each for each in self._levels[index].key_expressions if isinstance(each, ColumnRef) and each.source not in optional]
+        columns = [each for each in self._levels[index].key_expressions if isinstance(each, ColumnRef)]
+        if self._scope or (any(each.source in optional and [each] == self._group_by for each in columns) and self._facts.plans_exactly()):
+            return [each for each in columns if each.source not in optional]
+        return columns
 
     def _type(self, expression: Expression, side: Input) -> SqlType:
         return required_type(self._clause.internal(expression), scope_of(side.step.shape.columns, self._facts.functions))
@@ -169,7 +181,11 @@ class JoinPlanner:
             formats = [each.step.shape.key_format for each in self._clause.inputs[: index + 2]]
             key_format = self._preferred_format(index) or next((spec for spec in formats if spec.name != "NONE"), formats[0])
             key = Column(format_expression(self._clause.internal(join.left_expression)), level.key_type, "key")
-            key_format = internal_key_format(key_format, [key], self._facts)
+            # A windowed source cannot be repartitioned.
+            is_computed = (
+                not (level.is_left_keyed and self._is_key(join.right_expression, join.right)) and join.right.step.shape.window is None
+            )
+            key_format = internal_key_format(key_format, [key], self._facts, is_computed=is_computed)
         if index == 0:
             left, is_raw = join.left.step, True
         else:
@@ -187,7 +203,12 @@ class JoinPlanner:
         is_synthetic = chosen is None and index == len(self._levels) - 1
         columns = left.shape.columns + right.shape.columns + ((Column(key_name, level.key_type),) if is_synthetic else ())
         shape = Shape(columns, (Column(key_name, level.key_type, "key"),), key_format, left.shape.window, level.is_table)
-        return Join(f"{name}Join", shape, left, right, join.kind, join.comparison, join.within, None, is_synthetic)
+        return Join(f"{name}Join", shape, left, right, join.kind, join.comparison, join.within, None, is_synthetic, self._stores_exactly())
+
+    def _stores_exactly(self) -> bool:
+        """A stored row also has the key and header columns, which its source's value format may not hold without loss."""
+        sources = [first_source(each.step) for each in self._clause.inputs]
+        return any(map(_loses_columns, sources)) and self._facts.plans_exactly()
 
     def _foreign_key_join(self, join: JoinCondition, name: str) -> Step:
         left, right = join.left.step, join.right.step
@@ -196,7 +217,18 @@ class JoinPlanner:
             key_format = internal_key_format(right.shape.key_format, [key], self._facts)
             right = self._keyed(right, join.right_expression, True, True, key.type, key_format, f"{name}RightSourceKeyed")
         shape = replace(left.shape, columns=left.shape.columns + right.shape.columns)
-        return Join(f"{name}Join", shape, left, right, join.kind, join.comparison, None, self._clause.internal(join.left_expression), False)
+        return Join(
+            f"{name}Join",
+            shape,
+            left,
+            right,
+            join.kind,
+            join.comparison,
+            None,
+            self._clause.internal(join.left_expression),
+            False,
+            self._stores_exactly(),
+        )
 
     def _keyed(
         self, step: Step, expression: Expression, is_keyed: bool, is_raw: bool, key_type: SqlType, key_format: FormatSpec, step_id: str
@@ -225,6 +257,11 @@ class JoinPlanner:
                 f"{second} partitions = {counts[1]}. Please repartition either one so that the number of partitions match.",
                 join.comparison.position,
             )
+
+
+def _loses_columns(source: Source) -> bool:
+    name = source.value_format.name
+    return name == "DELIMITED" or name.startswith("PROTOBUF")
 
 
 def _same_bytes(first: FormatSpec, second: FormatSpec) -> bool:

@@ -51,7 +51,7 @@ class SelectPlanner:
         self._group_by = (_SINGLE_GROUP,) if self._ungrouped_calls else tuple(map(clause.internal, group_by))
         self._check_clauses(expressions)
 
-        self._joins = JoinPlanner(clause, conditions, self._is_selected, scope, facts) if joins else None
+        self._joins = JoinPlanner(clause, conditions, self._is_selected, scope, facts, group_by) if joins else None
         self._step = clause.inputs[0].step if self._joins is None else self._joins.plan()
         if where is not None:
             self._filter(clause.internal(where))
@@ -120,7 +120,7 @@ class SelectPlanner:
         names = {each: each.name if isinstance(each, ColumnRef) else generator.name_for(each) for each in expressions}
         keys = tuple(Column(name, required_type(each, scope), "key") for each, name in names.items())
         added = tuple(Column(key.name, key.type) for key in keys if shape.column(key.name) is None)
-        key_format = internal_key_format(shape.key_format, keys, self._facts) if keys else shape.key_format
+        key_format = internal_key_format(shape.key_format, keys, self._facts, is_computed=bool(self._scope)) if keys else shape.key_format
         rekeyed = replace(shape, columns=shape.columns + added, keys=keys, key_format=key_format)
         self._step = Rekey(f"{self._scope}PartitionBy", rekeyed, self._step, expressions, False)
         return names

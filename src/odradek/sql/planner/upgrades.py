@@ -64,6 +64,15 @@ def check_plan_upgrade(old: QueryPlan, new: QueryPlan) -> None:
             check_source_upgrade(before.source, after.source)
 
 
+def changes_rows(old: QueryPlan, new: QueryPlan) -> bool:
+    """Return whether a table's existing rows could change or disappear. New columns at the end do not count."""
+    old_filters, new_filters = ([step.predicate for step in plan.root.walk() if isinstance(step, Filter)] for plan in (old, new))
+    projections = ([step.expressions for step in plan.root.walk() if isinstance(step, Project)] for plan in (old, new))
+    return old.is_table and (
+        old_filters != new_filters or any(after[: len(before)] != before for before, after in zip(*projections, strict=True))
+    )
+
+
 def _fixed_steps(root: Step) -> Iterator[Step]:
     return (step for step in root.walk() if not isinstance(step, Filter | Project | Write))
 

@@ -1,0 +1,40 @@
+"""A persistent query's table equals the batch result, and the queries of earlier releases keep their plans."""
+
+import pytest
+
+from odradek.sql.errors import SqlError
+from odradek.sql.planner.commands import plan_command
+from odradek.sql.testing.engine import MemoryEngine
+from tests.sql.planner.batch_comparison import differences
+
+
+def test_final_tables_agree_with_duckdb():
+    assert differences(range(80)) == []
+
+
+@pytest.mark.parametrize(("facts", "key_format"), [(None, "JSON"), ({}, "DELIMITED")])
+def test_replay_and_replacement_keep_the_format_of_the_state(facts, key_format):
+    engine = MemoryEngine()
+    engine.run("CREATE STREAM s (k STRING KEY, g STRING) WITH (KAFKA_TOPIC = 's', FORMAT = 'DELIMITED')")
+    statement = engine.parse("CREATE OR REPLACE TABLE t AS SELECT g, COUNT(*) AS n FROM s GROUP BY g")
+
+    first = plan_command(statement, statement.text, engine.catalog, engine.environment, 0, facts)
+    replayed = plan_command(statement, statement.text, engine.catalog, engine.environment, 0, first.facts)
+    replaced = plan_command(statement, statement.text, first.catalog, engine.environment, 1)
+
+    assert [one.start.plan.root.shape.key_format.name for one in (first, replayed, replaced)] == [key_format] * 3
+
+
+def test_table_with_readers_can_only_gain_columns():
+    engine = MemoryEngine()
+    engine.run(
+        "CREATE TABLE players (name STRING PRIMARY KEY, team STRING, level INT) WITH (KAFKA_TOPIC = 'players', FORMAT = 'JSON');"
+        "CREATE TABLE strong AS SELECT name, team FROM players WHERE level > 1;"
+        "CREATE TABLE teams AS SELECT team, COUNT(*) AS n FROM strong GROUP BY team;"
+        "CREATE OR REPLACE TABLE strong AS SELECT name, team, level FROM players WHERE level > 1;"
+    )
+    tightened = engine.parse("CREATE OR REPLACE TABLE strong AS SELECT name, team, level FROM players WHERE level > 2")
+
+    with pytest.raises(SqlError, match="would be stale"):
+        engine.execute(tightened)
+    assert plan_command(tightened, tightened.text, engine.catalog, engine.environment, 3, {}).stop == ("CTAS_STRONG_0",)
