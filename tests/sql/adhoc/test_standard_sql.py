@@ -6,8 +6,10 @@ import duckdb
 import pyarrow as pa
 import pytest
 
+from odradek.sql import scalar_function
 from odradek.sql.adhoc.native import NativeWriter, NotNative
 from odradek.sql.errors import SqlError
+from odradek.sql.functions.registry import Functions
 from odradek.sql.syntax.formatting import format_query
 from odradek.sql.syntax.parser import parse_statement
 from odradek.sql.testing.engine import MemoryEngine
@@ -25,6 +27,7 @@ QUERIES = [
     "SELECT id FROM sales QUALIFY row_number() OVER (PARTITION BY shop ORDER BY id DESC) = 1",
     "SELECT id FROM sales QUALIFY count(*) OVER (PARTITION BY n) > 3",
     "SELECT shop, sum(count(*)) OVER (), count(*) FILTER (WHERE n > 1), string_agg(id::text, ',' ORDER BY id DESC) FROM sales GROUP BY 1",
+    "SELECT shop, array_agg(n), string_agg(shop, ''), count(DISTINCT n), count(DISTINCT id) FROM sales GROUP BY 1",
     "SELECT DISTINCT ON (shop) shop, id FROM sales ORDER BY shop, id DESC",
     "SELECT shop, n % 2, grouping(shop, n % 2), count(DISTINCT n), min(shop) FROM sales GROUP BY CUBE (shop, n % 2)",
     "SELECT shop, n, count(*) FROM sales GROUP BY n, GROUPING SETS (ROLLUP (shop), ())",
@@ -62,6 +65,17 @@ def test_query_agrees_with_duckdb(cluster, oracle, text):
 
     assert sorted(comparable(cluster.query(text)), key=repr) == sorted(comparable(oracle.execute(text).fetchall()), key=repr)
     assert parse_statement(format_query(query)).query == query
+
+
+def test_user_functions_run_for_each_row(cluster, oracle):
+    @scalar_function
+    def twice(n: int) -> int:
+        return 2 * n
+
+    functions = Functions()
+    functions.add(twice)
+
+    assert cluster.query("SELECT SUM(twice(id)), COUNT(DISTINCT UUID()) FROM rates", functions=functions) == [(120, 6)]
 
 
 def test_native_expressions_agree_with_python(cluster, monkeypatch):

@@ -12,9 +12,10 @@ from collections import defaultdict, deque
 
 import duckdb
 
+from odradek.client.producer.core.partitioner import partition_of_key
 from odradek.sql.testing.engine import MemoryEngine
 from odradek.streams.processors.task import Task
-from odradek.streams.testing.driver import TopicRecord, partition_of_key
+from odradek.streams.testing.driver import TopicRecord
 
 PARTITIONS = 3
 VALUE_FORMATS = ("JSON", "AVRO", "PROTOBUF", "DELIMITED", "JSON_SR")

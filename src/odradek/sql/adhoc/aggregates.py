@@ -1,19 +1,16 @@
-"""Translates aggregate calls. Where DuckDB has no equal function, it collects each group's arguments, and Python folds them."""
+"""Translates aggregate calls, to DuckDB's own functions where those give the same result."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Sequence
 from decimal import Decimal
-from typing import Any, Final, final
-
-import pyarrow as pa
+from typing import Final, final
 
 from odradek.sql.adhoc.lowering import lowered
 from odradek.sql.adhoc.program import Sql
-from odradek.sql.adhoc.run import BATCH_ROWS
+from odradek.sql.adhoc.python_aggregates import PythonAggregate
 from odradek.sql.adhoc.scalars import Scalars
-from odradek.sql.codegen.writer import EvaluationError
-from odradek.sql.duck.storage import DECIMAL_DIGITS_MAX, literal, tuple_storage
+from odradek.sql.duck.storage import DECIMAL_DIGITS_MAX, literal
 from odradek.sql.errors import SqlError
 from odradek.sql.expressions.checker import Checker
 from odradek.sql.expressions.coercion import widens
@@ -23,7 +20,7 @@ from odradek.sql.syntax.batch_features import BATCH_AGGREGATES
 from odradek.sql.syntax.expressions import ColumnRef, Expression, FunctionCall, Literal
 from odradek.sql.syntax.formatting import format_expression, quoted_if_needed
 from odradek.sql.syntax.queries import AnalyticCall
-from odradek.sql.types.sql_types import BIGINT, DOUBLE, STRING, ArrayType, DecimalType, Field, SqlType, StructType
+from odradek.sql.types.sql_types import BIGINT, DOUBLE, STRING, DecimalType, SqlType
 
 _SAME_IN_DUCKDB: Final = {
     **{name: name for name in ("COUNT", "MIN", "MAX", "BOOL_AND", "BOOL_OR", "MEDIAN", "STDDEV_POP", "VAR_POP", "VAR_SAMP", "VARIANCE")},
@@ -68,7 +65,8 @@ class AggregateWriter:
         self._filters = [] if call.filter is None else [scalars.condition(call.filter, "FILTER")]
         self._order = scalars.sort_keys(call.order_by)
 
-    def write(self) -> Sql:
+    def write(self, keys: Sequence[Sql] | None = None) -> Sql:
+        """Pass the `keys` of the groups if each row arrives once, in the order of the records."""
         call, scalars, functions = self._call, self._scalars, self._scalars.program.functions
         if functions.kind(call.name) is None and call.name in BATCH_AGGREGATES:
             return self._batch_aggregate()
@@ -91,7 +89,11 @@ class AggregateWriter:
         is_built_in = functions.get(call.name).path == "internal"
         if is_built_in and (text := self._native(arguments, accumulator)) is not None:
             return Sql(text, accumulator.result_type)
-        return self._folded(arguments, accumulator, is_over_set=is_built_in and call.name in _OVER_SETS)
+        python = PythonAggregate(format_expression(call)[:500], accumulator, arguments, scalars.program)
+        if keys is not None and not (self._filters or self._order):
+            return python.incremental(keys)
+        is_over_set = is_built_in and call.name in _OVER_SETS
+        return python.over_lists(lambda row: self._apply("list", "DISTINCT " * is_over_set + row, is_ordered=not is_over_set))
 
     def _apply(self, function: str, arguments: str, *, is_ordered: bool = False, where: Sequence[str] = ()) -> str:
         order = [*self._order, *self._input_order()] if is_ordered else []
@@ -125,30 +127,6 @@ class AggregateWriter:
             case "TOPK", [_] if isinstance(k := call.arguments[1], Literal) and type(k.value) is int and k.value <= _NATIVE_TOP_MAX:
                 return f"coalesce({self._apply('max', f'{listed}, {k.value}')}, [])"
         return None
-
-    def _folded(self, arguments: Sequence[Sql], accumulator: Accumulator, *, is_over_set: bool) -> Sql:
-        program = self._scalars.program
-        fields = tuple(Field(f"f{index}", one.type or STRING) for index, one in enumerate(arguments))
-        packed = ", ".join(f"{field.name} := {one.text}" for field, one in zip(fields, arguments, strict=True)) or "f0 := NULL"
-        lists = self._apply("list", f"{'DISTINCT ' * is_over_set}struct_pack({packed})", is_ordered=not is_over_set)
-        load = tuple_storage([field.type for field in fields]).load
-
-        def fold(group: pa.Array) -> Any:
-            state = accumulator.initial()
-            for start in range(0, len(group), BATCH_ROWS):
-                program.run.check()
-                for values in map(load, group.slice(start, BATCH_ROWS).to_pylist()):
-                    if accumulator.accepts_null or None not in values:
-                        state = accumulator.add(state, *values)
-            return state if accumulator.result is None else accumulator.result(state)
-
-        def compute(table: pa.Table) -> Iterator[Any]:
-            try:
-                yield from (fold(group.values if group.is_valid else ()) for group in table.column(0))
-            except Exception as error:
-                raise EvaluationError(f"Error computing aggregate {format_expression(self._call)[:500]}: {error}") from error
-
-        return program.call(compute, [Sql(lists, ArrayType(StructType(fields)))], accumulator.result_type)
 
     def _batch_aggregate(self) -> Sql:
         call = self._call

@@ -71,7 +71,9 @@ class DeclaredSource:
         return Scan(label, lambda: self._stream_rows(ranges, used, bounds.timestamps))
 
     def _from_state(self, used: Sequence[int]) -> Scan | None:
-        stored = [column for column in self.columns if column.part != "headers" and column.name not in ("ROWPARTITION", "ROWOFFSET")]
+        # A store has the value and header columns in their declared order.
+        schema, bounds = self._source.schema, () if self._source.window is None else model.WINDOW_COLUMNS
+        stored = [*schema.keys, *bounds, *(column for column in schema.columns if column.part != "key"), model.ROWTIME]
         if any(self.columns[index] not in stored for index in used):
             return None
 

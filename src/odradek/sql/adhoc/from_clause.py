@@ -50,7 +50,6 @@ class FromClause:
                 raise SqlError("WITHIN needs a push or persistent query.", join.within.position or join.position, hint)
             if leaf.names.alias in self.leaves:
                 raise SqlError(f"FROM has two sources named `{leaf.names.alias}`.", join.right.position, "Give one of them an alias.")
-            self._program.has_joins = True
             merged = {} if join.using is None else self._using(leaf, join)
         leaf.join = join
         self.leaves[leaf.names.alias] = leaf

@@ -72,6 +72,7 @@ class _Translator:
 
         def add(relation: Relation, join: Join | None) -> None:
             if isinstance(relation, Join):
+                self._program.has_joins = True
                 add(relation.left, None)
                 add(relation.right, relation)
             elif isinstance(relation, Subquery):

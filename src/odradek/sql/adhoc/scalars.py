@@ -125,7 +125,8 @@ class Scalars:
 
     def _python(self, function: Callable[[Row], Any], inputs: Sequence[Sql], result: SqlType, origin: Expression | None = None) -> Sql:
         types = [one.type for one in inputs]
-        varies = origin is not None and is_volatile(origin, self.program.functions, with_user_functions=not inputs)
+        # DuckDB would evaluate a call without inputs once, and even if there are no rows.
+        varies = not inputs or (origin is not None and is_volatile(origin, self.program.functions, with_user_functions=False))
         return self.program.call(lambda table: map(function, rows_of(table, types)), inputs, result, is_volatile=varies)
 
     def _comparison(self, test: Expression, scope: Scope) -> str | None:

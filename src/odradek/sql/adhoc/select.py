@@ -21,6 +21,7 @@ from odradek.sql.expressions.coercion import common_type
 from odradek.sql.functions.registry import FunctionKind
 from odradek.sql.syntax.batch_features import BATCH_AGGREGATES
 from odradek.sql.syntax.expressions import ColumnRef, Comparison, Dereference, Expression, FunctionCall, Literal, walk
+from odradek.sql.syntax.parameters import nodes_of
 from odradek.sql.syntax.queries import AllColumns, AllFields, AnalyticCall, Exists, InSubquery, Query, ScalarSubquery, Select, Window
 from odradek.sql.types.schema import Column
 from odradek.sql.types.sql_types import BIGINT, BOOLEAN, STRING, StructType
@@ -156,7 +157,9 @@ class SelectTranslator:
                 raise SqlError("GROUPING accepts only expressions of GROUP BY.", call.position)
             return Sql(f"grouping({', '.join(keys[one].text for one in call.arguments)})", BIGINT)
         scalars = self._scalars("the arguments of an aggregate function", is_standard=True)
-        return AggregateWriter(call, scalars, lambda: self._sources.input_order({one.source for one in columns_in(call)})).write()
+        writer = AggregateWriter(call, scalars, lambda: self._sources.input_order({one.source for one in columns_in(call)}))
+        has_subquery = any(isinstance(node, ScalarSubquery | InSubquery | Exists) for node in nodes_of(self._select))
+        return writer.write(None if self._program.has_joins or has_subquery or self._select.grouping_sets else list(keys.values()))
 
     # Expressions
 

@@ -68,6 +68,8 @@ def _simplified(text: str) -> str:
             piece, count = "", 2
         elif name == "operator" and after.key == "(" and ")" in (keys := [one.key for one in tokens[index + 2 : index + 8]]):
             piece, count = "".join(keys[: keys.index(")")]), keys.index(")") + 3
+        elif name == "oid" and before.key in ("::", "AS") and after.key == "[":
+            piece = "bigint"
         elif name == "e" and after.kind == "string":
             piece, count = string_literal(unescaped(after.unquoted)), 2
         elif name in _OWN_NAMES and before.key not in (".", "AS") and (after.key == "(" or name in _WITHOUT_PARENTHESES):
