@@ -1,6 +1,6 @@
-"""The speed of `odradek sql`: persistent queries, an ad hoc query over a topic's history, and pull queries.
+"""The speed of `odradek sql`: persistent queries and pull queries.
 
-    python -m benchmarks.sql [--parts map,window,join,history,pull] [--quick] [--orders N] [--without-java]
+    python -m benchmarks.sql [--parts map,window,join,pull] [--quick] [--orders N] [--without-java]
 
 Everything runs against one node, on the data of `benchmarks.streams`. Run it in a compiled checkout (`make compile`). A persistent query's
 progress is read from its committed offsets, so it commits every second, while Kafka Streams keeps its default of 30 seconds.
@@ -17,9 +17,6 @@ import time
 from pathlib import Path
 from typing import Final, NamedTuple
 from urllib.parse import urlsplit
-
-import confluent_kafka
-import orjson
 
 from benchmarks import streams
 from benchmarks.brokers import processes
@@ -46,8 +43,7 @@ JOBS: Final = {
     "FROM order_stream WINDOW TUMBLING (SIZE 1 MINUTE, GRACE PERIOD 0 SECONDS) GROUP BY k",
     "join": "CREATE STREAM job_join AS SELECT o.k, id, price, name, tier FROM order_stream o JOIN user_table u ON o.k = u.k",
 }
-PARTS: Final = (*JOBS, "history", "pull")
-HISTORY: Final = "SELECT country, COUNT(*), SUM(price) FROM orders WHERE status = 'paid' GROUP BY country"
+PARTS: Final = (*JOBS, "pull")
 POLL_S: Final = 0.05
 ROUNDS: Final = 3
 
@@ -88,46 +84,6 @@ def job_rate(broker: Broker, directory: Path, job: str, order_count: int) -> flo
         return (count - first[0]) / (processes.cpu_s(running.process.pid) - first[1])
 
 
-def consumer_loop(broker: Broker, order_count: int) -> list[tuple[str, int, int]]:
-    """The history query, as a program would write it by hand."""
-    consumer = confluent_kafka.Consumer({"bootstrap.servers": broker.address, "group.id": "history", "enable.auto.commit": False})
-    consumer.assign([confluent_kafka.TopicPartition("orders", index, 0) for index in range(streams.PARTITION_COUNT)])
-    totals: dict[str, list[int]] = {}
-    left = order_count
-    while left:
-        records = consumer.consume(min(left, 10_000), 60)
-        if not records:
-            raise NotMeasurable(f"the consumer did not receive the last {left} records")
-        left -= len(records)
-        for record in records:
-            order = orjson.loads(record.value() or b"")
-            if order["status"] == "paid":
-                total = totals.get(order["country"])
-                if total is None:
-                    total = totals[order["country"]] = [0, 0]
-                total[0] += 1
-                total[1] += order["price"]
-    consumer.close()
-    return [(country, count, price) for country, (count, price) in totals.items()]
-
-
-def history(broker: Broker, order_count: int) -> Line:
-    """Records per CPU second of this process, in the best of a few rounds. The query's time includes sampling and planning."""
-    query_s, loop_s = [], []
-    with connect(bootstrap=broker.address) as sql:
-        for _ in range(ROUNDS):
-            start_s = time.process_time()
-            found = [tuple(row) for row in sql.execute(HISTORY)]
-            middle_s = time.process_time()
-            expected = consumer_loop(broker, order_count)
-            query_s.append(middle_s - start_s)
-            loop_s.append(time.process_time() - middle_s)
-            if sorted(found) != sorted(expected):
-                raise NotMeasurable(f"the query returned {found}, but the loop computed {expected}")
-    what = "Filter and GROUP BY over history, records per CPU second"
-    return Line(what, order_count / min(query_s), "confluent-kafka and orjson", order_count / min(loop_s))
-
-
 def pull(broker: Broker, directory: Path, duration_s: float) -> Line:
     """Requests per second over one HTTP/1.1 connection, in the best of a few rounds."""
     with server(broker, directory, "pull") as running, connect(running.url) as sql:
@@ -161,8 +117,6 @@ def pull(broker: Broker, directory: Path, duration_s: float) -> Line:
 
 
 def measure(part: str, broker: Broker, directory: Path, options: argparse.Namespace) -> Line:
-    if part == "history":
-        return history(broker, options.orders)
     if part == "pull":
         return pull(broker, directory, 0.5 if options.quick else 3)
     rate = job_rate(broker, directory, part, options.orders)

@@ -265,3 +265,15 @@ def test_pull_settings_limit_scans_and_limits(sql, service):
         sql.execute("SELECT n FROM t WHERE k > 2 OR n = 1")
     with pytest.raises(SqlError, match="LIMIT clause in pull queries is currently disabled"):
         sql.execute("SELECT n FROM t WHERE k = 2 LIMIT 1")
+
+
+def test_table_with_a_header_column(broker, service, tmp_path):
+    broker.create_topic("traced").send('{"n": 7}', key="a", headers=[("trace", b"x")])
+
+    with connect(bootstrap=broker.bootstrap, settings={**service, **FAST, "state.dir": str(tmp_path)}) as sql:
+        sql.execute(
+            "CREATE SOURCE TABLE t (k STRING PRIMARY KEY, h BYTES HEADER('trace'), n INT) WITH (KAFKA_TOPIC='traced', VALUE_FORMAT='JSON')"
+        )
+
+        assert str(sql.execute("SELECT * FROM t WHERE k = 'a'").columns[1]) == "`H` BYTES HEADER('trace')"
+        assert rows(sql, "SELECT SUM(n) FROM t") == [(7,)]

@@ -1,5 +1,6 @@
 """ksqlDB's HTTP API, through independent clients."""
 
+import base64
 import json
 import socket
 import ssl
@@ -54,6 +55,28 @@ def http(server):
 def http2(server):
     with httpx.Client(base_url=server.url, http1=False, http2=True, trust_env=False) as client:
         yield client
+
+
+def test_query_returns_protobuf_rows(http):
+    accept = {"Accept": "application/vnd.ksql.v1+protobuf"}
+    header, row, *_ = http.post("/query-stream", json={"sql": PULL}, headers=accept).json()
+
+    assert "optional int32 TOTAL = 2;" in header["header"]["protoSchema"]
+    assert base64.b64decode(row["row"]["protobufBytes"]) == b"\x0a\x03ada\x10\x03"
+    assert http.post("/query", json={"ksql": "SELECT 1 AS `a b`"}, headers=accept).status_code == 400
+
+
+def test_disconnect_stops_a_query_whose_columns_are_not_final(server, broker):
+    broker.create_topic("numbers")
+    with Producer(broker.bootstrap) as producer:
+        producer.send_many("numbers", [b'{"n": %d}' % n for n in range(3000)])
+    body = json.dumps({"ksql": "SELECT MAX(a.n * b.n * c.n * d.n) FROM numbers a, numbers b, numbers c, numbers d"}).encode()
+    running = server.engine.client_queries._counts
+
+    with socket.create_connection(("127.0.0.1", urlsplit(server.url).port)) as client:
+        client.sendall(b"POST /query HTTP/1.1\r\nHost: 127.0.0.1\r\nContent-Length: %d\r\n\r\n%s" % (len(body), body))
+        eventually(lambda: running["ksql.query.adhoc.max.concurrent"], 1)
+    eventually(lambda: running["ksql.query.adhoc.max.concurrent"], 0)
 
 
 def test_query_returns_the_array_of_ksqldb(http):

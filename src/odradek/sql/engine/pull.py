@@ -158,6 +158,9 @@ def _compile(query: Select, source: Source, alias: str, functions: Functions) ->
         if (sql_type := type_of(expression, scope)) is None:
             raise SqlError("Can't infer a type of null. Please explicitly cast it to a required type.", expression.position)
         columns.append(Column(name, sql_type, "key" if name in key_names else "value"))
+    if [type(item) for item in query.items] == [AllColumns]:
+        # Only a bare star marks header columns as such, as in ksqlDB.
+        columns = list(visible)
     return _Projection(source, scope, tuple(columns), compile_row([expression for _, expression in named], scope, _ignore))
 
 

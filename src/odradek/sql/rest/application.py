@@ -23,7 +23,7 @@ from odradek.sql.engine.settings import CATCH_UP_MS, IDLE_TIMEOUT_S, SERVICE_ID,
 from odradek.sql.errors import SqlError
 from odradek.sql.json_values import encode, field_json, row_to_json
 from odradek.sql.rest.access import Access
-from odradek.sql.rest.exchange import DELIMITED, JSON, KSQL_JSON, Disconnected, Exchange, decoded
+from odradek.sql.rest.exchange import DELIMITED, JSON, KSQL_JSON, PROTOBUF, Disconnected, Exchange, decoded
 from odradek.sql.rest.http_errors import BAD_REQUEST, COMMAND_TIMEOUT, QUERY_ENDPOINT, error_json, refusal
 from odradek.sql.rest.inserts import insert_stream
 from odradek.sql.rest.row_streams import row_object, stream_rows
@@ -189,7 +189,9 @@ class Application:
 
     async def _query(self, exchange: Exchange) -> None:
         is_old = exchange.scope["path"].rstrip("/") == "/query"
-        media_type = exchange.accepted(KSQL_JSON, JSON, DELIMITED) if is_old else exchange.accepted(DELIMITED, JSON, KSQL_JSON)
+        media_type = (
+            exchange.accepted(KSQL_JSON, JSON, DELIMITED, PROTOBUF) if is_old else exchange.accepted(DELIMITED, JSON, KSQL_JSON, PROTOBUF)
+        )
         media_type = KSQL_JSON if is_old and media_type == JSON else media_type
         request = await exchange.body(_Request)
         session, text = await self._session(exchange, request), request.sql or request.ksql or ""
@@ -211,7 +213,8 @@ class Application:
         if rows.is_text and not is_old and media_type != DELIMITED:
             await rows.close()
             raise HttpRefusal(406, f"HTTP 406 Not Acceptable: PRINT responds with {DELIMITED}")
-        await stream_rows(exchange, rows, media_type, progress)
+        async with rows:
+            await stream_rows(exchange, rows, media_type, progress)
 
     async def _websocket(self, exchange: Exchange) -> None:
         await exchange.receive()

@@ -18,6 +18,7 @@ T = TypeVar("T")
 
 JSON: Final = "application/json"
 KSQL_JSON: Final = "application/vnd.ksql.v1+json"
+PROTOBUF: Final = "application/vnd.ksql.v1+protobuf"
 DELIMITED: Final = "application/vnd.ksqlapi.delimited.v1"
 
 

@@ -1,23 +1,26 @@
-"""The three layouts in which ksqlDB streams a query's result."""
+"""The layouts in which ksqlDB streams a query's result."""
 
 from __future__ import annotations
 
+import base64
 from collections.abc import Sequence
 from typing import Any, final
 
+from odradek.sql.formats.codecs import Formats
+from odradek.sql.formats.generated_schemas import generated_schema
+from odradek.sql.formats.spec import format_spec
 from odradek.sql.json_values import encode, row_to_json
-from odradek.sql.rest.exchange import DELIMITED, KSQL_JSON, Exchange
+from odradek.sql.rest.exchange import DELIMITED, KSQL_JSON, PROTOBUF, Exchange
 from odradek.sql.rest.http_errors import error_json
 from odradek.sql.results import Rows, Tombstone
 from odradek.sql.types.schema import Schema
-from odradek.sql.types.sql_types import Row
+from odradek.sql.types.sql_types import Field, Row, StructType
 
 
 def row_object(values: Row) -> dict[str, Any]:
     return {"row": {"columns": tuple(values), "tombstone": True} if type(values) is Tombstone else {"columns": values}}
 
 
-@final
 class RowStream:
     """`application/vnd.ksql.v1+json` is the array of /query. The other two have one array per row, and omit deletions."""
 
@@ -25,6 +28,12 @@ class RowStream:
         self._rows = rows
         self._media_type = media_type
         self._convert = row_to_json(rows.columns)
+
+    def _header(self) -> dict[str, Any]:
+        return {"queryId": self._rows.query_id, "schema": str(Schema(self._rows.columns))}
+
+    def _row(self, row: Row) -> dict[str, Any]:
+        return row_object(self._convert(row))
 
     def _elements(self, values: Sequence[object]) -> bytes:
         if self._media_type == DELIMITED:
@@ -36,7 +45,7 @@ class RowStream:
         if rows.is_text:
             return b""
         if self._media_type == KSQL_JSON:
-            return b"[" + encode({"header": {"queryId": rows.query_id, "schema": str(Schema(rows.columns))}})
+            return b"[" + encode({"header": self._header()})
         names, types = [one.name for one in rows.columns], [str(one.type) for one in rows.columns]
         head = encode({"queryId": rows.query_id, "columnNames": names, "columnTypes": types})
         return head + b"\n" if self._media_type == DELIMITED else b"[" + head
@@ -45,7 +54,7 @@ class RowStream:
         if self._rows.is_text:
             return "".join(f"{line}\n" for (line,) in batch).encode()
         if self._media_type == KSQL_JSON:
-            return self._elements([row_object(self._convert(row)) for row in batch])
+            return self._elements(list(map(self._row, batch)))
         return self._elements([self._convert(row) for row in batch if type(row) is not Tombstone])
 
     def notes(self, kind: str, texts: Sequence[str]) -> bytes:
@@ -63,35 +72,54 @@ class RowStream:
         return tail if self._media_type == DELIMITED else tail + b"]"
 
 
+@final
+class ProtobufRowStream(RowStream):
+    """The array of /query, with a Protobuf schema in its header and a message in each row. Raises SqlError if the columns do not fit."""
+
+    def __init__(self, rows: Rows) -> None:
+        super().__init__(rows, KSQL_JSON)
+        # Optional fields keep NULL apart from 0 and from the empty string.
+        spec, formats = format_spec("PROTOBUF_NOSR", {"nullableRepresentation": "optional"}), Formats(None)
+        formats.validate(spec, rows.columns, False)
+        self._schema = generated_schema(spec, StructType(tuple(Field(one.name, one.type) for one in rows.columns))).text
+        self._write = formats.writer(spec, rows.columns, rows.query_id, False)
+
+    def _header(self) -> dict[str, Any]:
+        return super()._header() | {"protoSchema": self._schema}
+
+    def _row(self, row: Row) -> dict[str, Any]:
+        deletion = {"tombstone": True} if type(row) is Tombstone else {}
+        return {"row": {"protobufBytes": base64.b64encode(self._write(row) or b"").decode(), **deletion}}
+
+
 async def stream_rows(exchange: Exchange, rows: Rows, media_type: str, progress: list[str] | None) -> None:
     """Send a result. With `progress`, the client is Odradek's own, which also understands warnings and progress lines."""
-    stream, has_notes = RowStream(rows, media_type), progress is not None
+    stream, has_notes = ProtobufRowStream(rows) if media_type == PROTOBUF else RowStream(rows, media_type), progress is not None
     if rows.complete is not None:
         await exchange.respond(stream.head() + stream.batch(rows.complete) + stream.tail(None, with_warnings=has_notes), 200, media_type)
         return
     if has_notes and rows.final_message is None:
         rows.final_message = "Query Completed"
     # Clients read /query line by line. If a final element is certain to follow, each line can end with its comma immediately.
-    is_eager = media_type == KSQL_JSON and not rows.is_text and rows.final_message is not None
+    is_eager = media_type in (KSQL_JSON, PROTOBUF) and not rows.is_text and rows.final_message is not None
 
     def framed(data: bytes) -> bytes:
         return data.removeprefix(b",\n") + b",\n" if is_eager and data else data
 
-    async with rows:
-        await exchange.start(media_type)
-        await exchange.write(framed(stream.head()))
-        error = None
-        while True:
-            try:
-                batch = await anext(rows)
-                data = stream.batch(batch)
-            except StopAsyncIteration:
-                break
-            except Exception as raised:
-                error = raised
-                break
-            if progress:
-                data += stream.notes("progress", [progress.pop()])
-            await exchange.write(framed(data) or (b"\n" if rows.is_push and not batch and media_type == KSQL_JSON else b""))
-        tail = stream.tail(error, with_warnings=has_notes)
-        await exchange.write(tail.removeprefix(b",\n") if is_eager else tail, is_last=True)
+    await exchange.start(media_type)
+    await exchange.write(framed(stream.head()))
+    error = None
+    while True:
+        try:
+            batch = await anext(rows)
+            data = stream.batch(batch)
+        except StopAsyncIteration:
+            break
+        except Exception as raised:
+            error = raised
+            break
+        if progress:
+            data += stream.notes("progress", [progress.pop()])
+        await exchange.write(framed(data) or (b"\n" if rows.is_push and not batch and media_type == KSQL_JSON else b""))
+    tail = stream.tail(error, with_warnings=has_notes)
+    await exchange.write(tail.removeprefix(b",\n") if is_eager else tail, is_last=True)
