@@ -40,6 +40,8 @@ def test_asyncpg_pool_with_array_parameters(port):
         ),
         ("SELECT n.oid, n.* FROM pg_catalog.pg_namespace n WHERE nspname = 'public'", [(2200, 2200, "public", 10, None)]),
         ("SELECT word FROM pg_get_keywords() WHERE word LIKE 'with%' AND word <> ALL ('{with,a}'::text[])", [("within",)]),
+        ("SELECT r.*, pg_get_ruledef(r.oid) FROM pg_rewrite r WHERE r.ev_class = 1", []),
+        ("SELECT current_user, now() >= current_date", [("ada", True)]),
         ("SELECT count(*) FROM pg_index", [(0,)]),
         ("SELECT TO_CHAR(TO_TIMESTAMP('2026-01-05 01:02:03.004000', 'YYYY-MM-DD HH24:MI:SS.US'), 'DD.MM. MS')", [("05.01. 004",)]),
     ],

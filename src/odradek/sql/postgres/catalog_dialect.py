@@ -32,8 +32,8 @@ class CatalogTranslation:
         root = exp.Paren(this=tree)
         # Queries about indexes and constraints use many functions that DuckDB lacks, but they have no rows to apply them to.
         for select in list(root.find_all(exp.Select)):
-            if not select.is_star and is_always_empty(select, self._ctes):
-                select.replace(exp.select(*(exp.alias_(exp.null(), name, quoted=True) for name in select.named_selects)).where("false"))
+            if is_always_empty(select, self._ctes):
+                select.replace(_without_rows(select))
         for cast in root.find_all(exp.Cast):
             cast.meta["type"], cast.meta["is_from_name"] = _type_name(cast.to), _is_name(cast.this)
         for node in reversed(list(root.bfs())):
@@ -49,6 +49,9 @@ class CatalogTranslation:
                 raise unsupported("a qualified function in FROM")
             case exp.Table():
                 self._rename_table(node)
+            case exp.CurrentTimestamp() | exp.CurrentDate():
+                now = _call("make_timestamp", _call("epoch_us", _call("now")))
+                return exp.cast(now, "DATE") if isinstance(node, exp.CurrentDate) else now
             case exp.CTE():
                 node.args["alias"].set("this", exp.to_identifier(f"cte {node.alias}"))
             case exp.Column():
@@ -101,6 +104,15 @@ class CatalogTranslation:
             case "pg_get_keywords", []:
                 return _call("unnest", self._functions.call(name, []))
         return _call(name, *arguments) if name in _SAME_IN_DUCKDB else self._functions.call(name, arguments)
+
+
+def _without_rows(select: exp.Select) -> exp.Select:
+    """Return a SELECT with the same column names. It keeps its sources only if a star needs them."""
+    items = (one if one.is_star else exp.alias_(exp.null(), one.output_name, quoted=True) for one in select.expressions)
+    result = exp.select(*items).where("false")
+    for part in ("with_", "from_", "joins") if select.is_star else ():
+        result.set(part, select.args.get(part))
+    return result
 
 
 def _is_relation(call: exp.Anonymous) -> bool:
