@@ -125,6 +125,14 @@ def test_query_fails_when_it_exceeds_its_limits(cluster, text):
         cluster.query(text, memory_bytes=100_000, spill_bytes=0)
 
 
+def test_aggregates_see_the_records_in_order_after_a_join(cluster):
+    text = (
+        "SELECT LATEST_BY_OFFSET(b.id), EARLIEST_BY_OFFSET(b.id, 2), COUNT(DISTINCT b.id) FROM orders a JOIN orders b ON a.id = 5999 - b.id"
+    )
+
+    assert cluster.query(text) == [(5999, [0, 2], COUNT)]
+
+
 def test_limit_stops_the_scan(cluster):
     assert "[6,000 rows]" not in cluster.explain("SELECT id FROM orders WHERE LEN(country) = 2 LIMIT 1")
 

@@ -70,9 +70,9 @@ def test_job_sees_nothing_of_the_previous_one():
 def test_large_job_spills_within_its_limit():
     query = "SELECT count(DISTINCT hash(range)) FROM range(8000000)"
 
-    assert run(query, spill_bytes=1 << 30) == [8_000_000]
+    assert run(query, spills_distinct=True, spill_bytes=1 << 30) == [8_000_000]
     with pytest.raises(JobFailed) as caught:
-        run(query, spill_bytes=1 << 20)
+        run(query, spills_distinct=True, spill_bytes=1 << 20)
     assert caught.value.is_out_of_memory
 
 

@@ -104,6 +104,7 @@ class AggregateWriter:
 
     def _listed(self, arguments: Sequence[Sql]) -> str:
         if self._call.distinct:
+            self._scalars.program.has_distinct_aggregates = True
             return "DISTINCT " + ", ".join(self._scalars.key(one).text for one in arguments)
         return ", ".join(one.text for one in arguments) or "*"
 

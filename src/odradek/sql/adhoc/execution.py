@@ -42,6 +42,7 @@ class Execution:
         job = Job(
             query=self._text,
             prefix=prefix,
+            spills_distinct=program.has_distinct_aggregates and not program.has_ordered_callbacks,
             setup=[f"CREATE TEMP TABLE {use.name} AS FROM {use.name}_input" for use in program.uses if is_loaded],
             inputs=[self._input(use.name + "_input" * is_loaded, use, scan) for use, scan in self._scans],
             callbacks=program.callbacks,

@@ -55,6 +55,8 @@ class Program:
         self.callbacks: list[Callback] = []
         # DuckDB cannot order joins without knowing the sizes of their inputs, so the sources are then loaded first.
         self.has_joins = False
+        self.has_distinct_aggregates = False
+        self.has_ordered_callbacks = False
         self._numbers = count(1)
 
     def name(self, prefix: str = "c") -> str:

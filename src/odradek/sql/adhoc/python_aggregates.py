@@ -47,6 +47,7 @@ class PythonAggregate:
     def incremental(self, keys: Sequence[Sql]) -> Sql:
         """Python updates one state per group, and DuckDB passes on its number. Each row must arrive once, in order, and have one group."""
         inputs, width, initial = [*keys, *self._arguments], len(keys), self._accumulator.initial
+        self._program.has_ordered_callbacks = True
         numbers: dict[object, int] = {}
         states: list[Any] = []
         row_count = measured_at = reserved_bytes = 0

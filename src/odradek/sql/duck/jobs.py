@@ -66,6 +66,8 @@ class Job:
     memory_bytes: int
     spill_bytes: int
     prefix: str = ""
+    # Lets DISTINCT aggregates spill. Callbacks may then receive rows out of order.
+    spills_distinct: bool = False
     setup: Sequence[str] = ()
     inputs: Sequence[Input] = ()
     callbacks: Sequence[Callback] = ()
@@ -140,6 +142,7 @@ def run_job(job: Job, check: Callable[[], None]) -> Generator[pa.Table, None, No
     reply: object = {
         "query": job.query,
         "prefix": job.prefix,
+        "spills_distinct": job.spills_distinct,
         "setup": job.setup,
         "memory_bytes": max(job.memory_bytes, MEMORY_BYTES_MIN),
         "spill_bytes": job.spill_bytes,

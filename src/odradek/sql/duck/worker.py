@@ -99,7 +99,8 @@ def _run(parent: _Parent, job: dict[str, Any], spill_folder: str) -> None:
         wanted = min(2 * job["memory_bytes"] + OVERHEAD_BYTES, sys.maxsize if hard == resource.RLIM_INFINITY else hard)
         resource.setrlimit(resource.RLIMIT_DATA, (wanted, hard))
     configuration: dict[str, Any] = {
-        "threads": 1,
+        # External threads are only counted, so this thread does all the work. With fewer than three, DISTINCT aggregates cannot spill.
+        **dict.fromkeys(("threads", "external_threads"), 3 if job.get("spills_distinct") else 1),
         "memory_limit": f"{job['memory_bytes']}B",
         "temp_directory": spill_folder,
         "autoinstall_known_extensions": False,
