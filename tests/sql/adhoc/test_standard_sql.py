@@ -61,9 +61,12 @@ def oracle(cluster):
 
 @pytest.mark.parametrize("text", QUERIES)
 def test_query_agrees_with_duckdb(cluster, oracle, text):
-    query = parse_statement(text).query
+    query, found = parse_statement(text).query, cluster.query(text)
 
-    assert sorted(comparable(cluster.query(text)), key=repr) == sorted(comparable(oracle.execute(text).fetchall()), key=repr)
+    assert sorted(comparable(found), key=repr) == sorted(comparable(oracle.execute(text).fetchall()), key=repr)
+    if query.limit is None:
+        # A LIMIT changes how the sources are read.
+        assert sorted(map(repr, cluster.query(f"{text} LIMIT 1000"))) == sorted(map(repr, found))
     assert parse_statement(format_query(query)).query == query
 
 

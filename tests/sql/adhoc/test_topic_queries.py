@@ -135,6 +135,7 @@ def test_aggregates_see_the_records_in_order_after_a_join(cluster):
 
 def test_limit_stops_the_scan(cluster):
     assert "[6,000 rows]" not in cluster.explain("SELECT id FROM orders WHERE LEN(country) = 2 LIMIT 1")
+    assert "ID  [3,000 rows]" in cluster.explain("SELECT a.id, b.amount FROM orders a, orders b WHERE a.id = b.id LIMIT 1")
 
 
 def test_quotes_in_literals_and_names_stay_data(cluster):

@@ -26,11 +26,13 @@ _UNLISTED_STEPS: Final = ("PROJECTION", "RESULT_COLLECTOR", "EXPLAIN_ANALYZE")
 class Execution:
     """One run of a query. The constructor plans the scans. The methods block, and raise SqlError."""
 
-    def __init__(self, query: Translated, program: Program, spill_bytes: int) -> None:
+    def __init__(self, query: Translated, program: Program, spill_bytes: int, *, may_stop_early: bool = False) -> None:
         self.columns = query.columns
         self._text = query.text
         self._program = program
         self._spill_bytes = spill_bytes
+        # With two sources, the order of the join matters less than stopping the first scan at the LIMIT.
+        self._streams_first = may_stop_early and len(program.uses) <= 2
         self._scans = [
             (use, Scan("no rows", lambda: iter(())) if use.bounds is None else use.source.scan(sorted(use.used), use.bounds))
             for use in program.uses
@@ -38,13 +40,15 @@ class Execution:
         self._row_counts = {use.name: 0 for use in program.uses}
 
     def tables(self, prefix: str = "", *, reads_sources: bool = True) -> Generator[pa.Table, None, None]:
-        program, is_loaded = self._program, self._program.has_joins and reads_sources
+        program = self._program
+        loaded = [use.name for use in program.uses[self._streams_first :] if program.has_joins and reads_sources]
         job = Job(
             query=self._text,
             prefix=prefix,
+            keeps_join_order=self._streams_first and program.has_joins,
             spills_distinct=program.has_distinct_aggregates and not program.has_ordered_callbacks,
-            setup=[f"CREATE TEMP TABLE {use.name} AS FROM {use.name}_input" for use in program.uses if is_loaded],
-            inputs=[self._input(use.name + "_input" * is_loaded, use, scan) for use, scan in self._scans],
+            setup=[f"CREATE TEMP TABLE {name} AS FROM {name}_input" for name in loaded],
+            inputs=[self._input(use.name + "_input" * (use.name in loaded), use, scan) for use, scan in self._scans],
             callbacks=program.callbacks,
             memory_bytes=program.run.memory_bytes,
             spill_bytes=self._spill_bytes,

@@ -32,7 +32,7 @@ from odradek.sql.errors import LimitExceeded, SqlError, nearest
 from odradek.sql.formats.codecs import Formats
 from odradek.sql.functions.registry import Functions
 from odradek.sql.results import Rows
-from odradek.sql.syntax.queries import Query, SourceRef
+from odradek.sql.syntax.queries import Join, Query, Select, SourceRef
 from odradek.sql.types.schema import Column
 from odradek.sql.types.sql_types import Row
 
@@ -89,6 +89,16 @@ async def explain_query(query: Query, context: QueryContext, analyze: bool = Fal
         running.close()
 
 
+def _stops_at_limit(query: Query) -> bool:
+    """Return whether a query has a LIMIT that may be reached before the first source in its FROM has been read."""
+    if not isinstance(query, Select) or query.limit is None or query.order_by or query.group_by or query.ctes:
+        return False
+    first = query.source
+    while isinstance(first, Join):
+        first = first.left
+    return isinstance(first, SourceRef)
+
+
 @final
 class _RunningQuery:
     """`plan`, `settle` and `explain` block, so they run through `in_thread`."""
@@ -133,7 +143,8 @@ class _RunningQuery:
             except SqlError as error:
                 if self._plan_count > RESTARTS_MAX or not self._search(error, program):
                     raise
-        self._execution = Execution(translated, program, self._context.spill_bytes)
+        may_stop_early = _stops_at_limit(self._query)
+        self._execution = Execution(translated, program, self._context.spill_bytes, may_stop_early=may_stop_early)
         if self._query.limit != 0:
             self._tables = self._execution.tables()
         return translated.columns

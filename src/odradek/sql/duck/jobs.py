@@ -68,6 +68,8 @@ class Job:
     prefix: str = ""
     # Lets DISTINCT aggregates spill. Callbacks may then receive rows out of order.
     spills_distinct: bool = False
+    # Makes each join hold its right side in memory and stream its left side.
+    keeps_join_order: bool = False
     setup: Sequence[str] = ()
     inputs: Sequence[Input] = ()
     callbacks: Sequence[Callback] = ()
@@ -143,6 +145,7 @@ def run_job(job: Job, check: Callable[[], None]) -> Generator[pa.Table, None, No
         "query": job.query,
         "prefix": job.prefix,
         "spills_distinct": job.spills_distinct,
+        "keeps_join_order": job.keeps_join_order,
         "setup": job.setup,
         "memory_bytes": max(job.memory_bytes, MEMORY_BYTES_MIN),
         "spill_bytes": job.spill_bytes,

@@ -108,6 +108,8 @@ def _run(parent: _Parent, job: dict[str, Any], spill_folder: str) -> None:
         "allow_community_extensions": False,
         "allow_persistent_secrets": False,
     }
+    if job.get("keeps_join_order"):
+        configuration["disabled_optimizers"] = "join_order,build_side_probe_side"
     database: Any
     with duckdb.connect(config=configuration) as database:
         database.execute(
