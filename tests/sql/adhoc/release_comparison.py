@@ -1,6 +1,8 @@
 """Runs generated ad hoc queries here and in an earlier release, and compares rows, column names, types and the presence of warnings.
 
 python -m tests.sql.adhoc.release_comparison RELEASE/.venv/bin/python [COUNT [SEED]]
+
+Known difference from releases without DuckDB: their CORR and variances had larger rounding errors, such as 1e-25 for a variance of 0.
 """
 
 import asyncio
