@@ -87,19 +87,20 @@ def test_s3_quotes_nan_and_reports_a_value_that_it_cannot_encode(bucket, tmp_pat
 def test_a_stalled_s3_task_does_not_shorten_the_object_of_its_successor(bucket, tmp_path):
     config = bucket | {"flush.size": "9", "rotate.schedule.interval.ms": "0"}
     try_sink(S3Sink, config, [record(0, 0), record(1, 1)])
-    stalled = try_sink(S3Sink, config, [record(0, 0)])
-    assert ([*objects_in(tmp_path).values()], stalled.rewound) == ([["0", "1"]], {PARTITION: 0})
+    try_sink(S3Sink, config, [record(0, 0)])
+    assert [*objects_in(tmp_path).values()] == [["0", "1"]]
 
 
-def test_s3_overwrites_an_object_after_consuming_its_records_again(bucket, tmp_path):
-    try_sink(S3Sink, bucket, [record(0, 0)])
-    records = [record(n, n) for n in range(4)]
-    run = try_sink(S3Sink, bucket | {"flush.size": "2", "rotate.schedule.interval.ms": "999999"}, records[:3], records)
-    assert (sorted(objects_in(tmp_path).values()), run.committed) == ([["0", "1"], ["2", "3"]], {PARTITION: 4})
+@pytest.mark.parametrize("options", [{}, {"s3.compression.type": "gzip"}, {"format.class": "ParquetFormat"}])
+def test_s3_extends_an_object_with_the_same_records_and_keeps_that_of_an_earlier_topic(bucket, options):
+    for numbers in ([0], [0, 1], [7], [7, 8], [7]):
+        try_sink(S3Sink, bucket | options | {"flush.size": str(len(numbers))}, [record(at, {"id": n}) for at, n in enumerate(numbers)])
+    restored = try_source(S3Source, bucket | options, count=4)
+    assert [one.value["id"] for one in restored.records] == [0, 1, 7, 8]
 
 
 def test_a_worker_replaces_an_uncommitted_s3_object(broker, bucket, tmp_path):
-    try_sink(S3Sink, bucket, [record(0, "old", topic="again")])
+    try_sink(S3Sink, bucket, [record(0, 0, topic="again")])
     (tmp_path / "in.txt").write_text("".join(f"{n}\n" for n in range(5)))
     config = bucket | {"connector.class": "s3-sink", "topics": "again", "flush.size": "2", "rotate.schedule.interval.ms": "200"}
 
@@ -113,13 +114,6 @@ def test_a_worker_replaces_an_uncommitted_s3_object(broker, bucket, tmp_path):
         worker("PUT /connectors/archive/config", config)
         until(lambda: "4" in numbers())
     assert numbers() == list("01234")
-
-
-def test_s3_falls_back_if_the_store_has_no_conditional_writes(bucket):
-    with ScriptedServer(lambda asked: Answer(501 if "if-none-match" in asked.headers else 200, b"", {"ETag": '"1"'})) as server:
-        config = {"store.url": server.url, "aws.access.key.id": "a", "aws.secret.access.key": "b", "s3.part.retries": "0"}
-        try_sink(S3Sink, bucket | config | {"rotate.schedule.interval.ms": "0"}, [record(0), record(1)])
-    assert ["if-none-match" in one.headers for one in server.asked] == [True, False, False]
 
 
 # Redis

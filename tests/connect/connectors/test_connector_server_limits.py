@@ -52,17 +52,19 @@ def test_s3_uploads_a_large_object_in_parts_with_scheduled_rotation(status):
     assert run.committed == {TopicPartition("t", 0): 1}
 
 
-def test_s3_rewinds_before_it_overwrites_with_a_large_object():
-    with multipart_store(STORED) as server:
-        run = try_sink(S3Sink, scheduled_sink(server), [record(0, "x" * PART_BYTES)])
-    assert ([one.method for one in server.asked], run.rewound) == (["HEAD"], {TopicPartition("t", 0): 0})
+def test_s3_keeps_an_earlier_object_when_the_new_one_is_large(tmp_path):
+    config = {"store.url": f"file://{tmp_path}", "s3.bucket.name": "b", "format.class": "JsonFormat", "flush.size": "1"}
+    for value in ("", "x" * PART_BYTES):
+        try_sink(S3Sink, config | {"s3.part.size": str(PART_BYTES)}, [record(0, [value])])
+    assert [path.stat().st_size for path in sorted(tmp_path.rglob("*.json"))] == [5, PART_BYTES + 5]
 
 
-def test_s3_falls_back_if_the_store_rejects_the_condition_with_status_400():
-    rejection = Answer(400, b"<Error><Code>NotImplemented</Code></Error>")
-    with ScriptedServer(lambda asked: rejection if "if-none-match" in asked.headers else STORED) as server:
+@pytest.mark.parametrize("rejection", [Answer(501), Answer(400, b"<Error><Code>NotImplemented</Code></Error>")])
+def test_s3_falls_back_if_the_store_has_no_conditional_writes(rejection):
+    answers = {"HEAD": Answer(404), "PUT": STORED}
+    with ScriptedServer(lambda asked: rejection if "if-none-match" in asked.headers else answers[asked.method]) as server:
         try_sink(S3Sink, scheduled_sink(server), [record(0), record(1)])
-    assert ["if-none-match" in one.headers for one in server.asked] == [True, False, False]
+    assert [one.method for one in server.asked] == ["PUT", "HEAD", "PUT", "HEAD", "PUT"]
 
 
 def test_a_stored_s3_sink_with_another_credentials_provider_keeps_running():

@@ -89,7 +89,9 @@ class S3Settings(ByteArraySettings):
         "The wall-clock time after which an object is written; -1 disables it.", default=-1, minimum=-1
     )
     enable_conditional_writes: bool = setting(
-        "With rotation by wall-clock time, stop a stalled task from overwriting the objects of its successor.", default=True, importance=LOW
+        "Replace an object only with one that starts with the same records. With false, it is always overwritten.",
+        default=True,
+        importance=LOW,
     )
     topics_dir: str = setting("The top-level folder.", default="topics")
     file_delim: str = setting("The separator between the parts of an object's name.", default="+", importance=LOW)

@@ -144,7 +144,7 @@ class S3Source(SourceConnector[S3SourceSettings]):
             return [_Object(topic, None, 0, path, sizes[path], {}) for path, topic in topics.items() if topic and sizes[path]]
         delimiter = re.escape(settings.file_delim)
         extensions = rf"{re.escape(settings.format_bytearray_extension)}|\.\w+"
-        name = re.compile(rf"((?:.*/)?([^/]+){delimiter}(\d+){delimiter}(\d+))(?:\.(keys|headers))?({extensions})(?:\.gz)?")
+        name = re.compile(rf"((?:.*/)?([^/]+){delimiter}(\d+){delimiter}(\d+)(?:~\d+)?)(?:\.(keys|headers))?({extensions})(?:\.gz)?")
         matches = [found for found in map(name.fullmatch, sizes) if found]
         companions: dict[str, dict[str, str]] = {}
         for found in matches:
