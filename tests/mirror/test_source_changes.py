@@ -13,6 +13,7 @@ from prometheus_client.parser import text_string_to_metric_families
 from odradek.base.identifiers import TopicPartition
 from odradek.base.prometheus import at_hand, exposition
 from odradek.client.admin.admin import Admin
+from odradek.client.producer.producer import Producer
 from odradek.mirror.core.internal_records import place_key, place_value
 from odradek.mirror.core.topic_names import Choice
 from odradek.mirror.lag import topic_lags
@@ -155,3 +156,17 @@ def test_a_rejected_record_blocks_only_its_partition_until_the_target_accepts_it
 
     asyncio.run(mirror())
     assert {(one.topic, one.offset) for one in caplog.records if "rejects a record" in one.message} == {("shop-pictures", 1)}
+
+
+def test_lag_ends_at_an_open_transaction(clusters):
+    fill(clusters[0], "open", [])
+
+    async def lags():
+        async with Producer(clusters[0].bootstrap, settings={"transactional.id": "open"}) as producer:
+            producer.begin_transaction()
+            await producer.send("open", b"x")
+            found = await topic_lags(flow_of(clusters, "open"), 0)
+            await producer.abort_transaction()
+            return found
+
+    assert [(one.lag, one.lag_ms) for one in asyncio.run(lags())] == [(0, None)]

@@ -6,15 +6,18 @@ from contextlib import aclosing
 from dataclasses import dataclass
 from typing import Final, final
 
-from odradek.base.identifiers import EARLIEST_TIMESTAMP, TopicPartition
+from odradek.base.identifiers import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP, TopicPartition
 from odradek.client.admin.admin import Admin
 from odradek.client.admin.admin_client import AdminClient
+from odradek.client.admin.core.offset_calls import ListOffsets
+from odradek.client.connection.requester import Deadline
 from odradek.client.consumer.core.reading_plan import OffsetRange, ReadingPlan
 from odradek.client.consumer.partition_reader import PartitionReader
 from odradek.mirror.core.flow import Flow
 from odradek.mirror.reading import has_run, progress_of, topic_id_of
 
 TIMEOUT_S: Final = 30.0
+_READ_COMMITTED: Final = 1
 # One batch is enough.
 _FETCH_BYTES: Final = 1 << 14
 
@@ -43,6 +46,9 @@ async def topic_lags(flow: Flow, now_ms: int) -> list[TopicLag]:
         partitions = [TopicPartition(name, index) for name, topic in topics.items() for index in topic.partitions]
         starts = (await admin.offsets_at(partitions, EARLIEST_TIMESTAMP, timeout_s=TIMEOUT_S)).all()
         ends = await admin.log_end_offsets(partitions)
+        # The mirror copies only committed records, and a read past the last stable offset would wait for the open transaction.
+        stable = ListOffsets(LATEST_TIMESTAMP, isolation_level=_READ_COMMITTED)
+        ends = (await admin.requester.ask(stable, list(ends), Deadline.after(TIMEOUT_S))).all()
         places = {
             one: progress[one].offset for one in partitions if one in progress and progress[one].applies_to(topic_id_of(topics[one.topic]))
         }
