@@ -39,7 +39,9 @@ async def running(group, sink, signals, flush_ms=600_000):
     )
     settings = SimpleNamespace(topics_regex=None, topics=[group.name])
     intake = SimpleNamespace(plain=lambda records: [converted(record) for record in records])
-    host = SimpleNamespace(on_running=lambda: None, on_topic=lambda topic: None, on_records=lambda count: None)
+    host = SimpleNamespace(
+        on_running=lambda: None, on_stalled=lambda reason: None, on_topic=lambda topic: None, on_records=lambda count: None
+    )
     sink.context = SinkTask(plan, settings, intake, None, host, signals)
     task = asyncio.create_task(sink.context.run(sink))
     try:
@@ -123,7 +125,8 @@ def test_write_that_was_abandoned_in_a_rebalance_is_not_committed(node):
 
         plan = SimpleNamespace(id=SimpleNamespace(connector="c", task=0), config={})
         intake = SimpleNamespace(plain=lambda records: [converted(record) for record in records])
-        task = SinkTask(plan, None, intake, None, SimpleNamespace(on_topic=lambda topic: None, on_records=lambda count: None), Signals())
+        host = SimpleNamespace(on_stalled=lambda reason: None, on_topic=lambda topic: None, on_records=lambda count: None)
+        task = SinkTask(plan, None, intake, None, host, Signals())
         task._consumer, task._sink = consumer, Retrying()
         await task._write([SimpleNamespace(topic=group.name, partition=index, offset=0) for index in range(2)])
         assert task._written == {other: 1}

@@ -53,6 +53,10 @@ class Host(Protocol):
         """Report that the connector is open and running."""
         ...
 
+    def on_stalled(self, reason: str | None) -> None:
+        """Report why the task is retrying, or None when it makes progress again."""
+        ...
+
     def on_topic(self, topic: str) -> None:
         """Report that the task uses a topic. Called once per topic."""
         ...

@@ -131,6 +131,9 @@ class _WorkerHost:
     def on_running(self) -> None:
         self.send(Call("on_running", ()))
 
+    def on_stalled(self, reason: str | None) -> None:
+        self.send(Call("on_stalled", (reason,)))
+
     def on_topic(self, topic: str) -> None:
         self.send(Call("on_topic", (topic,)))
 

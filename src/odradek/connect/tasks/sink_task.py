@@ -23,6 +23,7 @@ from odradek.connect.plugin.connector import SinkConnector
 from odradek.connect.plugin.errors import RetriableError, ToleranceExceeded
 from odradek.connect.tasks.host import Host, Signals, TaskPlan
 from odradek.connect.tasks.record_errors import RecordErrors
+from odradek.connect.tasks.stall import Stall
 
 log = logging.getLogger("odradek.connect")
 
@@ -63,6 +64,7 @@ class SinkTask:
         self._intake = intake
         self._errors = errors
         self._host = host
+        self._stall = Stall(host)
         self._signals = signals
         # The offset after the last record passed to the connector, and the committed offset, for each partition.
         self._written: dict[TopicPartition, int] = {}
@@ -155,8 +157,10 @@ class SinkTask:
             try:
                 await self._busy(self._sink.write(ready))
                 self._host.on_records(len(ready))
+                self._stall.on_success()
                 break
             except RetriableError as error:
+                self._stall.on_failure(error)
                 self._being_written = {}
                 pause_s = error.retry_s if error.retry_s is not None else min(RETRY_S * 2 ** min(attempt, 30), RETRY_S_MAX)
                 log.warning("a connector is retrying", extra={"task": str(self._plan.id), "reason": str(error), "pause_s": pause_s})

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import time
 from collections.abc import Mapping, Sequence
 from typing import Any, Final, Protocol, final
 
@@ -16,6 +17,7 @@ from odradek.connect.plugin.errors import ConnectError, RetriableError
 from odradek.connect.tasks.host import Host, Signals, TaskPlan
 from odradek.connect.tasks.record_errors import RecordErrors
 from odradek.connect.tasks.source_writing import Outgoing, Places, SourceWriting, places_of
+from odradek.connect.tasks.stall import Stall
 from odradek.connect.tasks.topic_creation import TopicCreation
 from odradek.connect.transforms.lookups import after_lookups
 
@@ -62,6 +64,7 @@ class SourceTask:
         self._creation = creation
         self._writing = writing
         self._host = host
+        self._stall = Stall(host)
         self._signals = signals
         # A source can have a partition for each of many thousands of objects, so the offsets are indexed.
         self._offsets: dict[frozenset[tuple[str, str]], list[tuple[Fields, Fields]]] = {}
@@ -115,13 +118,15 @@ class SourceTask:
                     await asyncio.wait([stopped, changed], return_when=asyncio.FIRST_COMPLETED)
                     changed.cancel()
                     continue
+                started_s = time.monotonic()
                 records = await self._poll(stopped)
                 for record in records[self._send_plain(records) :]:
                     await self._send(record)
                 if records:
                     self._host.on_records(len(records))
                 else:
-                    await self._signals.pause_s(EMPTY_POLL_S)
+                    # A source that waits for records itself must not be delayed further.
+                    await self._signals.pause_s(EMPTY_POLL_S - (time.monotonic() - started_s))
                 await self._tell(await self._writing.on_polled())
         finally:
             stopped.cancel()
@@ -132,8 +137,11 @@ class SourceTask:
         try:
             either: list[asyncio.Future[Any]] = [polling, stopped]
             await asyncio.wait(either, return_when=asyncio.FIRST_COMPLETED)
-            return polling.result() if polling.done() else []
+            records = polling.result() if polling.done() else []
+            self._stall.on_success()
+            return records
         except RetriableError as error:
+            self._stall.on_failure(error)
             log.info("a source is temporarily unavailable", extra={"task": str(self._plan.id), "reason": str(error)})
             await self._signals.pause_s(error.retry_s or 0)
             return []

@@ -17,6 +17,7 @@ from typing import Any, Protocol, TypeVar, final
 from odradek.connect.core.configs import TaskId
 from odradek.connect.core.error_handling import trace_of
 from odradek.connect.core.source_offsets import Fields
+from odradek.connect.plugin.errors import RetriableError
 from odradek.connect.store.errors import StoreFailed
 from odradek.connect.tasks.host import Signals, TaskPlan
 from odradek.connect.tasks.task_process import run_in_process
@@ -32,6 +33,8 @@ class Event(Enum):
     """A task lifecycle event, reported to the worker."""
 
     RUNNING = "running"
+    # The task has stalled with an error, or has recovered.
+    PROGRESS = "progress"
     FAILED = "failed"
     ENDED = "ended"
 
@@ -119,6 +122,10 @@ class TaskThread:
 
     def on_running(self) -> None:
         self._call(lambda: self._owner.on_event(self, Event.RUNNING, None))
+
+    def on_stalled(self, reason: str | None) -> None:
+        error = None if reason is None else RetriableError(f"the task makes no progress and is retrying: {reason}")
+        self._call(lambda: self._owner.on_event(self, Event.PROGRESS, error))
 
     def on_topic(self, topic: str) -> None:
         self._call(lambda: self._owner.on_topic(self, topic))

@@ -227,6 +227,8 @@ class Worker:
         if event is Event.RUNNING:
             self._restarts.on_running(thread.id, _now_ms())
             self._statuses.say(thread.id, State.PAUSED if thread.is_paused else State.RUNNING, version=thread.plan.connector.version)
+        elif event is Event.PROGRESS and not thread.is_stopping:
+            self._statuses.say(thread.id, State.PAUSED if thread.is_paused else State.RUNNING, error, version=thread.plan.connector.version)
         elif event is Event.FAILED and not thread.is_stopping:
             assert error is not None, "a failure has a reason"
             self._fail(thread.id, thread.plan.config, error)

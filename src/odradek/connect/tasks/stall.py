@@ -1,0 +1,30 @@
+"""Shows in a task's status that it is retrying and makes no progress."""
+
+from __future__ import annotations
+
+from typing import Final, final
+
+from odradek.connect.tasks.host import Host
+
+# A single failure, such as a connection that the server has closed, is not worth two status records.
+FAILURES_MIN: Final = 2
+
+
+@final
+class Stall:
+    """Counts consecutive transient failures."""
+
+    def __init__(self, host: Host) -> None:
+        self._host = host
+        self._failures = 0
+
+    def on_failure(self, error: Exception) -> None:
+        self._failures += 1
+        # Each power of two refreshes the reason, so a long outage writes few status records.
+        if self._failures >= FAILURES_MIN and self._failures.bit_count() == 1:
+            self._host.on_stalled(str(error))
+
+    def on_success(self) -> None:
+        if self._failures >= FAILURES_MIN:
+            self._host.on_stalled(None)
+        self._failures = 0

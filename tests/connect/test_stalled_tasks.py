@@ -1,0 +1,42 @@
+"""The status of a task that keeps retrying."""
+
+import threading
+
+import pytest
+
+from odradek.connect.plugin.connector import SinkConnector, SourceConnector
+from odradek.connect.plugin.errors import RetriableError
+from odradek.connect.plugin.settings import NoSettings
+from tests.connect.worker_server import WorkerServer, until
+
+IS_UP = threading.Event()
+
+
+async def use_server(*_):
+    if not IS_UP.is_set():
+        raise RetriableError("the server is down", retry_s=0.01)
+    return []
+
+
+class Reader(SourceConnector[NoSettings]):
+    poll = use_server
+
+
+class Writer(SinkConnector[NoSettings]):
+    write = use_server
+
+
+@pytest.mark.parametrize("name", ["Reader", "Writer"])
+def test_the_status_has_the_reason_until_the_task_recovers(broker, name):
+    IS_UP.clear()
+    broker.topic("stalled").send(b"1")
+    with WorkerServer(broker.bootstrap, connectors=[Reader, Writer]) as worker:
+        worker(f"PUT /connectors/{name}/config", {"connector.class": name, "topics": "stalled"})
+        worker.wait_for(name, "RUNNING", "RUNNING")
+
+        def trace():
+            return worker(f"GET /connectors/{name}/status")[1]["tasks"][0].get("trace")
+
+        assert "makes no progress and is retrying: the server is down" in until(trace)
+        IS_UP.set()
+        until(lambda: not trace())
