@@ -121,3 +121,18 @@ def test_ranges_hold_what_was_put_in_and_not_taken_out() -> None:
             held, ranges = held - set(some), ranges.without(some)
         assert {offset for offset in range(60) if offset in ranges} == held
         assert OffsetRanges.read(str(ranges)) == ranges == OffsetRanges.of(held)
+
+
+def test_a_dlq_record_without_context_headers_has_no_position(worker, broker, monkeypatch):
+    broker.topic("bare").send(b"1000")
+    settings = {"connector.class": "Small", "topics": "bare", "errors.tolerance": "all", "errors.deadletterqueue.topic.name": "bare-dlq"}
+    worker("PUT /connectors/bare/config", settings)
+    (listed,) = until(lambda: worker("GET /connectors/bare/dlq")[1])
+    retried = []
+
+    async def write(self, records):
+        retried.extend((one.topic, one.partition, one.offset) for one in records)
+
+    monkeypatch.setattr(Small, "write", write)
+    worker("POST /connectors/bare/dlq/retry", {"ids": [listed["id"]]})
+    assert [(listed["topic"], listed["partition"], listed["offset"]), *retried] == [("bare", None, None)] * 2

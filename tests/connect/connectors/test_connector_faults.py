@@ -256,12 +256,10 @@ def test_s3_writes_a_retried_dlq_record_immediately_and_overwrites_nothing(tmp_p
         sink = S3Sink(settings_from(S3Sink.settings_class, config), SinkRun(config, is_dlq_retry=True))
         await sink.open()
         await sink.write([record(0)])
-        with pytest.raises(ConnectError, match="was not written"):
-            await sink.write([record(0, "other")])
-        await sink.write([record(1)])
+        await sink.write([record(0, {"id": 1})])
 
     asyncio.run(run())
-    assert objects_in(tmp_path) == {f"t/partition=0/t+0+{n:010}.json": [f'{{"id":{n}}}'] for n in range(2)}
+    assert objects_in(tmp_path) == {f"t/partition=0/t+0+{0:010}{end}.json": [f'{{"id":{n}}}'] for n, end in enumerate(("", "~2"))}
 
 
 # Elasticsearch
@@ -293,7 +291,7 @@ def retry_without_context_headers(connector, config, records):
         await sink.open()
         try:
             for one in records:
-                one.offset = 0
+                one.offset = one.partition = one.original_partition = None
                 await sink.write([one])
         finally:
             await sink.close()

@@ -24,7 +24,9 @@ def run(options: argparse.Namespace) -> int:
     rows = [
         {
             "id": one["id"],
-            "from": None if one["topic"] is None else f"{one['topic']}-{one['partition']}@{one['offset']}",
+            "from": one["topic"]
+            if None in (one["topic"], one["partition"], one["offset"])
+            else f"{one['topic']}-{one['partition']}@{one['offset']}",
             "key": one["key"],
             "value": one["value"],
             "reason": one["reason"],

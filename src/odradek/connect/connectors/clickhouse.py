@@ -200,7 +200,7 @@ class ClickHouseSink(SinkConnector[ClickHouseSettings]):
         # The timestamp distinguishes a retry from the same offsets of a recreated topic or of another cluster.
         token = f"{rows[0].original_topic}-{rows[0].original_partition}-{first}-{last}{f'-{newest_ms}' if newest_ms >= 0 else ''}"
         if self.context.is_dlq_retry:
-            # DLQ records without context headers all have offset 0.
+            # DLQ records without context headers have no offset.
             token += f"-{uuid4().hex}"
         options = {
             "date_time_input_format": "best_effort",

@@ -13,7 +13,6 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final, final
 
-from odradek.base.identifiers import TopicPartition
 from odradek.client.consumer.core.fetched_part import ConsumerRecord
 from odradek.connect.core.error_handling import HEADER_PREFIX
 from odradek.records.record import Header
@@ -30,7 +29,7 @@ _PARTICULARS: Final = re.compile(r"""b?'(?:[^'\\]|\\.)*'|b?"(?:[^"\\]|\\.)*"|\{.
 @final
 @dataclass(frozen=True, slots=True)
 class Letter:
-    """A DLQ record. `connector` and `origin`, the partition from which it was consumed, come from its headers if present."""
+    """A DLQ record. Its connector and its original position are None without context headers."""
 
     partition: int
     offset: int
@@ -39,8 +38,9 @@ class Letter:
     value: bytes | None
     headers: Sequence[Header]
     connector: str | None
-    origin: TopicPartition | None
-    origin_offset: int
+    origin_topic: str | None
+    origin_partition: int | None
+    origin_offset: int | None
     stage: str | None
     reason: str
 
@@ -63,7 +63,7 @@ def letter_of(record: ConsumerRecord, topics: Sequence[str]) -> Letter:
         if one.key.startswith(HEADER_PREFIX)
     }
     topic = said.get("topic") or (topics[0] if len(topics) == 1 else None)
-    place, origin_offset = said.get("partition", "0"), said.get("offset", "0")
+    place, origin_offset = said.get("partition", ""), said.get("offset", "")
     kind = said.get("exception.class.name", "").rpartition(".")[2]
     return Letter(
         partition=record.partition,
@@ -73,8 +73,9 @@ def letter_of(record: ConsumerRecord, topics: Sequence[str]) -> Letter:
         value=record.value,
         headers=tuple(one for one in record.headers if not one.key.startswith(HEADER_PREFIX)),
         connector=said.get("connector.name") or None,
-        origin=None if topic is None else TopicPartition(topic, int(place) if place.isdigit() else 0),
-        origin_offset=int(origin_offset) if origin_offset.isdigit() else 0,
+        origin_topic=topic,
+        origin_partition=int(place) if place.isdecimal() else None,
+        origin_offset=int(origin_offset) if origin_offset.isdecimal() else None,
         stage=said.get("stage"),
         reason=f"{kind}: {said.get('exception.message', '')}" if kind else NO_REASON,
     )

@@ -14,6 +14,8 @@ from odradek.connect.tasks.source_writing import Outgoing
 from odradek.connect.transforms.chain import Step, chain_of
 from odradek.records.record import Header
 
+# The partition and the offset of a DLQ record without context headers.
+UNKNOWN_POSITION: Final = -1
 # Module constants: enum attribute access is slow on 3.11.
 KEY_STAGE: Final = Stage.KEY_CONVERTER
 VALUE_STAGE: Final = Stage.VALUE_CONVERTER
@@ -72,12 +74,12 @@ class SinkIntake:
             topic,
             value,
             key,
-            partition=record.partition,
+            partition=None if record.partition == UNKNOWN_POSITION else record.partition,
             timestamp=record.timestamp_ms if record.timestamp_ms >= 0 else None,
             headers=headers,
             key_schema=key_schema,
             value_schema=value_schema,
-            offset=record.offset,
+            offset=None if record.offset == UNKNOWN_POSITION else record.offset,
         )
         if not self._transformations:
             return converted

@@ -15,7 +15,7 @@ from odradek.connect.data.record import ConnectRecord
 from odradek.connect.plugin.connector import SinkConnector
 from odradek.connect.plugin.errors import RetriableError
 from odradek.connect.plugin.settings import settings_from
-from odradek.connect.tasks.conversion import SinkIntake
+from odradek.connect.tasks.conversion import UNKNOWN_POSITION, SinkIntake
 
 ATTEMPTS: Final = 5
 RETRY_S: Final = 1.0
@@ -63,7 +63,8 @@ class LetterTrial:
         end_s = asyncio.get_running_loop().time() + BEGINNING_S
         try:
             await sink.open()
-            partitions = sorted({one.origin for one in self._letters if one.origin is not None})
+            origins = {(one.origin_topic, one.origin_partition) for one in self._letters}
+            partitions = sorted(TopicPartition(topic, index) for topic, index in origins if topic is not None and index is not None)
             await sink.on_assigned(partitions)
             for number, letter in enumerate(self._letters):
                 # Set `_current` before checking the flag, so that a concurrent `give_up` includes a record that is just starting.
@@ -84,10 +85,10 @@ class LetterTrial:
             await sink.close()
 
     async def _write(self, sink: SinkConnector[Any], intake: SinkIntake, letter: Letter) -> None:
-        if letter.origin is None:
+        if letter.origin_topic is None:
             raise SettingError("the DLQ record has no header with its original topic, and the connector reads several topics")
-        topic, partition = letter.origin
-        original = ConsumerRecord(topic, partition, letter.origin_offset, letter.timestamp_ms, letter.key, letter.value, letter.headers)
+        partition, offset = (UNKNOWN_POSITION if one is None else one for one in (letter.origin_partition, letter.origin_offset))
+        original = ConsumerRecord(letter.origin_topic, partition, offset, letter.timestamp_ms, letter.key, letter.value, letter.headers)
         record = intake.read(original)
         # A record that a transformation now drops counts as resolved.
         ready = [] if record is None else [record]

@@ -108,7 +108,7 @@ class LetterBox:
     def _decoded(self, name: str, letter: Letter, *, is_being_tried: bool) -> JsonObject:
         """Decode the key and value with the connector's converters, or as text if that fails."""
         config, defaults = self._connectors.resolved(name), self._client.worker
-        topic = "" if letter.origin is None else letter.origin.topic
+        topic = letter.origin_topic or ""
         parts: dict[str, JsonValue] = {}
         for part, data in (("key", letter.key), ("value", letter.value)):
             try:
@@ -121,8 +121,8 @@ class LetterBox:
             "kind": letter.kind,
             "reason": letter.reason,
             "stage": letter.stage,
-            "topic": None if letter.origin is None else letter.origin.topic,
-            "partition": None if letter.origin is None else letter.origin.partition,
+            "topic": letter.origin_topic,
+            "partition": letter.origin_partition,
             "offset": letter.origin_offset,
             "timestamp_ms": letter.timestamp_ms,
             "being_tried": is_being_tried,

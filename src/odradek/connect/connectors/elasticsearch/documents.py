@@ -50,8 +50,7 @@ def index_name(topic: str) -> str:
 class Documents:
     """Builds bulk actions according to a sink's settings."""
 
-    def __init__(self, settings: ElasticsearchSettings, *, is_dlq_retry: bool = False) -> None:
-        self._is_dlq_retry = is_dlq_retry
+    def __init__(self, settings: ElasticsearchSettings) -> None:
         self._settings = settings
         self._has_data_streams = settings.data_stream_type.lower() != "none"
         self._is_upserting = settings.write_method.lower() == "upsert"
@@ -115,11 +114,12 @@ class Documents:
         return Action(record, index, json_bytes({"delete": target}) + b"\n", is_versioned="version" in target and self._has_offset(record))
 
     def _has_offset(self, record: ConnectRecord) -> bool:
-        """DLQ records without context headers all have offset 0, which neither identifies them nor proves that they are outdated."""
-        return bool(record.offset) or not self._is_dlq_retry
+        """A DLQ record without context headers has no offset that would identify it or prove that it is outdated."""
+        return record.offset is not None
 
     def _position_id(self, record: ConnectRecord) -> str:
-        return f"{record.original_topic}+{record.original_partition}+{record.offset if self._has_offset(record) else uuid4().hex}"
+        position = f"{record.original_partition}+{record.offset}" if self._has_offset(record) else uuid4().hex
+        return f"{record.original_topic}+{position}"
 
     def _is_key_ignored(self, record: ConnectRecord) -> bool:
         topics = self._settings.topic_key_ignore
@@ -147,7 +147,7 @@ class Documents:
             except (TypeError, ValueError):
                 raise DataError(f"the header {name} must hold the document version, but is {found!r}") from None
         # An ID made of topic, partition and offset always has the same value, so it needs no version.
-        return {} if self._is_key_ignored(record) else {"version": record.offset, "version_type": "external"}
+        return {} if self._is_key_ignored(record) else {"version": record.offset or 0, "version_type": "external"}
 
     def _with_timestamp(self, document: dict[str, Any], record: ConnectRecord) -> dict[str, Any]:
         for name in self._settings.data_stream_timestamp_field:

@@ -65,7 +65,7 @@ class ElasticsearchSink(SinkConnector[ElasticsearchSettings]):
 
     async def open(self) -> None:
         """Connect to the cluster. Raises ConnectError if the cluster is not supported."""
-        self._documents = Documents(self.settings, is_dlq_retry=self.context.is_dlq_retry)
+        self._documents = Documents(self.settings)
         # The prepared indexes, and whether a tombstone prepared them, which has no schema for the mapping.
         self._indexes: set[tuple[str, bool]] = set()
         self._server = _server_of(self.settings, retries=self.settings.max_retries)

@@ -100,6 +100,8 @@ class RowRules:
                 names = self._fields or KAFKA_COLUMNS
                 if len(names) != len(KAFKA_COLUMNS):
                     raise DataError(f"pk.mode=kafka needs three names in pk.fields, for topic, partition and offset, not {len(names)}")
+                if record.offset is None:
+                    raise DataError("pk.mode=kafka needs the record's offset: set errors.deadletterqueue.context.headers.enable=true")
                 place = (record.original_topic, record.original_partition, record.offset)
                 return dict(zip(names, place, strict=True)), dict(zip(names, (STRING, INT32, INT64), strict=True))
             case "record_key":
