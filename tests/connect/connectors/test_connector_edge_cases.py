@@ -22,7 +22,7 @@ from odradek.connect.connectors.sample_data import SampleSource
 from odradek.connect.data.errors import DataError
 from odradek.connect.data.record import ConnectHeader
 from odradek.connect.data.schema import INT32, struct_of
-from odradek.connect.plugin.errors import ConnectError
+from odradek.connect.plugin.errors import ConnectError, RetriableError
 from odradek.connect.plugin.harness import SinkRun, SourceRun, try_sink, try_source, write_to
 from odradek.connect.plugin.settings import settings_from
 from tests.connect.connectors.test_connector_faults import (
@@ -176,6 +176,28 @@ def test_a_clickhouse_task_that_stalled_between_batches_repeats_no_row(clickhous
 
     asyncio.run(run())
     assert sql("SELECT id FROM stalled ORDER BY id") == list("012")
+
+
+def test_a_clickhouse_task_that_stalled_inside_a_batch_repeats_no_row(clickhouse):
+    url, _, sql = clickhouse
+    sql(f"CREATE TABLE overtaken (id Int8) {DEDUPLICATING}")
+    config, rows = clickhouse_config(url, exactlyOnce="true"), [record(n, topic="overtaken") for n in range(3)]
+
+    async def run():
+        async with opened(ClickHouseSink, config) as stalled:
+            insert = stalled._insert
+
+            async def insert_late(*arguments):
+                await write_to(ClickHouseSink, config, rows)
+                await insert(*arguments)
+
+            stalled._insert = insert_late
+            with pytest.raises(RetriableError, match="another task"):
+                await stalled.write(rows[:2])
+            await stalled.write(rows[:2])
+
+    asyncio.run(run())
+    assert sql("SELECT id FROM overtaken ORDER BY id") == list("012")
 
 
 @pytest.mark.processes

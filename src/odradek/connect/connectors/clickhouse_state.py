@@ -11,7 +11,6 @@ from collections.abc import Awaitable, Callable, Mapping
 from typing import Final, NamedTuple, final
 
 from odradek.connect.connectors.http_server import Response
-from odradek.connect.converters.json_text import json_bytes
 from odradek.connect.plugin.errors import ConnectError, RetriableError
 
 # Sends a statement with its query parameters and its body.
@@ -52,7 +51,7 @@ class InsertStates:
         """The last insert that was started."""
         if key not in self._known:
             await self._create_table()
-            query = f"SELECT * FROM {self._table} WHERE key = unhex('{key.encode().hex()}') FORMAT JSONEachRow"
+            query = f"SELECT * FROM {self._table} WHERE key = {_literal(key)} FORMAT JSONEachRow"
             content = self._checked(await self._execute(query, {"final": "1"}, b"")).content
             row = json.loads(content) if content.strip() else None
             self._known[key] = (
@@ -63,14 +62,18 @@ class InsertStates:
         return self._known[key]
 
     async def store(self, key: str, insert: Insert) -> None:
-        """Replace the last insert."""
+        """Replace the last insert, unless another task has done so since it was read. A retry then skips that task's rows."""
+        expected = await self.last(key)
         # If the request fails, the stored state is unknown.
-        self._known.pop(key, None)
+        del self._known[key]
         state = _DONE if insert.is_done else _STARTED
-        row = {"key": key, "minOffset": insert.first, "maxOffset": insert.last, "state": state, "maxTimestamp": insert.newest_ms}
-        options = {"insert_deduplicate": "0", "async_insert": "0", "input_format_skip_unknown_fields": "1"}
-        self._checked(await self._execute(f"INSERT INTO {self._table} FORMAT JSONEachRow", options, json_bytes(row)))
-        self._known[key] = insert
+        row = {"key": _literal(key), "minOffset": insert.first, "maxOffset": insert.last, "state": f"'{state}'"}
+        row |= {"maxTimestamp": insert.newest_ms} if self.has_timestamps else {}
+        others = f"SELECT countIf((minOffset, maxOffset) != {expected[:2]}) FROM {self._table} WHERE key = {_literal(key)}"
+        query = f"INSERT INTO {self._table} ({', '.join(row)}) SELECT {', '.join(map(str, row.values()))} WHERE ({others}) = 0"
+        self._checked(await self._execute(query, {"insert_deduplicate": "0", "async_insert": "0", "final": "1"}, b""))
+        if (await self.last(key))[:2] != insert[:2]:
+            raise RetriableError(f"another task has inserted rows of {key}")
 
     async def _create_table(self) -> None:
         if self._has_table:
@@ -90,3 +93,7 @@ class InsertStates:
         if response.status >= 300:
             raise ConnectError(f"exactlyOnce=true cannot use its state table {self._table}: HTTP status {response.status} {response.shown}")
         return response
+
+
+def _literal(text: str) -> str:
+    return f"unhex('{text.encode().hex()}')"
