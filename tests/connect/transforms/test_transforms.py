@@ -9,10 +9,15 @@ from typing import Any
 import pytest
 
 from odradek.base.errors import SettingError
+from odradek.connect.converters.header_text import SimpleHeaderConverter
+from odradek.connect.converters.json_converter import JsonConverter, JsonSettings
+from odradek.connect.converters.json_payload import WideFloat
 from odradek.connect.data import logical_types as logical
 from odradek.connect.data.errors import DataError
 from odradek.connect.data.record import ConnectHeader, ConnectRecord
 from odradek.connect.data.schema import (
+    BYTES,
+    FLOAT32,
     FLOAT64,
     INT8,
     INT32,
@@ -361,3 +366,17 @@ def test_infinite_date_is_not_converted_as_unix_time() -> None:
 
     with pytest.raises(DataError, match="infinite"):
         value_after(value, schema, "TimestampConverter", field="day", target_type="string", format="yyyy-MM-dd")
+
+
+def test_numbers_and_bytes_have_the_text_that_java_writes():
+    assert value_after(0.1, None, "Cast", spec="float32") == (0.1, None)
+    converter = JsonConverter(JsonSettings(schemas_enable=False))
+    assert [converter.write("t", kind(0.10000000149011612), FLOAT32, []) for kind in (float, WideFloat)] == [b"0.1", b"0.10000000149011612"]
+    schema = struct_of({"a": FLOAT64, "b": logical.decimal_schema(2), "c": BYTES})
+    header = SimpleHeaderConverter(None).write("t", "h", {"a": 1e-5, "b": Decimal("1.50"), "c": b"\xff"}, schema)
+    assert header == b'{"a":1.0E-5,"b":1.50,"c":"/w=="}'
+
+
+def test_a_path_into_a_value_without_fields_is_an_error():
+    with pytest.raises(DataError, match="cannot read the field b"):
+        value_after({"a": 1}, None, "ExtractField", field="a.b", field_syntax_version="V2")

@@ -5,11 +5,13 @@
 
 from __future__ import annotations
 
+import base64
 import re
 from datetime import UTC, date, datetime, time
 from decimal import Decimal
 from typing import Any, Final, final
 
+from odradek.base.java.numbers import format_double, format_float
 from odradek.connect.converters.json_text import json_text, parsed_json
 from odradek.connect.data.errors import DataError
 from odradek.connect.data.logical_types import DATE, TIME, TIMESTAMP, decimal_schema
@@ -76,6 +78,26 @@ def text_of(value: Any) -> str:
     return json_text(value)
 
 
+def _java_text(value: Any, schema: Schema | None, *, is_nested: bool = False) -> str:
+    """The text of `Values.convertToString`. A schemaless object or array stays valid JSON."""
+    match value:
+        case float():
+            return format_float(value) if schema is not None and schema.type == "float32" else format_double(value)
+        case Decimal():
+            return str(value)
+        case bytes():
+            return _java_text(base64.b64encode(value).decode(), None, is_nested=is_nested)
+        case str() if is_nested:
+            return '"' + value.replace("\\", "\\\\").replace('"', '\\"') + '"'
+        case list() if schema is not None:
+            return "[" + ",".join(_java_text(one, schema.items, is_nested=True) for one in value) + "]"
+        case dict() if schema is not None:
+            keys = (_java_text(key, schema.keys, is_nested=True) for key in value)
+            items = (_java_text(one, schema.items or schema.by_name.get(key), is_nested=True) for key, one in value.items())
+            return "{" + ",".join(map("{}:{}".format, keys, items)) + "}"
+    return text_of(value)
+
+
 @final
 class SimpleHeaderConverter:
     """`org.apache.kafka.connect.storage.SimpleHeaderConverter`, the default header converter."""
@@ -94,4 +116,4 @@ class SimpleHeaderConverter:
 
     def write(self, topic: str, name: str, value: Any, schema: Schema | None) -> bytes | None:
         """See `HeaderConverter.write`."""
-        return value if value is None or isinstance(value, bytes) else text_of(value).encode()
+        return value if value is None or (schema is None and isinstance(value, bytes)) else _java_text(value, schema).encode()

@@ -6,13 +6,13 @@ bytes that precede the payload.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from typing import Any, ClassVar, Final, final
+from typing import Any, ClassVar, Final, NamedTuple, final
 
 from odradek.connect.converters.json_payload import Change, PayloadRules, reader_of, writer_of
 from odradek.connect.converters.json_schema_text import schema_as_json, schema_in, with_defaults
-from odradek.connect.converters.json_text import json_bytes, json_text, parsed_json, with_quoted_floats
+from odradek.connect.converters.json_text import document_bytes, json_bytes, parsed_json, with_quoted_floats
 from odradek.connect.data.errors import DataError
 from odradek.connect.data.logical_types import DECIMAL_NAME
 from odradek.connect.data.schema import OPTIONAL_STRING, Schema
@@ -49,6 +49,15 @@ class _Known:
     schema: Schema | None
     read: Change
     has_decimals: bool
+
+
+class _Writer(NamedTuple):
+    """`prefix` is the envelope up to its payload."""
+
+    schema: Schema
+    prefix: bytes
+    change: Change | None
+    encode: Callable[[object], bytes]
 
 
 _PLAIN: Final = _Known(None, lambda value: value, has_decimals=False)
@@ -104,6 +113,10 @@ class _Envelopes:
             self._by_beginning[beginning] = known
 
 
+def _has_floats(schema: Schema) -> bool:
+    return schema.type.startswith("float") or any(map(_has_floats, filter(None, (*schema.by_name.values(), schema.keys, schema.items))))
+
+
 def _has_decimals(schema: Schema) -> bool:
     inner = [one.schema for one in schema.fields] + [one for one in (schema.keys, schema.items) if one is not None]
     return schema.name == DECIMAL_NAME or any(map(_has_decimals, inner))
@@ -122,7 +135,8 @@ class JsonConverter:
         self._envelopes = _Envelopes(self._rules, settings.schemas_cache_size)
         text = settings.schema_content.strip()
         self._fixed = self._envelopes.known(parsed_json(text.encode())) if text else None
-        self._written: dict[Schema, tuple[str, Change | None]] = {}
+        self._written: dict[Schema, _Writer] = {}
+        self._last: _Writer | None = None
 
     def read(self, topic: str, data: bytes | None, headers: Sequence[Header]) -> tuple[Any, Schema | None]:
         """See `Converter.read`."""
@@ -145,17 +159,20 @@ class JsonConverter:
             if value is None:
                 return None
             return json_bytes({"schema": None, "payload": value} if self._settings.schemas_enable else value)
-        text, change = self._writer(schema)
-        payload = value if change is None else change(value)
-        if not self._settings.schemas_enable:
-            return json_bytes(payload)
-        return f'{{"schema":{text},"payload":{json_text(payload)}}}'.encode()
+        if self._last is None or self._last.schema is not schema:
+            self._last = self._writer(schema)._replace(schema=schema)
+        _, prefix, change, encode = self._last
+        payload = encode(value if change is None else change(value))
+        return prefix + payload + b"}" if self._settings.schemas_enable else payload
 
-    def _writer(self, schema: Schema) -> tuple[str, Change | None]:
+    def _writer(self, schema: Schema) -> _Writer:
         found = self._written.get(schema)
         if found is None:
             content = schema_as_json(schema, lambda of, default: (writer_of(of, self._rules) or (lambda same: same))(default))
-            found = json_text(content), writer_of(schema, self._rules)
+            # The fast encoder gives the same bytes, except for the exponents of floats.
+            has_floats = _has_floats(schema) or (self._rules.has_numeric_decimals and _has_decimals(schema))
+            prefix = b'{"schema":' + json_bytes(content) + b"," + _PAYLOAD
+            found = _Writer(schema, prefix, writer_of(schema, self._rules), json_bytes if has_floats else document_bytes)
             if len(self._written) >= self._settings.schemas_cache_size:
                 del self._written[next(iter(self._written))]
             self._written[schema] = found

@@ -7,11 +7,13 @@ from __future__ import annotations
 
 import base64
 import math
+from binascii import b2a_base64
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from decimal import Decimal
 from typing import Any, Final, NamedTuple, NoReturn
 
+from odradek.base.java.numbers import shortest_float32
 from odradek.base.long_numbers import LongNumber
 from odradek.connect.converters.json_text import number_of, with_quoted_floats
 from odradek.connect.data.errors import DataError
@@ -27,6 +29,10 @@ class PayloadRules:
 
     replaces_null_with_default: bool = True
     has_numeric_decimals: bool = False
+
+
+class WideFloat(float):
+    """A float32 that is written with all the digits of a double, for keys whose bytes must not change."""
 
 
 class _Part(NamedTuple):
@@ -170,7 +176,9 @@ def _present_writer(schema: Schema, rules: PayloadRules) -> Change | None:
     if schema.name in LOGICAL_NAMES:
         return lambda value: as_base(schema, value)
     match schema.type:
-        case "float32" | "float64":
+        case "float32":
+            return lambda value: _float_out(shortest_float32(value) if type(value) is float else value)
+        case "float64":
             return _float_out
         case "bytes":
             return lambda value: base64.b64encode(value).decode()
@@ -190,7 +198,7 @@ def _present_writer(schema: Schema, rules: PayloadRules) -> Change | None:
 def _decimal_writer(schema: Schema, rules: PayloadRules) -> Change:
     if rules.has_numeric_decimals:
         return number_of
-    return lambda value: base64.b64encode(as_base(schema, value)).decode()
+    return lambda value: b2a_base64(as_base(schema, value), newline=False).decode()
 
 
 def _struct_writer(writers: Mapping[str, Change | None]) -> Change | None:

@@ -55,7 +55,7 @@ def _foreign(value: Any) -> object:
             return plain(value)
         case Decimal():
             return number_of(value)
-        case long_numbers.LongNumber():
+        case float():
             return float(value)  # orjson rejects subclasses
         case set() | frozenset():
             return list(value)

@@ -14,7 +14,7 @@ from decimal import Decimal
 from typing import Any, ClassVar, Final, cast, final
 
 from odradek.base.errors import SettingError
-from odradek.base.java.numbers import format_double, format_float, to_float32
+from odradek.base.java.numbers import format_double, format_float, shortest_float32, to_float32
 from odradek.connect.converters.header_text import text_of
 from odradek.connect.data.errors import DataError
 from odradek.connect.data.logical_types import as_base
@@ -69,7 +69,7 @@ def _boolean(value: Any) -> bool:
 
 _CASTS: Final[dict[TypeName, Callable[[Any], Any]]] = {
     **{cast(TypeName, kind): _integer(bits) for kind, bits in INTEGER_BITS.items()},
-    "float32": lambda value: to_float32(float(value)),
+    "float32": lambda value: shortest_float32(float(value)),
     "float64": float,
     "boolean": _boolean,
     "string": _text,

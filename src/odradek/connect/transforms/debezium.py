@@ -18,6 +18,8 @@ from odradek.connect.transforms.part import BySchema
 from odradek.connect.transforms.routing import RegexRouter, RegexRouterSettings
 
 DELETED: Final = "__deleted"
+# Events in the legacy format lack this field. They keep `__deleted` last, because Protobuf numbers fields by position.
+_MODERN: Final = "transaction"
 _PARTS: Final = frozenset({"before", "after", "op"})
 # Maps `delete.handling.mode` to the newer `delete.tombstone.handling.mode`.
 _OLDER: Final = {"none": "tombstone", "drop": "drop", "rewrite": "rewrite"}
@@ -78,6 +80,8 @@ class ExtractNewRecordState:
         if is_deleted and not self._mode.startswith("rewrite"):
             # The delete event itself becomes the tombstone, because none follows it with tombstones.on.delete=false.
             return None if self._mode == "drop" else self._routed(record.with_value(None), row)
+        if self._mode.startswith("rewrite") and _MODERN in value:
+            row[DELETED] = None  # reserves its position
         row |= {self._name(path, self._settings.add_fields_prefix): _part(value, path) for path in self._settings.add_fields}
         if self._mode.startswith("rewrite"):
             row[DELETED] = "true" if is_deleted else "false"
@@ -101,7 +105,7 @@ class ExtractNewRecordState:
         prefix = self._settings.add_fields_prefix
         fields += [Field(self._name(path, prefix), _part_schema(schema, path)) for path in self._settings.add_fields]
         if self._mode.startswith("rewrite"):
-            fields.append(Field(DELETED, OPTIONAL_STRING))
+            fields.insert(len(row.fields) if _MODERN in schema.by_name else len(fields), Field(DELETED, OPTIONAL_STRING))
         return replace_schema(row, fields=tuple(fields), is_optional=False)
 
 

@@ -228,8 +228,10 @@ class ExtractField(PartChange):
         current = part.schema
         for name in self._path:
             current = current and current.by_name[name]
-            if not isinstance(found, dict):
+            if found is None:
                 return Part(None, schema)
+            if not isinstance(found, dict):
+                raise DataError(f"ExtractField cannot read the field {name} of a value of type {type(found).__name__}")
             found = found.get(name)
             if found is None and current is not None and self._uses_defaults:
                 found = current.default

@@ -79,6 +79,8 @@ class TimestampConverter(PartChange):
             return None
         if isinstance(value, int) and schema is not None and schema.name in _KNOWN_NAMES:
             raise DataError("TimestampConverter cannot convert an infinite date or timestamp")
+        if type(value) is int and self._target == "unix" and self._units <= _PRECISIONS["microseconds"]:
+            return value  # also beyond the years of a datetime
         moment = self._moment(value)
         match self._target:
             case "string":
