@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import argparse
 import sys
+import tomllib
 from collections.abc import Iterable, Iterator, Mapping
 from inspect import getdoc
 from pathlib import Path
@@ -26,6 +27,7 @@ TARGET = ROOT / "docs" / "connectors.md"
 
 # What all connectors have in common.
 INTRODUCTION: Final = Path(__file__).with_name("connectors.txt")
+DIFFERENCES: Final = Path(__file__).with_name("cdc_differences.toml")
 
 _TYPES: Final = {
     "int": "number",
@@ -43,6 +45,10 @@ def connectors_text() -> str:
     catalog = Catalog.installed()
     parts = ["\n".join(_connector(name, catalog.find(name))) for name in sorted(BUILT_IN)]
     introduction = INTRODUCTION.read_text().replace("{TLS_SETTINGS}", "\n".join(map(_row, definitions_of(TlsSettings))))
+    listed = tomllib.loads(DIFFERENCES.read_text())["difference"]
+    introduction = introduction.replace(
+        "{CDC_DIFFERENCES}", "\n".join(f"| {', '.join(one['databases'])} | {one['reason']} |" for one in listed)
+    )
     return "\n".join([introduction, *parts]).rstrip() + "\n"
 
 

@@ -29,8 +29,8 @@ def findings(config):
     [
         ("column.mask.with.4.chars", "public.t.c", None),
         ("value.converter.schemas.enable", "false", None),
-        ("provide.transaction.metadata", "FALSE", None),
-        ("provide.transaction.metadata", "true", "error"),
+        ("skip.messages.without.change", "FALSE", None),
+        ("skip.messages.without.change", "true", "error"),
         ("snapshot.select.statement.overrides.public.t", "SELECT 1", "error"),
         ("column.propagate.source.type", "public.t.secret", "error"),
         ("column.mask.wiht.4.chars", "public.t.c", "error"),

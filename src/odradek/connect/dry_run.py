@@ -94,7 +94,10 @@ async def try_source_config(connector: type[SourceConnector[Any]], worker: Confi
     with dry_run_clients():
         outlet = outlet_of(config, worker)
     trials = []
-    for record in (await read_from(connector, config, count=count, is_dry_run=True)).records[:count]:
+    run = await read_from(connector, config, count=count, is_dry_run=True)
+    if run.has_debezium_format:
+        outlet.use_debezium_format()
+    for record in run.records[:count]:
         try:
             trials.append(SourceTrial(record, outlet.write(record)))
         except Exception as error:  # any converter or transformation error

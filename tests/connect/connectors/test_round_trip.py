@@ -154,15 +154,18 @@ def test_jdbc_source_and_sink_copy_a_table_exactly(databases, kind, converter, r
 
 
 @pytest.mark.parametrize("converter", LACKS)
-def test_postgres_cdc_and_jdbc_sink_copy_a_changing_table_exactly(databases, converter, rng):
+@pytest.mark.parametrize("record_format", ["legacy", "debezium"])
+def test_postgres_cdc_and_jdbc_sink_copy_a_changing_table_exactly(databases, converter, record_format, rng):
     url, database, server = databases("postgresql")
-    tables = Tables(database, samples_for(column_samples.POSTGRESQL, LACKS[converter]), rng)
+    # Debezium's format drops the leading zeros of a varbit.
+    samples = [one for one in column_samples.POSTGRESQL if record_format == "legacy" or one.type != "varbit"]
+    tables = Tables(database, samples_for(samples, LACKS[converter]), rng)
     tables.insert(1)
     config = {
         "database.hostname": "127.0.0.1", "database.port": str(server.port), "database.user": server.user, "database.dbname": "postgres",
         "topic.prefix": "my-shop", "table.include.list": f"public.{tables.name}", "slot.name": tables.name, "max.batch.size": "4",
         "poll.interval.ms": "10", "publication.name": tables.name, "publication.autocreate.mode": "filtered",
-        "tombstones.on.delete": "false", "schema.name.adjustment.mode": "avro",
+        "tombstones.on.delete": "false", "schema.name.adjustment.mode": "avro", "record.format": record_format,
     }  # fmt: skip
 
     snapshot, offsets = read_with_restarts(PostgresChanges, config, ROWS, (), rng)

@@ -80,7 +80,11 @@ def test_cdc_takes_the_settings_of_debezium_and_the_shared_ones(server):
         "topic.prefix": "shop",
     }  # fmt: skip
     debezium = {"database.sslmode": "verify-ca", "database.sslrootcert": server.files["ca"]}
-    assert len(try_source(PostgresChanges, config | debezium, count=1).records) == 1
+    snapshot = try_source(PostgresChanges, config | debezium, count=1)
+    with closing(Database(server.jdbc_url, None, None)) as database, database.engine.begin() as connection:
+        connection.exec_driver_sql("CREATE TABLE streamed AS SELECT 1 AS id")
+    streamed = try_source(PostgresChanges, config | debezium, count=1, offsets=snapshot.next_offsets)
+    assert [one.value["op"] for one in snapshot.records + streamed.records] == ["r", "c"]
     with pytest.raises(ConnectError, match=r"verify-full.*mismatch"):
         try_source(PostgresChanges, config | {"tls.ca.file": server.files["ca"]}, count=1)
 

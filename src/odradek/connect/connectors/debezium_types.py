@@ -9,10 +9,12 @@ from hashlib import md5
 from typing import Any, Final
 
 from odradek.connect.data.logical_types import as_logical, decimal_schema, unscaled_bytes
-from odradek.connect.data.schema import BYTES, FLOAT64, INT32, INT64, STRING, Schema, replace_schema, struct_of
+from odradek.connect.data.schema import BYTES, FLOAT64, INT32, INT64, STRING, Schema, map_of, replace_schema, struct_of
 
 # The placeholder for a TOASTed value that an update did not change, and that is therefore not in the WAL.
 UNAVAILABLE_VALUE: Final = "__debezium_unavailable_value"
+# PostgreSQL's infinities in Debezium 3.7. `logical_types` has those in milliseconds, and those of earlier versions.
+INFINITE_MICROSECONDS: Final = {"infinity": (1 << 63) - 1, "-infinity": -(1 << 63)}
 
 
 def _named(schema: Schema, name: str) -> Schema:
@@ -41,6 +43,17 @@ VARIABLE_SCALE_DECIMAL: Final = _named(struct_of({"scale": INT32, "value": BYTES
 POINT: Final = _named(
     struct_of({"x": FLOAT64, "y": FLOAT64, "wkb": BYTES.as_optional(), "srid": INT32.as_optional()}), "data.geometry.Point"
 )
+# The legacy record format has the variants above.
+DOCUMENTED_POINT: Final = replace_schema(POINT, doc="Geometry (POINT)")
+DOCUMENTED_DECIMAL: Final = replace_schema(VARIABLE_SCALE_DECIMAL, doc="Variable scaled decimal")
+EXTENDED_GEOMETRY: Final = replace_schema(
+    struct_of({**GEOMETRY.by_name, "extensions": map_of(STRING, STRING, is_optional=True)}), name=GEOMETRY.name, version=2, doc="Geometry"
+)
+CIRCLE: Final = replace_schema(
+    _named(struct_of({"center": DOCUMENTED_POINT, "radius": FLOAT64}), "data.geometry.Circle"), doc="Geometry (CIRCLE)"
+)
+LINE: Final = replace_schema(_named(struct_of(dict.fromkeys("abc", FLOAT64)), "data.geometry.Line"), doc="Geometry (LINE)")
+TSVECTOR: Final = _named(STRING, "data.Tsvector")
 
 # The unit of each integer type that counts time, in nanoseconds.
 _UNITS_NS: Final[Mapping[str | None, int]] = {

@@ -25,6 +25,8 @@ PRECISION: Final = "connect.decimal.precision"
 
 # PostgreSQL's `infinity` and `-infinity`, as Debezium writes them. Python has no such date or datetime, so they stay integers.
 INFINITE_DATES: Final = {"infinity": -2_147_472_692, "-infinity": -2_147_472_691}
+NEWER_INFINITE_DATES: Final = INFINITE_DATES | {"infinity": 2_146_033_979}
+INFINITE_DAY_COUNTS: Final = frozenset({*INFINITE_DATES.values(), *NEWER_INFINITE_DATES.values()})
 INFINITE_TIMESTAMPS: Final = {"infinity": 9_223_372_036_825_200_000, "-infinity": -9_223_372_036_832_400_000}
 
 DATE: Final = Schema(type="int32", name=DATE_NAME, version=1)
@@ -75,7 +77,7 @@ def as_logical(schema: Schema, value: Any) -> Any:
             case "org.apache.kafka.connect.data.Decimal":
                 return decimal_from_bytes(value, scale_of(schema))
             case "org.apache.kafka.connect.data.Date":
-                return value if value in INFINITE_DATES.values() else _FIRST_DAY + timedelta(days=value)
+                return value if value in INFINITE_DAY_COUNTS else _FIRST_DAY + timedelta(days=value)
             case "org.apache.kafka.connect.data.Time":
                 if not 0 <= value < DAY_MS:
                     raise DataError(f"{value} ms is not a valid time of day")
@@ -104,7 +106,7 @@ def as_base(schema: Schema, value: Any) -> Any:
             return ((value.hour * 60 + value.minute) * 60 + value.second) * 1_000 + value.microsecond // 1_000
         case "org.apache.kafka.connect.data.Timestamp", int() if value in INFINITE_TIMESTAMPS.values():
             return value
-        case "org.apache.kafka.connect.data.Date", int() if value in INFINITE_DATES.values():
+        case "org.apache.kafka.connect.data.Date", int() if value in INFINITE_DAY_COUNTS:
             return value
     if schema.name in LOGICAL_NAMES:
         raise DataError(f"{value!r} of type {type(value).__name__} is not a valid {schema.name}")

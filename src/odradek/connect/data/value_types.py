@@ -29,7 +29,7 @@ _SCHEMAS: Final[Mapping[str, Schema]] = {
     "timestamp": logical.TIMESTAMP,
 }
 _TYPES: Final = {"boolean": model.BOOLEAN, "string": model.STRING, **CONNECT_TYPES}
-_INFINITIES: Final = {*logical.INFINITE_DATES.values(), *logical.INFINITE_TIMESTAMPS.values()}
+_INFINITIES: Final = {*logical.INFINITE_DAY_COUNTS, *logical.INFINITE_TIMESTAMPS.values()}
 
 
 class Inexpressible(Exception):

@@ -158,6 +158,8 @@ class SourceConnector(Connector[S]):
     supports_exactly_once: ClassVar[bool] = False
     # True in a dry run, whose records are discarded. The source must not acknowledge them or change the other system.
     is_dry_run: bool = False
+    # Set by a CDC source in `open`; see `SourceOutlet.use_debezium_format`.
+    has_debezium_format: bool = False
 
     def __init__(self, settings: S, context: SourceContext) -> None:
         self.settings = settings

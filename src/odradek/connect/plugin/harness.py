@@ -67,6 +67,7 @@ class SourceRun:
     records: list[ConnectRecord] = field(default_factory=list)
     connector: str = NAME
     task: int = 0
+    has_debezium_format: bool = False
 
     async def offset(self, partition: SourcePartition) -> SourceOffset | None:
         return next((offset for known, offset in self.offsets if known == partition), None)
@@ -146,6 +147,7 @@ async def read_from(
     source.is_dry_run = is_dry_run
     try:
         await source.open()
+        run.has_debezium_format = source.has_debezium_format
         empty = 0
         while len(run.records) < count and empty < EMPTY_POLLS_MAX:
             try:

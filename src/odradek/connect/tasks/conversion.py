@@ -8,14 +8,21 @@ from typing import Final, final
 from odradek.client.consumer.core.fetched_part import ConsumerRecord
 from odradek.connect.converters.choice import converter_for, header_converter_for
 from odradek.connect.converters.converter import Converter, HeaderConverter
+from odradek.connect.converters.json_converter import JsonConverter
 from odradek.connect.core.error_handling import Stage
 from odradek.connect.data.record import ConnectHeader, ConnectRecord
+from odradek.connect.tasks.java_keys import JavaKeys
 from odradek.connect.tasks.source_writing import Outgoing
 from odradek.connect.transforms.chain import Step, chain_of
 from odradek.records.record import Header
 
 # The partition and the offset of a DLQ record without context headers.
 UNKNOWN_POSITION: Final = -1
+# The converters that replace a null with its field's default, and the settings that prevent it.
+_KEEPING_NULLS: Final = {
+    "JsonConverter": ("value.converter.replace.null.with.default", "false"),
+    "JsonSchemaConverter": ("value.converter.ignore.default.for.nullables", "true"),
+}
 # Module constants: enum attribute access is slow on 3.11.
 KEY_STAGE: Final = Stage.KEY_CONVERTER
 VALUE_STAGE: Final = Stage.VALUE_CONVERTER
@@ -97,15 +104,27 @@ class SinkIntake:
 class SourceOutlet:
     """See `source_task.Outlet`."""
 
-    def __init__(self, key: Converter, value: Converter, header: HeaderConverter, transformations: Sequence[Step]) -> None:
-        self._key = key
-        self._value = value
-        self._header = header
-        self._transformations = transformations
+    def __init__(self, connector: Mapping[str, str], worker: Mapping[str, str]) -> None:
+        self._connector, self._worker = connector, worker
+        self._key, self._value = converter_for("key", connector, worker), converter_for("value", connector, worker)
+        self._header = header_converter_for(connector, worker)
+        self._transformations = chain_of(connector)
         # The class name for each stage, cached because it is needed for every record.
-        self._names = type(key).__qualname__, type(value).__qualname__, type(header).__qualname__
+        self._names = type(self._key).__qualname__, type(self._value).__qualname__, type(self._header).__qualname__
         self.stage = Stage.TRANSFORMATION
         self.class_name = ""
+        # The last topic and constant headers, and those headers in converted form.
+        self._last_topic = ""
+        self._last_headers: Sequence[ConnectHeader] = ()
+        self._converted: tuple[Header, ...] = ()
+
+    def use_debezium_format(self) -> None:
+        """Write JSON keys as Java does, and keep a null in a column with a default unless the converter is configured not to."""
+        if isinstance(self._key, JsonConverter):
+            self._key = JavaKeys(self._key)
+        name, text = _KEEPING_NULLS.get(type(self._value).__name__, ("", ""))
+        if name and name not in self._connector and name not in self._worker:
+            self._value = converter_for("value", {**self._connector, name: text}, self._worker)
 
     def plain(self, records: Sequence[ConnectRecord]) -> list[tuple[bytes | None, bytes | None]]:
         """The fast path: convert the leading records that share a topic and have only a key and a value. `write` handles the rest."""
@@ -140,9 +159,13 @@ class SourceOutlet:
         topic = record.topic
         key_name, value_name, header_name = self._names
         headers: list[Header] = []
-        if record.headers:
+        if record.headers is self._last_headers and topic == self._last_topic:
+            headers = list(self._converted)
+        elif record.headers:
             self.stage, self.class_name = HEADER_STAGE, header_name
             headers = [Header(one.key, self._header.write(topic, one.key, one.value, one.schema)) for one in record.headers]
+            if type(record.headers) is tuple and all(type(one.value) is str for one in record.headers):
+                self._last_topic, self._last_headers, self._converted = topic, record.headers, tuple(headers)
         self.stage, self.class_name = KEY_STAGE, key_name
         key = self._key.write(topic, record.key, record.key_schema, headers)
         self.stage, self.class_name = VALUE_STAGE, value_name
@@ -158,5 +181,4 @@ def intake_of(connector: Mapping[str, str], worker: Mapping[str, str]) -> SinkIn
 
 def outlet_of(connector: Mapping[str, str], worker: Mapping[str, str]) -> SourceOutlet:
     """Like `intake_of`, for a source."""
-    key, value = converter_for("key", connector, worker), converter_for("value", connector, worker)
-    return SourceOutlet(key, value, header_converter_for(connector, worker), chain_of(connector))
+    return SourceOutlet(connector, worker)

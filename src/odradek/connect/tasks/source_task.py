@@ -32,6 +32,8 @@ class Outlet(Protocol):
     stage: Stage
     class_name: str
 
+    def use_debezium_format(self) -> None: ...
+
     def write(self, record: ConnectRecord) -> Outgoing | None:
         """None for a record that a transformation has dropped."""
         ...
@@ -92,6 +94,8 @@ class SourceTask:
     async def _run_open(self) -> None:
         try:
             await self._source.open()
+            if self._source.has_debezium_format:
+                self._outlet.use_debezium_format()
             self._host.on_running()
             try:
                 await self._move()

@@ -49,7 +49,9 @@ async def task_configs(connector: ConnectorClass, config: Config, providers: Con
         raise ConnectError(
             f"The connector {common.name} has generated {len(parts)} tasks, which is greater than {common.tasks_max}, tasks.max"
         )
-    task_class = canonical_name(connector).removesuffix("Connector") + "Task"
+    # A Java worker that takes over loads this class.
+    java_name = next((one for one in connector.aliases if one == config.get("connector.class")), canonical_name(connector))
+    task_class = (java_name if java_name.startswith("io.debezium.") else java_name.removesuffix("Connector")) + "Task"
     return [{**config, **{name: providers.hidden(text) for name, text in part.items()}, TASK_CLASS: task_class} for part in parts]
 
 

@@ -9,15 +9,24 @@ from typing import Any, Final, NamedTuple
 
 from odradek.connect.connectors.cdc.selection import Mask, Selection, Table
 from odradek.connect.connectors.cdc.settings import CdcSettings
-from odradek.connect.data.record import ConnectRecord
-from odradek.connect.data.schema import BYTES, INT64, STRING, Schema, struct_of
+from odradek.connect.data.record import ConnectHeader, ConnectRecord
+from odradek.connect.data.schema import BYTES, INT64, STRING, Schema, replace_schema, struct_of
 from odradek.connect.plugin.errors import ConnectError
 
 log = logging.getLogger("odradek.connect")
 
-VERSION: Final = "3.0.0.Final"
 _OPTIONAL_INT64: Final = INT64.as_optional()
+_TRANSACTION: Final = struct_of(
+    {"id": STRING, "total_order": INT64, "data_collection_order": INT64}, name="event.block", version=1, is_optional=True
+)
 Values = Sequence[Any]
+
+
+class Unchanged:
+    """A large value that an update did not change, and that is not in the database's log."""
+
+
+UNCHANGED: Final = Unchanged()
 
 
 class Column(NamedTuple):
@@ -56,9 +65,11 @@ class EventField(NamedTuple):
 class ChangeEvents:
     """Builds the records of one version of a table."""
 
-    def __init__(self, settings: CdcSettings, selection: Selection, layout: Layout, source_schema: Schema) -> None:
+    def __init__(
+        self, settings: CdcSettings, selection: Selection, layout: Layout, source_schema: Schema, headers: Sequence[ConnectHeader]
+    ) -> None:
         """Raises ConnectError if a mask cannot be applied."""
-        self._settings = settings
+        self._settings, self._headers = settings, headers
         self.table = layout.target
         self.is_signal_table = selection.is_signal_table(layout.target)
         # The index of each column in a row.
@@ -75,7 +86,10 @@ class ChangeEvents:
                 continue
             field = EventField(_adjusted(name, settings.field_name_adjustment_mode), position, kind.schema, kind.read)
             if (mask := selection.mask([*layout.lineage, *layout.former_parents], name)) is not None:
-                field = _masked(field, mask, kind, f"{self.table}.{name}", is_key=name in keys)
+                clear, field = field, _masked(field, mask, kind, f"{self.table}.{name}", is_key=name in keys)
+                if settings.is_debezium and field is not clear:
+                    note = {"truncateLength": str(mask.length)} if mask.kind == "truncate" else {"masked": "true"}
+                    field = field._replace(schema=replace_schema(field.schema, parameters=note))
             fields[name] = field._replace(schema=field.schema.as_optional()) if kind.schema.is_optional else field
         self._keys = [fields[name] for name in keys]
         self._fields = [fields[name] for name in names if name in published]
@@ -85,20 +99,28 @@ class ChangeEvents:
         namespace = ".".join(_adjusted(part, settings.schema_name_adjustment_mode) for part in self.topic.split("."))
         row = struct_of({one.name: one.schema for one in self._fields}, name=f"{namespace}.Value", is_optional=True)
         self._key_schema = struct_of({one.name: one.schema for one in self._keys}, name=f"{namespace}.Key") if keys else None
-        envelope: dict[str, Schema] = {
-            "before": row, "after": row, "source": source_schema, "op": STRING, "ts_ms": _OPTIONAL_INT64, "ts_us": _OPTIONAL_INT64,
-            "ts_ns": _OPTIONAL_INT64,
-        }  # fmt: skip
-        self.schema = struct_of(envelope, name=f"{namespace}.Envelope", version=1)
+        envelope: dict[str, Schema] = {"before": row, "after": row, "source": source_schema}
+        if settings.is_debezium or settings.provide_transaction_metadata:
+            envelope["transaction"] = _TRANSACTION
+        envelope |= {"op": STRING, "ts_ms": _OPTIONAL_INT64, "ts_us": _OPTIONAL_INT64, "ts_ns": _OPTIONAL_INT64}
+        self.schema = struct_of(envelope, name=f"{namespace}.Envelope", version=2 if settings.is_debezium else 1)
+        self._empty_event: dict[str, Any] = dict.fromkeys(envelope)
+        self._has_asterisks = any(one.if_null is not None for one in self._fields)
 
     def record(self, operation: str, before: Values | None, after: Values | None, source: Mapping[str, Any], now_ms: int) -> ConnectRecord:
         """One change event. Raises ConnectError if a value cannot be converted."""
-        value = {
-            "before": self._struct(self._fields, before), "after": self._struct(self._fields, after), "source": source, "op": operation,
-            "ts_ms": now_ms, "ts_us": now_ms * 1_000, "ts_ns": now_ms * 1_000_000,
-        }  # fmt: skip
-        key = self._struct(self._keys, after or before) if self._keys else None
-        return ConnectRecord(self.topic, value, key, key_schema=self._key_schema if key else None, value_schema=self.schema)
+        value = self._empty_event.copy()
+        if before is not None:
+            value["before"] = self._struct(self._fields, before)
+        if after is not None:
+            value["after"] = self._struct(self._fields, after)
+        value["source"], value["op"] = source, operation
+        value["ts_ms"], value["ts_us"], value["ts_ns"] = now_ms, now_ms * 1_000, now_ms * 1_000_000
+        record = ConnectRecord(self.topic, value)
+        record.value_schema, record.headers = self.schema, self._headers
+        if self._keys and (row := after or before):
+            record.key, record.key_schema = self._struct(self._keys, row), self._key_schema
+        return record
 
     def change(
         self, operation: str, before: Values | None, after: Values | None, source: Mapping[str, Any], now_ms: int
@@ -107,7 +129,7 @@ class ChangeEvents:
         # The records of the signal table carry the progress of incremental snapshots.
         if operation in self._settings.skipped_operations and not self.is_signal_table:
             return []
-        is_moved = self.key_has_changed(before, after)
+        is_moved = before is not None and self.key_has_changed(before, after)
         if operation != "d" and not is_moved:
             return [self.record(operation, before, after, source, now_ms)]
         records = [self.record("d", before, None, source, now_ms)]
@@ -115,6 +137,10 @@ class ChangeEvents:
             records.append(records[0].with_value(None))
         if is_moved:
             records.append(self.record("c", None, after, source, now_ms))
+            for record in records if self._settings.is_debezium else ():
+                name, other = ("oldkey", records[0]) if record is records[-1] else ("newkey", records[-1])
+                key = {one.name: one.schema.default if other.key[one.name] is None else other.key[one.name] for one in self._keys}
+                record.headers = (ConnectHeader(f"__debezium.{name}", key, other.key_schema), *self._headers)
         return records
 
     def key_has_changed(self, before: Values | None, after: Values | None) -> bool:
@@ -125,8 +151,13 @@ class ChangeEvents:
         """Whether a column of the record key is null."""
         return any(row[one.position] is None for one in self._keys)
 
-    def _struct(self, fields: Sequence[EventField], values: Values | None) -> dict[str, Any] | None:
-        return None if values is None else {field.name: self._value(field, values[field.position]) for field in fields}
+    def _struct(self, fields: Sequence[EventField], values: Values) -> dict[str, Any]:
+        if not self._has_asterisks and UNCHANGED not in values:
+            try:
+                return {name: None if (text := values[position]) is None else read(text) for name, position, _, read, _ in fields}
+            except (ValueError, OverflowError):
+                pass  # `_value` handles the column that failed
+        return {field.name: self._value(field, values[field.position]) for field in fields}
 
     def _value(self, field: EventField, text: Any) -> Any:
         if text is None or field.if_null is not None:

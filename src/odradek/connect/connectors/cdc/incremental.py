@@ -17,6 +17,7 @@ from uuid import uuid4
 
 from odradek.connect.connectors.cdc.envelope import ChangeEvents, Values
 from odradek.connect.connectors.cdc.notifications import INCREMENTAL, notify, signal_effect
+from odradek.connect.connectors.cdc.record_format import at_time
 from odradek.connect.connectors.cdc.selection import Selection, Table
 from odradek.connect.connectors.cdc.settings import CdcSettings
 from odradek.connect.connectors.cdc.signals import WINDOW_CLOSE, WINDOW_OPEN, InvalidSignal, Progress, Request, Signal, executed, stopped
@@ -214,7 +215,7 @@ class IncrementalSnapshot:
         records, progress, now_ms = [], self._progress, int(time.time() * 1_000)
         if (builder := window.builder) is not None:
             names = {"schema" if "schema" in source else "db": builder.table.schema, "table": builder.table.name}
-            source = source | names | {"snapshot": "incremental", "ts_ms": now_ms}
+            source = at_time(source, now_ms * 1_000) | names | {"snapshot": "incremental"}
             for row, key in window.rows.values():
                 records.append(builder.record("r", None, row, source, now_ms))
                 records[-1].source_offset = progress._replace(after=key).as_offset()

@@ -39,6 +39,7 @@ class Mask(NamedTuple):
     kind: str
     columns: re.Pattern[str]
     apply: Callable[[str], str]
+    length: int = 0
 
 
 class InvalidSelection(SettingError):
@@ -146,7 +147,7 @@ def _mask(setting: str, patterns: str) -> Mask:
         return Mask("asterisks", columns, lambda _: asterisks)
     if found := _TRUNCATE.fullmatch(setting):
         length = int(found[1])
-        return Mask("truncate", columns, lambda text: text[:length])
+        return Mask("truncate", columns, lambda text: text[:length], length)
     if found := _HASH.fullmatch(setting):
         # Java's SHA-256, SHA-512/256 and SHA3-256 are sha256, sha512_256 and sha3_256 in Python.
         algorithm = found[2].lower().replace("sha-", "sha").replace("-", "_").replace("/", "_")

@@ -26,6 +26,13 @@ class CdcSettings(ExactSourceSettings, TlsSettings):
     topic_prefix: str = setting(
         "Required. The first part of each topic name: PREFIX.SCHEMA.TABLE. Characters that Kafka forbids become `_`.", default=""
     )
+    record_format: str = setting(
+        "Write Debezium's records, or those of earlier releases. With auto, a connector [keeps the format it has](cdc.md#record-formats).",
+        default="auto", one_of=("auto", "debezium", "legacy"),
+    )  # fmt: skip
+    extended_headers_enabled: bool = setting("Add the `__debezium.context.*` headers, except in the legacy format.", default=True)
+    provide_transaction_metadata: bool = setting("Publish BEGIN and END records, and number each transaction's events.", default=False)
+    topic_transaction: str = setting("The topic of the BEGIN and END records, after topic.prefix.", default="transaction")
     topic_delimiter: str = setting("The separator between the parts of a topic name.", default=".")
     table_include_list: tuple[str, ...] = setting("Regular expressions for SCHEMA.TABLE to capture; all if empty.", default=())
     table_exclude_list: tuple[str, ...] = setting("Regular expressions for SCHEMA.TABLE to skip.", default=())
@@ -66,8 +73,8 @@ class CdcSettings(ExactSourceSettings, TlsSettings):
     schema_name_adjustment_mode: str = setting("How to make schema names valid in Avro.", default="none", one_of=_ADJUSTMENTS)
     field_name_adjustment_mode: str = setting("How to make field names valid in Avro.", default="none", one_of=_ADJUSTMENTS)
     tombstones_on_delete: bool = setting("Whether a tombstone follows each delete event.", default=True)
-    poll_interval_ms: int = setting("How often to poll for changes.", default=500, minimum=1)
-    max_batch_size: int = setting("The number of changes per poll. A PostgreSQL transaction is never split.", default=2_048, minimum=1)
+    poll_interval_ms: int = setting("The longest time that a poll waits for a change.", default=500, minimum=1)
+    max_batch_size: int = setting("The number of changes per poll.", default=2_048, minimum=1)
     signal_data_collection: str = setting(
         "The signal table, as SCHEMA.TABLE. It enables [incremental snapshots](#incremental-snapshots), and is always captured.", default=""
     )
@@ -100,6 +107,11 @@ class CdcSettings(ExactSourceSettings, TlsSettings):
         }
         for name, value in merged.items():
             object.__setattr__(self, name, value)
+
+    @property
+    def is_debezium(self) -> bool:
+        """Whether records have Debezium's format, once `record_format.with_format` has resolved it."""
+        return self.record_format == "debezium"
 
     @property
     def schema_filter(self) -> tuple[tuple[str, ...], tuple[str, ...]]:

@@ -17,16 +17,21 @@ from odradek.connect.connectors.jdbc.column_schemas import UNCONSTRAINED_SCALE
 from odradek.connect.connectors.jdbc.values import ColumnValues, as_json, is_day_count, without_debezium_struct
 from odradek.connect.connectors.postgres import text_format
 from odradek.connect.connectors.postgres.column_types import ColumnType, TypeCatalog, table_columns
+from odradek.connect.connectors.postgres.geometry import geometry_text
 from odradek.connect.connectors.postgres.text_format import DAY_US, quoted
 from odradek.connect.converters.json_text import json_text, parsed_json, with_quoted_floats
 from odradek.connect.data.errors import DataError
-from odradek.connect.data.logical_types import INFINITE_DATES, INFINITE_TIMESTAMPS
+from odradek.connect.data.logical_types import INFINITE_DATES, INFINITE_TIMESTAMPS, NEWER_INFINITE_DATES
 from odradek.connect.data.schema import Schema
 
 if TYPE_CHECKING:
     from sqlalchemy import Connection, Table
 
-_INFINITIES: Final = {number: text for table in (INFINITE_DATES, INFINITE_TIMESTAMPS) for text, number in table.items()}
+_INFINITIES: Final = {
+    number: text
+    for table in (INFINITE_DATES, INFINITE_TIMESTAMPS, NEWER_INFINITE_DATES, debezium.INFINITE_MICROSECONDS)
+    for text, number in table.items()
+}
 _JSON_TYPES: Final = ("json", "jsonb")
 
 
@@ -119,8 +124,10 @@ class PostgresWriter:
                 return f"{int.from_bytes(value, 'little'):0{kind.modifier}b}"
             case "bytea", str():
                 return f"\\x{value.encode().hex()}"
-            case "point", {"x": x, "y": y}:
-                return f"({x},{y})"
+            case "varbit", bytes():
+                return f"{int.from_bytes(value, 'little'):b}"
+            case "point" | "circle" | "line" | "lseg" | "path" | "box" | "polygon", dict():
+                return geometry_text(kind.name, value)
             case "hstore", dict():
                 return text_format.hstore_text(value)
             case "hstore", str() if value.startswith("{"):

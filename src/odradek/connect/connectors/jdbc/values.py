@@ -20,7 +20,7 @@ from odradek.connect.connectors.jdbc.library import mysql, sqlalchemy
 from odradek.connect.connectors.postgres.text_format import time_text
 from odradek.connect.converters.json_text import json_text
 from odradek.connect.data.errors import DataError
-from odradek.connect.data.logical_types import INFINITE_DATES, timestamp_of
+from odradek.connect.data.logical_types import INFINITE_DAY_COUNTS, timestamp_of
 from odradek.connect.data.schema import Schema
 
 _EPOCH: Final = datetime(1970, 1, 1)
@@ -40,7 +40,7 @@ def zone_named(name: str) -> tzinfo:
 
 def is_day_count(value: Any, schema: Schema | None) -> bool:
     """Whether an integer for a date column counts days. Debezium's dates do, also after a converter has dropped their schema name."""
-    return type(value) is int and (value in _DAYS or value in INFINITE_DATES.values() or (schema is not None and schema.type == "int32"))
+    return type(value) is int and (value in _DAYS or value in INFINITE_DAY_COUNTS or (schema is not None and schema.type == "int32"))
 
 
 def as_json(value: Any, *, has_schema: bool) -> JsonText:

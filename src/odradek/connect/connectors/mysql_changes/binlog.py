@@ -15,6 +15,7 @@ from odradek.connect.connectors.mysql_changes.binlog_table import BinlogTable, p
 from odradek.connect.connectors.mysql_changes.position import Position, with_mariadb_gtid, with_mysql_gtid
 from odradek.connect.connectors.mysql_changes.server import Server
 from odradek.connect.connectors.mysql_changes.settings import MySqlSettings
+from odradek.connect.connectors.mysql_changes.statements import ddl_of
 from odradek.connect.plugin.errors import ConnectError
 
 log = logging.getLogger("odradek.connect")
@@ -30,6 +31,9 @@ _EVENTS: Final = (
 # Types that the library does not decode and that change no rows: ignorable, anonymous GTID, transaction context, view change, heartbeat.
 _HARMLESS_EVENT_TYPES: Final = frozenset({28, 34, 36, 37, 41})
 _MARIADB_STANDALONE: Final = 1
+# The commit time in the body of MySQL's GTID event. Its highest bit is a flag.
+_COMMIT_TIME_AT: Final = 42
+_COMMIT_TIME_BYTES: Final = 7
 
 
 class Rows(NamedTuple):
@@ -72,7 +76,9 @@ class Binlog:
     def __init__(self, settings: MySqlSettings, server: Server, position: Position, is_captured: Callable[[Table], bool]) -> None:
         self.position = server.with_gtids(position)
         self.gtid: str | None = None
-        self.time_ms = self.server_id = 0
+        self.time_us = self.server_id = self.event_pos = self._commit_us = 0
+        self.thread: int | None = None
+        self._has_commit_times = settings.is_debezium
         self._server = server
         self._is_captured = is_captured
         self._is_in_transaction = self._has_ended = self.has_ended_transactions = False
@@ -131,12 +137,13 @@ class Binlog:
             raise ConnectionError("the server ended the binlog stream")
         if isinstance(event, events.HeartbeatLogEvent):
             return Idle(is_queued=time.monotonic() - started_s < self._heartbeat_s / 2)
-        self.time_ms, self.server_id = event.timestamp * 1_000, event.packet.server_id
+        self.time_us, self.server_id = self._commit_us or event.timestamp * 1_000_000, event.packet.server_id
+        self.event_pos = max(event.packet.log_pos - event.packet.event_size, 0)
         match event:
             case events.MariadbGtidEvent():
                 self.gtid, self._is_in_transaction = event.gtid, not event.flags & _MARIADB_STANDALONE
             case events.GtidEvent():
-                self.gtid = event.gtid
+                self.gtid, self._commit_us = event.gtid, _commit_time_us(event) if self._has_commit_times else 0
             case events.XidEvent() | events.XAPrepareEvent():
                 self._end_transaction()
             case events.RotateEvent():
@@ -162,7 +169,7 @@ class Binlog:
             gtids = (with_mariadb_gtid if self._server.is_mariadb else with_mysql_gtid)(gtids, self.gtid)
         self.position = Position(self._reader.log_file, self._reader.log_pos, gtids)
         self.gtid, self._is_in_transaction, self._has_ended = None, False, False
-        self.has_ended_transactions = True
+        self.has_ended_transactions, self.thread, self._commit_us = True, None, 0
 
     def _statement(self, event: Any) -> Statement | None:
         sql = event.query.strip()
@@ -172,7 +179,10 @@ class Binlog:
             self._end_transaction()
             return None
         if sql == "BEGIN" or sql.startswith("XA START") or sql.endswith(" START TRANSACTION"):
-            self._is_in_transaction = True
+            self._is_in_transaction, self.thread = True, event.slave_proxy_id
+        elif (ddl := ddl_of(sql, event.schema.decode())) is not None and ddl.table is not None:
+            # A table map does not show that a default has changed.
+            self._tables.pop(Table(0, ddl.database, ddl.table), None)
         # The position moves at the next read, so that this statement still belongs to its transaction.
         self._has_ended = not self._is_in_transaction
         return Statement(sql, event.schema.decode())
@@ -201,3 +211,11 @@ class Binlog:
             return Rows(table, decoder, "u", [(decoder.row(one["before_values"]), decoder.row(one["after_values"])) for one in event.rows])
         rows = [decoder.row(one["values"]) for one in event.rows]
         return Rows(table, decoder, operation, [(None, row) if operation == "c" else (row, None) for row in rows])
+
+
+def _commit_time_us(event: Any) -> int:
+    """The library stops reading a GTID event before this field. 0 if the event lacks it."""
+    unread = _COMMIT_TIME_AT - event.packet.read_bytes
+    if unread < 0 or event.event_size < _COMMIT_TIME_AT + _COMMIT_TIME_BYTES:
+        return 0
+    return int.from_bytes(event.packet.read(unread + _COMMIT_TIME_BYTES)[unread:], "little") & (1 << 55) - 1

@@ -62,7 +62,11 @@ class BinlogTable:
         for index, column in enumerate(event.columns):
             if not _HIDDEN.fullmatch(column.name):
                 is_nullable = bool(event.null_bitmask[index // 8] >> index % 8 & 1)
-                kinds[column.name], decode = self._described(column, catalog.columns.get(column.name), is_nullable=is_nullable)
+                current = catalog.columns.get(column.name)
+                kind, decode = self._described(column, current, is_nullable=is_nullable)
+                if current is not None and current.name == kind.name and (kind.name != "decimal" or current.scale == kind.scale):
+                    kind = kind._replace(default=current.default, is_point=current.is_point)
+                kinds[column.name] = kind
                 self._decoders.append((column.name, kinds[column.name], decode))
         self.definition = Definition(kinds, primary_key_of(event))
 

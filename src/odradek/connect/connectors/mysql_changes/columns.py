@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import base64
+import struct
 from collections.abc import Callable, Mapping
 from datetime import UTC, date, datetime, time, timedelta
 from decimal import Decimal
@@ -10,17 +11,22 @@ from ipaddress import ip_address
 from typing import Any, Final, NamedTuple
 from uuid import UUID
 
+from odradek.base.java.numbers import shortest_float32
 from odradek.connect.connectors import debezium_types as debezium
 from odradek.connect.connectors.cdc.envelope import Column
 from odradek.connect.connectors.mysql_changes.settings import MySqlSettings
 from odradek.connect.data import logical_types as logical
-from odradek.connect.data.schema import BOOLEAN, BYTES, FLOAT32, FLOAT64, INT16, INT32, INT64, STRING, replace_schema
+from odradek.connect.data.schema import BOOLEAN, BYTES, FLOAT32, FLOAT64, INT8, INT16, INT32, INT64, STRING, replace_schema
 
 EPOCH: Final = datetime(1970, 1, 1)
+# Stands for the default CURRENT_TIMESTAMP.
+CURRENT_TIME: Final = object()
 _MICROSECOND: Final = timedelta(microseconds=1)
 _MILLISECOND_DIGITS: Final = 3
 _BIGINT_DIGITS: Final = 20
 _SRID_BYTES: Final = 4
+# The coordinates follow the SRID, the byte order and the geometry type.
+_POINT: Final = struct.Struct("<9xdd")
 INTEGER_BITS: Final = {"tinyint": 8, "smallint": 16, "mediumint": 24, "int": 32, "bigint": 64}
 # MariaDB's types that the binlog describes as BINARY(n), with their sizes.
 FIXED_BINARY_SIZES: Final = {"uuid": 16, "inet6": 16, "inet4": 4}
@@ -42,12 +48,44 @@ class ColumnType(NamedTuple):
     labels: tuple[str, ...] = ()
     length_max: int | None = None
     charset: str | None = None
+    # These two always come from the catalog.
+    default: Any = None
+    is_point: bool = False
 
 
 def column_of(kind: ColumnType, settings: MySqlSettings) -> Column:
     """The schema and the conversion of a column."""
     column = _column(kind, settings)
+    if settings.is_debezium:
+        column = _debezium_column(kind, column)
+        column = column._replace(schema=replace_schema(column.schema, default=_default(kind, column)))
     return column._replace(schema=column.schema.as_optional()) if kind.is_nullable else column
+
+
+def _debezium_column(kind: ColumnType, legacy: Column) -> Column:
+    match kind.name:
+        case "tinyint" if not kind.is_unsigned:
+            return legacy._replace(schema=INT8)
+        case "float":
+            return Column(FLOAT32, shortest_float32)
+        case "enum":
+            allowed = ",".join(label.replace(",", "\\,") for label in kind.labels)
+            return legacy._replace(schema=replace_schema(legacy.schema, parameters={"allowed": allowed}))
+        case "geometry" if kind.is_point:
+            return Column(debezium.DOCUMENTED_POINT, _point)
+        case "geometry":
+            return Column(debezium.EXTENDED_GEOMETRY.as_optional(), lambda data: _geometry(data) | {"extensions": None})
+    return legacy
+
+
+def _default(kind: ColumnType, column: Column) -> Any:
+    """As in Debezium, the epoch stands for the current time."""
+    if kind.default is CURRENT_TIME:
+        return column.read(EPOCH) if kind.name == "datetime" else None if kind.is_nullable else _zoned_text(EPOCH, 0)
+    try:
+        return None if kind.default is None else column.read(kind.default)
+    except (ValueError, OverflowError):
+        return None
 
 
 def zero_date(kind: ColumnType) -> date | None:
@@ -136,3 +174,10 @@ def _zoned_text(value: datetime, digits: int) -> str:
 
 def _geometry(data: bytes) -> dict[str, Any]:
     return {"wkb": data[_SRID_BYTES:], "srid": int.from_bytes(data[:_SRID_BYTES], "little") or None}
+
+
+def _point(data: bytes) -> dict[str, Any]:
+    if len(data) != _POINT.size:
+        raise ValueError("the value is not a point, so it is older than the column's type")
+    x, y = _POINT.unpack(data)
+    return {"x": x, "y": y, **_geometry(data)}

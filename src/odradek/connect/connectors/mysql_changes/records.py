@@ -4,17 +4,18 @@ from __future__ import annotations
 
 from typing import Any, Final
 
-from odradek.connect.connectors.cdc.envelope import VERSION, ChangeEvents, Layout, topic_name
+from odradek.connect.connectors.cdc.envelope import ChangeEvents, Layout, topic_name
+from odradek.connect.connectors.cdc.record_format import at_time, context_headers, source_schema, source_template
 from odradek.connect.connectors.cdc.selection import Selection, Table
 from odradek.connect.connectors.mysql_changes.columns import column_of
 from odradek.connect.connectors.mysql_changes.position import Position
 from odradek.connect.connectors.mysql_changes.server import Definition
 from odradek.connect.connectors.mysql_changes.settings import MySqlSettings
+from odradek.connect.converters.json_payload import WideFloat
 from odradek.connect.data.record import ConnectRecord
 from odradek.connect.data.schema import INT32, INT64, OPTIONAL_STRING, STRING, array_of, struct_of
 
 _SOURCE_FIELDS: Final = {
-    "version": STRING, "connector": STRING, "name": STRING, "ts_ms": INT64, "snapshot": OPTIONAL_STRING, "db": STRING,
     "table": OPTIONAL_STRING, "server_id": INT64, "gtid": OPTIONAL_STRING, "file": STRING, "pos": INT64, "row": INT32,
     "thread": INT64.as_optional(), "query": OPTIONAL_STRING,
 }  # fmt: skip
@@ -27,9 +28,11 @@ class Records:
     """`flavor` is `mysql` or `mariadb`, as in the name of the connector class."""
 
     def __init__(self, settings: MySqlSettings, selection: Selection, flavor: str) -> None:
-        self._settings, self._selection, self._flavor = settings, selection, flavor
+        self._settings, self._selection = settings, selection
         package = f"io.debezium.connector.{flavor}"
-        self._source = struct_of(_SOURCE_FIELDS, name=f"{package}.Source")
+        self._source = source_schema(settings, flavor, _SOURCE_FIELDS)
+        self._template = source_template(settings, flavor, self._source) | {"server_id": 0, "row": 0}
+        self._headers = context_headers(settings, flavor)
         self._ddl_key = struct_of({"databaseName": STRING}, name=f"{package}.SchemaChangeKey", version=1)
         fields = {"source": self._source, "ts_ms": INT64, **dict.fromkeys(("databaseName", "schemaName", "ddl"), OPTIONAL_STRING)}
         self._ddl = struct_of({**fields, "tableChanges": _TABLE_CHANGES}, name=f"{package}.SchemaChangeValue", version=1)
@@ -39,17 +42,16 @@ class Records:
         """The builder for this version of a table. Raises ConnectError if a mask cannot be applied."""
         if table not in self._builders or self._builders[table][0] is not definition:
             columns = {name: column_of(kind, self._settings) for name, kind in definition.columns.items()}
+            if not self._settings.is_debezium:
+                key = self._selection.key_columns([table], columns) or definition.primary_key
+                columns |= {name: columns[name]._replace(read=WideFloat) for name in key if definition.columns[name].name == "float"}
             layout = Layout(table, [table], columns, list(columns), definition.primary_key)
-            self._builders[table] = definition, ChangeEvents(self._settings, self._selection, layout, self._source)
+            self._builders[table] = definition, ChangeEvents(self._settings, self._selection, layout, self._source, self._headers)
         return self._builders[table][1]
 
-    def source(self, database: str, table: str | None, position: Position, time_ms: int, **fields: Any) -> dict[str, Any]:
+    def source(self, database: str, table: str | None, position: Position, time_us: int, **fields: Any) -> dict[str, Any]:
         """The `source` field of an event, with `fields` in place of the defaults."""
-        return {
-            "version": VERSION, "connector": self._flavor, "name": self._settings.topic_prefix, "ts_ms": time_ms, "snapshot": "false",
-            "db": database, "table": table, "server_id": 0, "gtid": None, "file": position.file, "pos": position.pos, "row": 0,
-            "thread": None, "query": None, **fields,
-        }  # fmt: skip
+        return at_time(self._template, time_us) | {"db": database, "table": table, "file": position.file, "pos": position.pos, **fields}
 
     def schema_change(self, sql: str, source: dict[str, Any], now_ms: int) -> ConnectRecord:
         """The record of a DDL statement. They all go to partition 0, so that they stay in order."""

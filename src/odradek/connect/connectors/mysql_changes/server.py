@@ -15,6 +15,7 @@ from odradek.connect.connectors.cdc.selection import Table
 from odradek.connect.connectors.jdbc.address import MYSQL_DRIVER
 from odradek.connect.connectors.jdbc.connecting import tls_attempts, tls_failure
 from odradek.connect.connectors.mysql_changes.columns import FIXED_BINARY_SIZES, INTEGER_BITS, ColumnType, zero_date
+from odradek.connect.connectors.mysql_changes.defaults import default_value, unescaped
 from odradek.connect.connectors.mysql_changes.position import Position
 from odradek.connect.connectors.mysql_changes.settings import MySqlSettings
 from odradek.connect.plugin.errors import ConnectError, RetriableError
@@ -47,14 +48,11 @@ _NUMBERS: Final = frozenset({*INTEGER_BITS, "decimal", "year"})
 _RESUMABLE: Final = _NUMBERS | {"text", "bytes", "date", "datetime", "timestamp", "uuid"}
 _COLUMNS: Final = """
     SELECT COLUMN_NAME, DATA_TYPE, COLUMN_TYPE, IS_NULLABLE, NUMERIC_PRECISION, COALESCE(NUMERIC_SCALE, DATETIME_PRECISION),
-        CHARACTER_MAXIMUM_LENGTH, CHARACTER_SET_NAME, COLUMN_KEY
+        CHARACTER_MAXIMUM_LENGTH, CHARACTER_SET_NAME, COLUMN_DEFAULT, EXTRA, COLUMN_KEY
     FROM information_schema.COLUMNS WHERE TABLE_SCHEMA = %s AND TABLE_NAME = %s ORDER BY ORDINAL_POSITION"""
 _UNIQUE_INDEXES: Final = """
     SELECT INDEX_NAME, COLUMN_NAME FROM information_schema.STATISTICS WHERE TABLE_SCHEMA = %s AND TABLE_NAME = %s AND NON_UNIQUE = 0
     ORDER BY SEQ_IN_INDEX"""
-# The catalog escapes these characters in the labels of an enum or a set.
-_LABEL_ESCAPES: Final = {"''": "'", r"\\": "\\", r"\n": "\n", r"\r": "\r", r"\0": "\0"}
-_LABEL_ESCAPE: Final = re.compile("|".join(map(re.escape, _LABEL_ESCAPES)))
 _TABLES: Final = (
     "SELECT TABLE_SCHEMA, TABLE_NAME, TABLE_TYPE FROM information_schema.TABLES WHERE TABLE_TYPE IN ('BASE TABLE', 'SYSTEM VERSIONED')"
 )
@@ -225,14 +223,13 @@ def _query(connection: Any, sql: str, parameters: Sequence[Any] | None = None) -
 
 def _definition(connection: Any, table: Table) -> Definition:
     rows = _query(connection, _COLUMNS, (table.schema, table.name))
-    columns = {}
-    for name, data_type, declared, nullable, precision, scale, length, charset, _ in rows:
+    columns, is_mariadb = {}, "MariaDB" in connection.get_server_info()
+    for name, data_type, declared, nullable, precision, scale, length, charset, default, extra, _ in rows:
         kind = _TYPE_NAMES.get(data_type, data_type)
         labels = re.findall(r"'((?:[^']|'')*)'", declared) if kind in ("enum", "set") else ()
-        unescaped = tuple(_LABEL_ESCAPE.sub(lambda found: _LABEL_ESCAPES[found[0]], label) for label in labels)
-        columns[name] = ColumnType(
-            kind, nullable == "YES", " unsigned" in declared, int(precision or 0), int(scale or 0), unescaped, length, charset
-        )
+        digits = int(precision or 0), int(scale or 0)
+        column = ColumnType(kind, nullable == "YES", " unsigned" in declared, *digits, tuple(map(unescaped, labels)), length, charset)
+        columns[name] = column._replace(default=default_value(column, default, extra, is_mariadb=is_mariadb), is_point=data_type == "point")
     indexes: dict[str, list[str]] = {}
     for index, name in _query(connection, _UNIQUE_INDEXES, (table.schema, table.name)):
         indexes.setdefault(index, []).append(name)

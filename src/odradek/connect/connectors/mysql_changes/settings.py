@@ -104,14 +104,12 @@ IGNORED: Final[Mapping[str, str]] = {
         "signals are read with each poll, and their position and the progress of a snapshot are part of the source offset",
     ),
     **each(
-        "topic.transaction notification.sink.topic.name gtid.source.filter.dml.events",
+        "notification.sink.topic.name gtid.source.filter.dml.events",
         "it configures a feature that is not supported",
     ),
     **each("database.allowPublicKeyRetrieval database.protocol database.jdbc.driver connector.adapter", "it configures the Java driver"),
     **each("database.connectionTimeZone database.serverTimezone", "timestamps are always read in UTC"),
-    **each(
-        "custom.metric.tags openlineage.integration.* extended.headers.enabled", "Debezium's metrics and context headers are not reported"
-    ),
+    **each("custom.metric.tags openlineage.integration.*", "Debezium's metrics and lineage events are not reported"),
     "event.deserialization.failure.handling.mode": "a binlog event that cannot be decoded always fails the task",
     "enable.time.adjuster": "years are published as they are stored",
     "include.schema.comments": "schemas carry no comments",
@@ -126,7 +124,6 @@ UNSUPPORTED: Final[Mapping[str, Unsupported]] = {
     **each("database.useSSL database.requireSSL database.sslMode", Unsupported("use database.ssl.mode", ("false", "disabled"))),
     "snapshot.select.statement.overrides*": Unsupported("a snapshot reads all rows of a table"),
     "snapshot.query.mode": Unsupported("a snapshot reads all rows of a table", ("select_all",)),
-    "provide.transaction.metadata": Unsupported("transaction boundary events are not implemented", ("false",)),
     "skip.messages.without.change": Unsupported("every update is published", ("false",)),
     "include.query": Unsupported("change events do not carry their SQL statement", ("false",)),
     "binlog.buffer.size": Unsupported("transactions are not buffered", ("0",)),

@@ -9,6 +9,7 @@ The counts are per table, so that they stay valid if the set of captured tables 
 from __future__ import annotations
 
 import asyncio
+import json
 import logging
 import threading
 import time
@@ -21,8 +22,10 @@ from odradek.base.errors import Misuse, SettingError
 from odradek.base.install_hint import install_command
 from odradek.connect.connectors.cdc.incremental import IncrementalSnapshot, KeyRange
 from odradek.connect.connectors.cdc.notifications import INITIAL, notify
+from odradek.connect.connectors.cdc.record_format import SnapshotPhases, offset_marker, with_format
 from odradek.connect.connectors.cdc.selection import InvalidSelection, Selection, Table
 from odradek.connect.connectors.cdc.signal_topic import SignalTopic
+from odradek.connect.connectors.cdc.transactions import Transaction
 from odradek.connect.connectors.mysql_changes.chunks import MySqlChunks
 from odradek.connect.connectors.mysql_changes.position import Position
 from odradek.connect.connectors.mysql_changes.records import Records
@@ -87,13 +90,16 @@ class MySqlChanges(SourceConnector[MySqlSettings]):
         except ImportError as error:
             raise Misuse(f"MySQL CDC needs pymysql and mysql-replication: {install_command('connect')}") from error
         self._events = binlog
+        self._partition = {"server": self.settings.topic_prefix}
+        stored = dict(await self.context.offset(self._partition) or {})
+        self.settings = with_format(self.settings, self.context.config, stored, is_from_debezium="ts_sec" in stored)
+        self.has_debezium_format = self.settings.is_debezium
         # A dry run does not stream, so it needs no exact position and must not block writes with the global read lock.
         self._server = Server(replace(self.settings, snapshot_locking_mode="none") if self.is_dry_run else self.settings)
         self._selection = Selection(self.settings)
         flavor = "mariadb" if "mariadb" in self.context.config.get("connector.class", "").lower() else "mysql"
         self._records = Records(self.settings, self._selection, flavor)
         self._mode = self.settings.snapshot_mode.lower()
-        self._partition = {"server": self.settings.topic_prefix}
         self._binlog: Binlog | None = None
         self._snapshot: Generator[ConnectRecord, None, None] | None = None
         self._captured_names: set[str] | None = None
@@ -101,7 +107,7 @@ class MySqlChanges(SourceConnector[MySqlSettings]):
         # A cancelled poll leaves its thread running, and `close` must wait for it.
         self._lock = threading.Lock()
         # The offset of the last record that was returned. After an error, reading resumes there.
-        self._offset = {} if self._mode == "always" else dict(await self.context.offset(self._partition) or {})
+        self._offset = {} if self._mode == "always" else stored
         if not self._offset and self._mode.endswith("recovery"):
             raise ConnectError(f"snapshot.mode={self._mode} resumes at a stored offset, but the connector has none")
         chunks = MySqlChunks(self.settings, self._server, self._records, self._captured_tables)
@@ -142,8 +148,9 @@ class MySqlChanges(SourceConnector[MySqlSettings]):
         else:
             self._incremental.add_topic_signals(await self._signal_topic.read())
             records = await self._in_thread(self._changes)
+        marker = offset_marker(self.settings)
         for record in records:
-            record.source_partition = self._partition
+            record.source_partition, record.source_offset = self._partition, {**(record.source_offset or {}), **marker}
         if records:
             self._offset = dict(records[-1].source_offset or {})
         return records
@@ -188,18 +195,20 @@ class MySqlChanges(SourceConnector[MySqlSettings]):
             )
         takes_snapshot = self._mode in _SNAPSHOT_MODES
         notify(self.settings, INITIAL, "STARTED" if takes_snapshot else "SKIPPED")
-        held = None
+        held, phases = None, SnapshotPhases(self.settings, is_resumed=bool(started))
         for table in tables:
             name = [table.schema, table.name]
             if name < started:
                 continue
             after = reached.get("after", ()) if name == started else ()
             for definition, row, key in server.snapshot(table, KeyRange(reached.get("key_columns", ()), after)):
+                now_ms = _now_ms()
+                source = self._records.source(table.schema, table.name, position, now_ms * 1_000, snapshot="true")
+                record = self._records.of_table(table, definition).record("r", None, row, source, now_ms)
+                phases.add([record])
                 if held is not None:
                     yield held
-                now_ms = _now_ms()
-                source = self._records.source(table.schema, table.name, position, now_ms, snapshot="true")
-                held = self._records.of_table(table, definition).record("r", None, row, source, now_ms)
+                held = record
                 progress = {"snapshot": True, "table": name, "key_columns": list(definition.primary_key), "after": key}
                 held.source_offset = position.as_offset() | progress
         if takes_snapshot:
@@ -233,6 +242,10 @@ class MySqlChanges(SourceConnector[MySqlSettings]):
             self._binlog = self._events.Binlog(self.settings, self._server, Position.of(self._offset), self._is_captured)
             # The current transaction, and for each table the number of its changes so far and of the records of the last one.
             self._transaction, self._counts = "", dict[str, list[int]]()
+            self._metadata: Transaction | None = None
+            self._started_in = self._offset.get("transaction")
+            delivered = self._offset.get("delivered", {})
+            self._delivered = json.loads(delivered) if isinstance(delivered, str) else delivered
             self._incremental.restore(self._offset)
         self._incremental.read_chunk()
         binlog, records = self._binlog, list[ConnectRecord]()
@@ -247,6 +260,11 @@ class MySqlChanges(SourceConnector[MySqlSettings]):
                 records += self._row_records(event, binlog)
             elif event is not None:
                 records += self._undelivered(_STATEMENTS, self._statement_records(event, binlog), binlog)
+            elif self._metadata is not None and self._metadata.id != _metadata_id(binlog):
+                for record in self._metadata.end(self._metadata.id):
+                    record.source_offset = binlog.position.as_offset() | self._incremental.offset
+                    records.append(record)
+                self._metadata = None
         if records and Position.of(records[-1].source_offset or {}) != binlog.position:
             # The last record's transaction has ended, so a restart does not need that part of the binlog.
             records[-1].source_offset = binlog.position.as_offset() | self._incremental.offset
@@ -268,11 +286,13 @@ class MySqlChanges(SourceConnector[MySqlSettings]):
         transaction = _transaction_id(binlog)
         if transaction != self._transaction:
             self._transaction, self._counts = transaction, {}
-        delivered = self._offset.get("delivered", {}).get(table, []) if self._offset.get("transaction") == transaction else []
+        delivered = self._delivered.get(table, []) if self._started_in == transaction else []
         return self._counts.get(table, [0])[0] + 1, list(delivered)
 
     def _current_offset(self, binlog: Binlog) -> dict[str, Any]:
-        return binlog.position.as_offset() | {"transaction": self._transaction, "delivered": self._counts}
+        # A Java worker rejects an offset with a nested value.
+        delivered = json.dumps(self._counts) if self.settings.is_debezium else self._counts
+        return binlog.position.as_offset() | {"transaction": self._transaction, "delivered": delivered}
 
     def _due_heartbeat(self, binlog: Binlog) -> list[ConnectRecord]:
         interval_s = self.settings.heartbeat_interval_ms / 1_000
@@ -287,7 +307,10 @@ class MySqlChanges(SourceConnector[MySqlSettings]):
         return [record]
 
     def _source(self, database: str, table: str | None, binlog: Binlog, row: int = 0) -> dict[str, Any]:
-        return self._records.source(database, table, binlog.position, binlog.time_ms, server_id=binlog.server_id, gtid=binlog.gtid, row=row)
+        fields = {"server_id": binlog.server_id, "gtid": binlog.gtid, "row": row}
+        if self.settings.is_debezium:
+            fields |= {"pos": binlog.event_pos, "thread": binlog.thread}
+        return self._records.source(database, table, binlog.position, binlog.time_us, **fields)
 
     def _row_records(self, rows: Rows, binlog: Binlog) -> list[ConnectRecord]:
         table, now_ms = rows.table, _now_ms()
@@ -301,7 +324,15 @@ class MySqlChanges(SourceConnector[MySqlSettings]):
                 for row in self._incremental.on_change(builder, rows.operation, before, after, source):
                     row.source_offset = {**self._current_offset(binlog), **(row.source_offset or {})}
                     records.append(row)
-            records += self._undelivered(str(table), builder.change(rows.operation, before, after, source, now_ms), binlog)
+            made = builder.change(rows.operation, before, after, source, now_ms)
+            if self.settings.provide_transaction_metadata:
+                self._metadata = self._metadata or Transaction(self.settings, _metadata_id(binlog), source["ts_ms"])
+                # BEGIN is not counted with the table's records, so that the counts stay valid if the setting changes.
+                begin = self._metadata.add(table, made, self._metadata.id)[: -len(made)]
+                for record in begin if self._started_in != self._transaction else ():
+                    record.source_offset = self._current_offset(binlog) | self._incremental.offset
+                    records.append(record)
+            records += self._undelivered(str(table), made, binlog)
         return records
 
     def _statement_records(self, statement: Statement, binlog: Binlog) -> list[ConnectRecord]:
@@ -342,6 +373,10 @@ class MySqlChanges(SourceConnector[MySqlSettings]):
 
 def _transaction_id(binlog: Binlog) -> str:
     return binlog.gtid or f"{binlog.position.file}:{binlog.position.pos}"
+
+
+def _metadata_id(binlog: Binlog) -> str:
+    return binlog.gtid or f"file={binlog.position.file},pos={binlog.position.pos}"
 
 
 def _now_ms() -> int:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Final, NamedTuple, final
 
 if TYPE_CHECKING:
@@ -18,7 +18,8 @@ _TYPE: Final = """
         ARRAY(SELECT enumlabel::text FROM pg_enum WHERE enumtypid = t.oid ORDER BY enumsortorder)
     FROM pg_type t WHERE oid = %s"""
 _COLUMNS: Final = """
-    SELECT attname, atttypid::bigint, atttypmod, attndims, NOT attnotnull, attgenerated <> '', format_type(atttypid, atttypmod)
+    SELECT attname, atttypid::bigint, atttypmod, attndims, NOT attnotnull, attgenerated <> '', format_type(atttypid, atttypmod),
+        (SELECT pg_get_expr(adbin, adrelid) FROM pg_attrdef WHERE adrelid = attrelid AND adnum = attnum)
     FROM pg_attribute WHERE attrelid = CAST(%s AS regclass) AND attnum > 0 AND NOT attisdropped ORDER BY attnum"""
 
 
@@ -31,6 +32,7 @@ class ColumnType:
     modifier: int = -1
     element: ColumnType | None = None
     labels: tuple[str, ...] = ()
+    is_domain: bool = False
 
     @property
     def digits(self) -> tuple[int, int] | None:
@@ -48,7 +50,7 @@ class ColumnType:
 
 
 class TableColumn(NamedTuple):
-    """A row of `pg_attribute`. `declaration` is the type in SQL."""
+    """A row of `pg_attribute`. `declaration` is the type in SQL, and `default` an expression."""
 
     name: str
     type_id: int
@@ -57,6 +59,7 @@ class TableColumn(NamedTuple):
     is_nullable: bool
     is_generated: bool
     declaration: str
+    default: str | None
 
 
 def table_columns(connection: Connection, table: int | str) -> list[TableColumn]:
@@ -86,7 +89,7 @@ class TypeCatalog:
             return ColumnType("other")
         name, kind, base_id, base_modifier, base_dimensions, element_id, is_array, labels = row
         if kind == "d":
-            return self.resolve(connection, base_id, base_modifier, base_dimensions)
+            return replace(self.resolve(connection, base_id, base_modifier, base_dimensions), is_domain=True)
         if kind == "e":
             return ColumnType("enum", labels=tuple(labels))
         if is_array:

@@ -3,15 +3,17 @@
 from __future__ import annotations
 
 import base64
-import struct
 from collections.abc import Callable
 from datetime import UTC, date, datetime, time, timedelta
 from decimal import Decimal
+from functools import partial
 from typing import Any, Final, NamedTuple, final
 
+from odradek.base.java_hashes import in_hash_map_order
 from odradek.connect.connectors import debezium_types as debezium
 from odradek.connect.connectors.postgres import text_format
 from odradek.connect.connectors.postgres.column_types import ColumnType
+from odradek.connect.connectors.postgres.geometry import parse_geometry
 from odradek.connect.connectors.postgres.text_format import DAY_US, parse_time, parse_timestamp
 from odradek.connect.connectors.postgres_changes.settings import ChangesSettings
 from odradek.connect.converters.json_text import json_text
@@ -38,6 +40,8 @@ _MILLISECOND_DIGITS: Final = 3
 # A `money` value is a 64-bit integer.
 _MONEY_DIGITS: Final = 19
 _BYTE_DIGITS: Final = 3
+_MICROSECOND_DIGITS: Final = 6
+_UNLIMITED_BITS: Final = 2**31 - 1
 
 
 class ColumnReader(NamedTuple):
@@ -85,13 +89,32 @@ def _interval_text(text: str) -> str:
     return "P{}Y{}M{}DT{}H{}M{:f}S".format(*text_format.parse_interval(text))
 
 
-def _point(text: str) -> dict[str, Any]:
-    x, y = map(float, text.strip("()").split(","))
-    return {"x": x, "y": y, "wkb": struct.pack("<BIdd", 1, 1, x, y), "srid": None}
-
-
 def _bits(text: str) -> bytes:
     return int(text, 2).to_bytes((len(text) + 7) // 8, "little")
+
+
+def _significant_bits(text: str) -> bytes:
+    return _bits(text or "0").rstrip(b"\0")
+
+
+def _padded_timestamp(digits: int, text: str) -> str:
+    """ISO 8601 with this many fraction digits. With 0, the fraction that a default can have is kept."""
+    if text.endswith("+00") and text[10] == " ":
+        whole, fraction = f"{text[:10]}T{text[11:19]}", text[20:-3]
+    elif text in INFINITE_TIMESTAMPS:
+        return text
+    else:
+        whole, _, fraction = _zoned_timestamp(text)[:-1].partition(".")
+    return f"{whole}.{(fraction + '000000')[:digits]}Z" if digits else f"{whole}.{fraction}".rstrip("0").rstrip(".") + "Z"
+
+
+def _java_map(text: str) -> dict[str, str | None]:
+    pairs = text_format.parse_hstore(text)
+    return {name: pairs[name] for name in in_hash_map_order(pairs)}
+
+
+def _without_trailing_zeros(text: str) -> str:
+    return text.rstrip("0").rstrip(".") if "." in text else text
 
 
 _TEXT: Final = ColumnReader(STRING, str)
@@ -111,10 +134,14 @@ _FIXED: Final = {
     "xml": ColumnReader(debezium.XML, str),
     "uuid": ColumnReader(debezium.UUID, str),
     "ltree": ColumnReader(debezium.LTREE, str),
-    "point": ColumnReader(debezium.POINT, _point),
+    "point": ColumnReader(debezium.POINT, partial(parse_geometry, "point")),
     "timetz": ColumnReader(debezium.ZONED_TIME, _zoned_time),
     "timestamptz": ColumnReader(debezium.ZONED_TIMESTAMP, _zoned_timestamp),
 }
+_GEOMETRIES: Final = {
+    "point": debezium.DOCUMENTED_POINT, "circle": debezium.CIRCLE.as_optional(), "line": debezium.LINE.as_optional(),
+    **dict.fromkeys(("lseg", "path", "box", "polygon"), debezium.EXTENDED_GEOMETRY.as_optional()),
+}  # fmt: skip
 _CONNECT_TEMPORAL: Final = {
     "date": ColumnReader(logical.DATE, lambda text: INFINITE_DATES.get(text) or date(1970, 1, 1) + timedelta(days=_days(text))),
     "time": ColumnReader(logical.TIME, time.fromisoformat),
@@ -140,6 +167,10 @@ class ColumnReaders:
 
     def reader_of(self, kind: ColumnType) -> ColumnReader:
         """A type without a mapping, such as a range, is PostgreSQL's text."""
+        legacy = self._legacy_reader(kind)
+        return _debezium_reader(kind, legacy) if self._settings.is_debezium else legacy
+
+    def _legacy_reader(self, kind: ColumnType) -> ColumnReader:
         settings = self._settings
         match kind.name:
             case "array" if kind.element is not None:
@@ -200,6 +231,34 @@ class ColumnReaders:
         return _MICRO_TIME
 
 
+def _debezium_reader(kind: ColumnType, legacy: ColumnReader) -> ColumnReader:
+    """Apply the differences between Debezium's format and that of earlier releases."""
+    schema, read = legacy
+    match kind.name:
+        case "timestamptz":
+            return ColumnReader(schema, partial(_padded_timestamp, _MICROSECOND_DIGITS if kind.modifier < 0 else kind.modifier))
+        case "timetz":
+            return ColumnReader(schema, lambda text: f"{_without_trailing_zeros(read(text)[:-1])}Z")
+        case "timestamp" if schema == debezium.MICRO_TIMESTAMP:
+            return ColumnReader(schema, lambda text: debezium.INFINITE_MICROSECONDS.get(text) or read(text))
+        case "date":
+            return ColumnReader(schema, lambda text: logical.NEWER_INFINITE_DATES.get(text) or read(text))
+        case "numeric" if schema == debezium.VARIABLE_SCALE_DECIMAL:
+            return ColumnReader(debezium.DOCUMENTED_DECIMAL, lambda text: read(_without_trailing_zeros(text)))
+        case "money" if schema.name == logical.DECIMAL_NAME:
+            return ColumnReader(decimal_schema(logical.scale_of(schema)), read)
+        case "bit" | "varbit" if schema != BOOLEAN:
+            length = kind.modifier if kind.modifier > 0 else _UNLIMITED_BITS
+            return ColumnReader(replace_schema(debezium.BITS, parameters={"length": str(length)}), _significant_bits)
+        case "hstore":
+            return ColumnReader(schema, _java_map if schema.type == "map" else lambda text: json_text(_java_map(text)))
+        case "tsvector":
+            return ColumnReader(debezium.TSVECTOR, str)
+        case name if name in _GEOMETRIES:
+            return ColumnReader(_GEOMETRIES[name], partial(parse_geometry, name))
+    return legacy
+
+
 def unavailable_value(schema: Schema, placeholder: str) -> Any:
     """The placeholder for an unchanged TOASTed value; None if the schema has no way to express it."""
     if schema.type == "map":
@@ -212,7 +271,7 @@ def unavailable_value(schema: Schema, placeholder: str) -> Any:
         return debezium.unavailable_decimals(placeholder)
     if schema.items.name == logical.DECIMAL_NAME:
         # Each byte becomes a number, as in an array of integers. A converter may reject one that exceeds the precision.
-        fits = int(schema.items.parameters[logical.PRECISION]) - logical.scale_of(schema.items) >= _BYTE_DIGITS
+        fits = int(schema.items.parameters.get(logical.PRECISION, _MONEY_DIGITS)) - logical.scale_of(schema.items) >= _BYTE_DIGITS
         return [Decimal(byte) for byte in placeholder.encode()] if fits else None
     if schema.items.type.startswith(("int", "float")) and schema.items.name not in logical.LOGICAL_NAMES:
         return [float(byte) if schema.items.type.startswith("float") else byte for byte in placeholder.encode()]

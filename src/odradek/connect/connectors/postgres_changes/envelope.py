@@ -5,41 +5,36 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import Any, Final, NamedTuple, final
 
-from odradek.connect.connectors.cdc.envelope import VERSION, ChangeEvents, Column, EventField, Layout
+from odradek.connect.connectors.cdc.envelope import ChangeEvents, Column, EventField, Layout, Unchanged, Values
+from odradek.connect.connectors.cdc.record_format import at_time, source_schema, source_template
 from odradek.connect.connectors.cdc.selection import Selection, Table
-from odradek.connect.connectors.postgres.column_types import ColumnType
+from odradek.connect.connectors.postgres.column_types import ColumnType, TableColumn
 from odradek.connect.connectors.postgres_changes.column_values import ColumnReaders, unavailable_value
-from odradek.connect.connectors.postgres_changes.pgoutput import Unchanged
+from odradek.connect.connectors.postgres_changes.defaults import default_value, zero_value
+from odradek.connect.connectors.postgres_changes.pgoutput import Origin
 from odradek.connect.connectors.postgres_changes.settings import ChangesSettings
-from odradek.connect.data.schema import INT64, OPTIONAL_STRING, STRING, struct_of
+from odradek.connect.data.record import ConnectHeader
+from odradek.connect.data.schema import INT64, OPTIONAL_STRING, STRING, replace_schema
 
+CONNECTOR: Final = "postgresql"
 _OPTIONAL_INT64: Final = INT64.as_optional()
-_SOURCE: Final = struct_of(
-    {
-        "version": STRING, "connector": STRING, "name": STRING, "ts_ms": INT64, "snapshot": OPTIONAL_STRING, "db": STRING, "schema": STRING,
-        "table": STRING, "txId": _OPTIONAL_INT64, "lsn": _OPTIONAL_INT64, "xmin": _OPTIONAL_INT64,
-    },
-    name="io.debezium.connector.postgresql.Source",
-)  # fmt: skip
-
-
-class Origin(NamedTuple):
-    """When and where a row was read."""
-
-    time_ms: int
-    snapshot: str = "false"
-    transaction_id: int | None = None
-    lsn: int | None = None
+_SOURCE: Final = {"schema": STRING, "table": STRING, "txId": _OPTIONAL_INT64, "lsn": _OPTIONAL_INT64, "xmin": _OPTIONAL_INT64}
+_ORIGIN: Final = {"origin": OPTIONAL_STRING, "origin_lsn": _OPTIONAL_INT64}
 
 
 class TableLayout(NamedTuple):
-    """`columns` is in the order of the values in a row. `field_order` is the column order of `target`, which a partition may not share."""
+    """`columns` is in the order of the values in a row. `field_order` is the column order of `target`, which a partition may not share.
+
+    `catalog` has the current definitions of the columns, whose constraints and defaults are not in the WAL.
+    """
 
     target: Table
     lineage: Sequence[Table]
     columns: Mapping[str, ColumnType]
     field_order: Sequence[str]
     primary_key: Sequence[str]
+    record_key: Sequence[str]
+    catalog: Mapping[str, TableColumn]
     former_parents: Sequence[Table] = ()
 
 
@@ -49,26 +44,54 @@ class TableRecords(ChangeEvents):
 
     _settings: ChangesSettings
 
-    def __init__(self, settings: ChangesSettings, selection: Selection, readers: ColumnReaders, layout: TableLayout) -> None:
+    def __init__(
+        self, settings: ChangesSettings, selection: Selection, readers: ColumnReaders, headers: Sequence[ConnectHeader], layout: TableLayout
+    ) -> None:
         """Raises ConnectError if a mask cannot be applied."""
-        columns = {}
-        for name, kind in layout.columns.items():
-            schema, read = readers.reader_of(kind)
-            # The WAL has only the key of a deleted row, so every other column is optional.
-            schema = schema if name in layout.primary_key else schema.as_optional()
+        self._selection, self._readers, self._layout = selection, readers, layout
+        catalog = layout.catalog if settings.is_debezium else {}
+        self._not_null = [name for name in layout.columns if name in catalog and not catalog[name].is_nullable]
+        columns, fillers = {}, {}
+        for position, (name, kind) in enumerate(layout.columns.items()):
+            schema, read = reader = readers.reader_of(kind)
+            is_required = name in self._not_null if name in catalog else name in layout.primary_key
+            default = default_value(catalog[name], kind, reader) if name in catalog else None
+            schema = replace_schema(schema, is_optional=schema.is_optional or not is_required, default=default)
+            if name in self._not_null:
+                fillers[position] = zero_value(kind, reader) if default is None else default
             columns[name] = Column(schema, read, kind.name in ("text", "varchar", "bpchar", "citext"), kind.length_max)
-        # The WAL does not have the order of a primary key, and the keys of earlier releases are in column order.
-        key = [name for name in dict.fromkeys((*layout.field_order, *columns)) if name in layout.primary_key]
+        key = layout.record_key
+        if not settings.is_debezium:
+            key = [name for name in dict.fromkeys((*layout.field_order, *columns)) if name in layout.primary_key]
         shared = Layout(layout.target, layout.lineage, columns, layout.field_order, key, layout.former_parents)
-        super().__init__(settings, selection, shared, _SOURCE)
+        source = source_schema(settings, CONNECTOR, _SOURCE | _ORIGIN if settings.is_debezium else _SOURCE)
+        super().__init__(settings, selection, shared, source, headers)
+        names = {"db": settings.database_dbname, "schema": self.table.schema, "table": self.table.name}
+        self._source = source_template(settings, CONNECTOR, source) | names
+        self._fillers = {one.name: fillers[one.position] for one in self._fields if one.position in fillers}
 
-    def source(self, origin: Origin) -> dict[str, Any]:
-        """The `source` field of an event."""
-        return {
-            "version": VERSION, "connector": "postgresql", "name": self._settings.topic_prefix, "ts_ms": origin.time_ms,
-            "snapshot": origin.snapshot, "db": self._settings.database_dbname, "schema": self.table.schema,
-            "table": self.table.name, "txId": origin.transaction_id, "lsn": origin.lsn, "xmin": None,
-        }  # fmt: skip
+    def source(
+        self, time_us: int, transaction_id: int | None, lsn: int | None, previous_lsn: int = 0, origin: Origin | None = None
+    ) -> dict[str, Any]:
+        """The `source` field of an event. `previous_lsn` is the end of the previous transaction, if it is known."""
+        source = at_time(self._source, time_us)
+        source["txId"], source["lsn"] = transaction_id, lsn
+        if "sequence" in source:
+            source["sequence"] = f'["{previous_lsn}","{lsn}"]' if previous_lsn else f'[null,"{lsn}"]'
+            if origin is not None:
+                source["origin"], source["origin_lsn"] = origin
+        return source
+
+    def accepting(self, row: Values) -> TableRecords:
+        """A builder whose schema allows the nulls of a whole row, which may be older than a NOT NULL constraint."""
+        if not (nulls := [name for name in self._not_null if row[self.positions[name]] is None]):
+            return self
+        catalog = {name: one._replace(is_nullable=True) if name in nulls else one for name, one in self._layout.catalog.items()}
+        return TableRecords(self._settings, self._selection, self._readers, self._headers, self._layout._replace(catalog=catalog))
+
+    def fill_required(self, before: dict[str, Any]) -> None:
+        """Complete an old row that has only its replica identity with defaults or zeros, as Debezium does."""
+        before.update({name: filler for name, filler in self._fillers.items() if before[name] is None})
 
     def _value(self, field: EventField, text: Any) -> Any:
         if isinstance(text, Unchanged) and field.if_null is None:

@@ -7,17 +7,14 @@ from dataclasses import dataclass
 from typing import Final, NamedTuple, final
 
 from odradek.base.errors import ProtocolViolation
+from odradek.connect.connectors.cdc.envelope import UNCHANGED, Unchanged
 
-# Milliseconds from 1970 to 2000, which is PostgreSQL's epoch.
-EPOCH_MS: Final = 946_684_800_000
-
-
-@final
-class Unchanged:
-    """A TOASTed value that an update did not change, and that is not in the WAL."""
-
-
-UNCHANGED: Final = Unchanged()
+# Microseconds from 1970 to 2000, which is PostgreSQL's epoch.
+EPOCH_US: Final = 946_684_800_000_000
+# The text of a value must depend on neither the server's time zone nor the database's encoding.
+TEXT_SETTINGS: Final = ("SET timezone = 'UTC'", "SET client_encoding = 'UTF8'")
+_TEXT, _UNCHANGED = b"tu"
+_unpack_int: Final = struct.Struct(">I").unpack_from
 # The text of each column, or None for null.
 Values = tuple[str | Unchanged | None, ...]
 
@@ -48,7 +45,7 @@ class Begin:
     """A transaction that was committed at `commit_lsn`."""
 
     commit_lsn: int
-    time_ms: int
+    time_us: int
     transaction_id: int
 
 
@@ -60,9 +57,14 @@ class Commit:
     end_lsn: int
 
 
-@final
-@dataclass(frozen=True, slots=True)
-class Change:
+class Origin(NamedTuple):
+    """The replication origin of the current transaction, and its position there."""
+
+    name: str
+    lsn: int
+
+
+class Change(NamedTuple):
     """A row that was created (`c`), updated (`u`) or deleted (`d`). Without REPLICA IDENTITY FULL, `before` `is_partial`."""
 
     operation: str
@@ -80,7 +82,7 @@ class Truncate:
     relation_ids: tuple[int, ...]
 
 
-Message = Relation | Begin | Commit | Change | Truncate
+Message = Relation | Begin | Commit | Origin | Change | Truncate
 
 
 def read_message(data: bytes) -> Message | None:
@@ -99,29 +101,31 @@ def _read(data: bytes) -> Message | None:
     match data[:1]:
         case b"B":
             commit_lsn, time_us, transaction_id = struct.unpack_from(">qqI", data, 1)
-            return Begin(commit_lsn, EPOCH_MS + time_us // 1_000, transaction_id)
+            return Begin(commit_lsn, EPOCH_US + time_us, transaction_id)
         case b"C":
             return Commit(struct.unpack_from(">bqqq", data, 1)[2])
         case b"R":
             return _relation(data)
         case b"I":
-            return Change("c", struct.unpack_from(">I", data, 1)[0], None, _values(data, 6)[0])
+            return Change("c", _unpack_int(data, 1)[0], None, _values(data, 6)[0])
         case b"U":
             before, position = (None, 5) if data[5:6] == b"N" else _values(data, 6)
             after = _values(data, position + 1)[0]
             if before is not None:
                 # The old row has the unchanged TOASTed values of the replica identity's columns. Its other columns are null.
                 after = tuple(old if new is UNCHANGED and old is not None else new for old, new in zip(before, after, strict=True))
-            return Change("u", struct.unpack_from(">I", data, 1)[0], before, after, data[5:6] == b"K")
+            return Change("u", _unpack_int(data, 1)[0], before, after, data[5:6] == b"K")
+        case b"O":
+            return Origin(_text(data, 9)[0], struct.unpack_from(">Q", data, 1)[0])
         case b"T":
             return Truncate(struct.unpack_from(f">{struct.unpack_from('>i', data, 1)[0]}I", data, 6))
         case b"D":
-            return Change("d", struct.unpack_from(">I", data, 1)[0], _values(data, 6)[0], None, data[5:6] == b"K")
+            return Change("d", _unpack_int(data, 1)[0], _values(data, 6)[0], None, data[5:6] == b"K")
     return None
 
 
 def _relation(data: bytes) -> Relation:
-    relation_id = struct.unpack_from(">I", data, 1)[0]
+    relation_id = _unpack_int(data, 1)[0]
     schema, position = _text(data, 5)
     name, position = _text(data, position)
     identity, count = struct.unpack_from(">ch", data, position)
@@ -145,16 +149,16 @@ def _text(data: bytes, position: int) -> tuple[str, int]:
 
 def _values(data: bytes, position: int) -> tuple[Values, int]:
     """The columns of a row, and where they end."""
-    count = struct.unpack_from(">h", data, position)[0]
+    count = data[position] << 8 | data[position + 1]
     position += 2
     found: list[str | Unchanged | None] = []
     for _ in range(count):
-        kind = data[position : position + 1]
+        kind = data[position]
         position += 1
-        if kind == b"t":
-            end = position + 4 + struct.unpack_from(">i", data, position)[0]
+        if kind == _TEXT:
+            end = position + 4 + _unpack_int(data, position)[0]
             found.append(data[position + 4 : end].decode())
             position = end
         else:
-            found.append(UNCHANGED if kind == b"u" else None)
+            found.append(UNCHANGED if kind == _UNCHANGED else None)
     return tuple(found), position

@@ -1,8 +1,7 @@
 """Manages the publication and the replication slot of a connector with plain SQL. Every call blocks. Needs PostgreSQL 12 or newer.
 
-A slot retains the WAL until it is advanced. Reading a slot advances it, so changes are read from a temporary copy, which ends with its
-connection. The slot itself advances only after the records are stored in Kafka. The server therefore never sees it as active, and an
-advisory lock keeps a second connector from advancing it past changes that the first has not read.
+A slot retains the WAL until `wal_stream` confirms it. The slot is not active during a snapshot or a reconnection, so an advisory lock
+keeps a second connector from advancing it past changes that the first has not read.
 
 A slot that replaces a lost one is created under a pending name. It gets its real name only after an offset of the new snapshot is stored.
 Otherwise a crash in between would leave the old offset with a slot that looks intact, and the gap would go unnoticed.
@@ -17,12 +16,11 @@ from contextlib import contextmanager
 from hashlib import sha256
 from typing import TYPE_CHECKING, Any, Final, final
 from urllib.parse import quote
-from uuid import uuid4
 
 from odradek.connect.connectors.jdbc.database import Database, is_passing, reason_of
 from odradek.connect.connectors.jdbc.library import sqlalchemy
 from odradek.connect.connectors.postgres.text_format import quoted
-from odradek.connect.connectors.postgres_changes.pgoutput import Message, read_message
+from odradek.connect.connectors.postgres_changes.pgoutput import TEXT_SETTINGS
 from odradek.connect.connectors.postgres_changes.settings import ChangesSettings
 from odradek.connect.connectors.postgres_changes.tables import CapturedTable
 from odradek.connect.plugin.errors import ConnectError
@@ -32,25 +30,12 @@ if TYPE_CHECKING:
 
 log = logging.getLogger("odradek.connect")
 
-# The text of a timestamptz range, for example, must not depend on the server's time zone.
-# pgoutput writes text in the session's encoding, which defaults to that of the database.
-_SESSION: Final = ("SET timezone = 'UTC'", "SET client_encoding = 'UTF8'")
 # The session of a previous task, or of a lost connection, may need this long to end.
 SLOT_WAIT_S: Final = 3.0
-_SLOT_RETRY_S: Final = 0.1
+_SLOT_RETRY_S: Final = 0.02
 # The condition for a slot that this connector can have created.
 _OWN: Final = "(database = current_database() AND plugin = 'pgoutput')"
 _FAILOVER_VERSION: Final = 170_000
-# How far all standbys that can be promoted have received the WAL; null if there are none. A missing slot has received nothing.
-_STANDBYS_LSN: Final = """
-    SELECT min(coalesce(s.restart_lsn - '0/0'::pg_lsn, 0))
-    FROM unnest(string_to_array(nullif(current_setting('synchronized_standby_slots'), ''), ',')) n
-    LEFT JOIN pg_replication_slots s ON s.slot_name = lower(btrim(n, ' "'))"""
-
-
-def lsn_text(lsn: int) -> str:
-    """A WAL position in PostgreSQL's notation."""
-    return f"{lsn >> 32:X}/{lsn & 0xFFFFFFFF:X}"
 
 
 @final
@@ -65,9 +50,8 @@ class Replication:
         password = None if settings.database_password is None else str.__str__(settings.database_password)
         self._database = Database(url, settings.database_user, password, lambda _: settings.tls)
         self._connection: Connection | None = None
-        self._slot = settings.slot_name
+        self.slot = settings.slot_name
         self._pending_slot = f"odradek_pending_{sha256(settings.slot_name.encode()).hexdigest()[:32]}"
-        self._copy = ""
 
     @property
     def connection(self) -> Connection:
@@ -103,16 +87,16 @@ class Replication:
             connection.close()
 
     def close(self) -> None:
-        """Close the connection, which drops the copy of the slot."""
+        """Close the connection."""
         self.disconnect()
         if self._settings.slot_drop_on_stop:
-            self._drop_slot(self._slot)
+            self._drop_slot(self.slot)
             self.disconnect()
         self._database.close()
 
     def disconnect(self) -> None:
         """End the session; the next call opens a new one."""
-        connection, self._connection, self._copy = self._connection, None, ""
+        connection, self._connection = self._connection, None
         if connection is not None:
             connection.invalidate()
             connection.close()
@@ -209,47 +193,43 @@ class Replication:
     def create_slot(self, *, is_pending: bool) -> None:
         """Create the slot, replacing an invalidated one. A pending slot needs `confirm_slot`."""
         self._drop_slot(self._settings.slot_name)
-        self._slot = self._pending_slot if is_pending else self._settings.slot_name
+        self.slot = self._pending_slot if is_pending else self._settings.slot_name
         options = ", failover => true" if self._settings.slot_failover else ""
-        self._run(f"SELECT pg_create_logical_replication_slot(%s, 'pgoutput'{options})", self._slot)
+        self._run(f"SELECT pg_create_logical_replication_slot(%s, 'pgoutput'{options})", self.slot)
+
+    @property
+    def is_pending(self) -> bool:
+        """Whether the slot still has its pending name."""
+        return self.slot == self._pending_slot
 
     def confirm_slot(self) -> None:
         """Give a pending slot its real name."""
-        if self._slot == self._pending_slot:
+        if self.is_pending:
             self._run("SELECT pg_copy_logical_replication_slot(%s, %s, false)", self._pending_slot, self._settings.slot_name)
-            self._slot = self._settings.slot_name
+            self.slot = self._settings.slot_name
             self._drop_slot(self._pending_slot)
 
-    def changes(self, count_max: int) -> list[tuple[int, Message]]:
-        """The next messages with their WAL positions, in whole transactions."""
-        if not self._copy:
-            copy = f"odradek_{uuid4().hex}"
-            self._run("SELECT pg_copy_logical_replication_slot(%s, %s, true)", self._slot, copy)
-            self._copy = copy
-        # The server holds back only failover slots, and the copy is not one. A change that a standby lacks can vanish in a failover.
-        limit = self._run(_STANDBYS_LSN)[0][0] if self._settings.slot_failover else None
-        if limit is not None and limit <= self.read_until():
-            return []
-        rows = self._run(
-            "SELECT lsn - '0/0'::pg_lsn, data FROM pg_logical_slot_get_binary_changes(%s, CAST(%s AS pg_lsn), %s, "
-            "'proto_version', '1', 'publication_names', %s)",
-            self._copy, None if limit is None else lsn_text(int(limit)), count_max, quoted(self._settings.publication_name),
-        )  # fmt: skip
-        read = ((int(lsn), read_message(bytes(data))) for lsn, data in rows)
-        return [(lsn, message) for lsn, message in read if message is not None]
+    def confirmed_lsn(self) -> int:
+        """The slot's position; 0 if it is missing."""
+        found = self._run("SELECT confirmed_flush_lsn - '0/0'::pg_lsn FROM pg_replication_slots WHERE slot_name = %s", self.slot)
+        return int(found[0][0] or 0) if found else 0
 
-    def advance_slot(self, lsn: int) -> None:
-        """Let the server discard the WAL up to this position."""
-        self._run(
-            "SELECT pg_replication_slot_advance(slot_name, CAST(%s AS pg_lsn)) FROM pg_replication_slots "
-            "WHERE slot_name = %s AND confirmed_flush_lsn < CAST(%s AS pg_lsn)",
-            lsn_text(lsn), self._slot, lsn_text(lsn),
-        )  # fmt: skip
+    def next_transaction_id(self) -> int:
+        """The 32-bit ID after that of the newest completed transaction."""
+        return int(self._run("SELECT txid_snapshot_xmax(txid_current_snapshot())")[0][0]) & 0xFFFFFFFF
 
-    def read_until(self) -> int:
-        """How far the copy was read, including WAL without captured changes."""
-        found = self._run("SELECT confirmed_flush_lsn - '0/0'::pg_lsn FROM pg_replication_slots WHERE slot_name = %s", self._copy)
-        return int(found[0][0]) if found else 0
+    def await_confirmation(self, lsn: int) -> None:
+        """Wait briefly until the server has applied a status update, which closing the stream could discard."""
+        self._wait_while(f"active AND confirmed_flush_lsn - '0/0'::pg_lsn < {lsn}")
+
+    def await_release(self) -> None:
+        """Wait briefly until the server has noticed that the stream was closed."""
+        self._wait_while("active")
+
+    def _wait_while(self, condition: str) -> None:
+        end_s = time.monotonic() + SLOT_WAIT_S
+        while self._run(f"SELECT 1 FROM pg_replication_slots WHERE slot_name = %s AND {condition}", self.slot) and time.monotonic() < end_s:
+            time.sleep(_SLOT_RETRY_S)
 
     def _drop_slot(self, name: str) -> None:
         self._run(f"SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_name = %s AND {_OWN}", name)
@@ -260,7 +240,7 @@ class Replication:
 
 
 def _set_up_session(connection: Connection) -> None:
-    for statement in _SESSION:
+    for statement in TEXT_SETTINGS:
         connection.exec_driver_sql(statement)
 
 

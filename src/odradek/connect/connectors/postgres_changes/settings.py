@@ -34,6 +34,9 @@ class ChangesSettings(CdcSettings):
         "It needs PostgreSQL 17. If the slot is lost, the offsets must be reset.",
         default=False,
     )
+    status_update_interval_ms: int = setting(
+        "How often to send a keepalive. It is at most a quarter of the server's `wal_sender_timeout`.", default=10_000, minimum=0
+    )
     publication_name: str = setting("The publication to stream.", default="dbz_publication")
     publication_autocreate_mode: str = setting(
         "How to create a missing publication. With filtered, captured tables are also added to an existing one at each start.",
@@ -84,7 +87,7 @@ class ChangesSettings(CdcSettings):
 IGNORED: Final[Mapping[str, str]] = {
     "plugin.name": "the connector always uses pgoutput, which is part of PostgreSQL",
     **each(
-        "heartbeat.interval.ms heartbeat.topics.prefix topic.heartbeat.prefix topic.heartbeat.name status.update.interval.ms",
+        "heartbeat.interval.ms heartbeat.topics.prefix topic.heartbeat.prefix topic.heartbeat.name",
         "no heartbeat records are written; the slot advances automatically while the captured tables are idle",
     ),
     **each(
@@ -113,7 +116,7 @@ IGNORED: Final[Mapping[str, str]] = {
     ),
     **each(
         "snapshot.mode.custom.name "
-        "snapshot.mode.configuration.based.* snapshot.query.mode.custom.name topic.transaction transaction.metadata.factory "
+        "snapshot.mode.configuration.based.* snapshot.query.mode.custom.name transaction.metadata.factory "
         "notification.sink.topic.name signal.file",
         "it configures a feature that is not supported",
     ),
@@ -124,8 +127,8 @@ IGNORED: Final[Mapping[str, str]] = {
     ),
     **each(
         "custom.metric.tags statistics.metrics.enabled internal.advanced.metrics.enable openlineage.integration.* "
-        "offset.activity.monitor.interval.ms extended.headers.enabled xmin.fetch.interval.ms",
-        "Debezium's metrics, lineage events, context headers and xmin are not reported",
+        "offset.activity.monitor.interval.ms xmin.fetch.interval.ms",
+        "Debezium's metrics, lineage events and xmin are not reported",
     ),
     **each(
         "schema.refresh.mode topic.cache.size memory.management.* table.ignore.builtin guardrail.collections.limit.action",
@@ -150,7 +153,6 @@ UNSUPPORTED: Final[Mapping[str, Unsupported]] = {
     "topic.naming.strategy": Unsupported(f"{_JAVA}; RegexRouter renames topics", ("io.debezium.schema.SchemaTopicNamingStrategy",)),
     "snapshot.select.statement.overrides*": Unsupported("a snapshot reads all rows of a table"),
     "snapshot.query.mode": Unsupported("a snapshot reads all rows of a table", ("select_all",)),
-    "provide.transaction.metadata": Unsupported("transaction boundary events are not implemented", ("false",)),
     "skip.messages.without.change": Unsupported("every update is published", ("false",)),
     "message.prefix.include.list": Unsupported("logical decoding messages are never published"),
     **each("column.propagate.source.type datatype.propagate.source.type", Unsupported("schemas do not carry the source column types")),

@@ -16,52 +16,46 @@ import time
 from collections.abc import Callable, Generator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
-from typing import Any, ClassVar, Final, NamedTuple, TypeVar, final
+from typing import TYPE_CHECKING, Any, ClassVar, Final, TypeVar, final
 
-from odradek.base.errors import SettingError
+from odradek.base.errors import Misuse, SettingError
+from odradek.base.install_hint import install_command
+from odradek.connect.connectors.cdc.envelope import UNCHANGED
 from odradek.connect.connectors.cdc.incremental import IncrementalSnapshot, KeyRange
 from odradek.connect.connectors.cdc.notifications import INITIAL, notify
+from odradek.connect.connectors.cdc.record_format import SnapshotPhases, offset_marker, with_format
 from odradek.connect.connectors.cdc.selection import InvalidSelection, Selection
 from odradek.connect.connectors.cdc.signal_topic import SignalTopic
 from odradek.connect.connectors.jdbc.library import sqlalchemy
 from odradek.connect.connectors.postgres_changes.chunks import PostgresChunks
-from odradek.connect.connectors.postgres_changes.envelope import Origin, TableLayout, TableRecords
-from odradek.connect.connectors.postgres_changes.pgoutput import UNCHANGED, Begin, Change, Commit, Relation, Truncate
+from odradek.connect.connectors.postgres_changes.envelope import TableLayout, TableRecords
+from odradek.connect.connectors.postgres_changes.offsets import Position, is_from_debezium, resume_lsn, transaction_offset
+from odradek.connect.connectors.postgres_changes.pgoutput import Begin, Relation, read_message
 from odradek.connect.connectors.postgres_changes.replication import Replication
 from odradek.connect.connectors.postgres_changes.settings import IGNORED, UNSUPPORTED, ChangesSettings
 from odradek.connect.connectors.postgres_changes.tables import Tables
+from odradek.connect.connectors.postgres_changes.wal_records import WalRecords
 from odradek.connect.data.record import ConnectRecord
 from odradek.connect.plugin.compatibility import Unsupported
 from odradek.connect.plugin.connector import SourceConnector, SourceOffset, SourcePartition
 from odradek.connect.plugin.errors import ConnectError, RetriableError
 
+if TYPE_CHECKING:
+    from odradek.connect.connectors.postgres_changes.wal_stream import WalStream
+
 log = logging.getLogger("odradek.connect")
 
 T = TypeVar("T")
 
-# How often the slot advances while no captured table changes.
-IDLE_ADVANCE_S: Final = 10.0
+# A poll returns after this time, or with this much WAL data, even in the middle of a transaction.
+POLL_S_MAX: Final = 0.5
+POLL_BYTES_MAX: Final = 8 << 20
 # The offset of a snapshot record: whether the snapshot is incomplete, the table, and the primary key as text.
 SNAPSHOT: Final = "snapshot"
 _TABLE: Final = "table"
 _AFTER: Final = "after"
 # Earlier releases stored this instead of `after`. They sorted by the text of the key, in column order.
 _TEXT_ORDER_KEY: Final = "key"
-
-
-class _Position(NamedTuple):
-    """An event in the WAL: its transaction, the number of row changes up to it, and the number of truncations since the last of them."""
-
-    lsn_commit: int = 0
-    event: int = 0
-    truncation: int = 0
-
-    @classmethod
-    def of(cls, offset: SourceOffset) -> _Position:
-        return cls(*(int(offset.get(name) or 0) for name in cls._fields))
-
-    def as_offset(self) -> dict[str, int]:
-        return {"lsn_commit": self.lsn_commit, "event": self.event} | ({"truncation": self.truncation} if self.truncation else {})
 
 
 @final
@@ -96,22 +90,26 @@ class PostgresChanges(SourceConnector[ChangesSettings]):
 
     async def open(self) -> None:
         """Create the publication and the slot if needed. Raises ConnectError if the slot was lost."""
+        try:
+            from odradek.connect.connectors.postgres_changes.wal_stream import WalStream
+        except ImportError as error:
+            raise Misuse(f"PostgreSQL CDC needs psycopg: {install_command('connect')}") from error
+        self._stream_class = WalStream
+        self._stream: WalStream | None = None
+        self._partition = {"server": self.settings.topic_prefix}
+        stored = dict(await self.context.offset(self._partition) or {})
+        self.settings = with_format(self.settings, self.context.config, stored, is_from_debezium=is_from_debezium(stored))
+        self.has_debezium_format = self.settings.is_debezium
         # A cancelled poll leaves its thread running, and the next call must not share the connection with it.
         self._lock = threading.Lock()
         self._tables = Tables(self.settings)
         # A dry run must neither lock nor drop the connector's slot. The slot that it names is never created.
         slotless = replace(self.settings, slot_name=f"odradek_try_{secrets.token_hex(8)}", slot_drop_on_stop=False)
         self._replication = Replication(slotless if self.is_dry_run else self.settings)
-        self._partition = {"server": self.settings.topic_prefix}
-        stored = dict(await self.context.offset(self._partition) or {})
         if await self._in_thread(lambda: self._prepare(stored)):
             stored = {}
-        # Events up to this position are already in Kafka.
-        self._passed = _Position.of(stored)
         self._emitted = self._stored = stored
         self._has_emitted = False
-        self._builders: dict[int, TableRecords | None] = {}
-        self._advanced_s = time.monotonic()
         mode = self.settings.snapshot_mode.lower()
         needs_snapshot = mode == "always" or (mode in ("initial", "when_needed") and (not stored or _is_in_snapshot(stored)))
         self._reached: SourceOffset = {} if mode == "always" else stored
@@ -136,7 +134,7 @@ class PostgresChanges(SourceConnector[ChangesSettings]):
             return False
         replication.prepare_publication(captured)
         # After a restore or an upgrade the WAL has other positions, and every change before the stored one would be skipped.
-        is_foreign = _Position.of(stored).lsn_commit > replication.wal_end()
+        is_foreign = max(Position.of(stored).commit_lsn, resume_lsn(stored)) > replication.wal_end()
         replication.check_failover()
         if replication.has_slot() and not is_foreign:
             return False
@@ -174,7 +172,22 @@ class PostgresChanges(SourceConnector[ChangesSettings]):
         with self._lock:
             if (rows := getattr(self, "_rows", None)) is not None:
                 rows.close()
+            with suppress(sqlalchemy.exc.SQLAlchemyError, OSError, ConnectError):
+                self._release_slot()
             self._replication.close()
+
+    def _release_slot(self) -> None:
+        if self._stream is not None:
+            try:
+                self._replication.await_confirmation(self._stream.confirmed_lsn)
+            finally:
+                self._close_stream()
+            self._replication.await_release()
+
+    def _close_stream(self) -> None:
+        stream, self._stream = self._stream, None
+        if stream is not None:
+            stream.close()
 
     async def poll(self) -> Sequence[ConnectRecord]:
         """The snapshot's rows, and then changes. A dry run has no slot, so it reads no changes."""
@@ -194,15 +207,7 @@ class PostgresChanges(SourceConnector[ChangesSettings]):
         if self.is_dry_run:
             return []
         self._incremental.add_topic_signals(await self._signal_topic.read())
-        try:
-            records = await self._in_thread(self._changes)
-        except RetriableError:
-            self._incremental.restore(self._emitted)
-            raise
-        if not records:
-            await self._in_thread(self._advance_when_idle)
-            await asyncio.sleep(self.settings.poll_interval_ms / 1_000)
-        return records
+        return await self._in_thread(self._changes)
 
     async def on_stored(self, offsets: Sequence[tuple[SourcePartition, SourceOffset]]) -> None:
         """Advance the slot past the changes that are stored in Kafka."""
@@ -213,24 +218,26 @@ class PostgresChanges(SourceConnector[ChangesSettings]):
                 await self._in_thread(self._advance)
 
     def _advance(self) -> None:
-        if self._has_emitted:
+        if self._has_emitted and self._replication.is_pending:
+            self._release_slot()
             self._replication.confirm_slot()
-        if (lsn := int(self._stored.get("lsn_proc") or 0)) > 0:
-            self._replication.advance_slot(lsn)
-
-    def _advance_when_idle(self) -> None:
-        """Advance the slot while only other tables fill the WAL, which the server would otherwise retain."""
-        if time.monotonic() - self._advanced_s >= IDLE_ADVANCE_S and self._emitted == self._stored:
-            self._advanced_s = time.monotonic()
-            self._advance()
-            self._replication.advance_slot(self._replication.read_until())
+        if self._stream is not None:
+            lsn = resume_lsn(self._stored)
+            if self._emitted == self._stored and not self._wal.is_in_transaction:
+                # The rest of the WAL has only changes of other tables, which the server would otherwise retain.
+                lsn = max(lsn, self._wal.end_lsn, self._stream.sent_lsn)
+            self._stream.confirm(lsn)
 
     async def _in_thread(self, call: Callable[[], T]) -> T:
         def locked() -> T:
             with self._lock:
                 try:
                     return call()
-                except (sqlalchemy.exc.SQLAlchemyError, OSError) as error:
+                except Exception as error:
+                    # The stream is past records that were not returned, so its position must never be confirmed.
+                    self._close_stream()
+                    if not isinstance(error, sqlalchemy.exc.SQLAlchemyError | OSError):
+                        raise
                     self._replication.disconnect()
                     raise self._replication.as_connect_error(error) from error
 
@@ -248,99 +255,74 @@ class PostgresChanges(SourceConnector[ChangesSettings]):
         ]
         if self.settings.has_to_be_exact:
             _require_primary_keys([self._tables.snapshot_layout(connection, one) for one in captured])
+        is_debezium, marker = self.settings.is_debezium, offset_marker(self.settings)
+        slot_lsn = self._replication.confirmed_lsn()
+        origin = (self._replication.next_transaction_id(), slot_lsn) if is_debezium else (None, None)
+        phases = SnapshotPhases(self.settings, is_resumed=bool(started))
         for table in captured:
             position = table.position
             with self._replication.snapshot_connection() as connection:
-                layout = self._tables.snapshot_layout(connection, table)
+                layout = self._tables.snapshot_layout(connection, table, has_generated=is_debezium)
                 builder = self._tables.records(connection, layout)
                 key_indexes = [list(layout.columns).index(name) for name in layout.primary_key if name in layout.columns]
                 after = _resume_key(reached, layout) if position == started else ()
                 for rows in self._tables.rows(connection, table, layout, KeyRange(layout.primary_key, after)):
+                    source: dict[str, Any] = builder.source(time.time_ns() // 1_000, *origin) | {"snapshot": "true"}
+                    batch = [builder.record("r", None, row, source.copy(), source["ts_ms"]) for row in rows]
+                    for record, row in zip(batch, rows, strict=True):
+                        record.source_partition = self._partition
+                        record.source_offset = {SNAPSHOT: True, _TABLE: position, _AFTER: [row[index] for index in key_indexes], **marker}
+                    phases.add(batch)
                     if held:
                         yield held
-                    now_ms = int(time.time() * 1_000)
-                    held = [builder.record("r", None, row, builder.source(Origin(now_ms, "true")), now_ms) for row in rows]
-                    for record, row in zip(held, rows, strict=True):
-                        record.source_partition = self._partition
-                        record.source_offset = {SNAPSHOT: True, _TABLE: position, _AFTER: [row[index] for index in key_indexes]}
+                    held = batch
         notify(self.settings, INITIAL, "COMPLETED")
         if held:
-            held[-1].source_offset = self._emitted = {SNAPSHOT: False} | self._incremental.offset
+            phases.end()
+            end = transaction_offset(self.settings, Begin(0, 0, 0), slot_lsn) if is_debezium else {SNAPSHOT: False}
+            held[-1].source_offset = self._emitted = end | self._incremental.offset
             yield held
 
+    def _open_stream(self) -> WalStream:
+        """Resume after the last record that was returned."""
+        confirmed_lsn = self._replication.confirmed_lsn()
+        start_lsn = max(resume_lsn(self._emitted), confirmed_lsn)
+        if max(start_lsn, Position.of(self._emitted).commit_lsn) > self._replication.wal_end():
+            raise ConnectError("the connector's position is past the end of the WAL, so the server was restored or replaced")
+        self._incremental.restore(self._emitted)
+        self._wal = WalRecords(self.settings, self._emitted, start_lsn, self._incremental, self._builder_of)
+        self._stream = self._stream_class(self.settings, self._replication.slot, start_lsn)
+        self._stream.confirm(confirmed_lsn)  # an older offset must not move the slot back
+        return self._stream
+
+    def _builder_of(self, relation: Relation, transaction_id: int) -> TableRecords | None:
+        connection = self._replication.connection
+        layout = self._tables.streaming_layout(connection, relation, transaction_id)
+        return None if layout is None else self._tables.records(connection, layout)
+
     def _changes(self) -> list[ConnectRecord]:
-        """The records of the next transactions."""
+        """The next records. It waits for the first of them, and for the rest of a transaction."""
+        stream = self._stream or self._open_stream()
         self._incremental.read_chunk()
         records: list[ConnectRecord] = []
-        transaction, position, end_lsn = Begin(0, 0, 0), _Position(), int(self._emitted.get("lsn_proc") or 0)
-        for lsn, message in self._replication.changes(self.settings.max_batch_size):
-            match message:
-                case Begin():
-                    transaction, position = message, _Position(message.commit_lsn)
-                case Relation():
-                    connection = self._replication.connection
-                    layout = self._tables.streaming_layout(connection, message, transaction.transaction_id)
-                    self._builders[message.id] = None if layout is None else self._tables.records(connection, layout)
-                case Change() | Truncate():
-                    previous = position
-                    if isinstance(message, Change):
-                        position = position._replace(event=position.event + 1, truncation=0)
-                    else:
-                        position = position._replace(truncation=position.truncation + 1)
-                    if position <= self._passed:
-                        continue
-                    offset = {"lsn": lsn, "lsn_proc": end_lsn, "txId": transaction.transaction_id, "ts_usec": transaction.time_ms * 1_000}
-                    origin = Origin(transaction.time_ms, "false", transaction.transaction_id, lsn)
-                    for row in self._incremental_rows(message, origin):
-                        row.source_partition = self._partition
-                        row.source_offset = {**offset, **previous.as_offset(), **(row.source_offset or {})}
-                        records.append(row)
-                    offset |= self._incremental.offset
-                    made = self._records(message, origin)
-                    for record in made:
-                        # Only an event's last record moves the offset past it. A crash must not skip the records that follow a delete.
-                        reached = position if record is made[-1] else previous
-                        record.source_partition, record.source_offset = self._partition, offset | reached.as_offset()
-                    records += made
-                case Commit():
-                    end_lsn = message.end_lsn
-                    if records and (records[-1].source_offset or {}).get("lsn_commit") == transaction.commit_lsn:
-                        records[-1].source_offset = {**(records[-1].source_offset or {}), "lsn_proc": end_lsn}
+        wal, size, count_max = self._wal, 0, self.settings.max_batch_size
+        idle_s, end_s = min(self.settings.poll_interval_ms / 1_000, POLL_S_MAX), time.monotonic() + POLL_S_MAX
+        while len(records) < count_max and size < POLL_BYTES_MAX and time.monotonic() < end_s:
+            if (found := stream.read(POLL_S_MAX if wal.is_in_transaction else 0 if records else idle_s)) is None:
+                break
+            lsn, data = found
+            count = len(records)
+            if (message := read_message(data)) is not None:
+                wal.add(lsn, message, records)
+            if len(records) > count:
+                size += len(data)
+        for record in records:
+            record.source_partition = self._partition
         if records:
             self._emitted = dict(records[-1].source_offset or {})
-            # A new connection starts at the slot's position and would return these events again.
-            self._passed = _Position.of(self._emitted)
+        elif self._emitted == self._stored:
+            self._advance()
         return records
-
-    def _incremental_rows(self, event: Change | Truncate, origin: Origin) -> list[ConnectRecord]:
-        """Pass an event to the incremental snapshot, which returns its chunk at a watermark."""
-        if isinstance(event, Change):
-            table = self._builders.get(event.relation_id)
-            if table is not None and self.settings.signal_data_collection:
-                return self._incremental.on_change(table, event.operation, event.before, event.after, table.source(origin))
-        else:
-            for table in filter(None, map(self._builders.get, event.relation_ids)):
-                self._incremental.on_altered(table.table)
-        return []
-
-    def _records(self, event: Change | Truncate, origin: Origin) -> list[ConnectRecord]:
-        now_ms = int(time.time() * 1_000)
-        if isinstance(event, Truncate):
-            if "t" in self.settings.skipped_operations:
-                return []
-            # Truncating a partition does not empty the table whose topic receives its rows.
-            builders = [builder for one in event.relation_ids if (builder := self._builders.get(one)) and builder.table.id == one]
-            return [builder.record("t", None, None, builder.source(origin), now_ms) for builder in builders]
-        table = self._builders.get(event.relation_id)
-        if table is None:
-            return []
-        before = event.before
-        if event.is_partial and before is not None and table.lacks_key(before):
-            if event.operation == "u":
-                before = None  # its null key would look like a key change
-            else:
-                log.warning("a delete has no record key", extra={"table": str(table.table)})
-        return table.change(event.operation, before, event.after, table.source(origin), now_ms)
 
 
 def _is_in_snapshot(offset: SourceOffset) -> bool:

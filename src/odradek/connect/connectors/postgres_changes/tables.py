@@ -4,15 +4,16 @@ from __future__ import annotations
 
 import logging
 import re
-from collections.abc import Generator
+from collections.abc import Generator, Iterable, Sequence
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, final
 
 from odradek.connect.connectors.cdc.incremental import KeyRange
+from odradek.connect.connectors.cdc.record_format import context_headers
 from odradek.connect.connectors.cdc.selection import Selection, Table
 from odradek.connect.connectors.postgres.column_types import TypeCatalog, table_columns
 from odradek.connect.connectors.postgres.text_format import quoted
 from odradek.connect.connectors.postgres_changes.column_values import ColumnReaders
-from odradek.connect.connectors.postgres_changes.envelope import TableLayout, TableRecords
+from odradek.connect.connectors.postgres_changes.envelope import CONNECTOR, TableLayout, TableRecords
 from odradek.connect.connectors.postgres_changes.former_parents import possible_parents
 from odradek.connect.connectors.postgres_changes.pgoutput import Relation
 from odradek.connect.connectors.postgres_changes.settings import ChangesSettings
@@ -37,6 +38,13 @@ _PRIMARY_KEY: Final = """
     SELECT a.attname FROM pg_index i, unnest(i.indkey::int2[]) WITH ORDINALITY k (attnum, position), pg_attribute a
     WHERE i.indexrelid = (
             SELECT indexrelid FROM pg_index WHERE indrelid = %s AND (indisprimary OR indisreplident) ORDER BY indisprimary DESC LIMIT 1
+        ) AND k.position <= i.indnkeyatts AND a.attrelid = i.indrelid AND a.attnum = k.attnum
+    ORDER BY k.position"""
+_UNIQUE_KEY: Final = """
+    SELECT a.attname FROM pg_index i, unnest(i.indkey::int2[]) WITH ORDINALITY k (attnum, position), pg_attribute a
+    WHERE i.indexrelid = (
+            SELECT indexrelid FROM pg_index JOIN pg_class c ON c.oid = indexrelid
+            WHERE indrelid = %s AND indisunique AND indisvalid AND indexprs IS NULL AND indpred IS NULL ORDER BY c.relname LIMIT 1
         ) AND k.position <= i.indnkeyatts AND a.attrelid = i.indrelid AND a.attnum = k.attnum
     ORDER BY k.position"""
 # The driver takes a percent sign for a placeholder, except in a string, a quoted name or a line comment.
@@ -65,6 +73,7 @@ class Tables:
         self._settings = settings
         self.selection = Selection(settings, prefers_root=settings.publish_via_partition_root)
         self._types = TypeCatalog()
+        self._headers = context_headers(settings, CONNECTOR)
 
     def captured(self, connection: Connection) -> list[CapturedTable]:
         """The tables that exist now, in snapshot order."""
@@ -77,17 +86,20 @@ class Tables:
                 found.setdefault(target, CapturedTable(target, [])).lineages.append(lineage)
         return sorted(found.values(), key=lambda one: one.position)
 
-    def snapshot_layout(self, connection: Connection, captured: CapturedTable) -> TableLayout:
-        """The current columns, without generated ones, which pgoutput does not send."""
+    def snapshot_layout(self, connection: Connection, captured: CapturedTable, *, has_generated: bool = False) -> TableLayout:
+        """The current columns, by default without generated ones, which pgoutput does not send."""
         table = captured.table
+        catalog = {one.name: one for one in table_columns(connection, table.id)}
         columns = {
             one.name: self._types.resolve(connection, one.type_id, one.modifier, one.dimensions)
-            for one in table_columns(connection, table.id)
-            if not one.is_generated
+            for one in catalog.values()
+            if has_generated or not one.is_generated
         }
         # A column rule for any of the partitions applies to the whole table.
         lineage = list(dict.fromkeys(one for lineage in captured.lineages for one in lineage))
-        return TableLayout(table, lineage, columns, list(columns), _primary_key(connection, table.id))
+        key = _primary_key(connection, table.id)
+        logged = [name for name in columns if not catalog[name].is_generated]
+        return TableLayout(table, lineage, columns, list(columns), key, _record_key(connection, table, key, key, logged), catalog)
 
     def streaming_layout(self, connection: Connection, relation: Relation, transaction_id: int) -> TableLayout | None:
         """The columns at the time of a change; None if the table is not captured. Raises ConnectError if that cannot be decided."""
@@ -96,15 +108,20 @@ class Tables:
         target = self.selection.target(lineage)
         if target is None:
             return None
-        dimensions = {one.name: one.dimensions for one in table_columns(connection, target.id)}
+        catalog = {one.name: one for one in table_columns(connection, target.id)}
+        dimensions = {name: one.dimensions for name, one in catalog.items()}
         columns = {
             one.name: self._types.resolve(connection, one.type_id, one.modifier, dimensions.get(one.name, 0)) for one in relation.columns
         }
         is_partition = target.id != relation.id
+        current = _primary_key(connection, target.id)
         # The WAL has the key as it was at the time of the change; the table may have been altered or dropped since.
-        key = _primary_key(connection, target.id) if is_partition or relation.primary_key is None else relation.primary_key
+        key = current if is_partition or relation.primary_key is None else relation.primary_key
         former_parents = self._former_parents(connection, lineage, list(columns), transaction_id)
-        return TableLayout(target, lineage, columns, list(dimensions if is_partition else columns), key, former_parents)
+        record_key = _record_key(connection, target, key, current, columns)
+        return TableLayout(
+            target, lineage, columns, list(dimensions if is_partition else columns), key, record_key, catalog, former_parents
+        )
 
     def _former_parents(self, connection: Connection, lineage: list[Table], columns: list[str], transaction_id: int) -> list[Table]:
         """The tables whose column rules must also apply, because the change may be that of a partition that has left them since."""
@@ -135,7 +152,7 @@ class Tables:
     def records(self, connection: Connection, layout: TableLayout) -> TableRecords:
         """The builder of a table's records. Raises ConnectError if a mask cannot be applied."""
         money_scale = connection.exec_driver_sql("SELECT scale(1::money::numeric)").scalar_one()
-        return TableRecords(self._settings, self.selection, ColumnReaders(self._settings, money_scale), layout)
+        return TableRecords(self._settings, self.selection, ColumnReaders(self._settings, money_scale), self._headers, layout)
 
     def rows(
         self, connection: Connection, captured: CapturedTable, layout: TableLayout, keys: KeyRange
@@ -174,3 +191,13 @@ class Tables:
 
 def _primary_key(connection: Connection, table_id: int) -> list[str]:
     return list(connection.exec_driver_sql(_PRIMARY_KEY, (table_id,)).scalars())
+
+
+def _record_key(connection: Connection, table: Table, key: Sequence[str], current: Sequence[str], logged: Iterable[str]) -> Sequence[str]:
+    """The key in Debezium's format: `key` in the order of the `current` primary key, or else a unique index on `logged` columns."""
+    columns = set(logged)
+    if key:
+        ordered = [name for name in current if name in columns]
+        return ordered if set(ordered) == columns.intersection(key) else key
+    unique = current or list(connection.exec_driver_sql(_UNIQUE_KEY, (table.id,)).scalars())
+    return unique if columns.issuperset(unique) else ()

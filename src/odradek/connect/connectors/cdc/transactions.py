@@ -1,0 +1,57 @@
+"""Debezium's transaction metadata: a BEGIN and an END record, and the order of each event in its transaction. It does no I/O."""
+
+from __future__ import annotations
+
+from collections import Counter
+from typing import Any, Final, final
+
+from odradek.base.java_hashes import in_hash_map_order
+from odradek.connect.connectors.cdc.envelope import topic_name
+from odradek.connect.connectors.cdc.selection import Table
+from odradek.connect.connectors.cdc.settings import CdcSettings
+from odradek.connect.data.record import ConnectRecord
+from odradek.connect.data.schema import INT64, STRING, array_of, struct_of
+
+_COLLECTION: Final = struct_of({"data_collection": STRING, "event_count": INT64}, name="event.collection", version=1, is_optional=True)
+_KEY: Final = struct_of({"id": STRING}, name="io.debezium.connector.common.TransactionMetadataKey", version=1)
+_VALUE: Final = struct_of(
+    {
+        "status": STRING, "id": STRING, "event_count": INT64.as_optional(), "data_collections": array_of(_COLLECTION, is_optional=True),
+        "ts_ms": INT64,
+    },
+    name="io.debezium.connector.common.TransactionMetadataValue", version=1,
+)  # fmt: skip
+
+
+@final
+class Transaction:
+    """It must also be given the events that were delivered before a restart. A transaction without events has no records."""
+
+    def __init__(self, settings: CdcSettings, transaction_id: str, time_ms: int) -> None:
+        self.id, self._time_ms = transaction_id, time_ms
+        self._topic = topic_name(f"{settings.topic_prefix}{settings.topic_delimiter}{settings.topic_transaction}")
+        self._counts: Counter[str] = Counter()
+        self._total = 0
+
+    def add(self, table: Table, records: list[ConnectRecord], event_id: str) -> list[ConnectRecord]:
+        """Number the events, and return them after the BEGIN record if they are the first."""
+        begin = [self._boundary("BEGIN", self.id)] if records and not self._total else []
+        for record in records:
+            if record.value is not None:
+                self._total += 1
+                self._counts[str(table)] += 1
+                record.value["transaction"] = {
+                    "id": event_id,
+                    "total_order": self._total,
+                    "data_collection_order": self._counts[str(table)],
+                }
+        return begin + records
+
+    def end(self, event_id: str) -> list[ConnectRecord]:
+        """The END record."""
+        tables = [{"data_collection": name, "event_count": self._counts[name]} for name in in_hash_map_order(self._counts)]
+        return [self._boundary("END", event_id, self._total, tables)] if tables else []
+
+    def _boundary(self, status: str, event_id: str, count: int | None = None, tables: list[Any] | None = None) -> ConnectRecord:
+        value = {"status": status, "id": event_id, "event_count": count, "data_collections": tables, "ts_ms": self._time_ms}
+        return ConnectRecord(self._topic, value, {"id": event_id}, key_schema=_KEY, value_schema=_VALUE)

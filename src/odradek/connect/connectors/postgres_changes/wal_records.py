@@ -1,0 +1,150 @@
+"""Turns the messages of one replication connection into records with offsets.
+
+The server sends a transaction again from its start, so the events up to the offset are counted but not returned.
+"""
+
+from __future__ import annotations
+
+import logging
+import time
+from collections.abc import Callable
+from typing import Any, final
+
+from odradek.connect.connectors.cdc.incremental import IncrementalSnapshot
+from odradek.connect.connectors.cdc.transactions import Transaction
+from odradek.connect.connectors.postgres_changes.envelope import TableRecords
+from odradek.connect.connectors.postgres_changes.offsets import Position, resume_lsn, transaction_offset
+from odradek.connect.connectors.postgres_changes.pgoutput import Begin, Change, Commit, Message, Origin, Relation, Truncate
+from odradek.connect.connectors.postgres_changes.settings import ChangesSettings
+from odradek.connect.data.record import ConnectRecord
+from odradek.connect.plugin.connector import SourceOffset
+
+log = logging.getLogger("odradek.connect")
+
+
+@final
+class WalRecords:
+    """`end_lsn` is the end of the last complete transaction."""
+
+    def __init__(
+        self,
+        settings: ChangesSettings,
+        offset: SourceOffset,
+        start_lsn: int,
+        incremental: IncrementalSnapshot,
+        builder_of: Callable[[Relation, int], TableRecords | None],
+    ) -> None:
+        """`builder_of` takes a table and the ID of the current transaction, and returns None if the table is not captured."""
+        self._settings, self._incremental, self._builder_of = settings, incremental, builder_of
+        self._passed = Position.of(offset)
+        # Several records can share the LSN in Debezium's offset, so only those before it are known to be delivered.
+        is_at_row = offset.get("messageType") in ("INSERT", "UPDATE", "DELETE")
+        self._debezium_lsns = {offset.get("txId"): int(offset.get("lsn_proc") or 0)} if is_at_row else {}
+        self.end_lsn, self.is_in_transaction = start_lsn, False
+        self._previous_lsn = resume_lsn(offset) if self._passed.commit_lsn else 0
+        self._builders: dict[int, TableRecords | None] = {}
+        self._start(Begin(0, 0, 0))
+        self._metadata: Transaction | None = None
+
+    def _start(self, begin: Begin) -> None:
+        self._begin, self._event, self._truncation = begin, 0, 0
+        self._offset = transaction_offset(self._settings, begin, self.end_lsn)
+        self._delivered_lsn = self._debezium_lsns.pop(begin.transaction_id, 0)
+        self._origin: Origin | None = None
+
+    def add(self, lsn: int, message: Message, batch: list[ConnectRecord]) -> None:
+        """Append the message's records to the batch. Raises ConnectError if a value cannot be converted."""
+        match message:
+            case Change() | Truncate():
+                self._add_event(lsn, message, batch)
+            case Begin():
+                self._start(message)
+                self.is_in_transaction = True
+                if self._settings.provide_transaction_metadata:
+                    self._metadata = Transaction(self._settings, self._id_at(lsn), message.time_us // 1_000)
+            case Commit():
+                self._commit(message.end_lsn, batch)
+            case Relation():
+                self._builders[message.id] = self._builder_of(message, self._begin.transaction_id)
+            case Origin():
+                self._origin = message
+
+    def _id_at(self, lsn: int) -> str:
+        return f"{self._begin.transaction_id}:{lsn}"
+
+    def _commit(self, end_lsn: int, batch: list[ConnectRecord]) -> None:
+        self.end_lsn, self._previous_lsn, self.is_in_transaction = end_lsn, end_lsn, False
+        self._offset = transaction_offset(self._settings, self._begin, end_lsn)
+        if self._metadata is not None and self._begin.commit_lsn >= self._passed.commit_lsn:
+            batch += self._metadata.end(self._id_at(end_lsn))
+        if batch:
+            batch[-1].source_offset = self._offset_at(self._event, self._truncation) | self._incremental.offset
+
+    def _offset_at(self, event: int, truncation: int) -> dict[str, Any]:
+        offset = self._offset.copy()
+        offset["event"] = event
+        if truncation:
+            offset["truncation"] = truncation
+        return offset
+
+    def _add_event(self, lsn: int, event: Change | Truncate, batch: list[ConnectRecord]) -> None:
+        previous = self._event, self._truncation
+        self._event, self._truncation = (self._event + 1, 0) if type(event) is Change else (self._event, self._truncation + 1)
+        if (self._begin.commit_lsn, self._event, self._truncation) <= self._passed or lsn < self._delivered_lsn:
+            if self._metadata is not None:
+                self._records(lsn, event)
+            return
+        offset = self._offset_at(self._event, self._truncation)
+        if self._settings.signal_data_collection:
+            for row in self._incremental_rows(lsn, event):
+                row.source_offset = {**self._offset_at(*previous), **(row.source_offset or {})}
+                batch.append(row)
+            offset |= self._incremental.offset
+        if records := self._records(lsn, event):
+            # Only an event's last record moves the offset past it. A crash must not skip the records that follow a delete.
+            for record in records[:-1]:
+                record.source_offset = self._offset_at(*previous) | self._incremental.offset
+            records[-1].source_offset = offset
+            batch += records
+
+    def _source(self, table: TableRecords, lsn: int) -> dict[str, Any]:
+        return table.source(self._begin.time_us, self._begin.transaction_id, lsn, self._previous_lsn, self._origin)
+
+    def _incremental_rows(self, lsn: int, event: Change | Truncate) -> list[ConnectRecord]:
+        """Pass an event to the incremental snapshot, which returns its chunk at a watermark."""
+        if isinstance(event, Truncate):
+            for truncated in filter(None, map(self._builders.get, event.relation_ids)):
+                self._incremental.on_altered(truncated.table)
+        elif (table := self._builders.get(event.relation_id)) is not None:
+            return self._incremental.on_change(table, event.operation, event.before, event.after, self._source(table, lsn))
+        return []
+
+    def _records(self, lsn: int, event: Change | Truncate) -> list[ConnectRecord]:
+        now_ms = time.time_ns() // 1_000_000
+        if isinstance(event, Truncate):
+            return [] if "t" in self._settings.skipped_operations else self._truncations(lsn, event, now_ms)
+        operation, relation_id, before, after, is_partial = event
+        table = self._builders.get(relation_id)
+        if table is None:
+            return []
+        if is_partial and before is not None and table.lacks_key(before):
+            if operation == "u":
+                before = None  # its null key would look like a key change
+            else:
+                log.warning("a delete has no record key", extra={"table": str(table.table)})
+        for row in (after, None if is_partial else before):
+            if row is not None and None in row:
+                table = self._builders[relation_id] = table.accepting(row)
+        records = table.change(operation, before, after, self._source(table, lsn), now_ms)
+        if is_partial and before is not None and records:
+            table.fill_required(records[0].value["before"])
+        return records if self._metadata is None else self._metadata.add(table.table, records, self._id_at(lsn))
+
+    def _truncations(self, lsn: int, event: Truncate, now_ms: int) -> list[ConnectRecord]:
+        records = []
+        for relation_id in event.relation_ids:
+            # Truncating a partition does not empty the table whose topic receives its rows.
+            if (table := self._builders.get(relation_id)) and table.table.id == relation_id:
+                made = [table.record("t", None, None, self._source(table, lsn), now_ms)]
+                records += made if self._metadata is None else self._metadata.add(table.table, made, self._id_at(lsn))
+        return records

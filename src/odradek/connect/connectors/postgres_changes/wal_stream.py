@@ -1,0 +1,161 @@
+"""One connection in PostgreSQL's streaming replication protocol, through psycopg's libpq interface. Every call blocks.
+
+Messages stay in the socket until they are read, so a slow task holds back the server. A thread sends status updates meanwhile.
+psycopg2's replication cursor is not used, because it confirms the positions of keepalives automatically.
+"""
+
+from __future__ import annotations
+
+import selectors
+import shutil
+import ssl
+import struct
+import tempfile
+import threading
+import time
+from contextlib import suppress
+from pathlib import Path
+from typing import Any, Final, final
+
+import psycopg
+from psycopg import pq
+
+from odradek.connect.connectors.postgres.text_format import SESSION_SETTINGS, quoted
+from odradek.connect.connectors.postgres_changes.pgoutput import EPOCH_US, TEXT_SETTINGS
+from odradek.connect.connectors.postgres_changes.settings import ChangesSettings
+from odradek.connect.plugin.errors import ConnectError
+
+# The server may be silent while it decodes other tables, so TCP detects a lost connection, within about a minute.
+_TIMEOUTS: Final = {
+    "connect_timeout": 30,
+    "keepalives_idle": 30,
+    "keepalives_interval": 10,
+    "keepalives_count": 3,
+    "tcp_user_timeout": 60_000,
+}
+# Connection errors, conflicts, exhausted resources, a shutdown, and a slot that another session still holds.
+_TRANSIENT_STATES: Final = ("08", "40", "53", "57", "55006")
+_DATA_HEADER_BYTES: Final = 25
+_KIND_AND_LSN: Final = struct.Struct(">cQ")
+_STATUS: Final = struct.Struct(">cQQQq?")
+
+
+@final
+class WalStream:
+    """Its methods raise ConnectionError if a new connection may succeed, and ConnectError otherwise.
+
+    `sent_lsn` is the position in the last keepalive. Every transaction that committed before it has been read.
+    """
+
+    def __init__(self, settings: ChangesSettings, slot: str, start_lsn: int) -> None:
+        """Stream the transactions that commit from `start_lsn`, or from the slot's position if that is later."""
+        self.sent_lsn = self.confirmed_lsn = 0
+        self._lock, self._closed = threading.Lock(), threading.Event()
+        self._connection = _connect(settings)
+        self._libpq, self._selector = self._connection.pgconn, selectors.DefaultSelector()
+        try:
+            self._selector.register(self._libpq.socket, selectors.EVENT_READ)
+            self._execute("; ".join((*SESSION_SETTINGS, *TEXT_SETTINGS)))
+            timeout_ms = int(self._execute("SELECT setting FROM pg_settings WHERE name = 'wal_sender_timeout'").get_value(0, 0) or 0)
+            publication = quoted(settings.publication_name).replace("'", "''")
+            self._execute(
+                f"START_REPLICATION SLOT {quoted(slot)} LOGICAL {start_lsn >> 32:X}/{start_lsn & 0xFFFFFFFF:X} "
+                f"(proto_version '1', publication_names '{publication}')"
+            )
+        except BaseException:
+            self.close()
+            raise
+        interval_ms = min(filter(None, (settings.status_update_interval_ms, timeout_ms / 4)), default=10_000)
+        threading.Thread(target=self._keep_alive, args=(interval_ms / 1_000,), name=f"keepalive-{slot}", daemon=True).start()
+
+    def _execute(self, text: str) -> pq.abc.PGresult:
+        try:
+            result = self._libpq.exec_(text.encode())
+        except psycopg.OperationalError as error:
+            raise _lost(error) from error
+        if result.status == pq.ExecStatus.FATAL_ERROR:
+            raise _failure(result)
+        return result
+
+    def read(self, wait_s: float) -> tuple[int, bytes] | None:
+        """The next pgoutput message with its position; None if none arrives in time."""
+        end_s = None
+        try:
+            while True:
+                with self._lock:
+                    size, data = self._libpq.get_copy_data(1)
+                    if not size:
+                        self._libpq.consume_input()
+                        size, data = self._libpq.get_copy_data(1)
+                    if size < 0:
+                        raise _failure(self._libpq.get_result())
+                if size:
+                    kind, lsn = _KIND_AND_LSN.unpack_from(data)
+                    if kind == b"w":
+                        return lsn, bytes(data[_DATA_HEADER_BYTES:])
+                    self.sent_lsn = lsn
+                    if data[-1]:
+                        # A server that shuts down waits until the flushed position has caught up, unless the reply has none.
+                        self._send_status(0)
+                    continue
+                end_s = end_s or time.monotonic() + wait_s
+                if (left_s := end_s - time.monotonic()) <= 0 or not self._selector.select(left_s):
+                    return None
+        except psycopg.OperationalError as error:
+            raise _lost(error) from error
+
+    def confirm(self, lsn: int) -> None:
+        """Let the server discard the transactions that committed before this position."""
+        if lsn > self.confirmed_lsn:
+            self.confirmed_lsn = lsn
+            self._send_status(lsn)
+
+    def _send_status(self, flushed_lsn: int) -> None:
+        status = _STATUS.pack(b"r", max(self.sent_lsn, flushed_lsn), flushed_lsn, flushed_lsn, time.time_ns() // 1_000 - EPOCH_US, False)
+        # The next read reports a lost connection.
+        with self._lock, suppress(psycopg.OperationalError):
+            self._libpq.put_copy_data(status)
+            self._libpq.flush()
+
+    def _keep_alive(self, interval_s: float) -> None:
+        while not self._closed.wait(interval_s):
+            self._send_status(self.confirmed_lsn)
+
+    def close(self) -> None:
+        self._closed.set()
+        with self._lock:
+            self._selector.close()
+            self._connection.close()
+
+
+def _connect(settings: ChangesSettings) -> psycopg.Connection[Any]:
+    tls = settings.tls
+    with tempfile.TemporaryDirectory() as private:
+        # Missing files keep libpq from using those in ~/.postgresql, which the connector's other connections ignore.
+        missing, key = f"{private}/none", Path(private, "key")
+        if tls.certificate_file:
+            key.touch(0o600)  # libpq rejects a key that other users can read, such as a mounted secret
+            shutil.copyfile(tls.key_file or tls.certificate_file, key)
+        options: dict[str, Any] = {
+            "host": settings.database_hostname.strip("[]"), "port": settings.database_port, "dbname": settings.database_dbname,
+            "user": settings.database_user, "password": str.__str__(settings.database_password or ""), "passfile": missing,
+            "sslmode": "verify-full" if tls.verifies_host_name else tls.mode, "gssencmode": "disable",
+            "sslrootcert": (tls.ca_file or ssl.get_default_verify_paths().cafile or "system") if tls.verifies_certificate else missing,
+            "sslcert": tls.certificate_file or missing, "sslkey": str(key), "sslpassword": str.__str__(tls.key_password or ""),
+            "replication": "database", "application_name": f"odradek {settings.topic_prefix}", **_TIMEOUTS,
+        }  # fmt: skip
+        try:
+            return psycopg.connect(autocommit=True, **options)
+        except psycopg.OperationalError as error:
+            raise _lost(error) from error
+
+
+def _lost(reason: object) -> ConnectionError:
+    return ConnectionError(f"no replication connection: {' '.join(str(reason).split())}")
+
+
+def _failure(result: pq.abc.PGresult | None) -> Exception:
+    if result is None or result.status != pq.ExecStatus.FATAL_ERROR:
+        return _lost("the server has ended the stream")
+    state, reason = (result.error_field(pq.DiagnosticField.SQLSTATE) or b"08").decode(), result.get_error_message()
+    return _lost(reason) if state.startswith(_TRANSIENT_STATES) else ConnectError(f"PostgreSQL cannot stream the changes: {reason}")

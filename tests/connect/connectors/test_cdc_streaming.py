@@ -1,0 +1,137 @@
+"""The replication stream and the record formats of the CDC sources, against real servers."""
+
+import asyncio
+import json
+from contextlib import suppress
+
+import pytest
+
+from odradek.connect.connectors.jdbc.debezium_sink import DebeziumJdbcSink
+from odradek.connect.plugin.errors import RetriableError
+from odradek.connect.plugin.harness import SourceRun, try_sink
+from odradek.connect.tasks.conversion import outlet_of
+from tests.connect.connectors.test_cdc_recovery import both, events, only_postgres, polled
+from tests.connect.connectors.test_cdc_recovery import server as server
+from tests.connect.connectors.test_cdc_recovery import servers as servers
+from tests.connect.connectors.test_cdc_recovery import shop as shop
+from tests.connect.connectors.test_round_trip import converted
+from tests.connect.worker_server import until
+
+pytestmark = pytest.mark.timeout(240)
+
+
+def start(shop, columns="id INT PRIMARY KEY", row="0", **config):
+    shop.sql(f"CREATE TABLE t ({columns})", f"INSERT INTO t VALUES ({row})")
+    shop.configure(connector_class=shop.connector.aliases[0], **config)
+    return shop.read(1)[0]
+
+
+def slot_lsn(shop):
+    return shop.sql("SELECT confirmed_flush_lsn - '0/0' FROM pg_replication_slots")[0][0]
+
+
+def ids(records):
+    return [one.key["id"] for one in records]
+
+
+@only_postgres
+def test_a_transaction_is_read_in_batches_and_resumed_in_the_middle(shop):
+    start(shop, max_batch_size="10")
+    shop.sql("INSERT INTO t SELECT generate_series(1, 35)")
+    first = shop.read(1)
+    assert len(first) <= 10
+    assert ids(first + shop.read(35 - len(first))) == list(range(1, 36))
+
+
+@only_postgres
+def test_the_only_slot_advances_only_past_stored_records(shop):
+    start(shop, status_update_interval_ms="10")
+    with shop.running() as poll:
+        shop.sql("INSERT INTO t VALUES (1)", "CREATE TABLE other AS SELECT 1")
+        ((end,),) = shop.sql("SELECT pg_current_wal_flush_lsn() - '0/0'")
+        (record,) = polled(poll, bool)
+        until(lambda: poll() or shop.sql(f"SELECT 1 FROM pg_stat_replication WHERE write_lsn - '0/0' >= {end}"))
+        assert shop.sql("SELECT slot_name, active FROM pg_replication_slots") == [["debezium", True]]
+        assert slot_lsn(shop) <= record.value["source"]["lsn"]
+        asyncio.run(shop.source.on_stored(SourceRun({}, (), [record]).next_offsets))
+        until(lambda: poll() or slot_lsn(shop) >= end)
+
+
+@only_postgres
+def test_keepalives_continue_while_the_task_does_not_poll(shop):
+    start(shop, status_update_interval_ms="10")
+    with shop.running() as poll:
+        poll()
+        replies = set()
+        until(lambda: replies.add(shop.sql("SELECT reply_time FROM pg_stat_replication")[0][0]) or len(replies) > 3)
+
+
+@only_postgres
+def test_a_lost_stream_continues_after_the_last_record(shop):
+    start(shop, max_batch_size="2")
+    with shop.running() as poll:
+        shop.sql("INSERT INTO t SELECT generate_series(1, 5)")
+        records = polled(poll, bool)
+        shop.sql("SELECT pg_terminate_backend(pid) FROM pg_stat_replication", "INSERT INTO t VALUES (6)")
+
+        def has_all():
+            with suppress(RetriableError):
+                records.extend(poll())
+            return 6 in ids(records)
+
+        until(has_all)
+    assert ids(records) == [1, 2, 3, 4, 5, 6]
+
+
+@both
+def test_a_connector_keeps_its_format_until_the_setting_selects_another(shop):
+    versions = [start(shop, record_format="legacy").value_schema.version]
+    for number, chosen in enumerate(("auto", "debezium", "auto", "legacy"), 1):
+        shop.configure(record_format=chosen)
+        shop.sql(f"INSERT INTO t VALUES ({number})")
+        versions += [one.value_schema.version for one in shop.read(1)]
+    assert versions == [1, 1, 2, 2, 1]
+
+
+@both
+def test_transaction_metadata_survives_a_restart_inside_the_transaction(shop):
+    start(shop, provide_transaction_metadata="true")
+    shop.sql("INSERT INTO t VALUES (1), (2)")
+    begin, *rows, end = (one.value for one in shop.read(2, keep=2) + shop.read(2))
+    assert (begin["status"], [one["transaction"]["total_order"] for one in rows], end["event_count"]) == ("BEGIN", [1, 2], 2)
+
+
+@both
+def test_a_key_change_has_headers_and_a_null_is_not_replaced_with_the_default(shop):
+    start(shop, "a INT, b VARCHAR(3), note VARCHAR(5) DEFAULT 'it''s', PRIMARY KEY (b, a)", "1, '\x1f', NULL")
+    shop.sql("UPDATE t SET a = 2")
+    outlet = outlet_of({f"{part}.converter": "JsonConverter" for part in ("key", "value")}, {})
+    outlet.use_debezium_format()
+    records = shop.read(3)
+    assert [(one.headers[0].key[11:], one.headers[0].value["a"]) for one in records] == [("newkey", 2), ("newkey", 2), ("oldkey", 1)]
+    created = outlet.write(records[-1])
+    assert created.key.endswith(rb'"payload":{"b":"\u001F","a":2}}')
+    assert records[-1].value_schema.by_name["after"].by_name["note"].default == "it's"
+    assert json.loads(created.value)["payload"]["after"]["note"] is None
+
+
+@only_postgres
+def test_a_null_that_is_older_than_its_constraint_stays_null(shop):
+    start(shop, "id SERIAL PRIMARY KEY, n INT", "0, 5")
+    shop.sql("DELETE FROM t", "INSERT INTO t VALUES (1, NULL)", "UPDATE t SET n = 1", "ALTER TABLE t ALTER n SET NOT NULL")
+    deleted, _, created, _ = shop.read(4)
+    assert events([deleted, created]) == [("d", {"id": 0, "n": 0}), ("c", {"id": 1, "n": None})]
+    assert [one.value_schema.by_name["after"].by_name["n"].is_optional for one in (deleted, created)] == [False, True]
+    assert created.key_schema.by_name["id"].default == 0
+
+
+@only_postgres
+def test_schemas_with_defaults_pass_avro_and_create_a_table(shop, server):
+    columns = (
+        "id SERIAL PRIMARY KEY, note TEXT DEFAULT 'x', price NUMERIC(6, 2) DEFAULT 1.5, made TIMESTAMP NOT NULL DEFAULT now(), "
+        "paid TIMESTAMPTZ DEFAULT now(), day DATE DEFAULT CURRENT_DATE, token UUID DEFAULT gen_random_uuid(), is_open BOOL DEFAULT true"
+    )
+    record = start(shop, columns, "1, NULL")
+    config = {"connection.url": server.jdbc_url, "schema.evolution": "basic", "primary.key.mode": "record_key"}
+    run = try_sink(DebeziumJdbcSink, config | {"collection.name.format": f"{shop.name}.copied"}, list(converted([record], "Avro")))
+    assert (run.reported, shop.sql("SELECT to_json(c) FROM copied c")) == ([], shop.sql("SELECT to_json(t) FROM t"))
