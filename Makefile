@@ -30,7 +30,7 @@ GENERATORS := tools.generate_protocol tools.generate_compatibility tools.generat
 # The slowest comes first, so that `make -j2` runs the others alongside it.
 CHECKS := check-types check-types-darwin check-layers check-generated check-format check-lint
 
-.PHONY: help audit run test known-room simulate seeds type-matrix plain-loop planted-bugs torture torture-cluster churn exactly-once generations migration elasticity large-cluster integrations faults check $(CHECKS) format compile wheel benchmark pure clean
+.PHONY: help audit run test known-room simulate seeds type-matrix plain-loop planted-bugs torture torture-cluster churn exactly-once generations migration elasticity large-cluster integrations differential faults check $(CHECKS) format compile wheel benchmark pure clean
 .DEFAULT_GOAL := help
 
 help:
@@ -59,6 +59,7 @@ help:
 	@echo 'make elasticity       grow and shrink a simulated cluster, with a crash at every step (five minutes)'
 	@echo 'make large-cluster    simulate 100 brokers through a registration storm, a lost rack and a rolling restart (two minutes)'
 	@echo 'make integrations     run the Spark, Flink, ClickHouse, data frame and Pub/Sub recipes (RECIPE=spark selects one)'
+	@echo 'make differential     compare the CDC sources with Debezium, and the sinks with their source'
 	@echo 'make benchmark        rewrite docs/performance.md (about half an hour); ROWS=produce-16k,start only prints those rows'
 	@echo 'make clean            remove build output; keeps data and $(VENV)'
 
@@ -147,6 +148,10 @@ large-cluster: $(VENV)/.development $(VENV)/.compiled
 
 integrations: $(VENV)/.development $(VENV)/.compiled
 	$(BIN)/python examples/run.py $(RECIPE)
+
+differential: $(VENV)/.development $(VENV)/.compiled
+	set -e; for program in records takeover; do for database in postgres mysql; do $(BIN)/python -m tests.connect.differential.$$program $$database; done; done
+	$(BIN)/python -m tests.connect.differential.histories
 
 check: $(CHECKS)
 
