@@ -3,6 +3,7 @@
 python -m tests.sql.adhoc.release_comparison RELEASE/.venv/bin/python [COUNT [SEED]]
 
 Known difference from releases without DuckDB: their CORR and variances had larger rounding errors, such as 1e-25 for a variance of 0.
+DuckDB may also skip an expression whose value cannot affect the result, which omits that expression's warning.
 """
 
 import asyncio

@@ -133,6 +133,14 @@ def test_aggregates_see_the_records_in_order_after_a_join(cluster):
     assert cluster.query(text) == [(5999, [0, 2], COUNT)]
 
 
+def test_subquery_can_repeat_a_grouping_expression(cluster):
+    text = "SELECT id % 2, (SELECT country FROM orders WHERE id = {}) FROM orders o GROUP BY id % 2 ORDER BY 1"
+
+    assert cluster.query(text.format("o.id % 2")) == [(0, "DE"), (1, "FR")]
+    with pytest.raises(SqlError, match="must appear in GROUP BY"):
+        cluster.query(text.format("o.id"))
+
+
 def test_limit_stops_the_scan(cluster):
     assert "[6,000 rows]" not in cluster.explain("SELECT id FROM orders WHERE LEN(country) = 2 LIMIT 1")
     assert "ID  [3,000 rows]" in cluster.explain("SELECT a.id, b.amount FROM orders a, orders b WHERE a.id = b.id LIMIT 1")

@@ -9,7 +9,11 @@ from decimal import Decimal
 import pytest
 
 from odradek.base.errors import StartRefused
+from odradek.client import ClientError
+from odradek.client.blocking import Producer
 from odradek.sql import SqlError, Tombstone, connect
+from odradek.sql.engine.runner import build_query
+from odradek.streams.settings import StreamsSettings
 from odradek.testing.asking import ask
 from tests.support.sql_server import FAST, eventually, sql_server
 
@@ -277,3 +281,18 @@ def test_table_with_a_header_column(broker, service, tmp_path):
 
         assert str(sql.execute("SELECT * FROM t WHERE k = 'a'").columns[1]) == "`H` BYTES HEADER('trace')"
         assert rows(sql, "SELECT SUM(n) FROM t") == [(7,)]
+
+
+def test_producer_of_a_query_does_not_create_a_missing_topic(broker, service, tmp_path):
+    broker.create_topic("kept")
+    with sql_server(broker.bootstrap, tmp_path, service) as server, connect(server.url) as sql:
+        sql.execute(ORDERS.format("kept") + TOTALS)
+        (deployment,) = server.engine.services.state.deployments.values()
+        given = StreamsSettings("stalled", build_query(server.engine.services, deployment).app.settings).producer("stalled", "")
+
+    with (
+        pytest.raises(ClientError),
+        Producer(broker.bootstrap, given | {"max.block.ms": 1000, "request.timeout.ms": 1000, "delivery.timeout.ms": 1500}) as producer,
+    ):
+        producer.send("dropped", b"late").result()
+    assert "dropped" not in names_in_cluster(broker)

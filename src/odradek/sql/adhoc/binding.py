@@ -34,6 +34,8 @@ class Binder:
         self.outer_columns: dict[Expression, Sql] = {}
         # The bounds of a time window, which no source provides.
         self.added_columns: dict[Expression, Sql] = {}
+        # The references that subqueries have made to this SELECT.
+        self.correlated: list[ColumnRef] = []
         self._program = program
         self._sources = sources
         self._outer = outer
@@ -67,6 +69,7 @@ class Binder:
 
     def for_subquery(self, reference: ColumnRef) -> Sql:
         """Implements `Outer`."""
+        self.correlated.append(reference)
         return Scalars(self._program, lambda node: self.column(node) if isinstance(node, ColumnRef) else None).value(self.bind(reference))
 
     def group_key(self, expression: Expression) -> Expression:

@@ -41,6 +41,7 @@ class SelectTranslator:
         self._program = program
         self._translate_subquery = subquery
         self._is_grouped = False
+        self._key_columns: set[ColumnRef] = set()
         # The expressions that an earlier step has computed.
         self._computed: dict[Expression, Sql] = {}
         self._subqueries: dict[tuple[Expression, bool], Sql] = {}
@@ -148,6 +149,10 @@ class SelectTranslator:
         sets = [[*(keys[index] for index in one), *bounds] for one in self._select.grouping_sets or [tuple(range(len(keys)))]]
         grouping = ", ".join(f"({', '.join(values[key].text for key in one)})" for one in sets)
         items = [*(one.text for one in values.values()), listed or f"count(*) AS {self._program.name()}"]
+        if not self._select.grouping_sets:
+            # A subquery may repeat a grouping expression, for which any row of the group gives the same value.
+            self._key_columns = {column for key in keys for column in columns_in(key)} - {*values, *self._binder.outer_columns}
+            items += [f"first({name}) AS {name}" for name, _ in map(self._binder.column, self._key_columns)]
         self._steps.append((", ".join(items), f"GROUP BY GROUPING SETS ({grouping})" if sets != [[]] else ""))
         self._computed, self._is_grouped = values | results, True
 
@@ -201,7 +206,9 @@ class SelectTranslator:
 
     def _subquery(self, node: ScalarSubquery | InSubquery | Exists, scalars: Scalars) -> Sql:
         self._program.has_joins = True
+        self._binder.correlated.clear()
         inner = self._translate_subquery(node.query)
+        self._check_key_columns(node.query)
         if isinstance(node, Exists):
             return Sql(f"(EXISTS ({inner.text}))", BOOLEAN)
         if len(inner.outputs) != 1:
@@ -214,6 +221,19 @@ class SelectTranslator:
         operand, value = scalars.key(scalars.value(node.operand, shared)), scalars.key(scalars.converted(inner.outputs[0], shared))
         text = f"({operand.text} {node.operator} ANY (SELECT {value.text} FROM ({inner.text})))"
         return Sql(f"coalesce({text}, false)" if self._sources.is_declared else text, BOOLEAN)
+
+    def _check_key_columns(self, query: Query) -> None:
+        """A column that is only part of a grouping expression may appear in a subquery only within that expression."""
+        binder = self._binder
+        outer, covered = set(map(id, binder.correlated)), set[int]()
+        for node in nodes_of(query) if self._key_columns else ():
+            if isinstance(node, Expression):
+                columns = {id(one) for one in walk(node) if isinstance(one, ColumnRef)}
+                if columns and columns <= outer and self._kind(node) is None and binder.bind(node) in self._computed:
+                    covered |= columns
+        for column in binder.correlated:
+            if id(column) not in covered and columns_in(binder.bind(column)) & self._key_columns:
+                raise SqlError(f"Column `{column.name}` must appear in GROUP BY or be used in an aggregate function.", column.position)
 
     # Columns
 
