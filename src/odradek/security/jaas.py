@@ -13,10 +13,11 @@ from typing import Final
 from odradek.base.errors import Misuse
 from odradek.base.quick_dataclass import dataclass
 
-_GAP: Final = r"(?:\s|//[^\r\n]*+|/\*.*?\*/)*+"
+# Atomic groups replace possessive quantifiers that match too much before Python 3.11.5.
+_GAP: Final = r"(?>(?:\s|//[^\r\n]*+|/\*.*?\*/)*)"
 _QUOTED: Final = r"""  "(?:[^"\\]|\\.)*+"  |  '(?:[^'\\]|\\.)*+'  """
-_NAME: Final = rf"""{_QUOTED} | (?:[^\s;"'=/]|/(?![/*]))++"""
-_VALUE: Final = rf"""{_QUOTED} | (?:[^\s;"'/]|/(?![/*]))++"""
+_NAME: Final = rf"""{_QUOTED} | (?>(?:[^\s;"'=/]|/(?![/*]))+)"""
+_VALUE: Final = rf"""{_QUOTED} | (?>(?:[^\s;"'/]|/(?![/*]))+)"""
 _FLAGS: Final = re.VERBOSE | re.DOTALL | re.IGNORECASE
 _MODULE: Final = re.compile(rf"""{_GAP} ({_NAME}) {_GAP} (["']?) (?:required|requisite|sufficient|optional) \b \2""", _FLAGS)
 _OPTION: Final = re.compile(rf"{_GAP} ({_NAME}) {_GAP} = {_GAP} ({_VALUE})", _FLAGS)

@@ -74,7 +74,7 @@ def _expression_parts(tokens: Sequence[Token], lenient: bool) -> Iterator[str]:
         if not width:
             yield re.escape(letter)
         elif letter in "[]":
-            yield "(?:" if letter == "[" else ")?+"
+            yield "(?>(?:" if letter == "[" else ")?)"
         elif letter in ZONE_LETTERS:
             yield f"((?>{_zone_expression(letter, width, lenient)}))"
         elif names := field_names(letter, width):

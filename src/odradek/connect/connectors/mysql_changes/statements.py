@@ -5,7 +5,8 @@ from __future__ import annotations
 import re
 from typing import Final, NamedTuple
 
-_COMMENTS: Final = re.compile(r"(?:\s|/\*(?!!).*?\*/|(?:--|#)[^\n]*\n|/\*!\d*)*+", re.DOTALL)
+# An atomic group replaces the possessive quantifier, which matches too much before Python 3.11.5.
+_COMMENTS: Final = re.compile(r"(?>(?:\s|/\*(?!!).*?\*/|(?:--|#)[^\n]*\n|/\*!\d*)*)", re.DOTALL)
 _NAME: Final = r"`(?:[^`]|``)+`|\"[^\"]+\"|[\w$]+"
 _DDL: Final = re.compile(
     r"(?:TRUNCATE\s+(?:TABLE\s+)?|(?:CREATE|ALTER|DROP|RENAME)\s+(?:(?:OR|REPLACE|ONLINE|IGNORE|UNIQUE|FULLTEXT|SPATIAL)\s+)*"
