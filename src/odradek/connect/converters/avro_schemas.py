@@ -13,7 +13,10 @@ from odradek.connect.converters.json_payload import PayloadRules, writer_of
 from odradek.connect.data.logical_types import (
     LOGICAL_NAMES,
     SCALE,
+    TIME_NAME,
+    TIMESTAMP_NAME,
     as_base,
+    checked_precision,
     decimal_schema,
 )
 from odradek.connect.data.schema import Field, Schema, replace_schema
@@ -102,11 +105,13 @@ def _with_default(schema: Schema, default: Any) -> Schema:
 
 def value_changes(schema: Schema, *, is_reading: bool) -> Callable[[Any], Any] | None:
     """Return a conversion between fastavro and Connect values, or None if none is needed. Only maps with non-string keys differ."""
+    if not is_reading and schema.name in (TIME_NAME, TIMESTAMP_NAME):
+        return checked_precision
     if schema.type == "struct":
         changes = {one.name: change for one in schema.fields if (change := value_changes(one.schema, is_reading=is_reading))}
         if not changes:
             return None
-        return lambda value: value and {name: changes[name](one) if name in changes else one for name, one in value.items()}
+        return lambda value: value and {**value, **{name: change(value[name]) for name, change in changes.items() if name in value}}
     item = None if schema.items is None else value_changes(schema.items, is_reading=is_reading)
     if schema.type == "array":
         return None if item is None else lambda value: value and [item(one) for one in value]

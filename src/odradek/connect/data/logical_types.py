@@ -6,8 +6,10 @@ the bytes of an unscaled integer, days, milliseconds since midnight, and millise
 
 from __future__ import annotations
 
+import logging
 from datetime import UTC, date, datetime, time, timedelta
 from decimal import Decimal
+from functools import cache
 from typing import Any, Final
 
 from odradek.connect.data.errors import DataError
@@ -89,6 +91,18 @@ def as_logical(schema: Schema, value: Any) -> Any:
     return value
 
 
+def checked_precision(value: Any) -> Any:
+    """Return a value that is about to be written in milliseconds. The first time that loses digits, log a warning."""
+    if isinstance(value, datetime | time) and value.microsecond % 1_000:
+        _warn_of_truncation()
+    return value
+
+
+@cache
+def _warn_of_truncation() -> None:
+    logging.getLogger("odradek.connect").warning("Connect's Time and Timestamp are truncated to milliseconds")
+
+
 def as_base(schema: Schema, value: Any) -> Any:
     """Convert a logical value to the schema's base type. Values of other schemas are returned unchanged.
 
@@ -99,11 +113,11 @@ def as_base(schema: Schema, value: Any) -> Any:
         case "org.apache.kafka.connect.data.Decimal", Decimal():
             return unscaled_bytes(value, scale_of(schema))
         case "org.apache.kafka.connect.data.Timestamp", datetime():
-            return milliseconds_of(value)
+            return milliseconds_of(checked_precision(value))
         case "org.apache.kafka.connect.data.Date", date() if not isinstance(value, datetime):
             return (value - _FIRST_DAY).days
         case "org.apache.kafka.connect.data.Time", time():
-            return ((value.hour * 60 + value.minute) * 60 + value.second) * 1_000 + value.microsecond // 1_000
+            return ((value.hour * 60 + value.minute) * 60 + value.second) * 1_000 + checked_precision(value).microsecond // 1_000
         case "org.apache.kafka.connect.data.Timestamp", int() if value in INFINITE_TIMESTAMPS.values():
             return value
         case "org.apache.kafka.connect.data.Date", int() if value in INFINITE_DAY_COUNTS:
