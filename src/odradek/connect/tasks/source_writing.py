@@ -32,6 +32,9 @@ log = logging.getLogger("odradek.connect")
 # As in Kafka, delivery effectively never times out, so even a long cluster outage loses no record.
 DELIVERY_MS: Final = 2**31 - 1
 NEEDED: Final[Mapping[str, str]] = {"acks": "all", "delivery.timeout.ms": str(DELIVERY_MS), "linger.ms": "5"}
+# A source that is faster than the cluster waits after this much data. A full producer buffer takes several times its size in memory.
+UNFLUSHED_BYTES_MAX: Final = 8 << 20
+FLUSH_WAIT_S: Final = 2.0
 
 Places = Sequence[tuple[Fields, Fields]]
 
@@ -144,6 +147,7 @@ class RepeatingWriting:
         self._failed: list[Delivery] = []
         self._blocks: deque[BlockDelivery] = deque()
         self._stored_s = 0.0
+        self._unflushed_bytes = 0
 
     async def begin(self) -> Places | None:
         await self._producer.start()
@@ -156,6 +160,7 @@ class RepeatingWriting:
     async def write(self, outgoing: Outgoing | None, partition: Fields, offset: Fields) -> None:
         sent: Delivery | None = None
         if outgoing is not None:
+            self._unflushed_bytes += len(outgoing.value or b"")
             try:
                 try:
                     # Try without `sent_to` first, because the coroutine would double the cost.
@@ -203,6 +208,11 @@ class RepeatingWriting:
                 await self._refused(error)
 
     async def on_polled(self) -> Places:
+        if self._unflushed_bytes > UNFLUSHED_BYTES_MAX:
+            with suppress(TimeoutError):
+                async with asyncio.timeout(FLUSH_WAIT_S):
+                    await self._producer.flush()
+                self._unflushed_bytes = 0
         await self._check_failed()
         self._acknowledged.settle()
         now_s = asyncio.get_running_loop().time()
