@@ -112,3 +112,16 @@ def test_streaming_query_rejects_batch_features(query):
 
     with pytest.raises(SqlError, match="not supported in a streaming query"):
         engine.execute(parse_statement(f"CREATE STREAM out AS {query}"))
+
+
+@pytest.mark.parametrize("call", ["RANDOM()", "UUID()", "CONCAT('id-', UUID())"])
+@pytest.mark.parametrize(("order", "index"), [("a", 0), ("b", 1), ("2", 1)])
+def test_repeated_volatile_expression_is_evaluated_for_each_column(cluster, call, order, index):
+    rows = cluster.query(f"SELECT DISTINCT {call} AS a, {call} AS b FROM GENERATE_SERIES(1, 20) g(x) ORDER BY {order}")
+    assert len({value for row in rows for value in row}) == 40
+    assert rows == sorted(rows, key=lambda row: row[index])
+
+
+def test_aggregate_of_only_outer_columns_is_rejected(cluster):
+    with pytest.raises(SqlError, match="only columns of an outer query"):
+        cluster.query("SELECT (SELECT ARRAY_AGG(s.n) FROM rates LIMIT 1) FROM sales s")

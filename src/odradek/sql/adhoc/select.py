@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from itertools import count
-from typing import Final, final
+from typing import Final, TypeVar, final
 
 from odradek.sql.adhoc.aggregates import AggregateWriter
 from odradek.sql.adhoc.binding import Binder, Output
-from odradek.sql.adhoc.conditions import all_of, columns_in, conjuncts
+from odradek.sql.adhoc.conditions import all_of, columns_in, conjuncts, is_volatile
 from odradek.sql.adhoc.from_clause import FromClause
 from odradek.sql.adhoc.names import NamedColumns, unique_names
 from odradek.sql.adhoc.program import Program, Sql, Translated
@@ -25,6 +25,8 @@ from odradek.sql.syntax.parameters import nodes_of
 from odradek.sql.syntax.queries import AllColumns, AllFields, AnalyticCall, Exists, InSubquery, Query, ScalarSubquery, Select, Window
 from odradek.sql.types.schema import Column
 from odradek.sql.types.sql_types import BIGINT, BOOLEAN, STRING, StructType
+
+_Key = TypeVar("_Key")
 
 _WINDOW: Final = "(window)"
 _WINDOW_BOUNDS: Final = (ColumnRef("WINDOWSTART", _WINDOW), ColumnRef("WINDOWEND", _WINDOW))
@@ -81,15 +83,24 @@ class SelectTranslator:
         self._add_table_functions(self._calls(needed, "table"))
 
         scalars = self._scalars("SELECT")
-        values = {one: scalars.key(scalars.value(one)) if select.distinct or one in distinct_on else scalars.value(one) for one in needed}
+        # Two columns with RANDOM() have equal expressions but different values. An alias or a position binds to its column's own node.
+        repeated = [one for n, one in enumerate(selected) if is_volatile(one, self._program.functions) and one in selected[:n]]
+
+        def slot(one: Expression) -> Expression | int:
+            return id(one) if any(one is other for other in repeated) else one
+
+        values = {
+            slot(one): scalars.key(scalars.value(one)) if select.distinct or one in distinct_on else scalars.value(one)
+            for one in (*needed, *repeated)
+        }
         named, listed = self._named(values)
         self._steps.append(("DISTINCT " * select.distinct + listed, ""))
-        sort_keys = [sort_key(item, named[item.expression]) for item in order]
+        sort_keys = [sort_key(item, named[slot(item.expression)]) for item in order]
         if distinct_on:
-            partition = ", ".join(named[one].text for one in distinct_on) + f" ORDER BY {', '.join(sort_keys)}" * bool(order)
+            partition = ", ".join(named[slot(one)].text for one in distinct_on) + f" ORDER BY {', '.join(sort_keys)}" * bool(order)
             self._steps.append(("*", f"QUALIFY row_number() OVER (PARTITION BY {partition}) = 1"))
-        outputs = [Sql(self._program.name(), named[one].type) for one in selected]
-        listed = ", ".join(f"{named[one].text} AS {output.text}" for one, output in zip(selected, outputs, strict=True))
+        outputs = [Sql(self._program.name(), named[slot(one)].type) for one in selected]
+        listed = ", ".join(f"{named[slot(one)].text} AS {output.text}" for one, output in zip(selected, outputs, strict=True))
         text = sources.text()
         for items, clauses in self._steps:
             text = f"(SELECT {items} FROM {text} {clauses})"
@@ -99,7 +110,7 @@ class SelectTranslator:
 
     # Steps
 
-    def _named(self, values: Mapping[Expression, Sql]) -> tuple[dict[Expression, Sql], str]:
+    def _named(self, values: Mapping[_Key, Sql]) -> tuple[dict[_Key, Sql], str]:
         named = {one: Sql(self._program.name(), value.type) for one, value in values.items()}
         return named, ", ".join(
             f"{value.text if value.type else literal(None, STRING)} AS {named[one].text}" for one, value in values.items()
@@ -161,6 +172,10 @@ class SelectTranslator:
             if not call.arguments or not all(one in keys for one in call.arguments) or call != AnalyticCall(call.name, call.arguments):
                 raise SqlError("GROUPING accepts only expressions of GROUP BY.", call.position)
             return Sql(f"grouping({', '.join(keys[one].text for one in call.arguments)})", BIGINT)
+        if (columns := columns_in(call)) and columns <= self._binder.outer_columns.keys():
+            # In standard SQL, such a call aggregates the rows of the outer query.
+            message = f"The aggregate function {call.name} uses only columns of an outer query."
+            raise SqlError(message, call.position, "Move the call to that query.")
         scalars = self._scalars("the arguments of an aggregate function", is_standard=True)
         writer = AggregateWriter(call, scalars, lambda: self._sources.input_order({one.source for one in columns_in(call)}))
         has_subquery = any(isinstance(node, ScalarSubquery | InSubquery | Exists) for node in nodes_of(self._select))
