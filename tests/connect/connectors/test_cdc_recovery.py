@@ -153,6 +153,19 @@ def test_an_old_row_without_the_key_is_not_a_key_change(shop):
 
 
 @only_postgres
+def test_a_delete_without_its_key_does_not_get_the_default_key(shop):
+    shop.config["record.format"] = "debezium"
+    shop.sql("CREATE TABLE t (id SERIAL PRIMARY KEY, code INT NOT NULL UNIQUE)", "ALTER TABLE t REPLICA IDENTITY USING INDEX t_code_key")
+    shop.sql("INSERT INTO t VALUES (0, 0), (1, 1)")
+    row, _ = shop.read(2)
+    shop.sql("DELETE FROM t WHERE id = 1", "INSERT INTO t VALUES (2, 2)")
+    delete, tombstone, insert = shop.read(3)
+    assert [(one.key["id"], one.key_schema.by_name["id"].default) for one in (delete, tombstone)] == [(None, None)] * 2
+    assert delete.value["before"] == {"id": None, "code": 1}
+    assert insert.key_schema == row.key_schema
+
+
+@only_postgres
 def test_the_replica_identity_is_the_key_of_a_table_without_a_primary_key(shop):
     shop.sql("CREATE TABLE t (a INT, code INT NOT NULL UNIQUE)", "ALTER TABLE t REPLICA IDENTITY USING INDEX t_code_key")
     shop.sql("INSERT INTO t VALUES (1, 7)")

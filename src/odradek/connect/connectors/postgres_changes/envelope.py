@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from functools import cached_property
 from typing import Any, Final, NamedTuple, final
 
 from odradek.connect.connectors.cdc.envelope import ChangeEvents, Column, EventField, Layout, Unchanged, Values
@@ -87,6 +88,16 @@ class TableRecords(ChangeEvents):
         if not (nulls := [name for name in self._not_null if row[self.positions[name]] is None]):
             return self
         catalog = {name: one._replace(is_nullable=True) if name in nulls else one for name, one in self._layout.catalog.items()}
+        return TableRecords(self._settings, self._selection, self._readers, self._headers, self._layout._replace(catalog=catalog))
+
+    @cached_property
+    def without_key_defaults(self) -> TableRecords:
+        """A builder for a delete whose key is not in the WAL. Converters would replace the null with the default, another row's key."""
+        positions = {one.position for one in self._keys if one.schema.default is not None}
+        catalog = {
+            name: one._replace(is_nullable=True, default=None) if self.positions.get(name) in positions else one
+            for name, one in self._layout.catalog.items()
+        }
         return TableRecords(self._settings, self._selection, self._readers, self._headers, self._layout._replace(catalog=catalog))
 
     def fill_required(self, before: dict[str, Any]) -> None:

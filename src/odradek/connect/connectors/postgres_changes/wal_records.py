@@ -132,6 +132,7 @@ class WalRecords:
                 before = None  # its null key would look like a key change
             else:
                 log.warning("a delete has no record key", extra={"table": str(table.table)})
+                table = table.without_key_defaults
         for row in (after, None if is_partial else before):
             if row is not None and None in row:
                 table = self._builders[relation_id] = table.accepting(row)
