@@ -45,7 +45,6 @@ BESIDE_KAFKA: Final = f"{LONG_FILES}interop/"
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    config.addinivalue_line("markers", "processes: unused")
     sampling.configure(config)
 
 

@@ -26,7 +26,6 @@ from tests.benchmarks.scripted_broker import Respond, ScriptedBroker
 pytestmark = [
     pytest.mark.skipif(shutil.which(os.environ.get("CC") or "cc") is None, reason="there is no C compiler for the load generator"),
     # A generator that gets no processor at the end of its time refuses to measure.
-    pytest.mark.processes,
 ]
 
 FINE = b"\x00\x00"

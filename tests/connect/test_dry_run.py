@@ -13,8 +13,6 @@ from odradek.testing import Kafka
 from tests.connect.worker_server import WorkerServer
 from tests.registry.registry_server import RegistryServer
 
-pytestmark = pytest.mark.processes
-
 
 @pytest.fixture(scope="module")
 def kafka():

@@ -86,7 +86,6 @@ def number_of(value: Any) -> int:
     return int(row["id"])
 
 
-@pytest.mark.processes
 @pytest.mark.timeout(240)
 def test_every_record_of_a_source_counts_once_when_the_worker_is_killed_in_the_middle(broker: Kafka, tmp_path: Path) -> None:
     """Those of PostgreSQL too, where it is installed."""

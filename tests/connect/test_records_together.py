@@ -10,7 +10,7 @@ from odradek.connect.core.acknowledged import Acknowledged
 from odradek.testing import Kafka
 from tests.connect.worker_server import WorkerServer, until
 
-pytestmark = [pytest.mark.processes, pytest.mark.timeout(120)]
+pytestmark = [pytest.mark.timeout(120)]
 
 
 class Sent:

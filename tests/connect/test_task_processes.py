@@ -18,7 +18,6 @@ from tests.connect.harmful_connectors import Eating, Ending, Hanging, Steady
 from tests.connect.worker_server import WorkerServer, until
 
 
-@pytest.mark.processes
 @pytest.mark.timeout(240)
 def test_tasks_go_on_when_others_crash_leak_and_hang(broker: Kafka, tmp_path: Path) -> None:
     file = tmp_path / "process"

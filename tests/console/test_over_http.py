@@ -22,8 +22,6 @@ from tests.connect.worker_server import WorkerServer
 from tests.console.core_pages import write
 from tests.console.harness import Session, console
 
-pytestmark = pytest.mark.processes
-
 
 @pytest.fixture(scope="module")
 def kafka():

@@ -26,7 +26,7 @@ from tests.broker.authentication.secured_node import jaas
 from tests.support.shell_line import run_line
 
 # Three nodes and their clients on a busy machine.
-pytestmark = [pytest.mark.processes, pytest.mark.timeout(240)]
+pytestmark = [pytest.mark.timeout(240)]
 PROJECT = Path(__file__).resolve().parents[2]
 HEADING = "## A secured three-node cluster"
 PORTS_OF_THE_PAGE = ("9092", "9192", "9292")

@@ -147,7 +147,6 @@ def test_commands_write_and_read_primitive_formats(registry):
     assert records.BINARY_PRIMITIVES == primitives.BINARY_PRIMITIVES
 
 
-@pytest.mark.processes
 def test_console_writes_with_the_registered_schemas_by_default(registry, bootstrap, url, tmp_path):
     registry.register("forms-key", Schema('"long"'))
     registry.register("forms-value", Schema(record(id="int", price=PRICE)))

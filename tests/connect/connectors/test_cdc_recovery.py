@@ -21,7 +21,7 @@ from odradek.connect.plugin.harness import SourceRun, try_source
 from odradek.connect.plugin.settings import settings_from
 from tests.support.database_server import DatabaseServer, missing_reason
 
-pytestmark = [pytest.mark.processes, pytest.mark.timeout(240)]
+pytestmark = [pytest.mark.timeout(240)]
 numbers = count()
 only_postgres = pytest.mark.parametrize("server", ["postgresql"], indirect=True)
 only_mariadb = pytest.mark.parametrize("server", ["mariadb"], indirect=True)

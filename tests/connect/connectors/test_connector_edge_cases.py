@@ -119,7 +119,6 @@ def test_a_worker_replaces_an_uncommitted_s3_object(broker, bucket, tmp_path):
 # Redis
 
 
-@pytest.mark.processes
 @pytest.mark.parametrize(("command", "key", "value"), [("HSET", "t:a", {"n": 1}), ("SADD", "t", 1), ("ZADD", "t", 1)])
 def test_redis_reports_a_rejected_record_again_after_a_crash(redis, multiexec, command, key, value):
     redis.set(key, "a string")
@@ -133,7 +132,6 @@ def test_redis_reports_a_rejected_record_again_after_a_crash(redis, multiexec, c
     assert len(try_sink(RedisSink, config, records).reported) == 1
 
 
-@pytest.mark.processes
 @pytest.mark.parametrize("is_transactional", ["true", "false"])
 def test_redis_reports_a_record_once_and_writes_a_key_after_its_tombstone(redis, multiexec, is_transactional):
     redis.set("t:a", "a string")
@@ -151,7 +149,6 @@ def test_values_that_redis_would_reject_are_not_sent(command, value):
 # ClickHouse
 
 
-@pytest.mark.processes
 def test_clickhouse_stores_bytes_and_nan_and_skips_tombstones(clickhouse):
     url, _, sql = clickhouse
     sql(f"CREATE TABLE raw (id Int8, data String, parts Array(String), numbers Array(Float64), number Float64) {DEDUPLICATING}")
@@ -162,7 +159,6 @@ def test_clickhouse_stores_bytes_and_nan_and_skips_tombstones(clickhouse):
     assert sql("SELECT hex(data), hex(parts[1]), numbers, number FROM raw") == [data.hex().upper(), "FF", "[inf,-inf]", "nan"]
 
 
-@pytest.mark.processes
 def test_a_clickhouse_task_that_stalled_between_batches_repeats_no_row(clickhouse):
     url, _, sql = clickhouse
     sql(f"CREATE TABLE stalled (id Int8) {DEDUPLICATING}")
@@ -200,7 +196,6 @@ def test_a_clickhouse_task_that_stalled_inside_a_batch_repeats_no_row(clickhouse
     assert sql("SELECT id FROM overtaken ORDER BY id") == list("012")
 
 
-@pytest.mark.processes
 def test_clickhouse_uses_a_state_table_with_the_columns_of_the_java_connector(clickhouse):
     url, _, sql = clickhouse
     sql(f"CREATE TABLE migrated (id Int8) {DEDUPLICATING}")

@@ -80,14 +80,12 @@ def stream_ids(redis, name):
     return [int(fields["id"]) for _, fields in redis.xrange(name)]
 
 
-@pytest.mark.processes
 def test_redis_waits_for_replicas_again_on_a_retry(redis, multiexec):
     with pytest.raises(RetriableError, match="0 of 1"):
         try_sink(RedisSink, multiexec | {"redis.wait.replicas": "1", "redis.wait.timeout": "1"}, [record(0)])
     assert stream_ids(redis, "t") == [0]
 
 
-@pytest.mark.processes
 def test_redis_repeats_no_entry_after_a_rejected_record(redis, multiexec):
     redis.set("blocked", "a string")
     records = [record(0), record(1).with_topic("blocked"), record(2)]
@@ -98,7 +96,6 @@ def test_redis_repeats_no_entry_after_a_rejected_record(redis, multiexec):
     assert (stream_ids(redis, "t"), stream_ids(redis, "blocked")) == ([0, 2], [1])
 
 
-@pytest.mark.processes
 def test_redis_writes_the_rejected_records_of_all_partitions_after_a_restart(redis, multiexec):
     redis.mset({"t:a": "a string", "t:b": "a string"})
     config, records = multiexec | {"redis.command": "HSET"}, [record(0, key="a"), record(0, key="b", partition=1)]
@@ -109,7 +106,6 @@ def test_redis_writes_the_rejected_records_of_all_partitions_after_a_restart(red
     assert redis.exists("t:a", "t:b") == 2
 
 
-@pytest.mark.processes
 def test_redis_rejects_the_transaction_of_a_task_that_was_overtaken(redis, multiexec):
     records = [record(0), record(1, "no fields")]
 
@@ -121,7 +117,6 @@ def test_redis_rejects_the_transaction_of_a_task_that_was_overtaken(redis, multi
     assert stream_ids(redis, "t") == [0]
 
 
-@pytest.mark.processes
 def test_redis_does_not_skip_the_records_of_a_recreated_topic(redis, multiexec):
     redis.set("odradek:connect:try:t:0", 2)  # as the last release stored it, without a timestamp
     try_sink(RedisSink, multiexec, *([record(n, timestamp=100 + n)] for n in range(3)))
@@ -130,7 +125,6 @@ def test_redis_does_not_skip_the_records_of_a_recreated_topic(redis, multiexec):
         try_sink(RedisSink, multiexec, [record(0, timestamp=200)])
 
 
-@pytest.mark.processes
 def test_a_redis_stream_read_from_its_end_misses_nothing_between_polls(redis, redis_url):
     config = {"redis.uri": redis_url, "redis.stream.name": "s", "redis.stream.offset": "$", "redis.stream.block": "1"}
     redis.xadd("s", {"id": 0})
@@ -174,7 +168,6 @@ def clickhouse():
 DEDUPLICATING = "ENGINE = MergeTree ORDER BY id SETTINGS non_replicated_deduplication_window = 99"
 
 
-@pytest.mark.processes
 def test_clickhouse_does_not_take_a_recreated_topic_for_a_retry(clickhouse):
     url, _, sql = clickhouse
     sql(f"CREATE TABLE recreated (id Int8) {DEDUPLICATING}")
@@ -183,7 +176,6 @@ def test_clickhouse_does_not_take_a_recreated_topic_for_a_retry(clickhouse):
     assert sql("SELECT id FROM recreated ORDER BY id") == ["1", "2"]
 
 
-@pytest.mark.processes
 def test_clickhouse_reports_bad_rows_that_get_status_500(clickhouse):
     url, _, sql = clickhouse
     sql(f"CREATE TABLE checked (id Int8, kind Enum('a' = 1), CONSTRAINT small CHECK id < 9) {DEDUPLICATING}")
@@ -200,7 +192,6 @@ def test_clickhouse_does_not_split_an_insert_that_failed_in_a_view():
     assert len(server.asked) == 1
 
 
-@pytest.mark.processes
 def test_clickhouse_keeps_held_rows_when_a_split_insert_is_retried(clickhouse):
     _, client, sql = clickhouse
     sql(f"CREATE TABLE held (id Int8) {DEDUPLICATING}")
@@ -319,7 +310,6 @@ def test_elasticsearch_neither_overwrites_nor_drops_dlq_records_without_an_offse
     assert (len(run.reported), len(ids)) == (rejected, 3 - rejected)
 
 
-@pytest.mark.processes
 def test_clickhouse_inserts_each_dlq_record_without_an_offset(clickhouse):
     url, _, sql = clickhouse
     sql(f"CREATE TABLE retried (id Int8) {DEDUPLICATING}")

@@ -104,7 +104,6 @@ async def skip(record, error):
     pytest.fail(f"the record was reported as an errant record: {error}")
 
 
-@pytest.mark.processes
 @pytest.mark.parametrize("is_transactional", ["true", "false"])
 def test_redis_retries_while_the_server_rejects_all_writes(redis, redis_url, is_transactional):
     redis.config_set("min-replicas-to-write", 1)
@@ -115,14 +114,12 @@ def test_redis_retries_while_the_server_rejects_all_writes(redis, redis_url, is_
         redis.config_set("min-replicas-to-write", 0)
 
 
-@pytest.mark.processes
 def test_redis_does_not_skip_records_if_the_user_may_not_write(redis, redis_url):
     redis.execute_command("ACL SETUSER reader on >secret ~* +@all -xadd")
     with pytest.raises(ConnectError, match="permissions"):
         write_with_reporter({"redis.uri": redis_url, "redis.username": "reader", "redis.password": "secret"}, [record(0)], skip)
 
 
-@pytest.mark.processes
 def test_redis_does_not_skip_records_if_the_server_lacks_the_command(redis, redis_url):
     if redis.execute_command("MODULE LIST"):
         pytest.skip("this server may have the time series module")

@@ -32,7 +32,7 @@ from odradek.connect.plugin.harness import SourceRun, try_sink, try_source
 from odradek.connect.plugin.settings import settings_from
 from tests.support.database_server import DatabaseServer, missing_reason
 
-pytestmark = [pytest.mark.processes, pytest.mark.timeout(240)]
+pytestmark = [pytest.mark.timeout(240)]
 ODD_NAMES = (
     "per%cent%s", "%(name)s", ":colon", "with space", 'double"quote', "single'quote", "back`tick", "select", "Capital", "a.b", "a?b",
     "back\\slash", "[brackets]", "{braces}", "a,b", "(parens)", "größe", "-- x", "key x", "new x", "x::int", "$1", "1st",

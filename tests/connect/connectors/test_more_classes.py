@@ -139,7 +139,6 @@ def test_the_s3_source_restores_what_the_sink_wrote_with_restarts(tmp_path, obje
     assert content(restored) == content(records)
 
 
-@pytest.mark.processes
 @pytest.mark.skipif(missing_reason() is not None, reason=str(missing_reason()))
 def test_clickhouse_has_each_row_once_after_a_crash_at_any_request():
     with clickhouse() as url, httpx.Client(base_url=url, timeout=60, verify=False) as engine:

@@ -19,7 +19,7 @@ from odradek.connect.plugin.harness import SourceRun, read_from, try_source
 from odradek.connect.plugin.settings import settings_from
 from tests.support.database_server import DatabaseServer, missing_reason
 
-pytestmark = [pytest.mark.processes, pytest.mark.timeout(240)]
+pytestmark = [pytest.mark.timeout(240)]
 numbers = count()
 
 

@@ -26,7 +26,7 @@ from tests.support import search_node
 from tests.support.database_server import DatabaseServer
 from tests.support.database_server import missing_reason as missing_database
 
-pytestmark = [pytest.mark.processes, pytest.mark.timeout(240)]
+pytestmark = [pytest.mark.timeout(240)]
 
 CONFIG = {
     "connector.class": "io.confluent.connect.elasticsearch.ElasticsearchSinkConnector",

@@ -25,7 +25,6 @@ from odradek.connect.plugin.settings import settings_from
 from tests.support.database_server import DatabaseServer, missing_reason
 
 pytestmark = [
-    pytest.mark.processes,
     pytest.mark.timeout(240),
     pytest.mark.skipif(missing_reason("postgresql") is not None, reason=str(missing_reason("postgresql"))),
 ]

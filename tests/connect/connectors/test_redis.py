@@ -21,7 +21,7 @@ from odradek.connect.plugin.harness import SinkRun, SourceRun, try_sink, try_sou
 from odradek.connect.plugin.settings import settings_from
 from tests.support.redis_server import RedisServer, missing_reason
 
-pytestmark = [pytest.mark.processes, pytest.mark.skipif(missing_reason() is not None, reason=str(missing_reason()))]
+pytestmark = [pytest.mark.skipif(missing_reason() is not None, reason=str(missing_reason()))]
 
 
 @pytest.fixture(scope="module")

@@ -26,7 +26,7 @@ from tests.connect.connectors.column_samples import samples_for
 from tests.serde.scripted_registry import ScriptedRegistry
 from tests.support.database_server import DatabaseServer, missing_reason
 
-pytestmark = [pytest.mark.processes, pytest.mark.timeout(240)]
+pytestmark = [pytest.mark.timeout(240)]
 
 ROWS = 14
 # What each format cannot carry. Connect's own Date and Timestamp have infinity only in the JSON formats.

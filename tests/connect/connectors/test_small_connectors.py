@@ -57,7 +57,6 @@ def test_rows_are_inserted_with_a_token_and_the_one_at_fault_is_found() -> None:
         assert server.asked[0].headers["x-clickhouse-key"] == "p"
 
 
-@pytest.mark.processes
 @pytest.mark.skipif(missing_reason() is not None, reason=str(missing_reason()))
 def test_rows_are_in_clickhouse_once_with_the_types_of_the_table() -> None:
     with clickhouse() as url:

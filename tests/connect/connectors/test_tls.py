@@ -18,7 +18,7 @@ from odradek.connect.plugin.harness import try_source
 from tests.support.certificates import Authority
 from tests.support.database_server import DatabaseServer, missing_reason
 
-pytestmark = [pytest.mark.processes, pytest.mark.timeout(240)]
+pytestmark = [pytest.mark.timeout(240)]
 
 
 def is_encrypted(url):

@@ -15,7 +15,7 @@ from odradek.connect.transforms.lookups import LookupNeeded, after_lookups
 from tests.connect.worker_server import WorkerServer, until
 from tests.support.database_server import DatabaseServer, missing_reason
 
-pytestmark = [pytest.mark.processes, pytest.mark.skipif(missing_reason("postgresql") is not None, reason=str(missing_reason("postgresql")))]
+pytestmark = [pytest.mark.skipif(missing_reason("postgresql") is not None, reason=str(missing_reason("postgresql")))]
 
 TABLES = """
     CREATE SCHEMA _timescaledb_catalog; CREATE SCHEMA _timescaledb_internal; SET LOCAL search_path = _timescaledb_catalog;
