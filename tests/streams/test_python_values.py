@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from datetime import date, datetime, time, timedelta
 from decimal import Decimal
 from fractions import Fraction
-from uuid import UUID
+from uuid import UUID, uuid4
 from zoneinfo import ZoneInfo
 
 import numpy
@@ -183,3 +183,46 @@ def test_duplicates_within_the_time_are_dropped():
     assert results(lambda stream: stream.deduplicate(2, grace=0, by=lambda value: value), "abaab") == list("abab")
     assert results(lambda stream: stream.flat_map_values(list).deduplicate(0, grace=0, by=str), ["aba"]) == ["a", "b"]
     assert results(lambda stream: stream.select_key(str.lower).deduplicate(9, grace=0), "aAbB") == ["a", "b"]
+
+
+def test_an_expired_record_passes_deduplication_and_is_not_counted_as_dropped():
+    app = Streams("app")
+    app.stream("in", value=int).deduplicate(10, grace=0).to("out")
+    with app.test() as driver:
+        for timestamp in (1_000, 1):
+            driver.send("in", timestamp, key="k", timestamp=timestamp)
+        assert (driver.read_values("out"), dict(driver.dropped)) == ([1_000, 1], {})
+
+
+@pytest.mark.parametrize(
+    ("name", "values", "expected"),
+    [
+        ("sum", [numpy.True_] * 3, 3),
+        ("mean", [numpy.uint8(200)] * 2, 200.0),
+        *((name, values, math.nan) for name in ("min", "max") for values in ([1, math.nan], [math.nan, 1])),
+    ],
+)
+def test_aggregations_of_numpy_scalars_and_nan(name, values, expected):
+    assert repr(results(lambda stream: getattr(stream.group_by_key(), name)().to_stream(), values)[-1]) == repr(expected)
+
+
+def test_a_selector_can_take_the_key():
+    assert results(lambda stream: stream.group_by_key().sum(lambda key, value: len(key) + value).to_stream(), [1, 2]) == [2, 5]
+
+
+def test_a_default_factory_that_varies_is_rejected():
+    with pytest.raises(RecordError, match="uuid4 returns a different value"):
+        store_and_read(None, defaultdict(uuid4))
+
+
+def test_branches_do_not_share_a_numpy_array():
+    def build(stream):
+        stream.foreach(lambda array: array.fill(0))
+        return stream.map_values(lambda array: array.tolist())
+
+    assert results(build, [numpy.array([1, 2])]) == [[1, 2]]
+
+
+def test_numpy_and_enum_keys_join_the_group_of_their_value():
+    keys = [1, numpy.int64(1), Level.HIGH, "a", enum.StrEnum("Letter", "A").A, numpy.str_("a"), (1,), (numpy.int8(1),)]
+    assert results(lambda stream: stream.group_by(lambda key: key).count().to_stream(), keys) == [1, 2, 3, 1, 2, 3, 1, 2]

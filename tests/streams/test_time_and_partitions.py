@@ -145,6 +145,23 @@ def test_a_join_finds_the_keys_of_any_partitioner(kind, left, right):
         assert driver.read_values("out") == keys
 
 
+@pytest.mark.parametrize("optimization", ["none", "all"])
+@pytest.mark.parametrize("is_rekeyed", [False, True])
+def test_a_merge_unites_the_keys_of_different_partitioners(is_rekeyed, optimization):
+    app = Streams("app", settings={"topology.optimization": optimization})
+    other = app.stream("b", value=str)
+    (rekeyed := other.select_key(str)).group_by_key().count()
+    merged = app.stream("a", value=str, partitioner="crc32").merge(rekeyed.repartition() if is_rekeyed else other)
+    merged.group_by_key().count().to("counts")
+    merged.deduplicate(9, grace=9).to("unique")
+    keys = list("abcdefgh")
+    with app.test(partitions=4) as driver:
+        for topic in "ab":
+            for key in keys:
+                driver.send(topic, key, key=key, timestamp=1)
+        assert (driver.read_values("counts"), driver.read_values("unique")) == ([1] * 8 + [2] * 8, keys)
+
+
 def test_tables_with_different_partitioners_cannot_be_joined():
     app = Streams("app")
     app.table("a").join(app.table("b", partitioner="consistent_random"), lambda a, b: a)

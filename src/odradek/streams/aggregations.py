@@ -1,6 +1,7 @@
 """Ready-made aggregations, for `summarize`.
 
-`of` selects what to aggregate: a function of the value, the name of a field, or by default the value itself. As in SQL, None is skipped.
+`of` selects what to aggregate: a function of the value or of the key and value, the name of a field, or by default the value itself.
+As in SQL, None is skipped. A NaN makes the sum, mean, minimum and maximum NaN.
 """
 
 from __future__ import annotations
@@ -12,10 +13,12 @@ from dataclasses import dataclass
 from typing import Any, TypeAlias
 
 from odradek.streams.errors import TopologyError
+from odradek.streams.processors.functions import with_all_arguments
+from odradek.streams.serdes.tagged import is_numpy_scalar
 
 __all__ = ["Aggregator", "collect", "count", "first", "last", "max", "mean", "min", "sum"]
 
-Selector: TypeAlias = Callable[[Any], Any] | str | None
+Selector: TypeAlias = Callable[..., Any] | str | None
 _TIME = operator.itemgetter(0)
 
 
@@ -32,11 +35,16 @@ class Aggregator:
         if not (self.of is None or isinstance(self.of, str) or callable(self.of)):
             raise TopologyError(f"expected a function or the name of a field, not {self.of!r:.80}")
 
-    def add(self, state: Any, value: Any, timestamp: int) -> Any:
-        """The state is None until there is an item."""
-        if value is not None and (of := self.of) is not None:
-            value = of(value) if callable(of) else value[of] if isinstance(value, Mapping) else getattr(value, of)
-        return state if value is None else self.merge(state, self.start(value, timestamp))
+    def adder(self) -> Callable[[Any, Any, Any, Any], Any]:
+        """Return the function that adds a record to a state. The state is None until there is an item."""
+        of = with_all_arguments(self.of) if callable(self.of) else self.of
+
+        def add(key: Any, value: Any, state: Any, record: Any) -> Any:
+            if value is not None and of is not None:
+                value = of(key, value, record) if callable(of) else value[of] if isinstance(value, Mapping) else getattr(value, of)
+            return state if value is None else self.merge(state, self.start(value, record.timestamp))
+
+        return add
 
     def merge(self, state: Any, other: Any) -> Any:
         return other if state is None else state if other is None else self.combine(state, other)
@@ -45,7 +53,15 @@ class Aggregator:
 def _number(item: Any) -> Any:
     if isinstance(item, str | bytes | list | tuple):
         raise TypeError(f"{item!r:.60} is not a number; convert it first")
+    # numpy's numbers overflow, and its booleans add up to True.
+    if is_numpy_scalar(item) and item.dtype.kind in "biufc":
+        item = item.item()
     return int(item) if isinstance(item, bool) else item
+
+
+def _unless_nan(choose: Callable[[Any, Any], Any]) -> Callable[[Any, Any], Any]:
+    """Python's min and max keep a NaN only if it comes first. Only NaN and NaT differ from themselves."""
+    return lambda a, b: a if operator.ne(a, a) else b if operator.ne(b, b) else choose(a, b)
 
 
 def count(of: Selector = None) -> Aggregator:
@@ -67,12 +83,12 @@ def mean(of: Selector = None) -> Aggregator:
 
 def min(of: Selector = None) -> Aggregator:
     """The smallest item."""
-    return Aggregator(of, lambda item, time: item, builtins.min)
+    return Aggregator(of, lambda item, time: item, _unless_nan(builtins.min))
 
 
 def max(of: Selector = None) -> Aggregator:
     """The largest item."""
-    return Aggregator(of, lambda item, time: item, builtins.max)
+    return Aggregator(of, lambda item, time: item, _unless_nan(builtins.max))
 
 
 def first(of: Selector = None) -> Aggregator:

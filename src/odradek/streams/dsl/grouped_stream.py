@@ -194,8 +194,10 @@ class AggregatableStream(Generic[K, V, ResultKey]):
         return self._summarize({name: aggregator}, store, lambda states: aggregator.finish(states.get(name)))
 
     def _summarize(self, columns: dict[str, Aggregator], store: StoreLike, view: Callable[[Any], Any]) -> Table[ResultKey, Any]:
+        adders = {name: each.adder() for name, each in columns.items()}
+
         def add(key: Any, value: Any, states: Any, record: Any) -> Any:
-            return {name: each.add(states.get(name), value, record.timestamp) for name, each in columns.items()}
+            return {name: adder(key, value, states.get(name), record) for name, adder in adders.items()}
 
         def merge(first: Any, second: Any) -> Any:
             return {name: each.merge(first.get(name), second.get(name)) for name, each in columns.items()}

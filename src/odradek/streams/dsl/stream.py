@@ -23,6 +23,7 @@ from odradek.streams.records import RecordMetadata
 from odradek.streams.serdes.inference import UNKNOWN, element_type, inferred_serde, pair_serdes, result_type, serde_or
 from odradek.streams.serdes.primitives import STRING
 from odradek.streams.stores.window import WindowSpec
+from odradek.streams.topology.key_partitioners import key_partitioner
 from odradek.streams.topology.names import checked_name
 from odradek.streams.topology.nodes import Partitioner, SinkNode
 
@@ -162,14 +163,17 @@ class Stream(StreamJoins[K, V], AsyncOperators[K, V]):
     def merge(self, other: Stream[K, V], *, name: str | None = None) -> Stream[K, V]:
         """Interleave two streams. Each keeps its own order."""
         self._check_same_application(other)
-        step = ProcessorStep(self.graph.names.node("KSTREAM-MERGE-", name), stateless.pass_through, is_merge=True)
+        # Different partitioners put one key into different partitions. `changes_key` keeps an optimized repartition after the merge.
+        default = {key_partitioner("murmur2")}
+        is_mixed = len((self._partitioners() or default) | (other._partitioners() or default)) > 1
+        step = ProcessorStep(self.graph.names.node("KSTREAM-MERGE-", name), stateless.pass_through, is_merge=True, changes_key=is_mixed)
         return Stream(
             self.graph,
             self.graph.add([self.step, other.step], step),
             self.key_serde if self.key_serde is other.key_serde else None,
             self.value_serde if self.value_serde is other.value_serde else None,
             self.sources | other.sources,
-            self.needs_repartition or other.needs_repartition,
+            self.needs_repartition or other.needs_repartition or is_mixed,
         )
 
     def deduplicate(
@@ -178,7 +182,7 @@ class Stream(StreamJoins[K, V], AsyncOperators[K, V]):
         """Drop a record if one with the same key, and a timestamp at most `within` away, has already passed.
 
         With `by`, the ids that this function returns must be equal too. A record whose id is None passes, as does a null key without `by`.
-        `grace` is how far out of order a duplicate may arrive and still be recognized.
+        `grace` is how far out of order a duplicate may arrive and still be recognized. An older record passes.
         """
         graph, within_ms = self.graph, to_ms(within, "within")
         spec = WindowSpec(

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from array import array
 from collections import deque
 from collections.abc import Callable
 from contextlib import suppress
@@ -16,10 +17,11 @@ from odradek.streams.serdes.json_serde import is_immutable
 from odradek.streams.serdes.record_classes import is_record_class
 
 _SCALARS: Final = frozenset({str, bytes, int, float, bool, type(None)})
+_ARRAYS: Final = frozenset({("numpy", "ndarray"), ("pandas", "Series"), ("pandas", "DataFrame")})
 
 
 def separate_copy(value: Any) -> Any:
-    """Copy mutable containers and records. Other objects, such as connections, are returned as they are."""
+    """Copy mutable containers, arrays and records. Other objects, such as connections, are returned as they are."""
     kind: Any = type(value)
     if kind in _SCALARS:
         return value
@@ -40,7 +42,8 @@ def separate_copy(value: Any) -> Any:
 @lru_cache(maxsize=1_024)
 def is_mutable_data(kind: Any) -> bool:
     if not is_record_class(kind):
-        return issubclass(kind, dict | list | set | deque | bytearray) or hasattr(kind, "DESCRIPTOR")
+        is_array = any((base.__module__.partition(".")[0], base.__name__) in _ARRAYS for base in kind.__mro__)
+        return is_array or issubclass(kind, dict | list | set | deque | bytearray | array) or hasattr(kind, "DESCRIPTOR")
     try:
         return not is_immutable(kind)
     except NameError:  # An annotation names a local class.

@@ -54,7 +54,8 @@ def deduplicate(store_name: str, identify: UserFunction | None, within_ms: int, 
         earlier = next(store.fetch(identity, timestamp - within_ms, timestamp + within_ms), None)
         if earlier is None or (origin and earlier == (timestamp, origin) and store.encode_key(identity) not in passed):
             passed.add(store.encode_key(identity))
-            store.put(identity, origin, timestamp)
+            if store.retains(timestamp):
+                store.put(identity, origin, timestamp)
             node.forward(key, value)
 
     return process

@@ -6,6 +6,7 @@ import types
 import typing
 import uuid
 from collections.abc import Callable, Iterable
+from enum import Enum
 from functools import lru_cache
 from numbers import Number
 from typing import Any, Protocol, TypeAlias, TypeVar
@@ -140,11 +141,22 @@ class UnknownType(Serde[Any]):
         return _ByRuntimeType()
 
 
+def _plain_key(key: Any) -> Any:
+    """Replace numpy scalars and enum members with the built-in values that they equal, so that both form one group."""
+    if type(key) is tuple:
+        return tuple(map(_plain_key, key))
+    if isinstance(key, Enum):
+        return key.value if key == key.value else key
+    return key.item() if is_numpy_scalar(key) and key.dtype.kind in "biufcSU" else key
+
+
 def _encode_key(key: Any) -> bytes:
+    key = key if type(key) is str else _plain_key(key)
     return key.encode() if type(key) is str else encode_tagged(key, is_key=True)
 
 
 def _encode_text_key(key: Any) -> bytes:
+    key = key if type(key) is str else _plain_key(key)
     if type(key) is not str:
         name = type(key).__name__
         raise TypeError(f"the key type is unknown, so a {name} would not match the declared keys of a join or store; pass key={name}")

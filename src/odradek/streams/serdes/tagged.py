@@ -103,10 +103,21 @@ def _tagged_container(value: Any, is_key: bool, each: Callable[[Iterable[Any]], 
         tree = [kind.__name__, sorted(pairs, key=repr) if is_key and kind is not OrderedDict else pairs]
         if kind is defaultdict and (factory := value.default_factory) is not None:
             # A function cannot be stored, but the default value that it returns can.
-            tree.append(factory.__name__ if factory in _TYPES.values() else each([factory()]))
+            tree.append(factory.__name__ if factory in _TYPES.values() else _constant_default(factory, each))
         return tree
     state = each([state_of(value)])[0]
     return ["object", class_name(kind, is_key=is_key), state]
+
+
+def _constant_default(factory: Callable[[], Any], each: Callable[[Iterable[Any]], list[Any]]) -> list[Any]:
+    first, second = each([factory(), factory()])
+    if first != second:
+        # After a TypeError, the caller would store the value as plain JSON.
+        raise ValueError(
+            f"a defaultdict cannot be stored because its factory {getattr(factory, '__name__', factory)} returns a different value "
+            "each time; use a dict with setdefault()"
+        )
+    return [first]
 
 
 def _untagged(tree: Any) -> Any:

@@ -113,6 +113,10 @@ class SegmentedStore(StateStore, Generic[K, V]):
         self.cache.put(self.backend_key(self.encode_key(key), time, suffix), value, timestamp)
         self.observed_time = max(self.observed_time, time)
 
+    def retains(self, time: int) -> bool:
+        """Whether a time is within the retention period."""
+        return time >= self._earliest_live_time()
+
     def _is_expired(self, time: int) -> bool:
         """Whether a write is too old for the retention period, in which case it is counted as dropped."""
         is_expired = 0 <= time < self._earliest_live_time()
