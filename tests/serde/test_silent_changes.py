@@ -70,6 +70,14 @@ def test_invalid_base64_is_not_decoded_in_part():
     assert AvroFromJson("bytes").value({"base64": "YWJj-_-_"}) == {"base64": "YWJj-_-_"}
 
 
+def test_a_rule_sees_the_value_of_a_named_branch(registry):
+    schema = record("a", ["int", "long"])
+    rule = {"name": "one", "kind": "CONDITION", "type": "CEL", "mode": "WRITE", "expr": "message.a == 1"}
+    registry.versions.append(Version("t-value", 1, 1, {"schema": schema, "ruleSet": {"domainRules": [rule]}}))
+    value = AvroFromJson(json.loads(schema)).value({"a": {"long": 1}})
+    assert AvroSerde(RegistryClient(registry.url), settings=LATEST).serialize("t", value)[5:] == b"\2\2"
+
+
 def test_hand_written_union_values_are_kept():
     assert AvroFromJson(["double", "long"], is_text=True).value(str(2**53 + 1)) == 2**53 + 1
     optional_map = AvroFromJson(["null", {"type": "map", "values": "string"}])

@@ -11,7 +11,7 @@ import math
 from collections.abc import Callable, Mapping, Sequence
 from decimal import Decimal
 from numbers import Integral, Real
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 from uuid import UUID
 
 from odradek.serde.errors import UnfitValue
@@ -42,6 +42,21 @@ _LOGICAL_CLASSES: Final[Mapping[str, type]] = {
     "local-timestamp-micros": datetime.datetime,
     "uuid": UUID,
 }
+
+
+class NamedBranch(NamedTuple):
+    """A union value with its branch. Unlike fastavro's plain tuple, it cannot be mistaken for an array."""
+
+    name: str
+    value: Any
+
+
+def without_branch_names(data: Any) -> Any:
+    if type(data) is NamedBranch:
+        return without_branch_names(data.value)
+    if type(data) is dict:
+        return {name: without_branch_names(one) for name, one in data.items()}
+    return list(map(without_branch_names, data)) if type(data) is list else data
 
 
 class _Misfit(Exception):
@@ -167,7 +182,7 @@ class _Compiler:
         def check(value: Any) -> None:
             # The caller can select the branch with fastavro's tuple or `-type` notation.
             name, inner = None, value
-            if type(value) is tuple and len(value) == 2:
+            if type(value) in (tuple, NamedBranch) and len(value) == 2:
                 name, inner = value
             elif type(value) is dict:
                 name = value.get(TYPE_HINT)

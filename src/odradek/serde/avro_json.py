@@ -8,11 +8,12 @@ from __future__ import annotations
 
 import base64
 import datetime
+import re
 from collections.abc import Callable, Mapping, Sequence
 from decimal import Decimal, InvalidOperation
 from typing import Any, Final, final
 
-from odradek.serde.avro_fit import TYPE_HINT
+from odradek.serde.avro_fit import TYPE_HINT, NamedBranch
 
 # The converted value, and whether it matches the schema.
 Converted = tuple[Any, bool]
@@ -21,9 +22,14 @@ _MOMENTS: Final[Mapping[str, Callable[[str], object]]] = {
     "date": datetime.date.fromisoformat,
     "time-millis": datetime.time.fromisoformat,
     "time-micros": datetime.time.fromisoformat,
-    **dict.fromkeys(("timestamp-millis", "timestamp-micros", "timestamp-nanos"), lambda text: _with_zone(text)),
+    **dict.fromkeys(("timestamp-millis", "timestamp-micros"), lambda text: _with_zone(text)),
+    "timestamp-nanos": lambda text: _nanos(_with_zone(text), text),
+    "local-timestamp-nanos": lambda text: _nanos(_with_zone(text).replace(tzinfo=datetime.UTC), text),
     **dict.fromkeys(("local-timestamp-millis", "local-timestamp-micros"), datetime.datetime.fromisoformat),
 }
+_NUMERIC: Final = re.compile(r"\d+(?:[.,]\d*)?")
+_AFTER_MICROS: Final = re.compile(r"[.,]\d{6}(\d{1,3})")
+_EPOCH: Final = datetime.datetime(1970, 1, 1, tzinfo=datetime.UTC)
 _BOOLEANS: Final = {"true": True, "false": False}
 
 
@@ -96,7 +102,9 @@ class AvroFromJson:
                     found, fits = self._converted(branch, inner)
                     if (not fits or name == "null") and any(self._converted(one, data)[1] for one in branches):
                         break  # not a tag, but a key or field with the name of the branch
-                    return ({**found, TYPE_HINT: name} if isinstance(found, dict) and name in self._named else found), fits
+                    if isinstance(found, dict) and name in self._named:
+                        return {**found, TYPE_HINT: name}, fits
+                    return self._in_branch(branch, branches, found, inner), fits
         found, last = None, data
         for branch in branches:
             found, fits = self._converted(branch, data)
@@ -106,9 +114,15 @@ class AvroFromJson:
                     whole, is_whole = self._primitive("long", data)
                     if is_whole and whole != found and abs(whole) < 2**63:
                         return whole, True
-                return found, True
+                is_nanos = isinstance(branch, dict) and isinstance(data, str) and str(branch.get("logicalType")).endswith("-nanos")
+                return self._in_branch(branch, branches, found, found) if is_nanos else found, True
             last = last if branch == "null" else found
         return last, False
+
+    def _in_branch(self, branch: Any, branches: Sequence[Any], value: Any, data: Any) -> Any:
+        """Names the branch if another branch also accepts `data`."""
+        is_ambiguous = any(self._converted(one, data)[1] for one in branches if one not in (branch, "null"))
+        return NamedBranch(_name_of(branch), value) if is_ambiguous else value
 
     def _primitive(self, name: str, data: Any) -> Converted:
         match name:
@@ -158,10 +172,27 @@ def _logical(schema: Mapping[str, Any], data: Any) -> Converted | None:
             # `str` gives the digits that the user typed, not the float's binary expansion.
             return Decimal(str(data)), True
         if kind in _MOMENTS and isinstance(data, str):
+            # `fromisoformat` would read 1712120512000 as the year 1712, and 1000 as 10:00.
+            if _NUMERIC.fullmatch(data.strip()):
+                return _compact_date(data.strip()) if kind == "date" else None
             return _MOMENTS[kind](data), True
     except (ValueError, InvalidOperation):
         pass
     return None
+
+
+def _compact_date(digits: str) -> Converted | None:
+    """Eight digits are YYYYMMDD, because that many days would be after the year 9999."""
+    try:
+        return (datetime.date.fromisoformat(digits), True) if len(digits) == len("YYYYMMDD") else None
+    except ValueError:
+        return digits, False
+
+
+def _nanos(parsed: datetime.datetime, text: str) -> int:
+    """A datetime has no nanoseconds, so the last three digits come from the text."""
+    rest = _AFTER_MICROS.search(text)
+    return (parsed - _EPOCH) // datetime.timedelta(microseconds=1) * 1_000 + (int(rest[1].ljust(3, "0")) if rest else 0)
 
 
 def _with_zone(text: str) -> datetime.datetime:

@@ -24,6 +24,7 @@ from odradek.config.client.load import Given
 from odradek.records.record import Header
 from odradek.schema.parsed_schema import SchemaType
 from odradek.serde.avro_classes import AvroClass
+from odradek.serde.avro_fit import without_branch_names
 from odradek.serde.bounded_cache import BoundedCache
 from odradek.serde.class_types import instance_of
 from odradek.serde.errors import SerdeError
@@ -93,7 +94,12 @@ class AvroSerde:
         registered, parsed = self._schemas.for_writing(topic, is_key=is_key)
         if self._class is not None:
             data = self._class.to_plain(data)
-        data = self._choice.rules.applied(registered, data, Phase.VALUE, is_writing=True)
+        if registered.rule_set:
+            # Rules see plain values. The named branches apply unless a transform changes the value.
+            plain = without_branch_names(data)
+            has_names = plain is not data and plain != data
+            result = self._choice.rules.applied(registered, plain if has_names else data, Phase.VALUE, is_writing=True)
+            data = data if has_names and result == without_branch_names(data) else result
         parsed.check(data)
         if parsed.is_bytes:
             return self._choice.framed(registered, bytes(data), headers, is_key=is_key)

@@ -12,7 +12,7 @@ from numbers import Integral
 from typing import Any, Final, final
 
 from odradek.serde.avro_defaults import Defaults
-from odradek.serde.avro_fit import TYPE_HINT, branch_tests
+from odradek.serde.avro_fit import TYPE_HINT, NamedBranch, branch_tests
 
 Prepare = Callable[[Any], Any]
 
@@ -98,7 +98,8 @@ class _Compiler:
         def prepare_union(value: Any) -> Any:
             if value is None:
                 return None
-            if type(value) is tuple and len(value) == 2 and isinstance(value[0], str) and (value[0] in inner or value[0] == "null"):
+            is_pair = type(value) in (tuple, NamedBranch) and len(value) == 2
+            if is_pair and isinstance(value[0], str) and (value[0] in inner or value[0] == "null"):
                 name, value = value
             elif (name := branch_of(value)) is None:
                 return value

@@ -7,6 +7,8 @@ from collections.abc import Callable, Mapping
 from typing import Any, Final, NamedTuple
 from uuid import UUID
 
+from odradek.base.java.numbers import shortest_float32
+
 
 class Primitive(NamedTuple):
     """`encode` raises TypeError for a value of another type or range. `decode` raises ValueError for invalid bytes."""
@@ -68,3 +70,9 @@ def _decode_boolean(data: bytes) -> bool:
 PRIMITIVES: Final = primitives()
 # The formats whose bytes are not readable as text.
 BINARY_PRIMITIVES: Final = (*NUMBERS, "boolean")
+
+
+def shown_primitive(name: str, data: bytes) -> Any:
+    """Decode for display: a 32-bit float gets its shortest digits."""
+    value = PRIMITIVES[name].decode(data)
+    return shortest_float32(value) if name == "float" else value

@@ -1,8 +1,9 @@
 """Compares values whose types are known only at run time, for record filters.
 
 Integers and decimals compare exactly, and a decimal is rounded to a double only when the other value is one. Numeric text, such as a CSV
-cell, compares with a number as a number. ISO 8601 timestamps with a zone compare as instants. Values of different kinds are unequal, and
-ordering them is an error. Null, NaN and a blank cell are neither less nor greater than a number.
+cell, compares with a number as a number. ISO 8601 dates and timestamps compare as instants, in UTC if they have no zone.
+Values of different kinds are unequal, and ordering them is an error.
+Null, NaN and a blank cell are neither less nor greater than a number.
 """
 
 from __future__ import annotations
@@ -15,7 +16,12 @@ from datetime import datetime
 from decimal import Decimal, InvalidOperation
 from typing import Any, Final
 
-_INSTANT: Final = re.compile(r"(\d{4}-\d\d-\d\d[T ]\d\d:\d\d(?::\d\d)?)(\.\d+)?(Z|[+-]\d\d:?\d\d)", re.ASCII)
+_INSTANT: Final = re.compile(r"(\d{4}-\d\d-\d\d)(?:[T ](\d\d(?::\d\d){0,2})(\.\d+)? ?(Z|[+-]\d\d(?::?\d\d)?)?)?", re.ASCII)
+_TIME_OF_DAY: Final = re.compile(r"(\d\d:\d\d)(?::(\d\d(?:\.\d+)?))?", re.ASCII)
+
+
+class EpochMillis(int):
+    """A record's timestamp, which compares with both numbers and ISO 8601 text."""
 
 
 class Incomparable(ValueError):
@@ -26,8 +32,8 @@ def is_number(value: object) -> bool:
     return isinstance(value, int | float | Decimal) and not isinstance(value, bool)
 
 
-def is_instant(value: object) -> bool:
-    return isinstance(value, str) and _INSTANT.fullmatch(value) is not None
+def is_time(value: object) -> bool:
+    return isinstance(value, str) and (_INSTANT.fullmatch(value) or _TIME_OF_DAY.fullmatch(value)) is not None
 
 
 def _as_number(value: Any) -> Any:
@@ -72,9 +78,12 @@ def is_member(one: Any, many: Any) -> bool:
 
 def _coerced(one: Any, other: Any) -> tuple[Any, Any]:
     if isinstance(one, str) and isinstance(other, str):
-        if (second := _INSTANT.fullmatch(other)) and (first := _INSTANT.fullmatch(one)):
-            with suppress(ValueError):
-                return _instant(first), _instant(second)
+        if (right := _instant(other)) and (left := _instant(one)):
+            return left, right
+        if (second := _TIME_OF_DAY.fullmatch(other)) and (first := _TIME_OF_DAY.fullmatch(one)):
+            return (first[1], Decimal(first[2] or 0)), (second[1], Decimal(second[2] or 0))
+    elif EpochMillis in (type(one), type(other)) and (right := _instant(other)) and (left := _instant(one)):
+        return left, right
     elif type(one) is not type(other) and (is_number(one) or is_number(other)):
         one, other = _as_number(one), _as_number(other)
         if (isinstance(one, float) and isinstance(other, Decimal)) or (isinstance(one, Decimal) and isinstance(other, float)):
@@ -82,9 +91,14 @@ def _coerced(one: Any, other: Any) -> tuple[Any, Any]:
     return one, other
 
 
-def _instant(found: re.Match[str]) -> tuple[datetime, Decimal]:
-    """The fraction is separate, because a datetime has no nanoseconds."""
-    return datetime.fromisoformat(found[1] + found[3]), Decimal(found[2] or 0)
+def _instant(value: object) -> tuple[float, Decimal] | None:
+    """The whole seconds since 1970 and their fraction, which is separate because a datetime has no nanoseconds."""
+    if isinstance(value, EpochMillis):
+        return value // 1_000, Decimal(value % 1_000) / 1_000
+    if isinstance(value, str) and (found := _INSTANT.fullmatch(value)):
+        with suppress(ValueError):
+            return datetime.fromisoformat(f"{found[1]}T{found[2] or '00'}{found[4] or 'Z'}").timestamp(), Decimal(found[3] or 0)
+    return None
 
 
 def _shown(value: object) -> str:

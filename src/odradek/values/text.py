@@ -1,6 +1,6 @@
 """Renders the values that JSON lacks: times in ISO 8601, and bytes as text or base64.
 
-The released outputs of the tools differ in two details, which a `Style` selects. Decimals stay `Decimal`, so that filters can compare them.
+The released outputs of the tools differ in three details, which a `Style` selects. Decimals stay `Decimal`, so filters can compare them.
 """
 
 from __future__ import annotations
@@ -11,6 +11,7 @@ from datetime import UTC, date, datetime, time
 from decimal import Decimal
 from typing import Any, Final, NamedTuple
 
+from odradek.base.java.numbers import shortest_float32
 from odradek.values.conversion import Convert, branch_value, conversion, nullable
 from odradek.values.model import Type
 from odradek.values.scalars import to_python, uuid_text
@@ -19,6 +20,7 @@ from odradek.values.scalars import to_python, uuid_text
 class Style(NamedTuple):
     of_bytes: Callable[[bytes], Any]
     of_datetime: Callable[[datetime], str]
+    of_float32: Callable[[float], float] | None = None
 
 
 def base64_text(data: bytes) -> str:
@@ -40,7 +42,7 @@ def iso_text(value: datetime) -> str:
 
 
 # `consume` and the console.
-DISPLAY: Final = Style(text_or_base64, lambda value: value.isoformat().replace("+00:00", "Z"))
+DISPLAY: Final = Style(text_or_base64, lambda value: value.isoformat().replace("+00:00", "Z"), shortest_float32)
 # The text columns of exports and Iceberg tables.
 COLUMNS: Final = Style(base64_text, datetime.isoformat)
 
@@ -73,6 +75,8 @@ def renderer(root: Type, style: Style) -> Convert:
             return uuid_text
         if type_.kind in ("bytes", "uuid"):
             return style.of_bytes
+        if type_.kind == "float" and type_.bits == 32:
+            return style.of_float32
         convert = to_python(type_)
         # Other Avro readers also show a number if only Connect's name marks it as a time.
         if convert is None or type_.unit == "ns" or ("connect.name" in type_.properties and "logicalType" not in type_.properties):

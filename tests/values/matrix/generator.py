@@ -13,6 +13,8 @@ from decimal import Decimal
 from pathlib import Path
 from uuid import UUID
 
+import numpy
+
 VIEWS = ("given", "shown", "text", "connect", "sql", "parquet", "iceberg", "from_sql", "from_connect")
 LISTED = {line.partition(":")[0] for line in (Path(__file__).parents[3] / "tools/data_types.txt").read_text().splitlines()}
 ABSENT = object()
@@ -153,7 +155,7 @@ class Avro(Generator):
                 ("string", self.string),
                 ("int", lambda: sample(self.integer(32))),
                 ("long", lambda: sample(self.integer(64))),
-                ("float", lambda: sample(self.number(32))),
+                ("float", lambda: sample(value := self.number(32), shown=float(str(numpy.float32(value))))),
                 ("double", lambda: sample(self.number())),
                 ("bytes", lambda: binary(self.data())),
                 ({"type": "fixed", "name": self.name("Fixed"), "size": 3}, lambda: binary(self.rng.randbytes(3))),
@@ -169,7 +171,7 @@ class Avro(Generator):
 
         def draw():
             value = Decimal(f"{self.between(1 - 10**precision, 10**precision - 1)}E-{scale}")
-            return sample(value, shown=str(value), text=str(value))
+            return sample(value, shown=f"{value:f}", text=str(value))
 
         base = self.rng.choice([{"type": "bytes"}, {"type": "fixed", "name": self.name("Money"), "size": 17}])
         return base | {"logicalType": "decimal", "precision": precision, "scale": scale}, draw

@@ -65,10 +65,14 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("-o", "--output", choices=OUTPUTS, default=VALUE, help="json, yaml: all fields; kcat: its -J; raw: no newlines")
     parser.add_argument("-f", "--format", metavar="FORMAT", help="kcat's tokens: %%t %%p %%o %%k %%s %%h %%T and \\n")
     add_registry_argument(parser, "decodes values with a schema")
-    parser.add_argument("--decode", choices=DECODINGS, default=BY_SCHEMA, help="msgpack: decode MessagePack; none: raw bytes")
+    parser.add_argument(
+        "--decode", choices=DECODINGS, default=BY_SCHEMA, metavar="HOW", help="schema (default), msgpack, or none for raw bytes"
+    )
     parser.add_argument("--values", choices=BINARY_PRIMITIVES, metavar="FORM", help="decode a Java serde such as long or double")
     parser.add_argument("--keys", choices=BINARY_PRIMITIVES, metavar="FORM", help="the same for keys")
-    parser.add_argument("--color", choices=CHOICES, default=AUTO, help="default: on a terminal, unless NO_COLOR is set")
+    parser.add_argument(
+        "--color", choices=CHOICES, default=AUTO, metavar="MODE", help="always, never, or auto: on a terminal without NO_COLOR"
+    )
     add_bootstrap_arguments(parser)
     parser.add_argument("--set", action="append", default=[], metavar="NAME=VALUE", help="a Kafka consumer setting")
 

@@ -52,12 +52,18 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.usage = "%(prog)s TOPIC [FILE...] [options]"
     parser.add_argument("topic", metavar="TOPIC")
     parser.add_argument("files", nargs="*", default=[STANDARD_INPUT], metavar="FILE", help="default: standard input, one record per line")
-    parser.add_argument("-f", "--format", choices=FORMATS, help="default: by extension; raw: whole files; records: consume -o json")
+    parser.add_argument(
+        "-f",
+        "--format",
+        choices=FORMATS,
+        metavar="FORMAT",
+        help="lines, json, csv, raw (whole files) or records (consume -o json); default: by extension",
+    )
     keys = parser.add_mutually_exclusive_group()
     keys.add_argument("-k", "--key", metavar="KEY", help="the key of every record")
     keys.add_argument("-K", "--key-delimiter", type=key_delimiter_of, metavar="TEXT", help="the separator between key and value in a line")
     keys.add_argument("--key-from", metavar="FIELD", help="the value field to use as the key, such as customer.id")
-    parser.add_argument("-H", "--header", action="append", default=[], metavar="NAME=VALUE", help="added to every record; can be repeated")
+    parser.add_argument("-H", "--header", action="append", default=[], metavar="KEY=VAL", help="added to every record; can be repeated")
     parser.add_argument("-p", "--partition", type=int, metavar="N", help="default: by the key")
     parser.add_argument("--timestamp", type=timestamp_ms, metavar="TIME", help="default: now")
     parser.add_argument("-Z", "--empty-is-null", action="store_true", help="an empty value deletes its key (a tombstone)")

@@ -113,11 +113,11 @@ def _decoding(options: argparse.Namespace, line: StatusLine | PlainLines, *, is_
 
 
 def _with_primitives(keys: str | None, values: str | None, record: ConsumerRecord) -> ConsumerRecord:
-    from odradek.serde.primitives import PRIMITIVES
+    from odradek.serde.primitives import shown_primitive
 
     try:
         key, value = (
-            Decoded(PRIMITIVES[form].decode(data)) if form and data is not None else data
+            Decoded(shown_primitive(form, data)) if form and data is not None else data
             for form, data in ((keys, record.key), (values, record.value))
         )
     except ValueError as error:

@@ -3,7 +3,11 @@
 from __future__ import annotations
 
 import json
-from typing import Any, final
+from decimal import Decimal
+from typing import Any, Final, final
+
+# A decimal with a larger exponent keeps it, because a schema can declare a scale of billions.
+_PLAIN_EXPONENT_MAX: Final = 100
 
 
 @final
@@ -22,4 +26,8 @@ class Decoded:
 
 def compact_json(data: Any) -> str:
     """Serialize JSON without whitespace. Decimals become strings, because many readers would round a number."""
-    return json.dumps(data, ensure_ascii=False, separators=(",", ":"), default=str)
+    return json.dumps(data, ensure_ascii=False, separators=(",", ":"), default=_text)
+
+
+def _text(value: object) -> str:
+    return f"{value:f}" if isinstance(value, Decimal) and abs(value.adjusted()) <= _PLAIN_EXPONENT_MAX else str(value)

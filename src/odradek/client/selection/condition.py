@@ -17,7 +17,7 @@ from typing import Any, Final
 from odradek.base.errors import InvalidInput
 from odradek.client.display.record_json import decoded, envelope
 from odradek.client.selection.record_filter import Predicate, check_decoded
-from odradek.values.comparison import equal, is_member, ordered
+from odradek.values.comparison import EpochMillis, equal, is_member, ordered
 
 Names = Mapping[str, Any]
 NAMES: Final = ("value", "key", "headers", "topic", "partition", "offset", "timestamp")
@@ -47,7 +47,7 @@ def condition(text: str) -> Predicate:
     except (SyntaxError, ValueError, ArithmeticError, RecursionError) as error:
         what = error.msg if isinstance(error, SyntaxError) else str(error)
         raise InvalidInput(f"{text!r} is not a valid filter: {what}") from error
-    return lambda record: bool(evaluate({**envelope(record), _RECORD: record}))
+    return lambda record: bool(evaluate({**envelope(record), "timestamp": EpochMillis(record.timestamp_ms), _RECORD: record}))
 
 
 def _evaluator(node: ast.expr, source: str) -> Callable[[Names], Any]:

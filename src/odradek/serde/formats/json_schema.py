@@ -7,17 +7,18 @@ from base64 import b64decode
 from collections.abc import Mapping
 from contextlib import suppress
 from decimal import Decimal
-from functools import cached_property
+from functools import cached_property, partial
 from typing import Any, Final, final
 
 from odradek.base import long_numbers
 from odradek.config.client.load import Given
 from odradek.serde.formats.codec import Codec, MessageChoice, Serde
+from odradek.serde.formats.csv_cells import typed_row
 from odradek.serde.registered_schema import Schema
 from odradek.serde.registry_client import RegistryClient
 from odradek.values import json_schema
 from odradek.values.conversion import Convert, branch_value, conversion, nullable
-from odradek.values.model import Type
+from odradek.values.model import Type, TypeTooLarge
 from odradek.values.scalars import decimal_from_bytes
 from odradek.values.text import Style, base64_text
 
@@ -53,6 +54,9 @@ class JsonSchemaCodec(Codec):
         return JsonSchemaSerde(registry, settings=settings, encode=long_numbers.dumps, decode=long_numbers.loads)
 
     def parser(self, *, is_text: bool) -> Convert:
+        if is_text:
+            with suppress(TypeTooLarge):
+                return partial(typed_row, self.type)
         return nullable(None)
 
     def payload_of(self, value: Any) -> bytes:

@@ -11,6 +11,7 @@ from typing import Any, Final, TypeAlias, final
 
 from odradek.config.client.load import Given
 from odradek.serde.formats.codec import Codec, MessageChoice, Serde, UnknownMessage
+from odradek.serde.formats.csv_cells import typed_row
 from odradek.serde.formats.protobuf_json import message_data, message_of
 from odradek.serde.protobuf_files import FileOfMessages, field_parameters
 from odradek.serde.protobuf_serde import ProtobufSerde
@@ -76,7 +77,7 @@ class ProtobufCodec(Codec):
         return ProtobufSerde(registry, settings=settings)
 
     def parser(self, *, is_text: bool) -> Convert:
-        return lambda data: message_of(self._class, data)
+        return lambda data: message_of(self._class, typed_row(self.type, data) if is_text else data)
 
     def payload_of(self, value: Any) -> bytes:
         return bytes(value.SerializeToString())

@@ -38,7 +38,7 @@ from odradek.sql.syntax.expressions import (
 from odradek.sql.syntax.parser import parse_expression
 from odradek.sql.syntax.queries import Exists, InSubquery, ScalarSubquery
 from odradek.sql.types.sql_types import BOOLEAN, Row, SqlType, decimal_type_of
-from odradek.values.comparison import Incomparable, equal, is_instant, is_member, is_number, ordered
+from odradek.values.comparison import EpochMillis, Incomparable, equal, is_member, is_number, is_time, ordered
 
 # The condition is compiled once for each combination of types that its fields have.
 _COMPILED_MAX: Final = 256
@@ -72,7 +72,7 @@ def sql_condition(text: str) -> Predicate:
 
     def numbered(node: Expression) -> Expression | None:
         operand, test = _comparison(node)
-        if (path := _path(operand)) is None or (test is not None and path == ("ROWTIME",)):
+        if (path := _path(operand)) is None:
             return None
         return ColumnRef(path[-1], str(columns.setdefault((path, test), len(columns))), position=node.position)
 
@@ -109,7 +109,7 @@ def sql_condition(text: str) -> Predicate:
         for index, (path, test) in enumerate(columns):
             found = _part(record, value, path)
             try:
-                values[index] = found if test is None or found is None else test(found)
+                values[index] = found if test is None or found is None else test(EpochMillis(found) if path == ("ROWTIME",) else found)
             except Incomparable as error:
                 errors[index] = error
         if not errors:
@@ -141,7 +141,7 @@ def _comparison(node: Expression) -> tuple[Expression, Callable[[Any], bool] | N
 
 
 def _constants(*nodes: Expression) -> list[Any]:
-    values = [node.value for node in nodes if isinstance(node, Literal) and (is_number(node.value) or is_instant(node.value))]
+    values = [node.value for node in nodes if isinstance(node, Literal) and (is_number(node.value) or is_time(node.value))]
     return values if len(values) == len(nodes) else []
 
 

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final, final
 from odradek.cli.kafka_scripts.common.client_properties import is_true
 from odradek.cli.kafka_scripts.common.script_options import OptionMistake
 from odradek.client.consumer.core.fetched_part import ConsumerRecord
-from odradek.serde.primitives import PRIMITIVES
+from odradek.serde.primitives import shown_primitive
 
 if TYPE_CHECKING:
     from odradek.client.share.record import ShareRecord
@@ -18,7 +18,7 @@ Deserializer = Callable[[bytes], bytes]
 
 def _primitive(name: str) -> Deserializer:
     """The deserializer raises ValueError for invalid data."""
-    return lambda data: str(PRIMITIVES[name].decode(data)).encode()
+    return lambda data: str(shown_primitive(name, data)).encode()
 
 
 _DESERIALIZERS: Final[Mapping[str, Deserializer]] = {
