@@ -10,11 +10,14 @@ from __future__ import annotations
 
 import re
 import reprlib
+from base64 import b64decode
 from collections.abc import Callable
 from contextlib import suppress
 from datetime import datetime
 from decimal import Decimal, InvalidOperation
 from typing import Any, Final
+
+from odradek.values.scalars import decimal_from_bytes
 
 _INSTANT: Final = re.compile(r"(\d{4}-\d\d-\d\d)(?:[T ](\d\d(?::\d\d){0,2})(\.\d+)? ?(Z|[+-]\d\d(?::?\d\d)?)?)?", re.ASCII)
 _TIME_OF_DAY: Final = re.compile(r"(\d\d:\d\d)(?::(\d\d(?:\.\d+)?))?", re.ASCII)
@@ -37,7 +40,11 @@ def is_time(value: object) -> bool:
 
 
 def _as_number(value: Any) -> Any:
-    """A Decimal for numeric text, None for blank text and NaN, and any other value unchanged."""
+    """A Decimal for numeric text and for a decimal message, None for blank text and NaN, and any other value unchanged."""
+    if isinstance(value, dict) and {"value"} < value.keys() <= {"value", "scale", "precision"}:
+        # Protobuf's `confluent.type.Decimal` and Debezium's `VariableScaleDecimal` are shown as objects.
+        with suppress(TypeError, ValueError):
+            return decimal_from_bytes(b64decode(value["value"], validate=True), value.get("scale", 0))
     if not isinstance(value, str):
         return value
     try:

@@ -128,3 +128,10 @@ def test_contains_finds_what_the_console_shows(text, value, is_found):
 
 def test_grep_resolves_json_escapes():
     assert grep(re.compile("R&D"))(record(rb'{"team":"R\u0026D"}'))
+
+
+def test_protobuf_decimal_compares_as_a_number():
+    priced = record({"price": {"value": "B88=", "precision": 4, "scale": 2}})
+
+    assert [condition(f"value.price {test}")(priced) for test in ("== 19.99", "> 10", "> 20")] == [True, True, False]
+    assert [sql_condition(f"price {test}")(priced) for test in ("= 19.99", "> 10", "> 20")] == [True, True, False]
