@@ -7,9 +7,10 @@ from collections.abc import Iterator
 import pytest
 
 from odradek.testing import Kafka
+from tests.support.shared_broker import NO_RETENTION
 
 
 @pytest.fixture(scope="module")
 def broker() -> Iterator[Kafka]:
-    with Kafka({"group.initial.rebalance.delay.ms": "0"}) as kafka:
+    with Kafka(NO_RETENTION | {"group.initial.rebalance.delay.ms": "0"}) as kafka:
         yield kafka

@@ -12,11 +12,12 @@ from odradek.serde.registered_schema import Schema
 from odradek.testing import Kafka
 from tests.connect.worker_server import WorkerServer
 from tests.registry.registry_server import RegistryServer
+from tests.support.shared_broker import NO_RETENTION
 
 
 @pytest.fixture(scope="module")
 def kafka():
-    with Kafka() as kafka:
+    with Kafka(NO_RETENTION) as kafka:
         yield kafka
 
 

@@ -21,11 +21,12 @@ from odradek.testing import Kafka
 from tests.connect.worker_server import WorkerServer
 from tests.console.core_pages import write
 from tests.console.harness import Session, console
+from tests.support.shared_broker import NO_RETENTION
 
 
 @pytest.fixture(scope="module")
 def kafka():
-    with Kafka() as kafka:
+    with Kafka(NO_RETENTION) as kafka:
         yield kafka
 
 

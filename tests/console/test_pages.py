@@ -14,6 +14,7 @@ from odradek.testing import Kafka
 from tests.console.core_pages import ROWS, SCENARIOS, write
 from tests.console.harness import HOSTILE, Session, check_command, chromium, click, console, done, fill, started, tab
 from tests.support.odradek_node import free_port
+from tests.support.shared_broker import NO_RETENTION
 
 WORD_COUNT = Path(__file__).parents[2] / "examples/streams/word_count.py"
 ORDER = {"type": "record", "name": "Order", "doc": HOSTILE, "fields": [{"name": "id", "type": "long"}]}
@@ -26,7 +27,7 @@ def platform(tmp_path_factory):
     (home / "odradek").mkdir()
     (home / "odradek/contexts.properties").write_text(f"[gone]\nbootstrap.servers = 127.0.0.1:{free_port()}\n")
     with ExitStack() as stack:
-        browser, kafka = stack.enter_context(chromium()), stack.enter_context(Kafka())
+        browser, kafka = stack.enter_context(chromium()), stack.enter_context(Kafka(NO_RETENTION))
         services = [word for name, port in ports.items() for word in (f"--{name}", f"127.0.0.1:{port}")]
         url = stack.enter_context(console(home, "-b", kafka.bootstrap, *services))
         yield SimpleNamespace(browser=browser, kafka=kafka, url=f"{url}/c/local/", home=home, ports=ports)
@@ -45,7 +46,9 @@ def service(platform, name, *verb):
 @pytest.mark.parametrize("scenario", SCENARIOS, ids=lambda one: one.__name__)
 @pytest.mark.sampled(one_in=3)
 def test_core_page(platform, page, scenario):
-    scenario(page, platform.kafka.bootstrap)
+    # The produce and import forms look up the topic's schemas.
+    with service(platform, "registry"):
+        scenario(page, platform.kafka.bootstrap)
 
 
 def test_keyboard_theme_and_narrow_screen(page):

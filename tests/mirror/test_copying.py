@@ -17,13 +17,14 @@ from odradek.mirror.running import FlowRun
 from odradek.security.acl import Acl, AclOperation, Permission, ResourceKind
 from odradek.testing import Kafka
 from tests.mirror.mirrored import WAIT_S, Clusters, flow, mirroring
+from tests.support.shared_broker import NO_RETENTION
 
 ACCESS = {"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users": "User:ANONYMOUS"}
 
 
 @pytest.fixture(scope="module")
 def clusters() -> Iterator[Clusters]:
-    with Kafka(ACCESS) as east, Kafka(ACCESS) as west:
+    with Kafka(NO_RETENTION | ACCESS) as east, Kafka(NO_RETENTION | ACCESS) as west:
         yield east, west
 
 

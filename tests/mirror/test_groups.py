@@ -21,13 +21,17 @@ from odradek.mirror.core.internal_records import checkpoint, heartbeat, offset_s
 from odradek.testing import Kafka
 from odradek.testing.topics import ReadRecord
 from tests.mirror.mirrored import WAIT_S, Clusters, flow, mirroring
+from tests.support.shared_broker import NO_RETENTION
 
 PARTITION, COPY = TopicPartition("orders", 0), TopicPartition("east.orders", 0)
 
 
 @pytest.fixture(scope="module")
 def clusters() -> Iterator[Clusters]:
-    with Kafka({"group.initial.rebalance.delay.ms": "0"}) as east, Kafka({"group.initial.rebalance.delay.ms": "0"}) as west:
+    with (
+        Kafka(NO_RETENTION | {"group.initial.rebalance.delay.ms": "0"}) as east,
+        Kafka(NO_RETENTION | {"group.initial.rebalance.delay.ms": "0"}) as west,
+    ):
         yield east, west
 
 

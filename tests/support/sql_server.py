@@ -13,8 +13,9 @@ from contextlib import AsyncExitStack, contextmanager
 from odradek.sql.engine.settings import SqlSettings
 from odradek.sql.rest.serving import ServerOptions, serving_sql
 from odradek.web.serving import ServerAddress
+from tests.support.shared_broker import NO_RETENTION
 
-BROKER_SETTINGS = {
+BROKER_SETTINGS = NO_RETENTION | {
     "group.initial.rebalance.delay.ms": "0",
     "group.min.session.timeout.ms": "500",
     "offsets.topic.num.partitions": "1",

@@ -18,7 +18,7 @@ def test_hot_modules_make_the_same_bytes_compiled_and_interpreted() -> None:
     interpreted = scenario(is_pure=True)
     interpreted_names = [name for name in hot_modules() if not is_compiled(name)]
     if interpreted_names and os.environ.get("ODRADEK_REQUIRE_COMPILED") != "1":
-        pytest.skip(f"not compiled: {', '.join(interpreted_names)}; `make compile` does it where there is a C compiler")
+        pytest.skip(f"{len(interpreted_names)} modules are not compiled; `make compile` does it where there is a C compiler")
     assert interpreted_names == []
 
     compiled = scenario(is_pure=False)

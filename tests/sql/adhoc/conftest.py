@@ -11,6 +11,7 @@ from odradek.sql.formats.registry import MemoryRegistry
 from odradek.sql.functions.registry import Functions
 from odradek.sql.syntax.parser import parse_statement
 from odradek.testing import Kafka
+from tests.support.shared_broker import NO_RETENTION
 
 
 class Cluster:
@@ -59,5 +60,5 @@ class Cluster:
 
 @pytest.fixture(scope="module")
 def cluster():
-    with Kafka({"transaction.state.log.num.partitions": "1"}) as kafka:
+    with Kafka(NO_RETENTION | {"transaction.state.log.num.partitions": "1"}) as kafka:
         yield Cluster(kafka)

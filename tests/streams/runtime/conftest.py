@@ -9,6 +9,7 @@ from tests.support.node_in_process import NodeInProcess
 
 SETTINGS = {
     "auto.create.topics.enable": "false",
+    **NO_RETENTION,
     "group.initial.rebalance.delay.ms": "0",
     "group.min.session.timeout.ms": "500",
     "group.streams.initial.rebalance.delay.ms": "0",
