@@ -6,6 +6,7 @@ import pytest
 
 from tests.streams.runtime.harness import Harness
 from tests.support.node_in_process import NodeInProcess
+from tests.support.shared_broker import NO_RETENTION
 
 SETTINGS = {
     "auto.create.topics.enable": "false",
