@@ -132,7 +132,7 @@ def test_a_gap_is_reported_once(clusters, caplog):
     asyncio.run(expire())
 
     assert [asyncio.run(mirror(3)) for _ in range(2)] == [{"expired": 2}, {}]
-    assert [(one.topic, one.first, one.last) for one in caplog.records if "were deleted before" in one.message] == [("expired", 2, 3)]
+    assert [(one.topic, one.first, one.last) for one in caplog.records if "they were copied" in one.message] == [("expired", 2, 3)]
 
 
 def test_a_rejected_record_blocks_only_its_partition_until_the_target_accepts_it(clusters, caplog):
