@@ -11,7 +11,7 @@ import re
 from enum import IntEnum
 
 from odradek.base.errors import SettingError
-from odradek.base.java.numbers import format_double as format_double
+from odradek.base.java.numbers import format_double
 
 SettingValue = bool | int | float | str | tuple[str, ...] | None
 

@@ -14,7 +14,7 @@ from typing import Annotated, Any, Final
 
 import msgspec
 
-from odradek.config.value_text import format_double
+from odradek.base.java.numbers import format_double
 from odradek.sql.formats.json_coercion import at_path, coercion
 from odradek.sql.formats.scalars import INTEGER_RANGES
 from odradek.sql.types.schema import Column

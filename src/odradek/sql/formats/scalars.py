@@ -9,7 +9,7 @@ from decimal import Decimal
 from functools import cache
 from typing import Final
 
-from odradek.config.value_text import format_double
+from odradek.base.java.numbers import format_double
 from odradek.sql.types.sql_types import MAX_DECIMAL_PRECISION, DecimalType, SqlType
 from odradek.values.conversion import Convert
 
