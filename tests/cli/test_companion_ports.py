@@ -30,6 +30,7 @@ def test_server_moves_with_a_warning_when_its_default_port_is_busy(busy_port, ca
     assert "the console uses another port" in caplog.text
 
 
-def test_named_port_that_is_busy_is_rejected(busy_port):
+@pytest.mark.parametrize("option", ["--console-port", "--postgres-port"])
+def test_named_port_that_is_busy_is_rejected(busy_port, option):
     with pytest.raises(CommandFailed, match=f"cannot listen on port {busy_port}"):
-        companion_choice.check_companions(argument_parser("up").parse_whole(["up", "--console-port", str(busy_port)]))
+        companion_choice.check_companions(argument_parser("up").parse_whole(["up", option, str(busy_port)]))

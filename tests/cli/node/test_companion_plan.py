@@ -45,6 +45,11 @@ def test_servers_receive_each_others_addresses(tmp_path):
     assert "--allow-anonymous" not in servers["console"].words
 
 
+def test_postgres_port_starts_the_sql_server(tmp_path):
+    servers, _ = plan(tmp_path / "data", "--postgres-port", "5433")
+    assert {name: value(one, "--postgres-port") for name, one in servers.items()} == {"sql": "5433"}
+
+
 def test_every_companion_of_a_secured_node_is_secured(tmp_path):
     servers, logins = plan(tmp_path / "data", "--all", "--secure", "--host", "0.0.0.0")
     assert {name: (value(one, "--host"), "--tls-certificate" in one.words, "--users" in one.words) for name, one in servers.items()} == {

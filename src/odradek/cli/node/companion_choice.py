@@ -99,6 +99,7 @@ def add_companion_arguments(parser: argparse.ArgumentParser) -> None:
         parser.add_argument(
             f"--{kind.name}-port", type=port_number, metavar="PORT", help=f"the same, on this port; default: {kind.port_default}"
         )
+    parser.add_argument("--postgres-port", type=port_number, metavar="PORT", help="also run SQL, with this port for psql")
     parser.add_argument(
         "--users", type=Path, metavar="FILE", help="the users of the registry, Connect and SQL; default with --secure: admin"
     )
@@ -110,7 +111,7 @@ def chosen_ports(options: argparse.Namespace) -> dict[ServerKind, int]:
     return {
         kind: kind.port_default if port is None else port
         for kind, port in ports.items()
-        if options.all or getattr(options, kind.name) or port is not None
+        if options.all or getattr(options, kind.name) or port is not None or (kind is SQL and options.postgres_port is not None)
     }
 
 
@@ -124,6 +125,8 @@ def check_companions(options: argparse.Namespace) -> None:
     if options.users is not None and not ports.keys() - {CONSOLE}:
         raise CommandFailed("--users applies only to --registry, --connect and --sql", code=ExitCode.WRONG_USAGE)
     host = (options.host or HOST_DEFAULT).strip("[]")
+    if options.postgres_port:
+        _check_postgres_port(host, options.postgres_port, [options.port, *ports.values()])
     for kind, port in ports.items():
         if kind is CONNECT:
             registry.require_libraries("--connect", connect_run.EXTRA)
@@ -134,7 +137,17 @@ def check_companions(options: argparse.Namespace) -> None:
         except CommandFailed as failure:
             if getattr(options, f"{kind.name}_port") is not None:
                 raise CommandFailed(failure.what, help_line=f"stop it, or choose another port with --{kind.name}-port") from failure
-            candidates = (port + step for step in FALLBACK_PORT_STEPS if port + step not in (options.port, *ports.values()))
+            taken = (options.port, options.postgres_port, *ports.values())
+            candidates = (port + step for step in FALLBACK_PORT_STEPS if port + step not in taken)
             fallback = next((one for one in candidates if not is_port_in_use(host, one)), 0)
             setattr(options, f"{kind.name}_port", fallback)
             log.warning(f"the {kind.title} uses another port; give its clients the address printed below", extra={"reason": failure.what})
+
+
+def _check_postgres_port(host: str, port: int, taken: list[int]) -> None:
+    if port in taken:
+        raise CommandFailed(f"--postgres-port {port} is also the port of another server", code=ExitCode.WRONG_USAGE)
+    try:
+        refuse_ports_in_use([Endpoint("postgres", host, port)])
+    except CommandFailed as failure:
+        raise CommandFailed(failure.what, help_line="stop it, or choose another port with --postgres-port") from failure

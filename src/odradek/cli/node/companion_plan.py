@@ -78,6 +78,7 @@ def plan_servers(options: argparse.Namespace, settings: Settings, logins: Securi
         client_settings = dict(login)
         if kind is SQL:
             words += ["--state-dir", str(_state_directory(data, settings))]
+            words += [] if options.postgres_port is None else ["--postgres-port", str(options.postgres_port or _free_port(host))]
             client_settings |= {} if logins is None else _service_settings(logins, has_own_users=options.users is not None)
         elif kind is CONSOLE:
             words += _console_access(host, is_open=not takes_passwords)

@@ -24,7 +24,7 @@ _YOUNG_OBJECTS_MAX: Final = 50_000
 
 
 def run_server(options: argparse.Namespace, on_serving: Callable[[str], None] | None = None) -> int:
-    """Return the exit code. If `on_serving` is set, it receives the URL and no startup line is printed."""
+    """Return the exit code. If `on_serving` is set, it receives the addresses and no startup line is printed."""
     settings = SqlSettings(engine_settings(options, read_settings(options.file)))
     asyncio.run(_serve(settings, server_options(options, settings), on_serving))
     return ExitCode.DONE
@@ -69,9 +69,9 @@ async def _serve(settings: SqlSettings, options: ServerOptions, on_serving: Call
         gc.set_threshold(_YOUNG_OBJECTS_MAX)
         stopped = asyncio.ensure_future(stopped_by_signal())
         await asyncio.sleep(0)
+        postgres = "" if server.postgres_port is None else f"   PostgreSQL port: {server.postgres_port}"
         if on_serving is not None:
-            on_serving(server.url)
+            on_serving(server.url + postgres)
         else:
-            postgres = "" if server.postgres_port is None else f"   PostgreSQL port: {server.postgres_port}"
             print_line(f"Odradek serves SQL at {server.url}{postgres}   service: {settings[SERVICE_ID]}   stop: Ctrl-C")
         await stopped
