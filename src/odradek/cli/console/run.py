@@ -26,10 +26,10 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     add("--host", default=HOST_DEFAULT, help=f"address to listen on; default: {HOST_DEFAULT}")
     add("--port", type=port_number, default=PORT_DEFAULT, help=f"default: {PORT_DEFAULT}; 0 picks a free port")
     add("--registry", type=_urls, metavar="URL,...", help="the schema registry; default: the context's")
-    add("--connect", type=_url, metavar="URL", help="a Kafka Connect worker")
-    add("--sql", type=_url, metavar="URL", help="a SQL or ksqlDB server")
-    add("--streams", type=_url, action="append", default=[], metavar="URL", help="a Streams instance; can be repeated")
-    add("--mirror", type=_url, action="append", default=[], metavar="URL", help="a mirror's metrics port; can be repeated")
+    add("--connect", type=service_url, metavar="URL", help="a Kafka Connect worker")
+    add("--sql", type=service_url, metavar="URL", help="a SQL or ksqlDB server")
+    add("--streams", type=service_url, action="append", default=[], metavar="URL", help="a Streams instance; can be repeated")
+    add("--mirror", type=service_url, action="append", default=[], metavar="URL", help="a mirror's metrics port; can be repeated")
     add("--read-only", action="store_true", help="reject every change")
     add("--allow-anonymous", action="store_true", help="serve a cluster without SASL beyond loopback")
     add("--allowed-host", action="append", default=[], metavar="NAME", help="a DNS name of the console; can be repeated")
@@ -54,7 +54,7 @@ def run(options: argparse.Namespace) -> int:
     return run_console(options)
 
 
-def _url(text: str) -> str:
+def service_url(text: str) -> str:
     url = text if "://" in text else f"http://{text}"
     try:
         parts = urlsplit(url)
@@ -68,4 +68,4 @@ def _url(text: str) -> str:
 
 
 def _urls(text: str) -> str:
-    return ",".join(_url(one.strip()) for one in text.split(","))
+    return ",".join(service_url(one.strip()) for one in text.split(","))

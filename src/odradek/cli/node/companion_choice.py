@@ -11,6 +11,7 @@ from typing import Final, final
 from odradek.base.quick_dataclass import dataclass
 from odradek.cli.connect import PORT_DEFAULT as CONNECT_PORT_DEFAULT
 from odradek.cli.connect import run as connect_run
+from odradek.cli.console.run import service_url
 from odradek.cli.node.client_listener import HOST_DEFAULT
 from odradek.cli.node.properties import port_number
 from odradek.cli.node.run import is_port_in_use, refuse_ports_in_use
@@ -101,6 +102,9 @@ def add_companion_arguments(parser: argparse.ArgumentParser) -> None:
         )
     parser.add_argument("--postgres-port", type=port_number, metavar="PORT", help="also run SQL, with this port for psql")
     parser.add_argument(
+        "--streams", type=service_url, action="append", default=[], metavar="URL", help="a Streams instance for the console; repeatable"
+    )
+    parser.add_argument(
         "--users", type=Path, metavar="FILE", help="the users of the registry, Connect and SQL; default with --secure: admin"
     )
 
@@ -124,6 +128,8 @@ def check_companions(options: argparse.Namespace) -> None:
     ports = chosen_ports(options)
     if options.users is not None and not ports.keys() - {CONSOLE}:
         raise CommandFailed("--users applies only to --registry, --connect and --sql", code=ExitCode.WRONG_USAGE)
+    if options.streams and CONSOLE not in ports:
+        raise CommandFailed("--streams applies only to the console", help_line="add --console or --all", code=ExitCode.WRONG_USAGE)
     host = (options.host or HOST_DEFAULT).strip("[]")
     if options.postgres_port:
         _check_postgres_port(host, options.postgres_port, [options.port, *ports.values()])

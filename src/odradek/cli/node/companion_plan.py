@@ -82,6 +82,7 @@ def plan_servers(options: argparse.Namespace, settings: Settings, logins: Securi
             client_settings |= {} if logins is None else _service_settings(logins, has_own_users=options.users is not None)
         elif kind is CONSOLE:
             words += _console_access(host, is_open=not takes_passwords)
+            words += [word for url in options.streams for word in ("--streams", url)]
             client_settings = {name: value for name, value in login.items() if name in _PUBLIC_CLIENT_SETTINGS}
         urls[kind] = f"{'http' if tls is None else 'https'}://{dialable(host.strip('[]'))}:{port}"
         plans.append(ServerPlan(kind, words, client_settings))
