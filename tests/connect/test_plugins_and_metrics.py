@@ -57,6 +57,13 @@ def test_metrics_have_states_and_record_counts(worker):
     assert found["connector_state", name, "running"] == found["leader",] == 1
 
 
+def test_metrics_count_the_records_that_a_transformation_filters_out(worker):
+    config = {"connector.class": "Datagen", "kafka.topic": "none", "iterations": "5", "max.interval": "0", "transforms": "f"}
+    worker("PUT /connectors/none/config", config | {"transforms.f.type": "org.apache.kafka.connect.transforms.Filter"})
+
+    until(lambda: 'dropped_total{connector="none",task="0",reason="filtered"} 5' in httpx.get(f"{worker.url}/metrics").text)
+
+
 def test_former_names_of_the_connector_api_work():
     class Former(SourceConnector[NoSettings]):
         goes_on_exactly = True

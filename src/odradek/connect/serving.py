@@ -147,7 +147,11 @@ async def serving_worker(plan: WorkerPlan, catalog: Catalog) -> AsyncIterator[Se
             metrics=HttpMetrics(
                 metrics.PREFIX,
                 lambda: metrics.families(
-                    url.partition("://")[2], state.statuses.by_task, worker.record_counts(), is_leader=membership.place.is_leading
+                    url.partition("://")[2],
+                    state.statuses.by_task,
+                    worker.record_counts(),
+                    worker.dropped_counts(),
+                    is_leader=membership.place.is_leading,
                 ),
             ),
         )

@@ -20,6 +20,9 @@ MISSED: Final = Metric(
 )
 LAG: Final = Metric("odradek_mirror_lag", _BY_PARTITION, "Source offsets that are not copied yet, as of the last fetch.")
 BLOCKED: Final = Metric("odradek_mirror_partition_blocked", _BY_PARTITION, "1 for a partition whose next record the target rejects.")
+ROUTE: Final = Metric(
+    "odradek_mirror_topic_info", (*_BY_TOPIC, "target_topic", "source_cluster_id", "target_cluster_id"), "1 for each topic that is copied."
+)
 
 
 @final
@@ -33,6 +36,9 @@ class FlowMetrics:
     missed: Counter[str] = field(default_factory=Counter)
     lag: Mapping[TopicPartition, int] = field(default_factory=dict)
     blocked: Collection[TopicPartition] = ()
+    # The target topic of each source topic, and the IDs of the source and target clusters, which are empty if unknown.
+    targets: Mapping[str, str] = field(default_factory=dict)
+    cluster_ids: tuple[str, str] = ("", "")
 
 
 def families(by_flow: Mapping[str, FlowMetrics]) -> Iterator[Family]:
@@ -40,6 +46,7 @@ def families(by_flow: Mapping[str, FlowMetrics]) -> Iterator[Family]:
     flows = [(escaped(name), one) for name, one in by_flow.items()]
     yield UP, [((flow,), int(one.is_up)) for flow, one in flows]
     yield RESTARTS, [((flow,), one.restarts) for flow, one in flows]
+    yield ROUTE, [((flow, *topics, *map(escaped, one.cluster_ids)), 1) for flow, one in flows for topics in one.targets.items()]
     yield RECORDS, [((flow, topic), count) for flow, one in flows for topic, count in one.records.items()]
     yield MISSED, [((flow, topic), count) for flow, one in flows for topic, count in one.missed.items()]
     yield LAG, [((flow, each.topic, str(each.partition)), lag) for flow, one in flows for each, lag in one.lag.items()]

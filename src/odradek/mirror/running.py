@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import random
+from contextlib import suppress
 from typing import Final, final
 
 from odradek.client.admin.admin import Admin
@@ -87,6 +88,9 @@ class FlowRun:
         flow = self.flow
         async with Admin(settings=flow.source.admin()) as source, Admin(settings=flow.target.admin()) as target:
             await ready_internal(target, [flow.places_topic, flow.runs_topic])
+            # Only the metrics use the IDs, so a cluster that cannot be described is still mirrored.
+            with suppress(ClientError):
+                self.metrics.cluster_ids = (await source.describe_cluster()).cluster_id, (await target.describe_cluster()).cluster_id
             keeping = TopicKeeping(flow, source, target)
             async with Announcing(flow, source, target) as announcing, Copying(flow, source, self.metrics) as copying:
                 groups = Groups(flow, source, target, announcing)
@@ -97,7 +101,8 @@ class FlowRun:
                 ]
                 while True:
                     if refreshing.is_due(monotonic_ms()):
-                        await copying.use(await keeping.refresh())
+                        await copying.use(partitions := await keeping.refresh())
+                        self.metrics.targets = {one.topic: flow.naming.in_target(one.topic) for one in partitions}
                     if beating.is_due(monotonic_ms()):
                         announcing.heartbeat(wall_clock_ms())
                     if checking.is_due(monotonic_ms()):

@@ -16,6 +16,8 @@ from odradek.connect.core.connector_settings import ConnectorSettings
 FIRST_PAUSE_MS: Final = 300
 FOR_EVER: Final = -1
 HEADER_PREFIX: Final = "__connect.errors."
+# The reason under which the metrics count a record that a transformation removed.
+FILTERED: Final = "filtered"
 
 
 class Stage(StrEnum):

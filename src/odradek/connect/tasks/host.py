@@ -65,6 +65,10 @@ class Host(Protocol):
         """The task has polled this many more records from its source, or passed them to its sink."""
         ...
 
+    def on_dropped(self, reason: str, count: int) -> None:
+        """The task has skipped this many more records, because they failed or a transformation filtered them out."""
+        ...
+
     async def store_offsets(self, offsets: Sequence[tuple[Mapping[str, Any], Mapping[str, Any] | None]]) -> None:
         """Raises StoreFailed."""
         ...

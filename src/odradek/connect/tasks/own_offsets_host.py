@@ -27,6 +27,7 @@ class OwnOffsetsHost:
         self.on_stalled = host.on_stalled
         self.on_topic = host.on_topic
         self.on_records = host.on_records
+        self.on_dropped = host.on_dropped
         self.fence = host.fence
 
     async def first_offsets(self) -> list[tuple[Fields, Fields]]:

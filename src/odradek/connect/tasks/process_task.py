@@ -140,6 +140,9 @@ class _WorkerHost:
     def on_records(self, count: int) -> None:
         self.send(Call("on_records", (count,)))
 
+    def on_dropped(self, reason: str, count: int) -> None:
+        self.send(Call("on_dropped", (reason, count)))
+
     async def store_offsets(self, offsets: Sequence[tuple[Mapping[str, Any], Mapping[str, Any] | None]]) -> None:
         await self._asked("store_offsets", offsets)
 

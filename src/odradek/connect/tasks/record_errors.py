@@ -25,15 +25,22 @@ class Letters(Protocol):
 
 @final
 class RecordErrors:
-    """`skipped` counts the tolerated failures."""
+    """`on_dropped` receives the reason and the number of skipped records."""
 
-    def __init__(self, rules: ErrorRules, letters: Letters | None, rng: random.Random, pause: Callable[[float], Awaitable[None]]) -> None:
+    def __init__(
+        self,
+        rules: ErrorRules,
+        letters: Letters | None,
+        rng: random.Random,
+        pause: Callable[[float], Awaitable[None]],
+        on_dropped: Callable[[str, int], None],
+    ) -> None:
         """`pause` sleeps for the given seconds, or less if the task is stopped."""
         self._rules = rules
         self._letters = letters
         self._rng = rng
         self._pause = pause
-        self.skipped = 0
+        self._on_dropped = on_dropped
 
     @property
     def is_tolerant(self) -> bool:
@@ -72,4 +79,4 @@ class RecordErrors:
             await self._letters.send(record, failure)
         if not self._rules.is_tolerant:
             raise ToleranceExceeded(failure.error) from failure.error
-        self.skipped += 1
+        self._on_dropped(f"{failure.stage.lower().replace('_', '-')}-error", 1)

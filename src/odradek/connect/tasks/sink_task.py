@@ -17,7 +17,7 @@ from odradek.client.consumer.consumer import Consumer
 from odradek.client.consumer.core.fetched_part import ConsumerRecord
 from odradek.client.errors import ClientError
 from odradek.connect.core.connector_settings import SinkSettings
-from odradek.connect.core.error_handling import Failure, Stage
+from odradek.connect.core.error_handling import FILTERED, Failure, Stage
 from odradek.connect.data.record import ConnectRecord
 from odradek.connect.plugin.connector import SinkConnector
 from odradek.connect.plugin.errors import RetriableError, ToleranceExceeded
@@ -64,6 +64,8 @@ class SinkTask:
         self._intake = intake
         self._errors = errors
         self._host = host
+        # Records that a transformation removed, which are reported once per batch.
+        self._filtered = 0
         self._stall = Stall(host)
         self._signals = signals
         # The offset after the last record passed to the connector, and the committed offset, for each partition.
@@ -150,6 +152,9 @@ class SinkTask:
         positions = self._consumer.positions()
         self._released.clear()
         ready, failure = await self._read(records, positions)
+        if self._filtered:
+            self._host.on_dropped(FILTERED, self._filtered)
+            self._filtered = 0
         self._originals, self._original_at = records, {}
         attempt = 0
         while ready and not self._signals.stop.is_set():
@@ -192,6 +197,7 @@ class SinkTask:
             record = records[index]
             try:
                 converted = self._intake.read(record)
+                self._filtered += converted is None
             except Exception as error:  # any converter or transformation error, including third-party ones
                 try:
                     converted = await self._read_again(record, error)
@@ -205,10 +211,12 @@ class SinkTask:
 
     async def _read_again(self, record: ConsumerRecord, error: Exception) -> ConnectRecord | None:
         try:
-            return await self._errors.again(lambda: self._intake.read(record), error)
+            converted = await self._errors.again(lambda: self._intake.read(record), error)
         except Exception as final_error:
             await self._give_up(record, self._intake.stage, self._intake.class_name, final_error)
             return None
+        self._filtered += converted is None
+        return converted
 
     async def _give_up(self, record: ConsumerRecord, stage: Stage, class_name: str, error: Exception) -> None:
         failure = Failure(

@@ -9,7 +9,7 @@ from collections.abc import Mapping, Sequence
 from typing import Any, Final, Protocol, final
 
 from odradek.base.json_value import compact_json
-from odradek.connect.core.error_handling import Failure, Stage
+from odradek.connect.core.error_handling import FILTERED, Failure, Stage
 from odradek.connect.core.source_offsets import Fields
 from odradek.connect.data.record import ConnectRecord
 from odradek.connect.plugin.connector import SourceConnector
@@ -66,6 +66,8 @@ class SourceTask:
         self._creation = creation
         self._writing = writing
         self._host = host
+        # Records that a transformation removed, which are reported once per poll.
+        self._filtered = 0
         self._stall = Stall(host)
         self._signals = signals
         # A source can have a partition for each of many thousands of objects, so the offsets are indexed.
@@ -126,6 +128,9 @@ class SourceTask:
                 records = await self._poll(stopped)
                 for record in records[self._send_plain(records) :]:
                     await self._send(record)
+                if self._filtered:
+                    self._host.on_dropped(FILTERED, self._filtered)
+                    self._filtered = 0
                 if records:
                     self._host.on_records(len(records))
                 else:
@@ -166,6 +171,7 @@ class SourceTask:
             raise ConnectError(f"{type(self._source).__qualname__} returned a record without source_partition or source_offset")
         try:
             outgoing = self._outlet.write(record)
+            self._filtered += outgoing is None
         except Exception as error:  # any converter or transformation error, including third-party ones
             outgoing = await self._write_again(record, error)
         if outgoing is not None and outgoing.topic not in self._topics:
@@ -176,14 +182,15 @@ class SourceTask:
 
     async def _write_again(self, record: ConnectRecord, error: Exception) -> Outgoing | None:
         outcome = await after_lookups(lambda: self._outlet.write(record), error)
-        if not isinstance(outcome, Exception):
-            return outcome
         try:
-            return await self._errors.again(lambda: self._outlet.write(record), outcome)
+            if isinstance(outcome, Exception):
+                outcome = await self._errors.again(lambda: self._outlet.write(record), outcome)
         except Exception as final_error:
             stage, class_name = self._outlet.stage, self._outlet.class_name
             await self._errors.give_up(Failure(task=self._plan.id, stage=stage, class_name=class_name, error=final_error), None)
             return None
+        self._filtered += outcome is None
+        return outcome
 
 
 def _string_fields(partition: Fields) -> frozenset[tuple[str, str]]:

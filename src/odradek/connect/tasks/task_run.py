@@ -38,7 +38,7 @@ async def run_task(plan: TaskPlan, host: Host, signals: Signals, rng: random.Ran
         settings = settings_from(SinkSettings, plan.config)
         letters = DeadLetters(settings, plan.client)
         try:
-            errors = RecordErrors(ErrorRules.of(settings), letters, rng, signals.pause_s)
+            errors = RecordErrors(ErrorRules.of(settings), letters, rng, signals.pause_s, host.on_dropped)
             task = SinkTask(plan, settings, intake_of(plan.config, plan.defaults), errors, host, signals)
             await task.run(connector(own, task))
         finally:
@@ -55,7 +55,7 @@ async def _run_source(plan: TaskPlan, connector: type[SourceConnector[Any]], hos
         # Transactions write offsets to the worker's offset topic, so substitute the dedicated topic in the worker settings.
         worker = replace(plan.worker, offset_storage_topic=own.topic)
         plan, host = replace(plan, worker=worker, offsets=await own_host.first_offsets()), own_host
-    errors = RecordErrors(ErrorRules.of(settings), None, rng, signals.pause_s)
+    errors = RecordErrors(ErrorRules.of(settings), None, rng, signals.pause_s, host.on_dropped)
     rules = TopicRules.read(plan.config) if plan.worker.topic_creation_enable else TopicRules()
     creation = TopicCreation(rules, plan.client)
     writing = ExactWriting(plan, settings, host, signals) if plan.worker.is_exactly_once else RepeatingWriting(plan, errors, host)

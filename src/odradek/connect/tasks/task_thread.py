@@ -15,7 +15,7 @@ from enum import Enum
 from typing import Any, Protocol, TypeVar, final
 
 from odradek.connect.core.configs import TaskId
-from odradek.connect.core.error_handling import trace_of
+from odradek.connect.core.error_handling import FILTERED, trace_of
 from odradek.connect.core.source_offsets import Fields
 from odradek.connect.plugin.errors import RetriableError
 from odradek.connect.store.errors import StoreFailed
@@ -62,6 +62,7 @@ class TaskThread:
         self.is_paused = is_paused
         self.is_abandoned = False
         self.record_count = 0
+        self.dropped: Mapping[str, int] = {FILTERED: 0}
         self.ended = asyncio.Event()
         self._owner = owner
         self._worker = asyncio.get_running_loop()
@@ -132,6 +133,10 @@ class TaskThread:
 
     def on_records(self, count: int) -> None:
         self.record_count += count
+
+    def on_dropped(self, reason: str, count: int) -> None:
+        # The mapping is replaced, because the worker's thread iterates over it.
+        self.dropped = {**self.dropped, reason: self.dropped.get(reason, 0) + count}
 
     async def store_offsets(self, offsets: Offsets) -> None:
         """Raises StoreFailed."""

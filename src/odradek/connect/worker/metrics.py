@@ -19,9 +19,19 @@ RECORDS: Final = Metric(
     "Records polled from a source or passed to a sink since the task started.",
     COUNTER,
 )
+DROPPED: Final = Metric(
+    f"{PREFIX}_task_records_dropped_total", ("connector", "task", "reason"), "Records skipped since the task started.", COUNTER
+)
 
 
-def families(worker: str, statuses: Mapping[TaskId, Status], record_counts: Mapping[TaskId, int], *, is_leader: bool) -> Iterator[Family]:
+def families(
+    worker: str,
+    statuses: Mapping[TaskId, Status],
+    record_counts: Mapping[TaskId, int],
+    dropped: Mapping[tuple[TaskId, str], int],
+    *,
+    is_leader: bool,
+) -> Iterator[Family]:
     """The current values. `worker` is this worker's ID in the statuses."""
     own = [(escaped(task.connector), task.task, status.state) for task, status in statuses.items() if status.worker == worker]
     states = [(name, task, one.lower(), int(one is state)) for name, task, state in own for one in State]
@@ -29,3 +39,4 @@ def families(worker: str, statuses: Mapping[TaskId, Status], record_counts: Mapp
     yield CONNECTOR_STATE, [((name, state), value) for name, task, state, value in states if task == CONNECTOR]
     yield TASK_STATE, [((name, str(task), state), value) for name, task, state, value in states if task != CONNECTOR]
     yield RECORDS, [((escaped(task.connector), str(task.task)), count) for task, count in record_counts.items()]
+    yield DROPPED, [((escaped(task.connector), str(task.task), reason), count) for (task, reason), count in dropped.items()]

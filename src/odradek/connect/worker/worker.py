@@ -96,6 +96,10 @@ class Worker:
         """The number of records that each running task has handled."""
         return {task: thread.record_count for task, thread in self._tasks.items()}
 
+    def dropped_counts(self) -> dict[tuple[TaskId, str], int]:
+        """The number of records that each running task has skipped, by reason."""
+        return {(task, reason): count for task, thread in self._tasks.items() for reason, count in thread.dropped.items()}
+
     def _held(self) -> frozenset[TaskId]:
         return frozenset(self._tasks) | self._connectors.held()
 

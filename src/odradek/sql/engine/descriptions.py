@@ -14,6 +14,7 @@ from odradek.sql.engine.client_queries import ClientQueries
 from odradek.sql.engine.connectors import Connectors
 from odradek.sql.engine.peers import Peers
 from odradek.sql.engine.persistent import PersistentQueries
+from odradek.sql.engine.runner import Running
 from odradek.sql.engine.services import Services
 from odradek.sql.engine.settings import HIDDEN_TOPICS, SqlSettings, is_overridable
 from odradek.sql.engine.state import Deployment, find_deployment
@@ -25,6 +26,7 @@ from odradek.sql.syntax.formatting import format_statement
 from odradek.sql.syntax.statements import CreateAsSelect, Describe, Explain, InsertSelect, QueryStatement, Show
 from odradek.streams.assignment.task_id import HostInfo
 from odradek.streams.query.model import StoreUnavailable
+from odradek.streams.runtime.status import dropped_by_reason
 
 
 @final
@@ -110,7 +112,7 @@ class Descriptions:
                 message = f"Query with id:{query_id} does not exist, use SHOW QUERIES to view the full set of queries."
                 raise SqlError(message, hint=nearest(query_id, self._state.deployments))
             await self.poll_servers()
-            return self._persistent(deployment)
+            return await self._persistent(deployment)
         if isinstance(inner, QueryStatement) and inner.query.emit is None:
             columns = await self._clients.columns(inner.query, settings)
             text = await explain_query(inner.query, self._clients.adhoc_context(settings, None), statement.analyze)
@@ -205,10 +207,8 @@ class Descriptions:
         await self.poll_servers()
         deployments = self._state.deployments.values()
         if is_extended:
-            return {
-                "@type": "query_descriptions",
-                "queryDescriptions": [*map(self._persistent, deployments), *map(self._push, self._clients.push)],
-            }
+            persistent = [await self._persistent(one) for one in deployments]
+            return {"@type": "query_descriptions", "queryDescriptions": [*persistent, *map(self._push, self._clients.push)]}
         constant = {"sinks": [], "sinkKafkaTopics": [], "statusCount": {"RUNNING": 1}, "queryType": "PUSH", "state": "RUNNING"}
         pushes = [{"id": query_id, "queryString": one.text, **constant} for query_id, one in self._clients.push.items()]
         return {"@type": "queries", "queries": [*map(self._listed, deployments), *pushes]}
@@ -236,7 +236,7 @@ class Descriptions:
             "state": self._state_of(deployment),
         }
 
-    def _persistent(self, deployment: Deployment) -> Entity:
+    async def _persistent(self, deployment: Deployment) -> Entity:
         query = deployment.query
         runner = self._queries.runners.get(query.id)
         running = None if runner is None else runner.running
@@ -249,6 +249,19 @@ class Descriptions:
             "queryErrors": list(runner.errors) if runner else [],
             "state": self._state_of(deployment),
             "consumerGroupId": deployment.application_id,
+            "recordCounts": None if running is None else await self._record_counts(query.id, running),
+        }
+
+    async def _record_counts(self, query_id: str, running: Running) -> Entity:
+        """What this server's tasks have processed and dropped since they started. ksqlDB has no such field."""
+        log = self._services.processing_log
+        tasks = [task for worker in await running.instance.status() for task in worker.tasks]
+        return {
+            "processed": sum(task.records_processed for task in tasks),
+            "lag": sum(sum(task.lag.values()) for task in tasks),
+            "dropped": dropped_by_reason(tasks),
+            "expressionErrors": log.expression_counts[query_id],
+            "processingLogTopic": log.topic if log.exists else None,
         }
 
     def _push(self, query_id: str) -> Entity:

@@ -45,8 +45,9 @@ class ProcessingLog:
             f"WITH (KAFKA_TOPIC='{self.topic}', VALUE_FORMAT='JSON', KEY_FORMAT='KAFKA');"
         )
         self.exists = False
-        # The number of failures by query id.
+        # The number of failures by query id, and how many of them were in expressions.
         self.counts: Counter[str] = Counter()
+        self.expression_counts: Counter[str] = Counter()
         self._cluster = cluster
 
     async def open(self, *, create: bool) -> None:
@@ -59,6 +60,7 @@ class ProcessingLog:
     def record(self, query_id: str, failure: ProcessingFailure) -> None:
         """Write an entry. The server's own log gets a query's 1st, 2nd, 4th failure and so on."""
         self.counts[query_id] = count = self.counts[query_id] + 1
+        self.expression_counts[query_id] += failure.kind == "record"
         if count & (count - 1) == 0:
             log.info("a query could not process a record", extra={"query": query_id, "count": count, "reason": failure.message})
         # A query over the log would otherwise feed on its own failures.

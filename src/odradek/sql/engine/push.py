@@ -199,6 +199,7 @@ class PushQuery:
     async def _open(self, stack: AsyncExitStack) -> _Input:
         services, settings = self._services, self._settings
         stack.callback(services.processing_log.counts.pop, self.rows.query_id, None)
+        stack.callback(services.processing_log.expression_counts.pop, self.rows.query_id, None)
         building = partial(build, log=self._on_failure, on_row=self._on_row)
         environment = services.environment(settings)
         if services.registry is not None:

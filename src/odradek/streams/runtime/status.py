@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping, Sequence
+from collections import Counter
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import Enum
 
@@ -84,6 +85,15 @@ class TaskStatus:
     cache_bytes: int = 0
     lag: Mapping[TopicPartition, int] = field(default_factory=dict)
     restoration: Sequence[RestoreProgress] = ()
+
+
+def dropped_by_reason(tasks: Iterable[TaskStatus]) -> dict[str, int]:
+    """The dropped records of all operators of these tasks."""
+    totals: Counter[str] = Counter()
+    for task in tasks:
+        for (_, reason), count in task.dropped.items():
+            totals[reason] += count
+    return dict(totals)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

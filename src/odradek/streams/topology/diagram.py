@@ -38,6 +38,17 @@ def graph(topology: Topology) -> list[dict[str, object]]:
     ]
 
 
+def external_topics(topology: Topology) -> dict[str, object]:
+    """The topics that the application reads and writes, without its internal topics, as JSON types."""
+    sources = [node for node in topology.nodes.values() if isinstance(node, SourceNode)]
+    sinks = [node.topic for node in topology.nodes.values() if isinstance(node, SinkNode)]
+    return {
+        "sources": sorted({topic for node in sources for topic in node.topics} - topology.internal_topics.keys()),
+        "sinks": sorted({topic for topic in sinks if isinstance(topic, str)} - topology.internal_topics.keys()),
+        "has_dynamic_sinks": not all(isinstance(topic, str) for topic in sinks),
+    }
+
+
 def mermaid(topology: Topology) -> str:
     """A flowchart in which topics connect the sub-topologies."""
     ids: dict[tuple[str, str], str] = {}
