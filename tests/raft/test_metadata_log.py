@@ -76,6 +76,7 @@ def test_node_that_dies_while_a_snapshot_takes_the_place_of_its_log_comes_up_aga
         with suppress(MachineCrashed):
             again = opened(disk.mount(CrashBefore(at, under=DIRECTORY)))
             again.write_snapshot_part(snapshot, 0, whole)
+            again.verify_snapshot(snapshot)
             again.install_snapshot(snapshot)
             break
         disk.crash(kind, random.Random(at))

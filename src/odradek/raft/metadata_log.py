@@ -216,8 +216,8 @@ class MetadataLog:
             self._filesystem.unlink(path)
         self._filesystem.open(path, create=position == 0).append(data)
 
-    def install_snapshot(self, snapshot_id: SnapshotId) -> Snapshot:
-        """Make a fetched snapshot durable and replace the whole log with it.
+    def verify_snapshot(self, snapshot_id: SnapshotId) -> Snapshot:
+        """Decode a fetched snapshot and make its bytes durable. May run in another thread; call `install_snapshot` next.
 
         Raises:
             CorruptRecords: the snapshot is corrupt and has been deleted.
@@ -229,10 +229,13 @@ class MetadataLog:
             self._filesystem.unlink(partial)
             raise
         self._filesystem.fsync(partial)
-        self._filesystem.rename(partial, f"{self._directory}/{snapshot_name(snapshot_id)}")
+        return snapshot
+
+    def install_snapshot(self, snapshot_id: SnapshotId) -> None:
+        """Replace the whole log with a verified snapshot. This must run in the thread that reads the log."""
+        self._filesystem.rename(f"{self._directory}/{partial_name(snapshot_id)}", f"{self._directory}/{snapshot_name(snapshot_id)}")
         self._filesystem.fsync_directory(self._directory)
         self._log.truncate_fully_and_start_at(snapshot_id.end_offset)
-        return snapshot
 
     def delete_snapshots(self, doomed: Iterable[SnapshotId]) -> None:
         """Delete old snapshots and the log segments before the oldest remaining one. This blocks on disk I/O."""

@@ -17,7 +17,7 @@ from odradek.protocol.internal_records.metadata import BeginTransactionRecord, C
 from odradek.protocol.messages.create_topics import CreateTopicsRequest
 from odradek.storage.errors import NoRoom
 from tests.broker.quorum.test_controller_driver import DIRECTORY_ID, formatted, in_a_loop, running
-from tests.broker.quorum.three_nodes import Cluster
+from tests.broker.quorum.three_nodes import Cluster, active_controller
 from tests.simulator.machine.world import World
 
 TOPIC_ID = Uuid(b"\x05" * 16)
@@ -148,3 +148,45 @@ async def test_unclean_recovery_repeats_an_election_that_found_the_disk_full(mon
         recovering.cancel()
 
     assert leader == 1
+
+
+@pytest.mark.parametrize("seed", range(3))
+def test_controller_with_a_full_disk_resigns_so_that_the_cluster_can_change(seed):
+    world = World(seed=seed)
+    cluster = Cluster(world)
+
+    async def scenario():
+        await cluster.start()
+        full_id = await active_controller(cluster, cluster.node(1))
+        disk, other = cluster.node(full_id).disk, cluster.node(full_id % 3 + 1)
+        capacity_bytes, disk.capacity_bytes = disk.capacity_bytes, 0
+        # The NoOpRecords first use up the last block of the log.
+        await asyncio.sleep(60)
+
+        assert await active_controller(cluster, other) != full_id
+
+        disk.capacity_bytes = capacity_bytes
+        await asyncio.sleep(15)
+        await cluster.create("orders")
+        await asyncio.sleep(1)
+        assert [node.is_running and list(node.image.topics.by_name) for node in cluster.nodes] == [["orders"]] * 3
+
+    world.run(scenario())
+
+
+def test_cluster_whose_disks_were_all_full_continues_when_there_is_space():
+    world = World(seed=1)
+    cluster = Cluster(world)
+
+    async def scenario():
+        await cluster.start()
+        for capacity_bytes in (0, cluster.node(1).disk.capacity_bytes):
+            for node in cluster.nodes:
+                node.disk.capacity_bytes = capacity_bytes
+            await asyncio.sleep(60)
+        await cluster.create("orders")
+        await asyncio.sleep(1)
+
+        assert [node.is_running and list(node.image.topics.by_name) for node in cluster.nodes] == [["orders"]] * 3
+
+    world.run(scenario())

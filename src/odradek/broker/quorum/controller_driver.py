@@ -13,8 +13,8 @@ all earlier records are committed, and a deposed one reverts to its last publish
 
 The driver also runs periodic work: it writes a NoOpRecord when the log is idle, and fences brokers whose sessions have expired.
 
-If the log runs out of disk space, all staged decisions fail and are discarded, and the next request is decided against the committed
-metadata. The node keeps serving, and writes resume when space is available. Any other disk error stops the node.
+If the log runs out of disk space, all staged decisions fail and are discarded, and the controller resigns unless it is the only voter. The
+node keeps serving, and writes resume when space is available. Any other disk error stops the node.
 """
 
 from __future__ import annotations
@@ -486,6 +486,8 @@ class ControllerDriver:
         self._controller.go_back_to(self._publisher.image)
         self._next_offset = self._raft.node.log_end_offset
         self._refuse_waiting(RequestRefused(ErrorCode.KAFKA_STORAGE_ERROR, "The controller has no disk space for the change."))
+        # This controller can neither fence brokers nor elect leaders, and another voter may have space.
+        self._raft.resign()
 
     def _refuse_waiting(self, refusal: RequestRefused) -> None:
         for staged in [*self._committing, *self._staged]:

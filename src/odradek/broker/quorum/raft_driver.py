@@ -445,14 +445,15 @@ class RaftDriver:
         self._flush.begin()
 
     def _install(self, snapshot_id: SnapshotId) -> None:
-        def installed(snapshot: Snapshot) -> None:
+        def install(snapshot: Snapshot) -> None:
+            self._log.install_snapshot(snapshot_id)
             self.installed_count += 1
             history = snapshot.quorum or self._node.committed_quorum
             log.info("installed the leader's metadata snapshot", extra={"end_offset": snapshot_id.end_offset, "epoch": snapshot_id.epoch})
             self._take(SnapshotInstalled(OffsetAndEpoch(*snapshot_id), history))
             self._on_cut()
 
-        self._disk.do(partial(self._log.install_snapshot, snapshot_id), installed)
+        self._disk.do(partial(self._log.verify_snapshot, snapshot_id), install)
 
     # Waiters
 
