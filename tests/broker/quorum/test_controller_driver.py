@@ -18,7 +18,8 @@ from odradek.base.errors import Misuse, RequestRefused, StartRefused
 from odradek.base.identifiers import Uuid, random_uuid
 from odradek.broker.quorum import controller_driver
 from odradek.broker.quorum.broker_lifecycle import BrokerLifecycle
-from odradek.broker.quorum.controller_driver import ControllerDriver, ControllerTimes
+from odradek.broker.quorum.controller_driver import ControllerDriver
+from odradek.broker.quorum.controller_schedule import ControllerTimes
 from odradek.broker.quorum.metadata_publisher import MetadataPublisher
 from odradek.broker.quorum.producer_ids import ProducerIdSource
 from odradek.broker.quorum.raft_driver import RaftDriver

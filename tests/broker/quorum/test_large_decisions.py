@@ -10,7 +10,7 @@ import pytest
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import RequestRefused
 from odradek.base.identifiers import Uuid
-from odradek.broker.quorum import controller_driver, election_slices
+from odradek.broker.quorum import committed_metadata, controller_driver, election_slices
 from odradek.broker.quorum.broker_lifecycle import BrokerLifecycle
 from odradek.broker.quorum.metadata_publisher import MetadataPublisher
 from odradek.broker.quorum.staged_decision import StagedDecision
@@ -29,6 +29,7 @@ SLICE = 4
 
 @pytest.fixture(autouse=True)
 def small_slices(monkeypatch):
+    monkeypatch.setattr(committed_metadata, "SLICE_RECORDS_MAX", SLICE)
     monkeypatch.setattr(controller_driver, "SLICE_RECORDS_MAX", SLICE)
     monkeypatch.setattr(controller_driver, "UNSLICED_RECORDS_MAX", SLICE)
 
@@ -141,7 +142,7 @@ def test_event_loop_runs_while_the_metadata_is_loaded(snapshot_bytes):
                 await node.driver.decide(creation(f"topic-{number}", SLICE), 7)
         async with running(filesystem) as node:
             before = node.publisher.image
-            loading, turns_count = asyncio.ensure_future(node.driver._load()), 0
+            loading, turns_count = asyncio.ensure_future(node.driver._committed.load()), 0
             while not loading.done():
                 turns_count += 1
                 await asyncio.sleep(0.001)

@@ -7,7 +7,7 @@ import pytest
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import RequestRefused
 from odradek.broker.handlers.topic_slices import create_in_slices, slices_of
-from odradek.broker.quorum.controller_driver import MORE_WORK_PAUSE_MS
+from odradek.broker.quorum.controller_schedule import MORE_WORK_PAUSE_MS
 from odradek.protocol.messages.broker_heartbeat import BrokerHeartbeatRequest
 from odradek.protocol.messages.create_topics import CreatableTopic, CreatableTopicConfig, CreateTopicsRequest, CreateTopicsResponse
 from tests.broker.quorum.test_controller_driver import Subscriber, formatted, in_a_loop, running

@@ -2,11 +2,12 @@
 
 import gc
 
-from odradek.broker.quorum import controller_driver
+from odradek.broker.quorum import committed_metadata, controller_driver
 from tests.simulator import large_cluster
 
 
 def test_cluster_survives_a_registration_storm_a_lost_rack_and_a_rolling_restart(monkeypatch, capsys):
+    monkeypatch.setattr(committed_metadata, "SLICE_RECORDS_MAX", 3)
     monkeypatch.setattr(controller_driver, "SLICE_RECORDS_MAX", 3)
     monkeypatch.setattr(controller_driver, "UNSLICED_RECORDS_MAX", 3)
 

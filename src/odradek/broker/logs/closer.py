@@ -30,10 +30,11 @@ Portion = tuple[LogDirectory, Sequence[Log]]
 async def close_logs(logs: LogDirectories, pool: Executor, *, threads_per_directory: int, broker_epoch: int) -> None:
     """Close every log, write the checkpoints, and mark the directories that closed without errors as clean (`LogDirectories.close`)."""
     loop = asyncio.get_running_loop()
+    closing = logs.begin_closing()
 
     async def work(portions: deque[Portion]) -> None:
         while portions:
-            await loop.run_in_executor(pool, logs.close_some, *portions.popleft())
+            await loop.run_in_executor(pool, closing.close_some, *portions.popleft())
 
     resting: deque[Portion] = deque()
 
@@ -43,15 +44,15 @@ async def close_logs(logs: LogDirectories, pool: Executor, *, threads_per_direct
         for log in held:
             (unchanged if log.is_at_rest else changed).append(log)
         resting.append((directory, unchanged))
-        if len(changed) >= SYNCED_TOGETHER_MIN and await loop.run_in_executor(pool, logs.sync_together, directory, changed):
+        if len(changed) >= SYNCED_TOGETHER_MIN and await loop.run_in_executor(pool, closing.sync_together, directory, changed):
             resting.append((directory, changed))
             return deque()
         return deque((directory, changed[first : first + LOGS_PER_PORTION]) for first in range(0, len(changed), LOGS_PER_PORTION))
 
-    by_directory = await asyncio.gather(*(portions_of(directory, held) for directory, held in logs.begin_closing()))
+    by_directory = await asyncio.gather(*(portions_of(directory, held) for directory, held in closing.logs.items()))
     await work(resting)
     await asyncio.gather(*(work(portions) for portions in by_directory for _ in range(min(threads_per_directory, len(portions)))))
-    await loop.run_in_executor(pool, logs.end_closing, broker_epoch)
+    await loop.run_in_executor(pool, closing.finish, broker_epoch)
 
 
 def threads_for(setting: int) -> int:

@@ -12,9 +12,10 @@ from odradek.base.identifiers import Uuid
 from odradek.base.quick_dataclass import dataclass
 from odradek.broker.quorum.bootstrap_checkpoint import read_bootstrap
 from odradek.broker.quorum.broker_lifecycle import BrokerLifecycle
-from odradek.broker.quorum.controller_driver import ControllerDriver, ControllerTimes
+from odradek.broker.quorum.controller_driver import ControllerDriver
 from odradek.broker.quorum.controller_link import ControllerLink
 from odradek.broker.quorum.controller_registration import ControllerRegistration
+from odradek.broker.quorum.controller_schedule import ControllerTimes
 from odradek.broker.quorum.machine_name import registered_endpoints
 from odradek.broker.quorum.metadata_publisher import MetadataPublisher
 from odradek.broker.quorum.raft_driver import RaftDriver

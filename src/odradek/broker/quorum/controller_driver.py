@@ -25,15 +25,15 @@ from collections import deque
 from collections.abc import Awaitable, Callable, Sequence
 from concurrent.futures import Executor
 from contextlib import suppress
-from dataclasses import replace
 from functools import partial
 from typing import TYPE_CHECKING, cast
 
 from odradek.base.clock import Clock
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import RequestRefused
-from odradek.base.quick_dataclass import dataclass
-from odradek.broker.quorum.decision_gate import DecisionGate, serve_others
+from odradek.broker.quorum.committed_metadata import CommittedMetadata
+from odradek.broker.quorum.controller_schedule import MORE_WORK_PAUSE_MS, ControllerSchedule, ControllerTimes
+from odradek.broker.quorum.decision_gate import DecisionGate
 from odradek.broker.quorum.election_slices import elect_in_slices
 from odradek.broker.quorum.metadata_flush import SHORTAGE_RETRY_S
 from odradek.broker.quorum.metadata_publisher import MetadataPublisher
@@ -41,19 +41,14 @@ from odradek.broker.quorum.raft_driver import RaftDriver
 from odradek.broker.quorum.raft_peers import respond
 from odradek.broker.quorum.snapshot_writer import SnapshotWriter
 from odradek.broker.quorum.staged_decision import StagedDecision
-from odradek.broker.quorum.stored_quorum import snapshot_to_load
 from odradek.controller import elections, features
-from odradek.controller.brokers import look_interval_ms
 from odradek.controller.controller import Controller, MetadataUpdate, Situation
-from odradek.metadata.delta import MetadataDelta
-from odradek.metadata.image import EMPTY_IMAGE
-from odradek.metadata.record_codec import MetadataRecord, decode_metadata_records, encode_metadata_records
-from odradek.metadata.snapshot_replay import SnapshotReplay
+from odradek.metadata.record_codec import MetadataRecord, encode_metadata_records
 from odradek.protocol import api_keys
 from odradek.protocol.internal_records.metadata import NoOpRecord
 from odradek.protocol.message import Message
 from odradek.raft import describe
-from odradek.raft.batches import BATCH_SIZE_MAX, ReadBatch, fits_into_batch, pack
+from odradek.raft.batches import BATCH_SIZE_MAX, fits_into_batch, pack
 from odradek.raft.snapshot_schedule import SnapshotSettings
 from odradek.storage.errors import NoDescriptors, NoRoom
 
@@ -71,20 +66,10 @@ OTHERS_LEAVING_PAUSE_S = 0.01
 OTHERS_SIGNAL_S = 0.1
 # The most decisions that may wait for a commit. Further requests fail with a retriable error.
 STAGED_MAX = 10_000
-# Periodic work fences one broker or elects 1,000 leaders at a time. As in Kafka, it continues after this pause while it finds work.
-MORE_WORK_PAUSE_MS = 10
 # A decision that need not be atomic is one batch up to this many records, as in Kafka.
 UNSLICED_RECORDS_MAX = 10_000
-# Beyond that, it is written in slices of this many records. Replaying the log or a snapshot pauses as often.
+# Beyond that, it is written in slices of this many records.
 SLICE_RECORDS_MAX = 3_000
-
-
-@dataclass(frozen=True, slots=True, kw_only=True)
-class ControllerTimes:
-    """The intervals of periodic work in milliseconds; 0 means never."""
-
-    idle_interval_ms_max: int = 500
-    broker_session_timeout_ms: int = 9_000
 
 
 def _is_unclean_election(message: Message) -> bool:
@@ -113,13 +98,11 @@ class ControllerDriver:
         self._publisher = publisher
         self._bootstrap = bootstrap
         self._clock = clock
-        self._times = times
+        self._schedule = ControllerSchedule(times, raft.node.is_followed, clock.monotonic_ms())
         self._snapshots = SnapshotWriter(raft, clock, pool, snapshots)
+        self._committed = CommittedMetadata(controller, raft, publisher, self._snapshots)
         self._staged: deque[StagedDecision] = deque()
         self._next_offset = 0
-        # The standby controller has replayed all records below this offset.
-        self._followed_offset = 0
-        self._followed_snapshots = 0
         self._committing: list[StagedDecision] = []
         self._gate = DecisionGate()
         self._work = asyncio.Event()
@@ -128,8 +111,6 @@ class ControllerDriver:
         self._active_epoch: int | None = None
         self._failure: BaseException | None = None
         self._has_room = True
-        self._last_append_ms = clock.monotonic_ms()
-        self._last_session_check_ms = clock.monotonic_ms()
         # Hooks for unclean recovery. The first is called when this controller has become active, and when it can write again after
         # discarding decisions. The second is awaited before an operator's unclean election.
         self.on_active: Callable[[], None] | None = None
@@ -160,7 +141,7 @@ class ControllerDriver:
         while not self._raft.node.knows_committed_end:
             await self._wait_for_work()
             self._raft.check()
-        await self._load()
+        await self._committed.load()
         self._is_running = True
         while not await self._follow_quorum():
             await self._wait_for_work()
@@ -216,7 +197,7 @@ class ControllerDriver:
         decision = self._controller.decide(message, self._situation(api_version, principal))
         if self._raises_kraft_version(message, decision.response):
             await self._raft.upgrade()
-            self._publish(MetadataUpdate(self._publisher.image, None))
+            self._committed.publish(MetadataUpdate(self._publisher.image, None))
             if not await self.wait_until_writable():
                 raise RequestRefused(ErrorCode.NOT_CONTROLLER, "The controller of this node is not active.")
             started_ms = self._clock.monotonic_ms()
@@ -282,7 +263,7 @@ class ControllerDriver:
             self._step_down()
         if self._active_epoch is None:
             try:
-                await self._apply_committed()
+                await self._committed.apply_committed()
             except NoDescriptors as error:
                 # The records read so far stay applied. The rest is replayed once file descriptors are available.
                 log.warning("metadata log is waiting for a free file descriptor", extra={"reason": str(error)})
@@ -290,7 +271,7 @@ class ControllerDriver:
                 return False
             # A leader that has committed a record of its own epoch has committed all earlier ones. Any later control records must be
             # replayed first.
-            if self._raft.node.has_committed_epoch and self._followed_offset == self._raft.node.log_end_offset:
+            if self._raft.node.has_committed_epoch and self._committed.next_offset == self._raft.node.log_end_offset:
                 return await self._activate()
         return True
 
@@ -298,14 +279,14 @@ class ControllerDriver:
         """Fence a broker without waiting for its session to expire: its port refuses connections, so its process has ended."""
         if self.is_active:
             self._controller.on_broker_ended(node_id)
-            self._last_session_check_ms = 0
+            self._schedule.check_sessions_by(self._clock.monotonic_ms())
             self._work.set()
 
     async def _activate(self) -> bool:
         """Become active. Returns False if the log has no disk space for the activation records."""
         node = self._raft.node
         self._next_offset = node.log_end_offset
-        assert self._followed_offset == self._next_offset, f"active at {self._next_offset} with records up to {self._followed_offset}"
+        assert self._committed.next_offset == self._next_offset, f"active at {self._next_offset}, replayed to {self._committed.next_offset}"
         records = self._controller.activate(self._bootstrap, self._clock.monotonic_ms(), is_starting=self._is_starting)
         self._active_epoch = node.epoch
         self._stage(records)
@@ -323,57 +304,8 @@ class ControllerDriver:
         """Become a standby. Decisions that were not committed in time fail, although their records may still be in the log."""
         log.info("controller is no longer active", extra={"epoch": self._active_epoch})
         self._active_epoch = None
-        self._controller.go_back_to(self._publisher.image)
-        self._followed_offset = max(self._publisher.image.offset + 1, self._raft.log.start_offset)
+        self._committed.rewind()
         self._refuse_waiting(RequestRefused(ErrorCode.NOT_CONTROLLER, "Another node has become the active controller."))
-
-    async def _apply_committed(self) -> None:
-        while True:
-            if self._raft.installed_count != self._followed_snapshots:
-                await self._load()
-                return
-            if self._replay_slice(publishes=True):
-                break
-            await serve_others()
-        self._write_snapshot_when_due()
-
-    def _replay_slice(self, *, publishes: bool) -> bool:
-        """Replay about `SLICE_RECORDS_MAX` committed records, and return whether there are no more.
-
-        Each call reads the log again, because its uncommitted tail may have been replaced since the previous one.
-        """
-        count = 0
-        for batch in self._raft.log.read(self._followed_offset):
-            if batch.next_offset > self._raft.high_watermark:
-                break
-            if count >= SLICE_RECORDS_MAX:
-                return False
-            count += len(batch.values)
-            self._followed_offset = batch.next_offset
-            self._snapshots.on_records(batch.size)
-            if batch.values:
-                update = self._replay(batch)
-                if publishes:
-                    self._publish(update)
-        return True
-
-    def _write_snapshot_when_due(self) -> None:
-        if not self._controller.has_open_transaction:
-            self._snapshots.write_when_due(self._publisher.image)
-
-    def _publish(self, update: MetadataUpdate) -> None:
-        """Publish committed metadata. `kraft.version` is added here because it is in control records, which the controller does not see."""
-        kraft_version = self._raft.node.kraft_version
-        image = update.image if update.image.kraft_version == kraft_version else replace(update.image, kraft_version=kraft_version)
-        self._publisher.publish(update.delta, image)
-
-    def _replay(self, batch: ReadBatch) -> MetadataUpdate:
-        return self._controller.replay(
-            decode_metadata_records(batch.values),
-            base_offset=batch.base_offset,
-            epoch=batch.epoch,
-            append_time_ms=batch.max_timestamp_ms,
-        )
 
     # Decisions
 
@@ -433,7 +365,7 @@ class ControllerDriver:
             return
         self._make_way_for_quorum()
         batches = pack((staged.values for staged in self._committing), timestamp_ms=self._clock.now_ms())
-        self._last_append_ms = self._clock.monotonic_ms()
+        self._schedule.on_append(self._clock.monotonic_ms())
         try:
             high_watermark = await self._raft.commit(batches)
         except NoRoom as error:
@@ -451,10 +383,10 @@ class ControllerDriver:
         self._snapshots.on_records(sum(len(batch.data) for batch in batches))
         for staged in self._committing:
             assert staged.update.image.offset < high_watermark, "published before it was committed"
-            self._publish(staged.update)
+            self._committed.publish(staged.update)
             self._complete_or_continue(staged)
         self._committing = []
-        self._write_snapshot_when_due()
+        self._committed.write_snapshot_when_due()
 
     def _complete_or_continue(self, committed: StagedDecision) -> None:
         if not committed.rest:
@@ -499,7 +431,7 @@ class ControllerDriver:
     async def _wait_for_work(self) -> None:
         if self._staged and self.is_active:
             return
-        delay_ms = self._delay_ms()
+        delay_ms = self._schedule.delay_ms(self._clock.monotonic_ms()) if self.is_active else None
         handle = asyncio.get_running_loop().call_later(delay_ms / 1000, self._work.set) if delay_ms is not None else None
         try:
             await self._work.wait()
@@ -509,78 +441,21 @@ class ControllerDriver:
         # Clear only after waiting, so that events set during a commit are not lost.
         self._work.clear()
 
-    def _delay_ms(self) -> int | None:
-        if not self.is_active:
-            return None
-        now_ms = self._clock.monotonic_ms()
-        deadlines = [self._last_session_check_ms + self._session_check_interval_ms]
-        if self._is_kept_moving(now_ms):
-            deadlines.append(self._last_append_ms + self._times.idle_interval_ms_max)
-        return max(min(deadlines) - now_ms, 0)
-
-    @property
-    def _session_check_interval_ms(self) -> int:
-        return look_interval_ms(self._times.broker_session_timeout_ms)
-
     def _act_on_time(self) -> None:
         if self._gate.is_partly_staged:
             return
         now_ms = self._clock.monotonic_ms()
-        if now_ms - self._last_session_check_ms >= self._session_check_interval_ms:
-            self._last_session_check_ms = now_ms
+        if self._schedule.take_session_check(now_ms):
             self._controller.on_requests_waiting(self._gate.waiting.values(), now_ms)
             records = self._controller.on_time_passed(self._situation(0))
             self._stage(records, is_atomic=False)
             if records and self._has_room:
-                self._last_session_check_ms -= max(self._session_check_interval_ms - MORE_WORK_PAUSE_MS, 0)
-        is_idle = not self._staged and now_ms - self._last_append_ms >= self._times.idle_interval_ms_max
-        if is_idle and self._is_kept_moving(now_ms):
-            self._last_append_ms = now_ms
+                self._schedule.check_sessions_by(now_ms + MORE_WORK_PAUSE_MS)
+        if not self._staged and self._schedule.is_no_op_due(now_ms):
+            self._schedule.on_append(now_ms)
             self._stage([NoOpRecord()])
         # Needed when no further records are written, as on an idle single node.
-        self._write_snapshot_when_due()
-
-    def _is_kept_moving(self, now_ms: int) -> bool:
-        """Whether to write NoOpRecords while the log is idle.
-
-        Followers and observers use them to measure their lag (KIP-835). A single node has neither, so its disk can stay idle.
-        """
-        return self._times.idle_interval_ms_max > 0 and self._raft.node.is_followed(now_ms)
-
-    async def _load(self) -> None:
-        """Load the newest snapshot, replay the log up to the high watermark, and publish the result."""
-        while not await self._try_to_load():
-            pass
-        self._followed_snapshots = self._raft.installed_count
-        self._snapshots.on_start()
-        image = self._controller.image
-        self._publisher.publish(MetadataDelta.of_everything(image, known=self._publisher.image), image)
-
-    async def _try_to_load(self) -> bool:
-        """Load in slices, between which the node serves the quorum. Returns False if the log's start has changed meanwhile."""
-        metadata_log = self._raft.log
-        start = (self._raft.installed_count, metadata_log.start_offset)
-        self._controller.begin(self._raft.node.kraft_version)
-        self._followed_offset = await self._load_snapshot()
-        while start == (self._raft.installed_count, metadata_log.start_offset):
-            if self._replay_slice(publishes=False):
-                return True
-            await serve_others()
-        return False
-
-    async def _load_snapshot(self) -> int:
-        """Load the newest snapshot, if there is one, and return the offset at which the log continues."""
-        loaded = snapshot_to_load(self._raft.log)
-        if loaded is None:
-            return self._raft.log.start_offset
-        (end_offset, epoch), snapshot = loaded
-        replay = SnapshotReplay(MetadataDelta(EMPTY_IMAGE))
-        for first in range(0, len(snapshot.values), SLICE_RECORDS_MAX):
-            if first > 0:
-                await serve_others()
-            replay.feed(snapshot.values[first : first + SLICE_RECORDS_MAX])
-        self._controller.load_snapshot(replay.delta.apply(end_offset - 1, epoch, snapshot.last_contained_log_timestamp_ms))
-        return end_offset
+        self._committed.write_snapshot_when_due()
 
     def _fail(self, error: BaseException) -> None:
         """After a fatal error, fail the waiting requests and reject new ones."""

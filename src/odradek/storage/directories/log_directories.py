@@ -4,7 +4,7 @@ New logs go to the directory with the fewest logs. When a disk fails, its direct
 directory stays online: operations that need space fail or are retried later, and the condition is logged once. The caller schedules
 checkpoints, flushes and deletions by calling `checkpoints.begin`, `logs_to_flush` and `deletions.remove_due`.
 
-Invariants: a partition has at most one live log; a directory is marked clean only after every log in it has been closed and made durable.
+Invariant: a partition has at most one live log.
 """
 
 from __future__ import annotations
@@ -20,7 +20,9 @@ from odradek.base.identifiers import TopicPartition, Uuid
 from odradek.config.topic.log_configuration import LogConfiguration
 from odradek.storage.directories.checkpoints import Checkpoint, Checkpoints
 from odradek.storage.directories.clean_shutdown import NO_BROKER_EPOCH
+from odradek.storage.directories.closing import LogClosing
 from odradek.storage.directories.directory_set import DirectorySet
+from odradek.storage.directories.discovery import find_logs
 from odradek.storage.directories.log_copy import LogCopy
 from odradek.storage.directories.log_directory import LogDirectory
 from odradek.storage.directories.log_removal import deleted_topic_in
@@ -40,7 +42,6 @@ from odradek.storage.log.creation import make_log
 from odradek.storage.log.location import DiskListener, LogLocation
 from odradek.storage.log.log import Log
 from odradek.storage.producers.states import PRODUCER_ID_EXPIRATION_MS_DEFAULT
-from odradek.storage.recovery.closed_logs import line_of, read_closed_logs, write_closed_logs
 from odradek.storage.recovery.found_logs import Copy, find_strays, settle_doubles
 from odradek.storage.recovery.tasks import DirectoryOpening, LogToOpen, OpeningControl, look_at
 from odradek.storage.recovery.unopened_logs import UnopenedLogs
@@ -53,7 +54,6 @@ class LogDirectories:
 
     __slots__ = (
         "_clock",
-        "_closed",
         "_directory_of",
         "_filesystem",
         "_is_in_use",
@@ -93,8 +93,6 @@ class LogDirectories:
         self._is_in_use = False
         # False while no log has an unflushed rolled segment, which spares an idle node the scan of its logs.
         self._may_have_unflushed = False
-        # The closed-log entries for the next start, by directory.
-        self._closed: dict[str, list[bytes]] = {}
         self._unopened = UnopenedLogs()
         self.cluster_id = opened.cluster_id
         self.directories = DirectorySet(opened, clock)
@@ -180,10 +178,11 @@ class LogDirectories:
         self.take_into_use()
         openings: list[DirectoryOpening] = []
         for directory in self.directories.online():
-            opening = DirectoryOpening(directory)
             try:
                 directory.note_use()
-                self._find_logs_in(opening, configuration_of)
+                opening = find_logs(self._filesystem, directory, self.checkpoints, configuration_of, self._location, self._rng)
+                for name, topic in directory.deleted_names():
+                    self._delete_later(f"{directory.path}/{name}", configuration_of(topic))
                 for stray in find_strays(self._filesystem, opening, self.is_wanted):
                     self._set_copy_aside(stray)
                     self.checkpoints.note_gone(stray.found.topic_partition)
@@ -409,104 +408,22 @@ class LogDirectories:
 
         A directory that was never taken into use is left unchanged. A directory with an error is not marked clean.
         """
-        for directory, held in self.begin_closing():
-            self.close_some(directory, held)
-        self.end_closing(broker_epoch)
+        closing = self.begin_closing()
+        for directory, held in closing.logs.items():
+            closing.close_some(directory, held)
+        closing.finish(broker_epoch)
 
-    def begin_closing(self) -> list[tuple[LogDirectory, list[Log]]]:
-        """Return the logs to close. Pass them to `close_some`, optionally in chunks on several threads, then call `end_closing`."""
-        if not self._is_in_use:
-            return []
+    def begin_closing(self) -> LogClosing:
+        """Start a shutdown whose steps the caller runs."""
         # The node has stopped serving, so there are no listeners to notify.
         self.on_directory_failure = _ignore
         self.on_shortage = _never_refuse
-        return [(directory, self.logs_in(directory)) for directory in self.directories.online()]
-
-    def sync_together(self, directory: LogDirectory, logs: Sequence[Log]) -> bool:
-        """Before `close_some`: make these logs durable with one sync of their file system, so that closing them needs no fsync.
-
-        Returns False, and does nothing, if the system cannot do that. After a failure, the next start recovers the whole directory.
-        """
-        try:
-            if len(directory.coverable([held.directory for held in logs])) < len(logs):
-                return False
-            for held in logs:
-                held.write_for_close()
-            directory.sync_all()
-        except (OSError, StorageFailure) as error:
-            directory.is_in_order = False
-            log.error("log could not be closed", extra={"directory": directory.path, "reason": str(error)})
-            return True
-        for held in logs:
-            held.note_all_durable()
-        return True
-
-    def close_some(self, directory: LogDirectory, logs: Sequence[Log]) -> None:
-        """Close these logs of `directory`. Stop at the first failure, which makes the next start recover the whole directory."""
-        for held in logs:
-            if not directory.is_in_order or not directory.is_online:
-                return
-            try:
-                held.close()
-                line = line_of(held.location, held.parts()) if held.hole_offset is None else None
-                if line is not None:
-                    self._closed.setdefault(directory.path, []).append(line)
-            except (OSError, StorageFailure) as error:
-                directory.is_in_order = False
-                log.error("log could not be closed", extra={"partition": str(held.topic_partition), "reason": str(error)})
-
-    def end_closing(self, broker_epoch: int) -> None:
-        """Write the checkpoints, mark the directories that closed without errors as clean, and release the locks."""
-        if self._is_in_use:
-            for checkpoint in Checkpoint:
-                self.checkpoints.write(checkpoint)
-            for directory in self.directories.online():
-                try:
-                    write_closed_logs(self._filesystem, directory.path, self._closed.get(directory.path, ()))
-                    # Only recovery finds a gap again, so a directory with an unresolved one is not marked clean.
-                    if directory.is_in_order and all(held.hole_offset is None for held in self.logs_in(directory)):
-                        directory.mark_clean(broker_epoch)
-                except OSError as error:
-                    (self.directories.note_shortage if is_shortage(error) else self._fail)(directory, error)
-        self.release()
+        logs = {directory: self.logs_in(directory) for directory in self.directories.online()} if self._is_in_use else {}
+        return LogClosing(self._filesystem, self.directories, self.checkpoints, logs, self._fail)
 
     def release(self) -> None:
         """Release the directory locks."""
         self.directories.release()
-
-    def _find_logs_in(self, opening: DirectoryOpening, configuration_of: Callable[[str], LogConfiguration]) -> None:
-        directory = opening.directory
-        recovery_points = directory.recovery_points()
-        log_start_offsets = directory.log_start_offsets()
-        high_watermarks = directory.high_watermarks()
-        first_dirty_offsets = directory.first_dirty_offsets()
-        closed = read_closed_logs(self._filesystem, directory.path)
-        configuration_by_topic: dict[str, LogConfiguration] = {}
-        found: set[TopicPartition] = set()
-        for name, partition in directory.log_names():
-            configuration = configuration_by_topic.get(partition.topic)
-            if configuration is None:
-                configuration = configuration_by_topic[partition.topic] = configuration_of(partition.topic)
-            found.add(partition)
-            opening.logs.append(
-                LogToOpen(
-                    location=self._location(directory, name, partition),
-                    configuration=configuration,
-                    recovery_point=recovery_points.get(partition, 0),
-                    log_start_offset=log_start_offsets.get(partition, 0),
-                    high_watermark=high_watermarks.get(partition, 0),
-                    first_dirty_offset=first_dirty_offsets.get(partition),
-                    was_clean=directory.was_clean,
-                    rng_seed=self._rng.getrandbits(32) if configuration.segment_jitter_ms > 0 else 0,
-                    closed=closed.get(name),
-                )
-            )
-        self.checkpoints.note_found(Checkpoint.RECOVERY_POINTS, recovery_points, found)
-        self.checkpoints.note_found(Checkpoint.LOG_STARTS, log_start_offsets, found)
-        self.checkpoints.note_found(Checkpoint.HIGH_WATERMARKS, high_watermarks, found)
-        self.checkpoints.note_found(Checkpoint.FIRST_DIRTY_OFFSETS, first_dirty_offsets, found)
-        for name, topic in directory.deleted_names():
-            self._delete_later(f"{directory.path}/{name}", configuration_of(topic))
 
     def _dismiss(self, partition: TopicPartition, suffix: str) -> None:
         name = leaving_directory_name(partition, suffix, self._rng)
