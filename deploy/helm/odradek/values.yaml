@@ -38,6 +38,10 @@ external:
 metrics:
   # Serves Prometheus metrics on port 9404. They include topic and group names, and need no authentication.
   enabled: false
+  # Creates a PodMonitor for the Prometheus operator, with the labels that your Prometheus selects.
+  podMonitor:
+    enabled: false
+    labels: {}
 
 storage:
   # An upgrade alone cannot change this; see docs/deployment.md.
@@ -57,6 +61,7 @@ allowUnreadyUpgrade: false
 # Replaces the default, which is user and group 1000. For OpenShift: {runAsNonRoot: true, seccompProfile: {type: RuntimeDefault}}
 podSecurityContext: {}
 podAnnotations: {}
+podLabels: {}
 nodeSelector: {}
 tolerations: []
 # By default, pods prefer separate Kubernetes nodes.

@@ -423,7 +423,7 @@ class NodeRun:
 
         quotas = ClientQuotas(self._settings, self._clock, on_quotas, self._server.limit_addresses)
         self._publisher.add(quotas)
-        dispatcher = self._metrics.timed(dispatching, self._turn)
+        dispatcher = self._metrics.timed(dispatching, self._turn, node)
         if self._before_dispatch is not None:
             dispatcher = self._before_dispatch(dispatcher)
         self._server.open(self._behind_logins(dispatcher), for_controllers=False)

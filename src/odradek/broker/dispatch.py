@@ -28,6 +28,7 @@ from odradek.broker.node import Node
 from odradek.broker.requests.context import RequestContext, context_of
 from odradek.broker.requests.frame_path import FramePath
 from odradek.broker.requests.named_things import NamesLimit
+from odradek.broker.requests.response_errors import report_errors
 from odradek.broker.requests.response_frame import encode_response
 from odradek.broker.requests.same_turn import PROMPT_APIS, Handling, drive
 from odradek.config.broker.own_settings import REQUEST_MAX_NAMES
@@ -247,10 +248,13 @@ def _encoded(response: Message, request: Message, context: RequestContext) -> by
 
     Returns None if that fails too, and the connection must then be closed.
     """
+    if context.on_error is not None:
+        report_errors(context.on_error, context.api_key, response)
     try:
         return encode_response(context, response)
     except Misuse as error:
         refusal = refusal_for(error, request, context)
+    report_errors(context.on_error, context.api_key, refusal)
     try:
         return encode_response(context, refusal)
     except Misuse as error:

@@ -45,7 +45,7 @@ def frame_paths(node: Node, parts: CoordinatorParts, conversions: Conversions) -
     cold_reads = ColdReads(parts.loop, parts.pool)
     remote = None if node.tiered is None else _remote_access(node, node.tiered, parts)
     if remote is not None:
-        node.remote_times = remote.times
+        node.remote_times, node.remote_reads = remote.times, remote.reads
     produce, fetch = _produce_path(node, parts, conversions), _fetch_path(node, parts, cold_reads, remote)
     node.produce_path = produce
     share = LazyPath(lambda: _share_path(node, parts, cold_reads, remote))

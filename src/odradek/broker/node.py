@@ -23,6 +23,7 @@ if TYPE_CHECKING:
     from odradek.broker.cluster_view.auto_topic_creation import AutoTopicCreation
     from odradek.broker.cluster_view.client_endpoints import ClientEndpoints
     from odradek.broker.configs.dynamic import DynamicConfiguration
+    from odradek.broker.fetch.remote_reads import RemoteReads
     from odradek.broker.fetch.remote_times import RemoteTimes
     from odradek.broker.groups.coordinator import GroupCoordinator
     from odradek.broker.logs.replica_moves import ReplicaMoves
@@ -83,6 +84,7 @@ class Node:
     auto_topics: AutoTopicCreation
     # Looks up timestamps in remote storage, if the node has it.
     remote_times: RemoteTimes | None = None
+    remote_reads: RemoteReads | None = None
     mutations: MutationQuotas
     # None without `authorizer.class.name`, in which case all requests are allowed.
     access: Access | None = None

@@ -45,14 +45,17 @@ class NodeMetrics:
 
             self._endpoint = MetricsEndpoint(self._address)
 
-    def timed(self, dispatcher: FrameDispatcher, turn: Turn) -> FrameDispatcher:
-        """Wrap `dispatcher` so that its requests are counted and timed."""
+    def timed(self, dispatcher: FrameDispatcher, turn: Turn, node: Node) -> FrameDispatcher:
+        """Wrap `dispatcher` so that its requests and errors are counted."""
         if self._endpoint is None:
             return dispatcher
         from odradek.base.prometheus import at_hand
+        from odradek.broker.metrics.request_errors import RequestErrors
         from odradek.broker.metrics.request_times import RequestTimes
 
-        times = RequestTimes(dispatcher, turn)
+        errors = RequestErrors()
+        times = RequestTimes(dispatcher, turn, errors.count)
+        self._sources.append(at_hand(lambda: errors.families({partition.topic for partition in node.partitions})))
         self._sources.append(at_hand(times.families))
         return times
 
@@ -63,9 +66,13 @@ class NodeMetrics:
         from odradek.base.prometheus import at_hand, exposition
         from odradek.broker.metrics.process import ProcessMetrics
         from odradek.broker.metrics.quorum import QuorumMetrics
+        from odradek.broker.metrics.quorum_traffic import QuorumTraffic
 
+        quorum = QuorumMetrics(node.quorum, node.metadata, node.node_id, node.clock)
+        node.metadata.add(quorum)
         self._sources += (
-            QuorumMetrics(node.quorum, node.metadata, node.node_id).families,
+            quorum.families,
+            at_hand(QuorumTraffic(node.quorum, node.clock).families),
             at_hand(ProcessMetrics(server.connections_by_listener, node.logs.directories).families),
         )
         if balancing is not None:
@@ -79,6 +86,7 @@ class NodeMetrics:
     def _add_broker_sources(self, node: Node, upkeep: Upkeep) -> None:
         from odradek.base.prometheus import at_hand
         from odradek.broker.metrics.cleaner import CleanerMetrics
+        from odradek.broker.metrics.flush_times import FlushTimes
         from odradek.broker.metrics.high_watermarks import RemoteHighWatermarks
         from odradek.broker.metrics.lag import LagMetrics
         from odradek.broker.metrics.replicas import ReplicaMetrics
@@ -86,16 +94,20 @@ class NodeMetrics:
         from odradek.broker.metrics.streams_groups import streams_group_families
         from odradek.broker.metrics.topics import TopicMetrics
 
+        flushes = FlushTimes()
+        node.logs.on_flushed = flushes.record
         self._sources += (
+            at_hand(flushes.families),
             LagMetrics(node.partitions, node.groups.loaded_shards, RemoteHighWatermarks(node.metadata, node.brokers)).families,
             ReplicaMetrics(node.partitions, upkeep.fetchers, upkeep.proposals).families,
             TopicMetrics(node.partitions, node.metadata, node.node_id).families,
             CleanerMetrics(upkeep.cleaner, node.clock).families,
         )
-        if node.tiered is not None:
-            from odradek.broker.metrics.tiering import TieringMetrics
+        if node.tiered is not None and (reads := node.remote_reads) is not None:
+            from odradek.broker.metrics.tiering import TieringMetrics, remote_read_families
 
             self._sources.append(at_hand(TieringMetrics(node.tiered, node.partitions).families))
+            self._sources.append(at_hand(lambda: remote_read_families(reads.reads_by_topic, reads.bytes_by_topic, reads.errors_by_topic)))
         self._sources.append(at_hand(lambda: streams_group_families(node.groups.loaded_shards())))
         self._sources.append(at_hand(lambda: share_group_families(node.groups.loaded_shards(), node.share_coordinator.loaded_shards())))
         self._sources.append(at_hand(lambda: _share_families(node)))

@@ -47,6 +47,8 @@ FOREIGN_GREETINGS: Final = (
 _NO_ROOM: Final = memoryview(b"")
 
 FrameHandler = Callable[["FrameConnection", bytes, int, int], None]
+# Receives the API key and the code of an error in a response. Produce and Fetch add the topic, if the node hosts the partition.
+ErrorListener = Callable[[int, int, "str | None"], None]
 
 
 class WaitingRequest(Protocol):
@@ -91,6 +93,7 @@ class FrameConnection:
         "is_paused",
         "listener_name",
         "on_closed",
+        "on_error",
         "on_output",
         "outgoing",
         "outgoing_size",
@@ -133,6 +136,8 @@ class FrameConnection:
         self.waiting_request: WaitingRequest | None = None
         # Called once after the transport has closed. Share sessions end with their connection.
         self.on_closed: Callable[[FrameConnection], None] | None = None
+        # Set only on a node that serves metrics.
+        self.on_error: ErrorListener | None = None
         # Both change when the client has authenticated.
         self.handler = handler
         self.frame_size_max = frame_size_max

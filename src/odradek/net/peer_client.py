@@ -50,7 +50,17 @@ class _Connection:
 class PeerClient:
     """A client for other nodes. `client_id` identifies this node in their logs."""
 
-    __slots__ = ("_client_id", "_correlation_ids", "_idle", "_is_closed", "_network")
+    __slots__ = (
+        "_client_id",
+        "_correlation_ids",
+        "_idle",
+        "_is_closed",
+        "_network",
+        "received_bytes",
+        "requests_count",
+        "responses_count",
+        "sent_bytes",
+    )
 
     def __init__(self, network: Network, client_id: str) -> None:
         self._network = network
@@ -58,6 +68,7 @@ class PeerClient:
         self._correlation_ids = count()
         self._idle: dict[Address, list[_Connection]] = {}
         self._is_closed = False
+        self.requests_count = self.responses_count = self.sent_bytes = self.received_bytes = 0
 
     async def request(
         self,
@@ -157,7 +168,11 @@ class PeerClient:
         encode_request_header(out, RequestHeader(request.API_KEY, version, correlation_id, self._client_id))
         request.encode(out, version)
         out[:4] = (len(out) - 4).to_bytes(4, "big")
+        self.requests_count += 1
+        self.sent_bytes += len(out)
         frame = await connection.exchange.exchange(bytes(out))
+        self.responses_count += 1
+        self.received_bytes += 4 + len(frame)
         answered_id, position = decode_response_header(frame, 0, apis.response_header_version(request.API_KEY, version))
         if answered_id != correlation_id:
             raise ProtocolViolation(f"the response is to request {answered_id}, not {correlation_id}")

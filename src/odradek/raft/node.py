@@ -99,6 +99,12 @@ class RaftNode:
         )
 
     @property
+    def voted_id(self) -> int:
+        """The node that this replica voted for in the current epoch, or -1."""
+        voted = self._replica.voted
+        return -1 if voted is None else voted.node_id
+
+    @property
     def role(self) -> Role:
         return self._replica.role
 

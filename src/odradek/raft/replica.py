@@ -305,6 +305,10 @@ class Replica:
             records += quorum_records(self.history.kraft_version, voters)
         return records
 
+    @property
+    def voted(self) -> VoterKey | None:
+        return self._voted_in(self.epoch)
+
     def _voted_in(self, epoch: int) -> VoterKey | None:
         return self._persisted.voted if self._persisted.epoch == epoch else None
 

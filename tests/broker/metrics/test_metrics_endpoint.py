@@ -10,6 +10,7 @@ import subprocess
 import sys
 import time
 import urllib.request
+from collections import Counter
 from collections.abc import Iterator
 from http.client import HTTPConnection
 from pathlib import Path
@@ -22,12 +23,24 @@ from odradek.base.prometheus import Metric, escaped
 from odradek.broker.metrics import endpoint as metrics_endpoint
 from odradek.broker.metrics import lag as lag_metrics
 from odradek.broker.metrics.address import MetricsAddress
+from odradek.protocol.messages.delete_topics import DeleteTopicsRequest, DeleteTopicsResponse
+from odradek.protocol.messages.fetch import FetchPartition, FetchRequest, FetchResponse, FetchTopic
+from odradek.protocol.messages.offset_commit import (
+    OffsetCommitRequest,
+    OffsetCommitRequestPartition,
+    OffsetCommitRequestTopic,
+    OffsetCommitResponse,
+)
+from odradek.records.builder import encode_batch
+from odradek.records.record import Record
 from tests.support.cluster_work import ClusterWork, member_name
 from tests.support.node_in_process import NodeInProcess
+from tests.support.raw_produce import produce
+from tests.support.wire_client import WireClient
 
 Labels = tuple[str, ...]
 ANYWHERE = MetricsAddress("127.0.0.1", 0)
-DASHBOARD = Path(__file__).parents[3] / "docs" / "grafana-dashboard.json"
+DASHBOARD = Path(__file__).parents[3] / "deploy/monitoring" / "grafana-dashboard.json"
 
 
 @pytest.fixture(scope="module")
@@ -346,3 +359,44 @@ def read_to_end(client: socket.socket) -> bytes:
     except ConnectionResetError:
         return b""
     return bytes(received)
+
+
+def test_errors_are_counted_once_on_the_fast_paths_and_in_handlers():
+    with NodeInProcess({"offsets.topic.num.partitions": "1"}, metrics=ANYWHERE) as node:
+        work, client = ClusterWork("127.0.0.1", node.port), WireClient("127.0.0.1", node.port)
+        work.create_topic("users", 1)
+        work.set_topic("users", "cleanup.policy", "compact")
+        work.commit("readers", "users", {0: 0})
+        before = Counter(scraped(node)["kafka_network_requestmetrics_errors_total"])
+
+        produce(client, "users", 0, encode_batch([Record(0, 1, None, b"no key")]))
+        produce(client, "unknown", 0, encode_batch([Record(0, 1, None, b"value")]))
+        beyond = FetchTopic(topic="users", partitions=[FetchPartition(partition=0, fetch_offset=9)])
+        client.request(FetchRequest(topics=[beyond]), FetchResponse, 11)
+        client.request(DeleteTopicsRequest(topic_names=["one", "two"], timeout_ms=30_000), DeleteTopicsResponse, 5)
+        offset = OffsetCommitRequestTopic(name="users", partitions=[OffsetCommitRequestPartition(committed_metadata="x" * 5000)])
+        client.request(OffsetCommitRequest(group_id="readers", topics=[offset]), OffsetCommitResponse, 8)
+        metrics = scraped(node)
+        work.close()
+        client.close()
+
+    assert Counter(metrics["kafka_network_requestmetrics_errors_total"]) - before == {
+        ("Produce", "INVALID_RECORD"): 1,
+        ("Produce", "UNKNOWN_TOPIC_OR_PARTITION"): 1,
+        ("Fetch", "OFFSET_OUT_OF_RANGE"): 1,
+        ("DeleteTopics", "UNKNOWN_TOPIC_OR_PARTITION"): 2,
+        ("OffsetCommit", "OFFSET_METADATA_TOO_LARGE"): 1,
+    }
+    assert metrics["kafka_server_brokertopicmetrics_failedproducerequests_total"] == {("users",): 1, ("__consumer_offsets",): 0}
+    assert metrics["kafka_server_raftmetrics_append_records_rate"][()] > 0
+
+
+def test_flushes_are_counted(node):
+    work = ClusterWork("127.0.0.1", node.port)
+    work.create_topic("flushed", 1)
+    work.set_topic("flushed", "flush.messages", "1")
+    before = scraped(node)["kafka_log_logflushstats_logflushrateandtimems_count"][()]
+    work.write("flushed", 0, 1)
+    work.close()
+
+    assert scraped(node)["kafka_log_logflushstats_logflushrateandtimems_count"][()] == before + 1

@@ -133,3 +133,14 @@ def test_rendered_pods_form_a_cluster_that_survives_a_rolling_restart(protocol, 
         with pytest.raises(ClientError, match=r"(?i)authenticat"):
             write(bootstrap, b"rejected", admin | {"sasl.password": "${env:ADMIN_PASSWORD}", "max.block.ms": "3000"})
     assert all(password not in one.log for one in nodes)
+
+
+def test_pod_monitor_selects_the_metrics_port_of_every_pod():
+    objects = render("--set", "brokers=1,metrics.enabled=true,metrics.podMonitor.enabled=true,podLabels.team=data")
+    (monitor,) = of_kind(objects, "PodMonitor")
+    templates = [one["spec"]["template"] for one in of_kind(objects, "StatefulSet")]
+
+    assert [template["metadata"]["labels"]["team"] for template in templates] == ["data", "data"]
+    for template in templates:
+        assert monitor["spec"]["selector"]["matchLabels"].items() <= template["metadata"]["labels"].items()
+        assert monitor["spec"]["podMetricsEndpoints"][0]["port"] in [port["name"] for port in template["spec"]["containers"][0]["ports"]]

@@ -42,7 +42,7 @@ spec:
   template:
     metadata:
       labels:
-        {{- include "odradek.labels" $ | nindent 8 }}
+        {{- merge (include "odradek.labels" $ | fromYaml) (default dict $.Values.podLabels) | toYaml | nindent 8 }}
         app.kubernetes.io/component: {{ $role }}
       annotations: {{- toYaml $.Values.podAnnotations | nindent 8 }}
     spec:

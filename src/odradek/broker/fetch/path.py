@@ -302,6 +302,9 @@ class FetchPath(FramePath):
         is_follower = parameters.replica_id >= 0
         version = context.api_version
         endpoints: dict[int, NodeEndpoint] = {}
+        on_error = context.on_error
+        if on_error is not None and error != NO_ERROR:
+            on_error(context.api_key, int(error), None)
         for result in selected:
             if result.error == NO_ERROR:
                 if result.partition is not None:
@@ -311,6 +314,8 @@ class FetchPath(FramePath):
                 continue
             if result.error == ErrorCode.KAFKA_STORAGE_ERROR and version < STORAGE_ERROR_VERSION_MIN:
                 result.error = ErrorCode.NOT_LEADER_OR_FOLLOWER
+            if on_error is not None:
+                on_error(context.api_key, int(result.error), None if result.partition is None else result.partition.topic)
             if version >= FETCH_NODE_ENDPOINTS_SINCE and result.error in (ErrorCode.NOT_LEADER_OR_FOLLOWER, ErrorCode.FENCED_LEADER_EPOCH):
                 self._name_leader(context, result, endpoints)
         return ResponseWriter(version).write(context.correlation_id, error, session_id, selected, list(endpoints.values()))

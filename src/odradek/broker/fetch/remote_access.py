@@ -27,6 +27,7 @@ class RemoteAccess(NamedTuple):
 
     fetches: RemoteFetches
     times: RemoteTimes
+    reads: RemoteReads
 
 
 def remote_access(
@@ -72,5 +73,5 @@ def remote_access(
     reader = RemoteReader(SegmentPieces(store, threads.read_later), indexes, filesystem)
     reads = RemoteReads(logs, reader, threads, rate, clock)
     return RemoteAccess(
-        RemoteFetches(reads, clock, lambda: configuration[setting.REMOTE_FETCH_MAX_WAIT_MS]), RemoteTimes(logs, reader, threads)
+        RemoteFetches(reads, clock, lambda: configuration[setting.REMOTE_FETCH_MAX_WAIT_MS]), RemoteTimes(logs, reader, threads), reads
     )

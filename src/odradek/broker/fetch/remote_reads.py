@@ -13,7 +13,7 @@ that are known to be gone, because it makes clients reset their position.
 from __future__ import annotations
 
 import logging
-from collections import OrderedDict
+from collections import Counter, OrderedDict
 from collections.abc import Callable, Sequence
 from typing import Final, NamedTuple, final
 
@@ -156,7 +156,20 @@ class RemoteRead:
 class RemoteReads:
     """The remote reads of one node."""
 
-    __slots__ = ("_aborted_by_segment", "_clock", "_is_failing", "_logs", "_opened", "_rate", "_threads", "_under_way", "reader")
+    __slots__ = (
+        "_aborted_by_segment",
+        "_clock",
+        "_is_failing",
+        "_logs",
+        "_opened",
+        "_rate",
+        "_threads",
+        "_under_way",
+        "bytes_by_topic",
+        "errors_by_topic",
+        "reader",
+        "reads_by_topic",
+    )
 
     def __init__(self, logs: RemoteLogs, reader: RemoteReader, threads: RemoteThreads, rate: RateLimit, clock: Clock) -> None:
         """`rate` limits the total bytes returned to consumers."""
@@ -170,6 +183,9 @@ class RemoteReads:
         # By segment id, least recently used first. Only the event loop reads from these.
         self._opened: OrderedDict[Uuid, Segment] = OrderedDict()
         self._is_failing = False
+        self.reads_by_topic: Counter[str] = Counter()
+        self.bytes_by_topic: Counter[str] = Counter()
+        self.errors_by_topic: Counter[str] = Counter()
 
     @property
     def is_throttled(self) -> bool:
@@ -346,6 +362,10 @@ class RemoteReads:
 
     def _finish(self, read: RemoteRead, error: ErrorCode = NO_ERROR) -> None:
         del self._under_way[read.key]
+        topic = read.partition.topic
+        self.reads_by_topic[topic] += 1
+        self.bytes_by_topic[topic] += 0 if read.records is None else int(read.records.size)
+        self.errors_by_topic[topic] += 0 if error in (NO_ERROR, ErrorCode.OFFSET_OUT_OF_RANGE) else 1
         read.error = error
         read.is_over = True
         waiting, read.waiting = read.waiting, []

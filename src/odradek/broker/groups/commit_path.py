@@ -17,9 +17,11 @@ from odradek.broker.groups.coordinator import GroupCoordinator
 from odradek.broker.quorum.metadata_publisher import MetadataPublisher
 from odradek.broker.requests.frame_path import FramePath
 from odradek.broker.requests.held_response import DeferredResponse
-from odradek.coordinator.group.offsets.commit_request import CommitRequest, read_commit_request
+from odradek.coordinator.group.offsets.commit_request import CommitRequest, NotedOffsets, read_commit_request
+from odradek.coordinator.shard import Response
 from odradek.metadata.topics import TopicsImage
 from odradek.net.frame_connection import FrameConnection
+from odradek.protocol import api_keys
 from odradek.protocol.field_versions import OFFSET_COMMIT_TOPIC_ID_SINCE
 
 
@@ -42,7 +44,7 @@ class CommitPath(FramePath):
         request = read_commit_request(data, start, end)
         if request is None or not complete_topics(request, self._metadata.image.topics):
             return False
-        response = DeferredResponse(connection, lambda response: encode_commit_response(request, response))
+        response = DeferredResponse(connection, api_keys.OFFSET_COMMIT, lambda response: _encode(connection, request, response))
         return response.wait_for(
             self._groups.decide(
                 request.group_id,
@@ -65,3 +67,12 @@ def complete_topics(request: CommitRequest, topics: TopicsImage) -> bool:
             if partition.partition_index not in found.partitions:
                 return False
     return True
+
+
+def _encode(connection: FrameConnection, request: CommitRequest, response: Response) -> bytes:
+    on_error = connection.on_error
+    if on_error is not None and isinstance(response, NotedOffsets):
+        for code in response.codes or ():
+            if code != 0:
+                on_error(api_keys.OFFSET_COMMIT, int(code), None)
+    return encode_commit_response(request, response)

@@ -9,11 +9,15 @@ from asyncio import sleep
 from collections.abc import AsyncIterator
 from typing import TYPE_CHECKING, Final, final
 
-from odradek.base.prometheus import VALUES_PER_SLICE, Family, Metric
+from odradek.base.prometheus import COUNTER, VALUES_PER_SLICE, Family, Metric
+from odradek.metadata.partition_registration import RECOVERED
 
 if TYPE_CHECKING:
+    from odradek.base.clock import Clock
     from odradek.broker.quorum.metadata_publisher import MetadataPublisher
     from odradek.broker.quorum.raft_driver import RaftDriver
+    from odradek.metadata.delta import MetadataDelta
+    from odradek.metadata.image import MetadataImage
 
 ACTIVE: Final = Metric("kafka_controller_kafkacontroller_activecontrollercount", (), "1 on the active controller, else 0.")
 OFFLINE: Final = Metric("kafka_controller_kafkacontroller_offlinepartitionscount", (), "Partitions of the cluster without a leader.")
@@ -24,7 +28,17 @@ TOPICS: Final = Metric("kafka_controller_kafkacontroller_globaltopiccount", (), 
 PARTITIONS: Final = Metric("kafka_controller_kafkacontroller_globalpartitioncount", (), "Number of partitions in the cluster.")
 ACTIVE_BROKERS: Final = Metric("kafka_controller_kafkacontroller_activebrokercount", (), "Number of active brokers.")
 FENCED_BROKERS: Final = Metric("kafka_controller_kafkacontroller_fencedbrokercount", (), "Number of fenced brokers.")
+UNCLEAN_ELECTIONS: Final = Metric(
+    "kafka_controller_controllerstats_uncleanleaderelections_total", (), "Leaders elected from outside the ISR and the ELR.", COUNTER
+)
+METADATA_ERRORS: Final = Metric(
+    "kafka_controller_kafkacontroller_metadataerrorcount", (), "Metadata changes that this node failed to apply."
+)
+METADATA_LAG: Final = Metric(
+    "kafka_server_brokermetadatametrics_last_applied_record_lag_ms", (), "Age of the last applied metadata record; 0 on the quorum leader."
+)
 
+VOTE: Final = Metric("kafka_server_raftmetrics_current_vote", (), "The node that this node voted for in the current epoch, or -1.")
 STATE: Final = Metric("kafka_server_raftmetrics_current_state", ("current_state",), "1, with this node's quorum state as a label.")
 LEADER: Final = Metric("kafka_server_raftmetrics_current_leader", (), "Node id of the quorum leader, or -1 if there is none.")
 EPOCH: Final = Metric("kafka_server_raftmetrics_current_epoch", (), "The epoch of the quorum.")
@@ -36,10 +50,23 @@ OBSERVER: Final = "observer"
 
 @final
 class QuorumMetrics:
-    def __init__(self, quorum: RaftDriver, metadata: MetadataPublisher, node_id: int) -> None:
+    def __init__(self, quorum: RaftDriver, metadata: MetadataPublisher, node_id: int, clock: Clock) -> None:
         self._quorum = quorum
         self._metadata = metadata
         self._node_id = node_id
+        self._clock = clock
+        self._unclean_count = 0
+
+    def on_metadata_update(self, delta: MetadataDelta, image: MetadataImage) -> None:
+        for topic in delta.topics.changed_topics.values():
+            if topic.before is None:
+                continue
+            for index, after in topic.changed_partitions.items():
+                before = topic.before.partitions.get(index)
+                if before is None or not after.has_leader or after.leader in before.isr + before.eligible_leader_replicas:
+                    continue
+                # A reassignment adds a replica that has caught up to the ISR, and elects it, in one change.
+                self._unclean_count += after.leader not in before.adding_replicas or after.leader_recovery_state != RECOVERED
 
     async def families(self) -> AsyncIterator[Family]:
         image = self._metadata.image
@@ -61,6 +88,10 @@ class QuorumMetrics:
             (PARTITIONS, partitions_count),
             (ACTIVE_BROKERS, len(image.cluster.brokers) - fenced_count),
             (FENCED_BROKERS, fenced_count),
+            (UNCLEAN_ELECTIONS, self._unclean_count),
+            (METADATA_ERRORS, self._metadata.errors_count),
+            (METADATA_LAG, 0 if raft.is_leader else max(self._clock.now_ms() - image.last_append_time_ms, 0)),
+            (VOTE, raft.voted_id),
             (LEADER, raft.leader_id),
             (EPOCH, raft.epoch),
             (HIGH_WATERMARK, raft.committed_offset),

@@ -23,6 +23,11 @@ BY_PARTITION: Final = ("topic", "partition")
 
 PARTITIONS: Final = Metric("kafka_server_replicamanager_partitioncount", (), "Number of replicas on this node.")
 LEADERS: Final = Metric("kafka_server_replicamanager_leadercount", (), "Number of partitions that this node leads.")
+STATE: Final = Metric("kafka_server_kafkaserver_brokerstate", (), "3 (RUNNING). A broker serves no metrics while it starts or stops.")
+OFFLINE: Final = Metric("kafka_server_replicamanager_offlinereplicacount", (), "Number of replicas on this node that are offline.")
+REASSIGNING: Final = Metric(
+    "kafka_server_replicamanager_reassigningpartitions", (), "Number of partitions led by this node that are being reassigned."
+)
 UNDER_REPLICATED: Final = Metric(
     "kafka_server_replicamanager_underreplicatedpartitions", (), "Number of under-replicated partitions that this node leads."
 )
@@ -76,6 +81,7 @@ FETCHES: Final = Metric(
 
 # The `clientId` label of Kafka's replica fetcher metrics.
 REPLICA_CLIENT: Final = "Replica"
+RUNNING: Final = 3
 
 
 @final
@@ -90,6 +96,9 @@ class ReplicaMetrics:
         lags = [(partition, lag) for partition, lag in self._fetchers.lags()]
         yield PARTITIONS, [((), len(self._partitions))]
         yield LEADERS, [((), len(led))]
+        yield STATE, [((), RUNNING)]
+        yield OFFLINE, [((), self._partitions.offline_count)]
+        yield REASSIGNING, [((), sum(map(_is_reassigning, led)))]
         yield UNDER_REPLICATED, [((), sum(_in_sync(partition) < _replicas(partition) for partition in led))]
         yield UNDER_MINIMUM_COUNT, [((), sum(_in_sync(partition) < _minimum(partition) for partition in led))]
         yield AT_MINIMUM_COUNT, [((), sum(_in_sync(partition) == _minimum(partition) for partition in led))]
@@ -126,8 +135,15 @@ def _labels(partition: Partition) -> tuple[str, str]:
     return escaped(partition.topic), str(partition.index)
 
 
+def _is_reassigning(partition: Partition) -> bool:
+    registration = partition.registration
+    return registration is not None and bool(registration.adding_replicas or registration.removing_replicas)
+
+
 def _replicas(partition: Partition) -> int:
-    return 0 if partition.registration is None else len(partition.registration.replicas)
+    """As in Kafka, replicas that a reassignment is adding do not count, so that a move is not reported as under-replicated."""
+    registration = partition.registration
+    return 0 if registration is None else len(registration.replicas) - len(registration.adding_replicas)
 
 
 def _in_sync(partition: Partition) -> int:
@@ -135,4 +151,5 @@ def _in_sync(partition: Partition) -> int:
 
 
 def _minimum(partition: Partition) -> int:
-    return effective_min_in_sync(partition.log.configuration.min_insync_replicas, _replicas(partition))
+    assigned_count = 0 if partition.registration is None else len(partition.registration.replicas)
+    return effective_min_in_sync(partition.log.configuration.min_insync_replicas, assigned_count)

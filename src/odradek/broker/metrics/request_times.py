@@ -10,14 +10,14 @@ from __future__ import annotations
 
 import time
 from collections import deque
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from functools import partial
 from typing import Final, Protocol, final
 
 from librt.strings import read_i16_be
 
 from odradek.base.prometheus import COUNTER, Family, Metric, Value
-from odradek.net.frame_connection import FrameConnection, FrameHandler
+from odradek.net.frame_connection import ErrorListener, FrameConnection, FrameHandler
 from odradek.net.turn import Turn
 from odradek.protocol import apis
 
@@ -42,11 +42,12 @@ class Dispatching(Protocol):
 
 @final
 class RequestTimes:
-    """A dispatcher that wraps `dispatcher`."""
+    """A dispatcher that wraps `dispatcher`, and makes its connections report errors to `on_error`."""
 
-    __slots__ = ("_counts", "_dispatcher", "_timed_turns", "_times", "_turn")
+    __slots__ = ("_counts", "_dispatcher", "_on_error", "_timed_turns", "_times", "_turn")
 
-    def __init__(self, dispatcher: Dispatching, turn: Turn) -> None:
+    def __init__(self, dispatcher: Dispatching, turn: Turn, on_error: ErrorListener) -> None:
+        self._on_error = on_error
         self._dispatcher = dispatcher
         self._turn = turn
         keys_count = max(apis.API_BY_KEY) + 1
@@ -58,6 +59,7 @@ class RequestTimes:
         return partial(self._on_frame, self._dispatcher.handler_for(listener_name))
 
     def _on_frame(self, handler: FrameHandler, connection: FrameConnection, data: bytes, start: int, end: int) -> None:
+        connection.on_error = self._on_error
         api_key = int(read_i16_be(data, start)) if end - start >= 2 else -1
         if not 0 <= api_key < len(self._counts):
             handler(connection, data, start, end)
@@ -83,6 +85,11 @@ class RequestTimes:
     def _percentiles(self) -> Iterator[Value]:
         for key, times in enumerate(self._times):
             if times:
-                ordered = sorted(times)
-                for ratio, label in PERCENTILES:
-                    yield (apis.API_BY_KEY[key].name, label), ordered[min(len(ordered) - 1, int(ratio * len(ordered)))] / NS_PER_MS
+                for label, time_ns in percentiles(times):
+                    yield (apis.API_BY_KEY[key].name, label), time_ns / NS_PER_MS
+
+
+def percentiles(values: Iterable[int]) -> list[tuple[str, int]]:
+    """Return each `quantile` label with its value. `values` must not be empty."""
+    ordered = sorted(values)
+    return [(label, ordered[min(len(ordered) - 1, int(ratio * len(ordered)))]) for ratio, label in PERCENTILES]

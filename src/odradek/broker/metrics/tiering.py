@@ -24,6 +24,9 @@ COPIED_BYTES: Final = Metric(f"{_TOPICS}remotecopybytes_total", BY_TOPIC, "Bytes
 FAILED_COPIES: Final = Metric(f"{_TOPICS}remotecopyerrors_total", BY_TOPIC, "Failed remote segment copies.", COUNTER)
 DELETIONS: Final = Metric(f"{_TOPICS}remotedeleterequests_total", BY_TOPIC, "Remote segment delete requests.", COUNTER)
 FAILED_DELETIONS: Final = Metric(f"{_TOPICS}remotedeleteerrors_total", BY_TOPIC, "Failed remote segment deletions.", COUNTER)
+FETCHES: Final = Metric(f"{_TOPICS}remotefetchrequests_total", BY_TOPIC, "Reads of remote records.", COUNTER)
+FETCHED_BYTES: Final = Metric(f"{_TOPICS}remotefetchbytes_total", BY_TOPIC, "Bytes of remote records read.", COUNTER)
+FAILED_FETCHES: Final = Metric(f"{_TOPICS}remotefetcherrors_total", BY_TOPIC, "Failed reads of remote records.", COUNTER)
 COPY_LAG_BYTES: Final = Metric(
     f"{_TOPICS}remotecopylagbytes", BY_PARTITION, "Bytes of closed segments that are not yet copied to the remote store."
 )
@@ -71,6 +74,13 @@ class TieringMetrics:
     def _sizes(self, partition: Partition, *states: SegmentState) -> list[int]:
         remote = self._tiered.remote_log(partition.topic_id, partition.index)
         return [] if remote is None else [segment.size for segment in remote.segments() if segment.state in states]
+
+
+def remote_read_families(reads: Counter[str], read_bytes: Counter[str], errors: Counter[str]) -> Iterator[Family]:
+    """Each counter is by topic."""
+    yield FETCHES, _totals(reads)
+    yield FETCHED_BYTES, _totals(read_bytes)
+    yield FAILED_FETCHES, _totals(errors)
 
 
 def _totals(counts: Counter[str]) -> Iterator[Value]:

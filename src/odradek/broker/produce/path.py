@@ -45,7 +45,7 @@ from odradek.broker.produce.append_turn import AppendTurn
 from odradek.broker.produce.conversions import Conversions
 from odradek.broker.produce.held_request import HeldRequest
 from odradek.broker.produce.request import NOT_CHECKED, SOME_PARTS, ProducedPart, ProduceFrame, has_transactional_batch, read_frame
-from odradek.broker.produce.response import encode_response_frame
+from odradek.broker.produce.response import encode_response_frame, report_error
 from odradek.broker.produce.stages import ProduceStages
 from odradek.broker.produce.transaction_gate import TransactionGate
 from odradek.broker.replicas.partition import Partition
@@ -158,7 +158,9 @@ class ProducePath(ProduceStages):
                 self._append(frame, part, data, now_ms)
             if part.error_code == 0:
                 is_appended = True
-            elif part.error_message is not None or part.record_errors is not None or part.error_code == NOT_LEADER_OR_FOLLOWER:
+                continue
+            report_error(connection, part)
+            if part.error_message is not None or part.record_errors is not None or part.error_code == NOT_LEADER_OR_FOLLOWER:
                 is_plain = False
         if frame.acks == 0:
             self._finish_unacknowledged(connection, frame, is_appended)

@@ -19,6 +19,7 @@ from typing import Final, final
 
 from odradek.base.error_codes import NO_ERROR, ErrorCode
 from odradek.broker.produce.request import ProducedPart, ProduceFrame
+from odradek.broker.produce.response import report_error
 from odradek.broker.replicas.partition import Partition
 from odradek.broker.requests.purgatory import Purgatory
 from odradek.net.frame_connection import FrameConnection
@@ -164,6 +165,7 @@ class QueuedResponse:
     def _refuse(self, position: int, code: ErrorCode) -> None:
         """Fail a part permanently: a log that recovers from a failure has other records at these offsets."""
         self.frame.parts[position].error_code = int(code)
+        report_error(self.connection, self.frame.parts[position])
         if self._code_by_part is None:
             self._code_by_part = {}
         self._code_by_part[position] = code

@@ -9,6 +9,8 @@ from librt.strings import BytesWriter, write_i16_be, write_i32_be, write_i64_be
 from mypy_extensions import i16, i32, i64
 
 from odradek.broker.produce.request import ProducedPart, ProduceFrame
+from odradek.net.frame_connection import FrameConnection
+from odradek.protocol.api_keys import PRODUCE
 from odradek.protocol.field_versions import (
     PRODUCE_FLEXIBLE_SINCE,
     PRODUCE_LOG_START_OFFSET_SINCE,
@@ -47,6 +49,13 @@ def encode_response_frame(frame: ProduceFrame, out: BytesWriter) -> bytes:
     if is_flexible:
         out.append(0)
     return finished_frame(out)
+
+
+def report_error(connection: FrameConnection, part: ProducedPart) -> None:
+    """Count the error of `part`, if the node serves metrics."""
+    on_error = connection.on_error
+    if on_error is not None:
+        on_error(PRODUCE, int(part.error_code), None if part.partition is None else part.partition.topic)
 
 
 def write_part(out: BytesWriter, part: ProducedPart, version: i64, is_flexible: bool) -> None:

@@ -29,11 +29,12 @@ class MetadataSubscriber(Protocol):
 class MetadataPublisher:
     """The newest committed image of this node."""
 
-    __slots__ = ("_image", "_subscribers")
+    __slots__ = ("_image", "_subscribers", "errors_count")
 
     def __init__(self) -> None:
         self._image = EMPTY_IMAGE
         self._subscribers: list[MetadataSubscriber] = []
+        self.errors_count = 0
 
     @property
     def image(self) -> MetadataImage:
@@ -57,4 +58,5 @@ class MetadataPublisher:
         try:
             subscriber.on_metadata_update(delta, image)
         except Exception:
+            self.errors_count += 1
             log.exception("metadata update failed", extra={"subscriber": type(subscriber).__name__, "offset": image.offset})

@@ -27,6 +27,7 @@ from odradek.broker.quorum.ended_voters import EndedVoters
 from odradek.broker.quorum.metadata_flush import MetadataFlush
 from odradek.broker.quorum.raft_peers import RaftPeers
 from odradek.broker.quorum.stored_quorum import quorum_history
+from odradek.net.peer_client import PeerClient
 from odradek.raft.effects import (
     AppendFetched,
     AppendToLog,
@@ -121,6 +122,8 @@ class RaftDriver:
         self.heard_at_ms: dict[int, int] = {}
         # The number of snapshots installed from the leader.
         self.installed_count = 0
+        # For metrics: records appended as the leader and as a follower, and the commits with their total time.
+        self.appended_count = self.fetched_count = self.commits_count = self.commit_ms_total = 0
 
     @classmethod
     def open(
@@ -187,6 +190,10 @@ class RaftDriver:
         """The cluster id and listener name used in Raft requests."""
         return self._peers.dialect
 
+    @property
+    def client(self) -> PeerClient:
+        return self._peers.client
+
     def check(self) -> None:
         """Raise the replica's fatal error (StorageFailure, OSError or CorruptRecords), if it has one."""
         if self._failure is not None:
@@ -224,7 +231,10 @@ class RaftDriver:
         if refused is not None:
             raise refused
         self.check()
+        started_ms = self._clock.monotonic_ms()
         await self._until_committed(self._node.log_end_offset)
+        self.commits_count += 1
+        self.commit_ms_total += self._clock.monotonic_ms() - started_ms
         return self._high_watermark
 
     async def upgrade(self) -> None:
@@ -344,8 +354,10 @@ class RaftDriver:
             case AppendToLog(base_offset, leader_epoch, batches):
                 assert base_offset == self._log.end_offset, f"append at {base_offset}, the log ends at {self._log.end_offset}"
                 self._append(base_offset, partial(self._log.append, batches, leader_epoch))
+                self.appended_count += self._log.end_offset - base_offset
             case AppendFetched(base_offset, data):
                 self._append_fetched(data)
+                self.fetched_count += max(self._log.end_offset - base_offset, 0)
             case TruncateLog(end_offset):
                 log.info("truncated the metadata log to match the leader", extra={"from": self._log.end_offset, "to": end_offset})
                 self._log.truncate(end_offset)

@@ -50,10 +50,10 @@ async def respond(replica: Replica, message: Message, version: int) -> Message:
 class RaftPeers:
     """The client for the other controllers. `request_timeout_ms` is `controller.quorum.request.timeout.ms`."""
 
-    __slots__ = ("_client", "_known_addresses", "_request_timeout_ms", "_tasks", "dialect")
+    __slots__ = ("_known_addresses", "_request_timeout_ms", "_tasks", "client", "dialect")
 
     def __init__(self, client: PeerClient, dialect: Dialect, request_timeout_ms: int, known_addresses: Mapping[int, Address]) -> None:
-        self._client = client
+        self.client = client
         self.dialect = dialect
         self._request_timeout_ms = request_timeout_ms
         self._known_addresses = known_addresses
@@ -69,7 +69,7 @@ class RaftPeers:
         """Cancel all requests."""
         for task in self._tasks:
             task.cancel()
-        self._client.close()
+        self.client.close()
 
     def _on_done(self, on_outcome: Callable[[Outcome], None], task: asyncio.Task[Outcome]) -> None:
         self._tasks.discard(task)
@@ -84,12 +84,12 @@ class RaftPeers:
             from odradek.raft.wire.codecs import CODECS
 
             if isinstance(effect.request, messages.VersionsRequest):
-                versions = await self._client.request(
+                versions = await self.client.request(
                     address, ApiVersionsRequest, lambda _: voter_changes.encode_versions_request(), ApiVersionsResponse, timeout_s
                 )
                 return ResponseReceived(effect.node_id, effect.request, voter_changes.decode_versions_response(versions))
             codec = CODECS[type(effect.request)]
-            message = await self._client.request(
+            message = await self.client.request(
                 address,
                 codec.request_type,
                 lambda version: codec.encode_request(effect.request, version, self.dialect),

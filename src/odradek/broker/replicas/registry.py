@@ -159,6 +159,10 @@ class PartitionRegistry:
     def __len__(self) -> int:
         return sum(map(len, self._by_name.values()))
 
+    @property
+    def offline_count(self) -> int:
+        return len(self._offline)
+
     def leading_replicated(self) -> list[Partition]:
         """The partitions that this node leads and that have followers."""
         return [partition for partitions in self._by_name.values() for partition in partitions.values() if partition.followers is not None]

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import final
 
-from odradek.net.frame_connection import FrameConnection
+from odradek.net.frame_connection import ErrorListener, FrameConnection
 from odradek.security.client_identity import ClientIdentity, anonymous_client
 
 
@@ -34,6 +34,7 @@ class RequestContext:
         "identity",
         "is_forwarded",
         "listener_name",
+        "on_error",
     )
 
     def __init__(
@@ -51,6 +52,7 @@ class RequestContext:
         connection_id: int,
         identity: ClientIdentity | None = None,
         is_forwarded: bool = False,
+        on_error: ErrorListener | None = None,
     ) -> None:
         self.api_key = api_key
         self.api_version = api_version
@@ -64,6 +66,7 @@ class RequestContext:
         self.connection_id = connection_id
         self.identity = identity or anonymous_client(client_host, listener_name)
         self.is_forwarded = is_forwarded
+        self.on_error = on_error
 
     @property
     def principal(self) -> str:
@@ -85,4 +88,5 @@ def context_of(connection: FrameConnection, api_key: int, api_version: int, corr
         dialled_port=connection.dialled_port,
         connection_id=connection.connection_id,
         identity=connection.identity,
+        on_error=connection.on_error,
     )

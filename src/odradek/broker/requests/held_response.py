@@ -6,7 +6,7 @@ import logging
 from collections.abc import Callable
 from typing import final
 
-from odradek.coordinator.shard import Response
+from odradek.coordinator.shard import Response, code_of
 from odradek.net.frame_connection import FrameConnection
 from odradek.net.output import HeldResponse
 
@@ -17,10 +17,11 @@ log = logging.getLogger("odradek.broker.waiting_answer")
 class DeferredResponse:
     """A pending response that blocks the connection's next request. `encode` turns the coordinator's result into a frame."""
 
-    __slots__ = ("_connection", "_encode", "_held", "_is_given")
+    __slots__ = ("_api_key", "_connection", "_encode", "_held", "_is_given")
 
-    def __init__(self, connection: FrameConnection, encode: Callable[[Response], bytes]) -> None:
+    def __init__(self, connection: FrameConnection, api_key: int, encode: Callable[[Response], bytes]) -> None:
         self._connection = connection
+        self._api_key = api_key
         self._encode = encode
         self._held: HeldResponse | None = None
         self._is_given = False
@@ -35,6 +36,9 @@ class DeferredResponse:
     def give(self, response: Response) -> None:
         """Send the response. Called once, possibly before `wait_for`."""
         self._is_given = True
+        on_error = self._connection.on_error
+        if on_error is not None and code_of(response) != 0:
+            on_error(self._api_key, int(code_of(response)), None)
         pieces = []
         try:
             pieces.append(self._encode(response))

@@ -226,6 +226,7 @@ class Exchange:
                 self._name_leader(name, outcome, endpoints)
         self._add_acknowledged(outcomes)
         lock_duration_ms = self._parts.rules_of(session.group_id).lock_duration_ms
+        self._report_errors(error, outcomes)
         return share_fetch_pieces(self._context.correlation_id, error, lock_duration_ms, outcomes, endpoints)
 
     def _acknowledge_response(self) -> list[bytes | FileRange]:
@@ -236,7 +237,15 @@ class Exchange:
             if outcome.acknowledge_error in _MOVED:
                 self._name_leader(name, outcome, endpoints)
         lock_duration_ms = self._parts.rules_of(self._session.group_id).lock_duration_ms
+        self._report_errors(NO_ERROR, outcomes)
         return [encode_response(self._context, share_acknowledge_response(lock_duration_ms, outcomes, endpoints))]
+
+    def _report_errors(self, error: int, outcomes: dict[TopicIdPartition, PartitionOutcome]) -> None:
+        on_error = self._context.on_error
+        if on_error is not None:
+            for code in (error, *(code for outcome in outcomes.values() for code in (outcome.error, outcome.acknowledge_error))):
+                if code != NO_ERROR:
+                    on_error(self._context.api_key, code, None)
 
     def _add_acknowledged(self, outcomes: dict[TopicIdPartition, PartitionOutcome]) -> None:
         for name, refusal in self._acknowledged.items():

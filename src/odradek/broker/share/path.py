@@ -138,5 +138,7 @@ class SharePath:
 
 
 def _refusal(context: RequestContext, code: ErrorCode) -> bytes:
+    if context.on_error is not None:
+        context.on_error(context.api_key, code, None)
     is_fetch = context.api_key == api_keys.SHARE_FETCH
     return encode_response(context, ShareFetchResponse(error_code=code) if is_fetch else ShareAcknowledgeResponse(error_code=code))

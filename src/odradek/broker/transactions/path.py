@@ -23,6 +23,7 @@ from odradek.controller.topic_names import is_internal_topic
 from odradek.coordinator.transaction.producer_requests import read_end_request, read_join_request
 from odradek.coordinator.transaction.transaction import EPOCH_BUMP_VERSION
 from odradek.net.frame_connection import FrameConnection
+from odradek.protocol import api_keys
 from odradek.protocol.field_versions import ADD_PARTITIONS_TO_TXN_TRANSACTIONS_SINCE, END_TXN_RESPONSE_PRODUCER_ID_SINCE
 
 # The transaction version of producers that send AddPartitionsToTxn and keep their epoch across transactions.
@@ -53,7 +54,7 @@ class EndTxnPath(FramePath):
         if client_version >= EPOCH_BUMP_VERSION and self._transactions.ends_with_other_producer_id(name):
             return False
         producer = (int(asked.producer_id), int(asked.producer_epoch))
-        response = DeferredResponse(connection, lambda response: encode_end_response(request, response))
+        response = DeferredResponse(connection, api_keys.END_TXN, lambda response: encode_end_response(request, response))
         return response.wait_for(
             self._transactions.decide(
                 name,
@@ -105,7 +106,7 @@ class AddPartitionsToTxnPath(FramePath):
         producer = (int(asked.producer_id), int(asked.producer_epoch))
         partitions = request.partitions()
         self._transactions.expect_next_step()
-        response = DeferredResponse(connection, lambda response: encode_join_response(request, response))
+        response = DeferredResponse(connection, api_keys.ADD_PARTITIONS_TO_TXN, lambda response: encode_join_response(request, response))
         return response.wait_for(
             self._transactions.decide(
                 asked.transactional_id,

@@ -69,6 +69,7 @@ class LogDirectories:
         "directories",
         "is_wanted",
         "on_directory_failure",
+        "on_flushed",
         "on_shortage",
         "producer_id_expiration_ms",
         "topic_id_of",
@@ -108,6 +109,8 @@ class LogDirectories:
         self.was_topic_deleted: Callable[[Uuid], bool] = _nothing_deleted
         # Called after a directory and its logs have gone offline.
         self.on_directory_failure: Callable[[LogDirectory], None] = _ignore
+        # Called with the duration of each flush, in milliseconds.
+        self.on_flushed: Callable[[int], None] = _ignore
         # Called for every write that ran out of disk space (`DiskListener.on_shortage`).
         self.on_shortage: Callable[[Callable[[], None]], bool] = _never_refuse
 
@@ -480,6 +483,7 @@ class LogDirectories:
             on_room=directory.note_write,
             on_flushed_cut=self._write_points_in_logs,
             on_new_segment=self._note_new_segment,
+            on_flushed=lambda time_ms: self.on_flushed(time_ms),
         )
 
     def _write_points_in_logs(self) -> None:
@@ -510,7 +514,7 @@ def _nothing_deleted(topic_id: Uuid) -> bool:
     return False
 
 
-def _ignore(directory: LogDirectory) -> None:
+def _ignore(_: object) -> None:
     return
 
 

@@ -31,6 +31,7 @@ class FlushWork:
     truncations_count: int = 0
     # The parent log directory, if the entry for this log may be new; None if that entry is durable.
     parent: str | None = None
+    started_ms: int = 0
 
     def run(self) -> None:
         """Fsync the files.

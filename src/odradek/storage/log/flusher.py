@@ -81,6 +81,7 @@ class LogFlusher:
             truncations_count=self.truncations_count,
             removals_count=self.removals_count,
             parent=self._parent_to_sync(),
+            started_ms=self._location.clock.monotonic_ms(),
         )
 
     def begin_of_batches(self) -> FlushWork:
@@ -99,6 +100,7 @@ class LogFlusher:
             self._location.directory if self._writer.has_new_names else None,
             truncations_count=self.truncations_count,
             parent=self._parent_to_sync(),
+            started_ms=self._location.clock.monotonic_ms(),
         )
 
     def _new_metadata_paths(self) -> tuple[str, ...]:
@@ -125,6 +127,7 @@ class LogFlusher:
         writer.paths_to_sync = tuple(path for path in writer.paths_to_sync if path not in work.paths)
         if work.truncations_count == self.truncations_count and work.up_to > writer.tail.recovery_point:
             writer.tail.recovery_point = work.up_to
+        self._location.disk.on_flushed(self._location.clock.monotonic_ms() - work.started_ms)
 
     def failed(self, failure: StorageFailure | None) -> None:
         """As `Log.flush_failed`."""

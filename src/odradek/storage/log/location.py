@@ -25,7 +25,7 @@ def _refuse_nothing_more(error: OSError, accept_again: Callable[[], None]) -> bo
     return False
 
 
-def _nothing() -> None:
+def _nothing(*_: object) -> None:
     return
 
 
@@ -46,6 +46,8 @@ class DiskListener:
     on_room: Callable[[], None] = _nothing
     on_flushed_cut: Callable[[], None] = _nothing
     on_new_segment: Callable[[], None] = _nothing
+    # Receives the duration of each flush, in milliseconds.
+    on_flushed: Callable[[int], None] = _nothing
 
 
 @dataclass(slots=True)

@@ -1,0 +1,85 @@
+# Prometheus alert rules. They assume one scrape job per cluster; see docs/operations.md.
+groups:
+  - name: odradek
+    rules:
+      - alert: OdradekNodeDown
+        expr: up == 0 and on (job) last_over_time(kafka_server_raftmetrics_current_epoch[1d])
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} serves no metrics."
+          description: The node is down, still recovering its logs, or unreachable. Read its log.
+      - alert: OdradekNoActiveController
+        expr: sum by (job) (kafka_controller_kafkacontroller_activecontrollercount) != 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.job }} has {{ $value }} active controllers."
+          description: No leader can be elected and no topic changed. Bring back a majority of the controllers.
+      - alert: OdradekBrokerFenced
+        expr: max by (job) (kafka_controller_kafkacontroller_fencedbrokercount) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} registered brokers of {{ $labels.job }} are not serving."
+          description: "`odradek cluster status` names them. Start them, or run `odradek broker remove` if they are gone for good."
+      - alert: OdradekOfflinePartitions
+        expr: max by (job) (kafka_controller_kafkacontroller_offlinepartitionscount) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} partitions of {{ $labels.job }} have no leader."
+          description: Clients can neither read nor write them. Start the brokers that hold their replicas.
+      - alert: OdradekUnderMinIsr
+        expr: sum by (job) (kafka_server_replicamanager_underminisrpartitioncount) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} partitions of {{ $labels.job }} reject writes with acks=all."
+          description: Their ISR is smaller than min.insync.replicas. Start or repair the brokers that left it.
+      - alert: OdradekUnderReplicated
+        expr: sum by (job) (kafka_server_replicamanager_underreplicatedpartitions) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} partitions of {{ $labels.job }} are under-replicated."
+          description: A follower is down or too slow. Do not restart another broker until this clears.
+      - alert: OdradekUncleanElection
+        expr: max by (job) (increase(kafka_controller_controllerstats_uncleanleaderelections_total[1h])) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.job }} elected a leader from outside the ISR."
+          description: Acknowledged records may be lost. Check which partitions had no leader, and whether their producers can resend.
+      - alert: OdradekLogDirectoryOffline
+        expr: kafka_log_logmanager_offlinelogdirectorycount > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "A log directory of {{ $labels.instance }} has failed."
+          description: The node's log has the disk error. Repair or replace the disk, and restart the node.
+      - alert: OdradekMetadataStale
+        expr: kafka_server_brokermetadatametrics_last_applied_record_lag_ms > 15000
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is not receiving metadata."
+          description: Check its connection to the controllers, its clock, and the free space of its metadata directory.
+      - alert: OdradekProduceErrors
+        # A moved leader and a transaction that is still ending are routine, and producers retry.
+        expr: >-
+          sum by (job, error) (rate(kafka_network_requestmetrics_errors_total{
+            request="Produce", error!~"NOT_LEADER_OR_FOLLOWER|CONCURRENT_TRANSACTIONS"}[2m])) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }} keeps rejecting batches with {{ $labels.error }}."
+          description: Check the producers' logs. KAFKA_STORAGE_ERROR usually means a full disk.
+      - alert: OdradekConsumerStalled
+        # A transaction marker can leave a lag of 1.
+        expr: >-
+          sum by (job, consumergroup, topic) (
+            kafka_consumergroup_lag > 1 and changes(kafka_consumergroup_current_offset[5m]) == 0)
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.consumergroup }} has {{ $value }} unread records in {{ $labels.topic }} and is not committing."
+          description: "`odradek group describe` shows its members. Delete the group if it is no longer used."

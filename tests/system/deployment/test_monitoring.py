@@ -1,0 +1,142 @@
+"""A real Prometheus scrapes a cluster. Each alert fires when its condition is caused, and each dashboard panel has data."""
+
+import json
+import shutil
+import subprocess
+from contextlib import contextmanager, suppress
+
+import httpx
+import pytest
+import yaml
+from confluent_kafka import Producer
+from confluent_kafka.admin import AdminClient, NewTopic
+
+from odradek.cli.main import main
+from tests.support.odradek_node import free_port
+from tests.support.sql_server import eventually
+from tests.system.deployment.containers import REPOSITORY
+from tests.system.integration.node_process import NodeProcess
+from tests.system.interop.mixed_cluster import MixedCluster
+
+MONITORING = REPOSITORY / "deploy/monitoring"
+(GROUP,) = yaml.safe_load((MONITORING / "alerts.yaml").read_text())["groups"]
+SETTINGS = {"offsets.topic.num.partitions": "1", "odradek.unclean.recovery.timeout.ms": "1000"}
+
+pytestmark = pytest.mark.skipif(shutil.which("prometheus") is None, reason="prometheus is not installed")
+
+
+class MonitoredNode(NodeProcess):
+    def __init__(self, directory, settings, **options):
+        self.metrics_port = free_port()
+        self.second_disk = directory / "second"
+        super().__init__(directory, settings | {"log.dirs": f"{directory}/data,{self.second_disk}"}, **options)
+
+    def _start_command(self, properties):
+        return [*super()._start_command(properties), "--metrics-port", str(self.metrics_port)]
+
+
+class Prometheus:
+    def __init__(self, client):
+        self.client = client
+        self.caused = set()
+
+    def query(self, expression):
+        with suppress(httpx.ConnectError):
+            response = self.client.get("/api/v1/query", params={"query": expression})
+            if response.status_code != httpx.codes.SERVICE_UNAVAILABLE:
+                return response.raise_for_status().json()["data"]["result"]
+        return []
+
+    def alerts(self):
+        return {one["metric"]["alertname"].removeprefix("Odradek") for one in self.query('ALERTS{alertstate="firing"}')}
+
+    @contextmanager
+    def causing(self, *names):
+        eventually(lambda: self.alerts() & set(names), set())
+        yield
+        eventually(lambda: self.alerts() & set(names), set(names), timeout_s=120)
+        self.caused.update(names)
+
+
+@pytest.fixture
+def cluster(tmp_path):
+    with MixedCluster(tmp_path, dict.fromkeys((1, 2, 3), MonitoredNode), SETTINGS) as nodes:
+        nodes.wait_until_registered()
+        yield nodes
+
+
+@pytest.fixture
+def prometheus(cluster, tmp_path):
+    # The expressions are the shipped ones. Only their waiting times are removed.
+    (tmp_path / "rules.yaml").write_text(yaml.safe_dump({"groups": [GROUP | {"rules": [rule | {"for": "0s"} for rule in GROUP["rules"]]}]}))
+    targets = [f"127.0.0.1:{node.metrics_port}" for node in cluster.nodes.values()]
+    config = {
+        "global": {"scrape_interval": "1s", "evaluation_interval": "500ms"},
+        "rule_files": ["rules.yaml"],
+        "scrape_configs": [{"job_name": "kafka", "static_configs": [{"targets": targets}]}],
+    }
+    (tmp_path / "prometheus.yaml").write_text(yaml.safe_dump(config))
+    address = f"127.0.0.1:{free_port()}"
+    command = ["prometheus", "--config.file=prometheus.yaml", "--storage.tsdb.path=samples", f"--web.listen-address={address}"]
+    with subprocess.Popen(command, cwd=tmp_path) as process, httpx.Client(base_url=f"http://{address}", timeout=30) as client:
+        try:
+            yield Prometheus(client)
+        finally:
+            process.kill()
+
+
+def panel_queries():
+    for panel in json.loads((MONITORING / "grafana-dashboard.json").read_text())["panels"]:
+        for target in panel.get("targets", ()):
+            yield target["expr"].replace("$__rate_interval", "1m").replace("$job", ".*").replace("$instance", ".*").replace("$topic", ".*")
+
+
+def test_alerts_fire_on_their_conditions_and_every_panel_has_data(cluster, prometheus):
+    subprocess.run(["promtool", "check", "rules", MONITORING / "alerts.yaml"], check=True)
+    bootstrap, nodes = cluster.bootstrap, cluster.nodes
+    producer = Producer({"bootstrap.servers": bootstrap, "log_level": 0})
+
+    def create(name, assignment, config):
+        # An older client would keep waiting for the node that it took for the controller.
+        admin = AdminClient({"bootstrap.servers": cluster.bootstrap})
+        admin.create_topics([NewTopic(name, len(assignment), replica_assignment=assignment, config=config)])[name].result(60)
+
+    def send(value):
+        producer.produce("orders", value)
+        assert producer.flush(60) == 0
+
+    eventually(lambda: len(prometheus.query("up == 1")), 3)
+    create("orders", [[1, 2, 3]], {"min.insync.replicas": "3", "max.message.bytes": "1000"})
+    create("risky", [[2, 3]], {"min.insync.replicas": "1"})
+    cluster.wait_until_in_sync("orders", 3)
+    send("first")
+    assert main(["group", "reset-offsets", "billing", "--topic", "orders", "--to-latest", "--yes", "-b", bootstrap]) == 0
+    eventually(lambda: [query for query in panel_queries() if not prometheus.query(query)], [])
+    eventually(prometheus.alerts, set())
+
+    with prometheus.causing("ConsumerStalled", "ProduceErrors"):
+        for value in ("second", "third", "x" * 2000):
+            send(value)
+        eventually(lambda: len(prometheus.query('kafka_network_requestmetrics_errors_total{error="MESSAGE_TOO_LARGE"} == 1')), 1)
+        send("x" * 2000)
+
+    with prometheus.causing("NodeDown", "BrokerFenced", "UnderReplicated", "UnderMinIsr"):
+        nodes[3].stop()
+
+    with prometheus.causing("NoActiveController", "MetadataStale"):
+        nodes[2].kill()
+
+    with prometheus.causing("OfflinePartitions"):
+        nodes[3].start()
+        eventually(lambda: len(prometheus.query("up == 1")), 2)
+
+    with prometheus.causing("UncleanElection"):
+        election = ["--election-type", "unclean", "--topic", "risky", "--partition", "0"]
+        assert main(["kafka-leader-election", "--bootstrap-server", cluster.bootstrap, *election]) == 0
+
+    with prometheus.causing("LogDirectoryOffline"):
+        nodes[1].second_disk.rename(nodes[1].second_disk.with_name("removed"))
+        nodes[1].second_disk.touch()
+        create("late", [[1]] * 6, {})
+
+    assert {f"Odradek{name}" for name in prometheus.caused} == {rule["alert"] for rule in GROUP["rules"]}
