@@ -91,6 +91,7 @@ def panel_queries():
             yield target["expr"].replace("$__rate_interval", "1m").replace("$job", ".*").replace("$instance", ".*").replace("$topic", ".*")
 
 
+@pytest.mark.timeout(600)
 def test_alerts_fire_on_their_conditions_and_every_panel_has_data(cluster, prometheus):
     subprocess.run(["promtool", "check", "rules", MONITORING / "alerts.yaml"], check=True)
     bootstrap, nodes = cluster.bootstrap, cluster.nodes

@@ -1,0 +1,30 @@
+"""The commands of docs/pipeline.md print what the page shows."""
+
+import re
+
+import pytest
+
+from tests.support.database_server import missing_reason
+from tests.support.pipeline import BROKER, CONNECT, CONSOLE, DATABASE, POSTGRES, PROJECT, REGISTRY, SQL, STREAMS, Pipeline
+
+PAGE = (PROJECT / "docs/pipeline.md").read_text(encoding="utf-8")
+PORTS = f"--port {BROKER} --registry-port {REGISTRY} --connect-port {CONNECT} --sql-port {SQL} --console-port {CONSOLE}"
+
+pytestmark = pytest.mark.skipif(missing_reason("postgresql") is not None, reason="PostgreSQL is not installed")
+
+
+@pytest.mark.timeout(600)
+def test_tutorial_prints_what_the_page_shows():
+    servers = iter([(DATABASE,), (BROKER, REGISTRY, CONNECT, SQL, POSTGRES, CONSOLE), (STREAMS,)])
+    with Pipeline() as pipeline:
+        for language, block in re.findall(r"^```(bash|console)\n(.*?)^```", PAGE, re.MULTILINE | re.DOTALL):
+            if language == "bash":
+                pipeline.start(block.replace("odradek up", f"odradek up {PORTS}"), *next(servers))
+            for step in re.split(r"^\$ ", block, flags=re.MULTILINE)[1:]:
+                line, shown = step.split("\n", 1)
+                if shown:
+                    pipeline.expect(line, shown)
+                else:
+                    pipeline.run(line)
+
+        assert next(servers, None) is None
