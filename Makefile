@@ -22,23 +22,27 @@ SHARED_LIBRARY := $(wildcard src/odradek__mypyc.*.so)
 ifdef SAMPLE
 export ODRADEK_SAMPLE := $(SAMPLE)
 endif
-ifdef ROOM
+# ROOM and CABLES are the former names.
+FOLDER := $(ROOM)
+SPLIT_NETWORK ?= $(CABLES)
+ifdef FOLDER
 # Every folder below tests that has tests in it or below it.
-ROOMS := $(shell cd tests && find . -name 'test_*.py' | awk -F/ '{ room = $$2; for (i = 3; i <= NF; i++) { print room; room = room "/" $$i } }' | sort -u)
+FOLDERS := $(shell cd tests && find . -name 'test_*.py' | awk -F/ '{ folder = $$2; for (i = 3; i <= NF; i++) { print folder; folder = folder "/" $$i } }' | sort -u)
 endif
 GENERATORS := tools.generate_protocol tools.generate_compatibility tools.generate_settings tools.generate_connectors tools.generate_reference tools.generate_sql_functions tools.generate_data_types
 # The slowest comes first, so that `make -j2` runs the others alongside it.
 CHECKS := check-types check-types-darwin check-layers check-generated check-format check-lint
 
-.PHONY: help audit run test known-room simulate seeds type-matrix plain-loop planted-bugs torture torture-cluster churn exactly-once generations migration elasticity large-cluster integrations differential faults check $(CHECKS) format compile wheel benchmark pure clean
+.PHONY: help audit docs run test known-folder simulate seeds type-matrix plain-loop planted-bugs torture torture-cluster churn exactly-once generations migration elasticity large-cluster integrations differential faults check $(CHECKS) format compile wheel benchmark pure clean
 .DEFAULT_GOAL := help
 
 help:
 	@echo 'make run              install into $(VENV) and start a node at $(HOST):$(PORT), with its data in ./data,'
 	@echo '                      and the registry, Connect, SQL and the console; UP_ARGUMENTS= passes options to odradek up'
 	@echo 'make test             run the checks and a fixed selection of the tests; SAMPLE=SEED runs a wider one, and SAMPLE=all every test'
-	@echo '                      ROOM=storage or ROOM=coordinator/group selects one folder of tests'
+	@echo '                      FOLDER=storage or FOLDER=coordinator/group selects one folder of tests'
 	@echo 'make check            formatting, lint, types, import layers and generated files'
+	@echo 'make docs             build the manual as a searchable site in build/site'
 	@echo 'make format           format the sources'
 	@echo 'make compile          compile the hot paths in place; make pure removes the compiled modules'
 	@echo 'make wheel            build a wheel in dist/ that installs without a compiler'
@@ -51,7 +55,7 @@ help:
 	@echo 'make faults           fail each storage operation in turn, and crash between any two (a few minutes)'
 	@echo 'make torture          kill a node under load ROUNDS=100 times and check its records (SEED= repeats a run)'
 	@echo 'make torture-cluster  kill, stop and freeze three nodes under load, ROUNDS=20 times or for SECONDS='
-	@echo '                      CABLES=1 adds network partitions, DELAY=50 adds 50 ms of latency'
+	@echo '                      SPLIT_NETWORK=1 adds network partitions, DELAY=50 adds 50 ms of latency'
 	@echo 'make churn            group members join, leave, die and stall for SECONDS=120 (PROTOCOL=, SEED=, AGAINST=kafka)'
 	@echo 'make exactly-once     copy 100,000 records in transactions while the clients and the node are killed, ROUNDS=5 times'
 	@echo 'make generations      test the client and the command line with Apache Kafka 2.1, 2.8, 3.9 and 4.3 (ten minutes)'
@@ -78,17 +82,17 @@ run: $(VENV)/.installed
 	exec $(BIN)/odradek up --all --host '$(HOST)' --port '$(PORT)' --data '$(DATA)' $(UP_ARGUMENTS)
 
 # Only the wider selection and the system tests prepare third-party clients and servers. A test that lacks one is skipped with the reason.
-test: known-room $(VENV)/.compiled check
-ifneq ($(if $(ROOM),$(filter system%,$(ROOM)),$(SAMPLE)),)
+test: known-folder $(VENV)/.compiled check
+ifneq ($(if $(FOLDER),$(filter system%,$(FOLDER)),$(SAMPLE)),)
 	@PYTHON='$(abspath $(BIN)/python)' bash tests/system/conformance/setup
 endif
-	$(BIN)/pytest $(PYTEST_ARGUMENTS) $(addprefix tests/,$(ROOM))
+	$(BIN)/pytest $(PYTEST_ARGUMENTS) $(addprefix tests/,$(FOLDER))
 
 # Runs before the slow checks.
-known-room:
-ifneq ($(filter-out $(ROOMS),$(ROOM)),)
-	@echo "error: there is no test folder '$(filter-out $(ROOMS),$(ROOM))'" >&2
-	@echo '  help: ROOM= takes one of $(ROOMS)' >&2
+known-folder:
+ifneq ($(filter-out $(FOLDERS),$(FOLDER)),)
+	@echo "error: there is no test folder '$(filter-out $(FOLDERS),$(FOLDER))'" >&2
+	@echo '  help: FOLDER= takes one of $(FOLDERS)' >&2
 	@exit 1
 endif
 
@@ -122,7 +126,7 @@ torture: $(VENV)/.development $(VENV)/.compiled
 # About ten seconds a round.
 torture-cluster: $(VENV)/.development $(VENV)/.compiled
 	PYTHONPATH=src:. $(BIN)/python -m tests.system.integration.cluster_torture --rounds $(or $(ROUNDS),$(if $(SECONDS),1,20)) \
-	  $(if $(SECONDS),--seconds $(SECONDS)) $(if $(SEED),--seed $(SEED)) $(if $(CABLES),--cables) $(if $(DELAY),--delay $(DELAY))
+	  $(if $(SECONDS),--seconds $(SECONDS)) $(if $(SEED),--seed $(SEED)) $(if $(SPLIT_NETWORK),--cables) $(if $(DELAY),--delay $(DELAY))
 
 # Fifty members in five processes. Without PROTOCOL=, both protocols run in turn.
 churn: $(VENV)/.development $(VENV)/.compiled
@@ -181,6 +185,11 @@ check-lint:
 # This needs the network. `make test` checks tools/known_holes.txt offline.
 audit: $(VENV)/.development
 	$(BIN)/python -m tools.known_holes --ask
+
+# Fails on a broken link.
+docs: $(VENV)/.development
+	rm -rf build/site
+	$(BIN)/python -m tools.build_site
 
 format: $(VENV)/.development
 	$(BIN)/ruff format .

@@ -13,6 +13,7 @@ HEADLINES: Final = (
     ("Start until the first record is acknowledged, s", "start", "first acknowledged record"),
     ("Memory of an idle node, MiB", "idle", "memory"),
     ("Produce in batches of 16 KiB, MB/s", "produce-16k", "throughput"),
+    ("Produce with librdkafka, which is the bottleneck, thousand records/s", "librdkafka-produce", "records"),
     ("Fetch 1 MiB per request, MB/s", "fetch-1m", "throughput"),
     ("Three nodes: librdkafka's pause when a leader is killed, s", "cluster-failover", "longest pause"),
 )

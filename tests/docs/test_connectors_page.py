@@ -15,18 +15,18 @@ from odradek.connect.plugin.catalog import BUILT_IN, Catalog
 from odradek.connect.plugin.connector import SinkConnector
 from odradek.connect.plugin.settings import definitions_of, settings_from
 from odradek.connect.transforms.chain import OF_PARTS, OF_RECORDS, PREDICATES, chain_of
-from tools.generate_connectors import TARGET, connectors_text
+from tools.generate_connectors import TARGET, pages
 
 PAGE = Path(TARGET).read_text(encoding="utf-8")
 EXAMPLES = [json.loads(found) for found in re.findall(r"```json\n(.*?)```", PAGE, re.DOTALL)]
 
 
 def test_page_is_the_one_that_is_generated() -> None:
-    assert connectors_text() == PAGE
+    assert [path for path, text in pages().items() if path.read_text(encoding="utf-8") != text] == []
 
 
 def test_page_names_every_connector_and_transformation() -> None:
-    wanted = [f"## {name}\n" for name in BUILT_IN] + [f"`{name}`" for name in (*OF_PARTS, *OF_RECORDS, *PREDICATES)]
+    wanted = [f"(connectors/{name}.md)" for name in BUILT_IN] + [f"`{name}`" for name in (*OF_PARTS, *OF_RECORDS, *PREDICATES)]
     assert [one for one in wanted if one not in PAGE] == []
 
 

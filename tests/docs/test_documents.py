@@ -131,10 +131,10 @@ def test_links_of_a_document_lead_to_files(document: str) -> None:
 
 
 def test_every_page_and_every_command_is_listed() -> None:
-    text = text_of("README.md")
+    listed = {(PROJECT / "docs" / link).resolve() for link in re.findall(r"\]\((.*?)\)", text_of("docs/README.md"))}
     pages = [str(path.relative_to(PROJECT)) for path in [*PROJECT.glob("*.md"), *PROJECT.glob("docs/*.md")] if path.name != "README.md"]
     verbs = [f"{noun} {verb}" for noun, entry in COMMANDS.items() for verb in entry.verbs or [""]]
     rows = [re.sub(r"[`\\|]", " ", line).split() for line in text_of("docs/command-line.md").splitlines() if line.startswith("| `odradek ")]
 
-    assert [page for page in pages if f"| [{page}]({page}) |" not in text] == []
+    assert [page for page in pages if PROJECT / page not in listed] == []
     assert [verb for verb in verbs if not any(row[1] == verb.split()[0] and set(verb.split()) <= set(row) for row in rows)] == []

@@ -91,6 +91,11 @@ def take_first_steps(user):
     user.save("test_order.py", PUBLISH_ORDER + indented_block_with("README.md", "def test_order"))
     user.run("pytest test_order.py")
 
+    assert "desk" in user.run(indented_block_with("README.md", "odradek sql").replace("$ ", ""))
+    user.save("totals.py", indented_block_with("README.md", "import Streams"))
+    with user.terminal("odradek streams run totals.py --set state.dir=state") as output_with:
+        output_with("desk")
+
     user.save("sales.csv", first_block("docs/sql.md", "csv"))
     user.run("odradek produce sales sales.csv --key-from shop")
     counted = user.run('odradek sql -e "SELECT shop, COUNT(*) AS n FROM sales GROUP BY shop ORDER BY shop"')

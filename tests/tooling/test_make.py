@@ -1,4 +1,4 @@
-"""What `make run` and `make test ROOM=...` would do. Only the plan that `make -n` prints is read, nothing runs."""
+"""What `make run` and `make test FOLDER=...` would do. Only the plan that `make -n` prints is read, nothing runs."""
 
 from __future__ import annotations
 
@@ -17,19 +17,19 @@ pytestmark = pytest.mark.skipif(shutil.which("make") is None, reason="there is n
 
 
 def planned(*arguments: str, goal: str = "test") -> subprocess.CompletedProcess[str]:
-    # A make above this one would hand down its own room, and have folders printed.
+    # A make above this one would hand down its own folder, and have folders printed.
     environment = {name: value for name, value in os.environ.items() if not name.startswith(("ROOM", "SAMPLE", "MAKE", "MFLAGS"))}
     command = ["make", "-n", goal, *arguments]
     return subprocess.run(command, cwd=PROJECT, env=environment, capture_output=True, text=True, check=False)
 
 
-@pytest.mark.parametrize("room", ["storage", "coordinator/group", "system/conformance"])
-def test_make_test_runs_the_checks_and_one_folder_when_a_room_is_given(room: str) -> None:
-    plan = planned(f"ROOM={room}").stdout
+@pytest.mark.parametrize("folder", ["storage", "coordinator/group", "system/conformance"])
+def test_make_test_runs_the_checks_and_one_folder_when_one_is_given(folder: str) -> None:
+    plan = planned(f"FOLDER={folder}").stdout
 
     assert [check for check in CHECKS if check not in plan] == []
-    assert plan.splitlines()[-1].endswith(f" tests/{room}")
-    assert (SETUP in plan) == room.startswith("system")
+    assert plan.splitlines()[-1].endswith(f" tests/{folder}")
+    assert (SETUP in plan) == folder.startswith("system")
 
 
 def test_make_test_prepares_third_party_clients_only_for_the_wider_selection() -> None:
@@ -40,9 +40,9 @@ def test_make_test_prepares_third_party_clients_only_for_the_wider_selection() -
     assert "tests/" not in plan.splitlines()[-1]
 
 
-def test_make_test_refuses_an_unknown_room_with_the_list() -> None:
+def test_make_test_rejects_an_unknown_folder_with_the_list() -> None:
     # What is planned is the refusal itself: `make -n` prints the lines that would say it.
-    plan = planned("ROOM=storage/../..").stdout
+    plan = planned("FOLDER=storage/../..").stdout
 
     assert "there is no test folder 'storage/../..'" in plan
     assert "coordinator/group" in plan.split("exit 1")[0]
@@ -57,3 +57,10 @@ def test_make_run_does_not_wait_for_the_compiler_when_the_build_is_outdated(tmp_
 
     assert "build_ext" not in plan
     assert plan.index("pip install") < plan.index("background_build.py") < plan.index("odradek up --all")
+
+
+@pytest.mark.parametrize(
+    ("goal", "former", "current"), [("test", "ROOM=raft", "FOLDER=raft"), ("torture-cluster", "CABLES=1", "SPLIT_NETWORK=1")]
+)
+def test_former_variable_names_still_work(goal, former, current):
+    assert planned(former, goal=goal).stdout == planned(current, goal=goal).stdout != planned(goal=goal).stdout
