@@ -8,9 +8,11 @@ from __future__ import annotations
 import json
 import logging
 import re
+import zlib
 from functools import partial
 from pathlib import Path
 from typing import Final, final
+from urllib.parse import quote
 
 from starlette.datastructures import Headers, MutableHeaders
 from starlette.exceptions import HTTPException
@@ -27,6 +29,7 @@ from odradek.console.errors import Failure
 from odradek.console.http.fields import Fields
 from odradek.console.http.guards import RESPONSE_HEADERS, check_request
 from odradek.console.http.page import Action, Endpoint, Page, cluster_url
+from odradek.console.http.prefix import PREFIX_KEY, without_prefix
 from odradek.console.http.sessions import Sessions, password_mechanisms
 from odradek.console.http.streaming import Stream
 from odradek.console.navigation import AREAS, Area
@@ -57,11 +60,14 @@ class Console:
         ]
         self._router = Router(
             [
-                Route("/", RedirectResponse(cluster_url(settings.clusters[0]), 302)),
-                Route("/health", PlainTextResponse("ok\n")),
+                Route("/", self._to_overview),
+                Route("/c/{cluster}", self._to_overview),
+                *(Route(path, PlainTextResponse("ok\n")) for path in ("/health", "/health/")),
                 Mount("/static", StaticFiles(directory=Path(__file__).parent / "static")),
                 *(Route(f"/c/{{cluster}}{one.path}", partial(self._handle, area, one), methods=[one.method]) for area, one in endpoints),
-            ]
+            ],
+            # Those redirects would lose the prefix, and the scheme of a TLS proxy.
+            redirect_slashes=False,
         )
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
@@ -75,6 +81,7 @@ class Console:
 
         try:
             check_request(scope["method"], Headers(scope=scope), self._hosts)
+            scope = without_prefix(scope, self._settings.base_path)
         except Failure as failure:
             await PlainTextResponse(f"{failure}\n", failure.status)(scope, receive, send_guarded)
             return
@@ -84,6 +91,10 @@ class Console:
             await PlainTextResponse(f"{error.detail}\n", error.status_code)(scope, receive, send_guarded)
         finally:
             self._stream_count -= scope.get("odradek.streams", 0)
+
+    async def _to_overview(self, request: Request) -> Response:
+        name = request.path_params.get("cluster", self._settings.clusters[0].name)
+        return RedirectResponse(f"{request.scope[PREFIX_KEY]}/c/{quote(name, safe='')}/", 302)
 
     async def _handle(self, area: Area | None, endpoint: Endpoint, request: Request) -> Response:
         given = request.cookies.get(_cookie_name(request), "")
@@ -111,7 +122,9 @@ class Console:
             response = _failed(page, Failure("The console failed", "This is a bug. The console's log has the details.", status=500))
         if request.state.session_id != given:
             is_secure = self._settings.tls is not None or request.headers.get("origin", "").startswith("https:")
-            response.set_cookie(_cookie_name(request), request.state.session_id, httponly=True, samesite="lax", secure=is_secure)
+            response.set_cookie(
+                _cookie_name(request), request.state.session_id, path=page.prefix or "/", httponly=True, samesite="lax", secure=is_secure
+            )
         return response
 
     async def _failure(self, page: Page, error: OdradekError) -> Failure:
@@ -159,6 +172,8 @@ class Console:
         finally:
             page.access.monitor.invalidate()
         log.info("changed through the console", extra={"cluster": page.cluster.name, "user": page.access.user, "result": message})
+        if change.revoked_user is not None:
+            await self._sessions.sign_out_user(change.revoked_user, page.cluster)
         return JSONResponse({"message": message, "command": change.command, "location": change.next_url})
 
     async def _sign_in(self, page: Page) -> Response:
@@ -184,8 +199,9 @@ async def _not_found(page: Page) -> Response:
 
 
 def _cookie_name(request: Request) -> str:
-    """Cookies ignore ports, so two consoles on one host need different names."""
-    return f"odradek_console_{request.scope['server'][1]}"
+    """Cookies ignore ports, so two consoles on one host need different names. So do nested prefixes."""
+    prefix = request.scope[PREFIX_KEY]
+    return f"odradek_console_{request.scope['server'][1]}" + (f"_{zlib.crc32(prefix.encode()):x}" if prefix else "")
 
 
 def _wants_fragment(request: Request) -> bool:

@@ -15,7 +15,8 @@ from odradek.web.serving import Served, serving
 
 log = logging.getLogger("odradek.console")
 
-EXPIRY_INTERVAL_S: Final = 60
+# How long a session can outlive its password or token.
+EXPIRY_INTERVAL_S: Final = 15
 
 
 @asynccontextmanager
@@ -45,3 +46,4 @@ async def _expire(sessions: Sessions) -> None:
     while True:
         await asyncio.sleep(EXPIRY_INTERVAL_S)
         await sessions.expire()
+        await sessions.reauthenticate()

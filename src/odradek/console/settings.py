@@ -10,6 +10,7 @@ from urllib.parse import urlsplit
 
 from odradek.base.errors import StartRefused
 from odradek.config.client.security_settings import SECURITY_SETTINGS
+from odradek.console.http.prefix import PREFIX_RULE, is_valid_prefix
 from odradek.web.serving import ServerAddress, TlsFiles
 
 _CONNECTION_SETTINGS: Final = frozenset(one.name for one in SECURITY_SETTINGS if not one.name.startswith("sasl."))
@@ -52,7 +53,10 @@ class ClusterSettings:
 @final
 @dataclass(frozen=True, slots=True, kw_only=True)
 class ConsoleSettings:
-    """The first of `clusters` is the default. `allowed_hosts` are the DNS names under which browsers may reach the console."""
+    """The first of `clusters` is the default. `allowed_hosts` are the DNS names under which browsers may reach the console.
+
+    `base_path` is the prefix of its URLs, without a trailing slash.
+    """
 
     clusters: Sequence[ClusterSettings]
     address: ServerAddress
@@ -60,9 +64,12 @@ class ConsoleSettings:
     is_read_only: bool = False
     allows_anonymous: bool = False
     allowed_hosts: Sequence[str] = ()
+    base_path: str = ""
 
     def check(self) -> None:
         """Raise StartRefused if these settings would expose a cluster, or let users act under a shared identity."""
+        if not is_valid_prefix(self.base_path):
+            raise StartRefused(f"--base-path is not a valid prefix. {PREFIX_RULE}")
         for cluster in self.clusters:
             if not cluster.requires_sign_in and not is_loopback(self.address.host) and not self.allows_anonymous:
                 raise StartRefused(

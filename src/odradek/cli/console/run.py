@@ -33,6 +33,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     add("--read-only", action="store_true", help="reject every change")
     add("--allow-anonymous", action="store_true", help="serve a cluster without SASL beyond loopback")
     add("--allowed-host", action="append", default=[], metavar="NAME", help="a DNS name of the console; can be repeated")
+    add("--base-path", default="", metavar="PATH", help="serve under this prefix, such as /kafka")
     add("--all-contexts", action="store_true", help="offer the saved contexts also beyond loopback")
     add("--tls-certificate", type=Path, metavar="FILE", help="serve HTTPS with this certificate (PEM)")
     add("--tls-key", type=Path, metavar="FILE", help="its private key, if in a separate file")

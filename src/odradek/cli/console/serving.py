@@ -31,7 +31,8 @@ def run_console(options: argparse.Namespace, on_serving: Callable[[str], None] |
 async def _serve(settings: ConsoleSettings, on_serving: Callable[[str], None] | None) -> None:
     async with serving_console(settings) as served:
         if on_serving is None:
-            print_line(f"Odradek console is ready at {served.url}   cluster: {settings.clusters[0].bootstrap}   stop: Ctrl-C")
+            url = served.url + settings.base_path
+            print_line(f"Odradek console is ready at {url}   cluster: {settings.clusters[0].bootstrap}   stop: Ctrl-C")
         else:
             on_serving(served.url)
         await stopped_by_signal()
@@ -63,6 +64,7 @@ def console_settings(options: argparse.Namespace, environment: Mapping[str, str]
         is_read_only=options.read_only,
         allows_anonymous=options.allow_anonymous,
         allowed_hosts=options.allowed_host,
+        base_path=options.base_path.rstrip("/"),
     )
 
 

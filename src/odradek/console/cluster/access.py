@@ -9,15 +9,17 @@ from __future__ import annotations
 import asyncio
 import ssl
 from base64 import b64encode
+from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import cached_property
 from typing import Final, final
 
 import httpx
 
+from odradek.base.errors import OdradekError
 from odradek.client import Admin, AdminClient, Producer
 from odradek.client.connection.connector import connector_for
-from odradek.client.connection.core.address import Address
+from odradek.client.connection.core.address import Address, parse_addresses
 from odradek.client.connection.sasl import AuthenticationFailed
 from odradek.config.client.admin_settings import ADMIN_SETTINGS
 from odradek.config.client.load import load_client_settings
@@ -77,19 +79,19 @@ class Access:
         # The latest drain or rebalance that this identity started, and the previous counters of each Streams instance.
         self.job: Job | None = None
         self.counters: dict[str, Counters] = {}
-        self._credentials = credentials
+        self.credentials = credentials
         self._task: asyncio.Task[None] | None = None
         self._http: httpx.AsyncClient | None = None
 
     def is_same_user(self, other: Access) -> bool:
         """The console does not know the principal of an OAuth token, so each token counts as a user."""
-        if self._credentials is not None and self._credentials.mechanism == OAUTH:
-            return self._credentials == other._credentials
+        if self.credentials is not None and self.credentials.mechanism == OAUTH:
+            return self.credentials == other.credentials
         return self.user == other.user
 
     async def open(self, *, is_always_sampled: bool = False) -> None:
         """Create the clients, without connecting. Raises SettingError or Misuse for invalid settings."""
-        credentials = self._credentials
+        credentials = self.credentials
         token = (lambda: credentials.secret) if credentials is not None and credentials.mechanism == OAUTH else None
         self._connector = connector_for(load_client_settings(ADMIN_SETTINGS, self._client_settings()), token)
         admin = Admin(
@@ -98,6 +100,23 @@ class Access:
         opened = asyncio.Event()
         self._task = asyncio.create_task(self._run(admin, opened, is_always_sampled), name=f"access to {self.cluster.name}")
         await opened.wait()
+
+    async def is_revoked(self) -> bool:
+        """Whether a broker rejects the credentials on a new connection. An unreachable cluster revokes nothing."""
+        for address in dict.fromkeys([*self.monitor.broker_addresses, *parse_addresses(self.cluster.bootstrap)]):
+            with suppress(OSError, EOFError, OdradekError):
+                # A broker that stops during the exchange also fails it, so only a repeated failure counts.
+                return await self._is_rejected(address) and await self._is_rejected(address)
+        return False
+
+    async def _is_rejected(self, address: Address) -> bool:
+        try:
+            async with asyncio.timeout(READ_TIMEOUT_S):
+                _, writer = await self._connector(address)
+        except AuthenticationFailed:
+            return True
+        writer.close()
+        return False
 
     async def close(self) -> None:
         """End the streams of this identity and close its connections."""
@@ -130,12 +149,12 @@ class Access:
             trusted = ssl.create_default_context(cafile=self.cluster.services_ca)
             trusted.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
             self._http = httpx.AsyncClient(verify=trusted, trust_env=False)
-        return Service(title, url, self._http, None if self._credentials is None else self._credentials.authorization)
+        return Service(title, url, self._http, None if self.credentials is None else self.credentials.authorization)
 
     @cached_property
     def registry(self) -> RegistryClient | None:
         """The blocking registry client, or None if the cluster has no registry."""
-        cluster, credentials = self.cluster, self._credentials
+        cluster, credentials = self.cluster, self.credentials
         if cluster.registry is None:
             return None
         urls = cluster.registry.split(",")
@@ -154,7 +173,7 @@ class Access:
 
     def _client_settings(self) -> dict[str, object]:
         settings: dict[str, object] = {**self.cluster.connection_settings, "bootstrap.servers": self.cluster.bootstrap}
-        if (credentials := self._credentials) is not None:
+        if (credentials := self.credentials) is not None:
             settings["sasl.mechanism"] = credentials.mechanism
             if credentials.mechanism != OAUTH:
                 settings |= {"sasl.username": credentials.user, "sasl.password": credentials.secret}

@@ -12,6 +12,7 @@ from contextlib import suppress
 from typing import Final, Self, final
 
 from odradek.client import AdminClient, ClientError
+from odradek.client.connection.core.address import Address
 from odradek.console.cluster.history import History
 from odradek.console.cluster.sample import Sample, relisted, take_sample
 
@@ -52,6 +53,11 @@ class Monitor:
     @property
     def interval_s(self) -> float:
         return min(max(INTERVAL_S_MIN, INTERVAL_PER_COST * self._cost_s), INTERVAL_S_MAX)
+
+    @property
+    def broker_addresses(self) -> list[Address]:
+        """The brokers of the latest sample."""
+        return [one.address for one in self._latest.cluster.brokers.values()] if isinstance(self._latest, Sample) else []
 
     def invalidate(self) -> None:
         """Make the next page list the topics and groups again, because the user has changed the cluster."""

@@ -12,6 +12,7 @@ from urllib.parse import quote, unquote, urlsplit
 import httpx
 
 from odradek.console.errors import Failure
+from odradek.console.redaction import redacted_text
 from odradek.console.settings import is_loopback
 
 READ_TIMEOUT_S: Final = 5.0
@@ -103,6 +104,7 @@ class Service:
             message = str(json.loads(data)["message"]).partition("\nYou can also find")[0]
         except (ValueError, KeyError, TypeError):
             message = data[:500].decode(errors="replace")
+        message = redacted_text(message)
         if status in (401, 403):
             unsent = "" if is_private(self.url) else " The console forwards your credentials only over HTTPS or loopback."
             return Failure(f"{self.title} denied access", f"{message} [HTTP {status}]{unsent}", status=403)

@@ -20,6 +20,7 @@ from odradek.client import AdminClient
 from odradek.console.cluster.access import Access
 from odradek.console.errors import Failure, failure_of
 from odradek.console.http.fields import Fields
+from odradek.console.http.prefix import PREFIX_KEY
 from odradek.console.http.streaming import Event, Stream, encoded_events
 from odradek.console.settings import ClusterSettings
 from odradek.console.view.templates import render
@@ -35,13 +36,14 @@ T = TypeVar("T")
 class Change:
     """`run` makes the change and returns a sentence about it. The browser then opens `next_url`, or reloads the page.
 
-    A destructive change sets `confirm` to the name that the user has to type.
+    A destructive change sets `confirm` to the name that the user has to type. The sessions of `revoked_user` end after the change.
     """
 
     command: str
     run: Callable[[], Awaitable[str]]
     next_url: str | None = None
     confirm: str | None = None
+    revoked_user: str | None = None
 
 
 @final
@@ -66,6 +68,7 @@ class Page:
     def __init__(self, request: Request, cluster: ClusterSettings, frame: Mapping[str, object]) -> None:
         self.request = request
         self.cluster = cluster
+        self.prefix: str = request.scope[PREFIX_KEY]
         self.query = Fields(request.query_params.multi_items())
         self.form = Fields(())
         self.signed_in: Access | None = None
@@ -88,11 +91,11 @@ class Page:
 
     def url(self, /, *path: object, **query: object) -> str:
         """The URL of a page of this cluster. Empty parameters are omitted."""
-        return cluster_url(self.cluster, *path, **query)
+        return self.prefix + cluster_url(self.cluster, *path, **query)
 
     def link(self, **changes: object) -> str:
         """The URL of this page with some parameters changed."""
-        return quote(self.request.scope["path"]) + _query_string({**self.request.query_params, **changes})
+        return self.prefix + quote(self.request.scope["path"]) + _query_string({**self.request.query_params, **changes})
 
     def command(self, *words: object) -> str:
         """An `odradek` command line for this cluster."""

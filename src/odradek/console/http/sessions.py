@@ -109,9 +109,28 @@ class Sessions:
         if (found := self._sign_ins.pop((session_id, cluster.name), None)) is not None:
             await found.access.close()
 
+    async def sign_out_user(self, user: str, cluster: ClusterSettings) -> None:
+        """End every session of a user, with its tails, exports and queries."""
+        await self._end(lambda one: one.access.cluster is cluster and one.access.user == user)
+
+    async def reauthenticate(self) -> None:
+        """End the sessions whose credentials the cluster now rejects. Brokers keep the connections of such users open."""
+
+        async def check(accesses: list[Access]) -> None:
+            if await accesses[0].is_revoked():
+                await self._end(lambda one: one.access in accesses)
+
+        by_identity: dict[tuple[str, Credentials | None], list[Access]] = {}
+        for (_, name), one in self._sign_ins.items():
+            by_identity.setdefault((name, one.access.credentials), []).append(one.access)
+        await asyncio.gather(*map(check, by_identity.values()))
+
     async def expire(self) -> None:
         now_s = self._now_s()
-        ended = [key for key, one in self._sign_ins.items() if now_s - one.used_s > IDLE_S_MAX or now_s - one.started_s > AGE_S_MAX]
+        await self._end(lambda one: now_s - one.used_s > IDLE_S_MAX or now_s - one.started_s > AGE_S_MAX)
+
+    async def _end(self, is_ended: Callable[[_SignIn], bool]) -> None:
+        ended = [key for key, one in self._sign_ins.items() if is_ended(one)]
         await asyncio.gather(*[self._sign_ins.pop(key).access.close() for key in ended])
 
     async def close(self) -> None:

@@ -12,18 +12,19 @@ from typing import Any, Final
 
 from starlette.responses import Response
 
+from odradek.console.cluster.connector_secrets import password_settings
 from odradek.console.cluster.services import Service
 from odradek.console.errors import Failure
 from odradek.console.http.page import Change, Page, Routes, command_line
-from odradek.console.redaction import HIDDEN, redacted_config, redacted_text
+from odradek.console.records.config_topics import reject_config_topics
+from odradek.console.redaction import HIDDEN, hiding, redacted_config, redacted_text, redacted_value, secrets_of
+from odradek.console.view.formats import as_text
 
 routes: Final = Routes()
 
 CLASS: Final = "connector.class"
 CONTROLS: Final = {"pause": ("PUT", "Paused"), "resume": ("PUT", "Resumed"), "restart": ("POST", "Restarted")}
 NOT_FOUND: Final = 404
-# A shorter secret would hide parts of ordinary words.
-SECRET_LENGTH_MIN: Final = 4
 
 
 def _worker(page: Page) -> Service:
@@ -49,17 +50,17 @@ async def _extension(page: Page, method: str, *path: str, body: object = None) -
 async def _shown_config(page: Page, name: str) -> tuple[dict[str, str], dict[str, str]]:
     """A connector's configuration, and the same without its secrets."""
     config = await _worker(page).call("GET", "connectors", name, "config")
-    return config, await _redacted(page, config)
-
-
-async def _redacted(page: Page, config: Mapping[str, str]) -> dict[str, str]:
-    """The configuration without its secrets, which include the settings that the plugin declares as passwords."""
-    definitions = await _extension(page, "GET", "connector-plugins", config.get(CLASS, ""), "config") or ()
-    return redacted_config(config, {one["name"] for one in definitions if one["type"] == "PASSWORD"})
+    return config, redacted_config(config, await password_settings(_worker(page), config))
 
 
 def _secrets(config: Mapping[str, str], shown: Mapping[str, str]) -> list[str]:
-    return [value for name, value in config.items() if shown[name] == HIDDEN and len(value) >= SECRET_LENGTH_MIN]
+    return secrets_of(config, {name for name, text in shown.items() if text == HIDDEN})
+
+
+def _dlq_value(record: Mapping[str, object]) -> str:
+    """A sink can read Connect's own topics, so its DLQ can have their records."""
+    key, value = (as_text(record.get(part)).encode(errors="replace") for part in ("key", "value"))
+    return (redacted_value(key, value) or b"").decode()
 
 
 @routes.get("/connect")
@@ -82,8 +83,9 @@ async def connector_page(page: Page) -> Response:
         values["lines"] = await _extension(page, "GET", "connectors", name, "logs")
     elif tab == "dlq":
         has_dlq = bool(config.get("errors.deadletterqueue.topic.name"))
-        records = await _extension(page, "GET", "connectors", name, "dlq") if has_dlq else []
-        values |= {"has_dlq": has_dlq, "records": None if records is None else page.sliced(records)}
+        with hiding(secrets):
+            records = await _extension(page, "GET", "connectors", name, "dlq") if has_dlq else []
+        values |= {"has_dlq": has_dlq, "value_of": _dlq_value, "records": None if records is None else page.sliced(records)}
     return page.render(f"connect/{tab}.html", name=name, connector=status, **values)
 
 
@@ -127,15 +129,19 @@ async def dry_run(page: Page) -> Response:
     """Validate the form and preview its first records. This runs the connector's code, so a read-only console does not offer it."""
     page.check_writable()
     config = await _submitted_config(page)
-    secrets = _secrets(config, await _redacted(page, config))
+    secrets = secrets_of(config, await password_settings(_worker(page), config))
     path = ("connector-plugins", config[CLASS], "config")
-    infos = await _worker(page).call("PUT", *path, "validate", query="warnings=true", body=config)
-    errors = [f"{one['value']['name']}: {text}" for one in infos["configs"] if one["value"] for text in one["value"]["errors"]]
+    with hiding(secrets):
+        infos = await _worker(page).call("PUT", *path, "validate", query="warnings=true", body=config)
+        errors = [f"{one['value']['name']}: {text}" for one in infos["configs"] if one["value"] for text in one["value"]["errors"]]
+        rows = None if errors else await _extension(page, "POST", *path, "try", body=config)
+    # A sink's row is from TOPIC-PARTITION@OFFSET.
+    await reject_config_topics(page.access, {row["from"].rpartition("-")[0] for row in rows or () if isinstance(row["from"], str)})
     return page.render(
         "connect/dry_run.html",
         errors=errors,
         warnings=[one["message"] for one in infos.get("warnings", ())],
-        rows=None if errors else await _extension(page, "POST", *path, "try", body=config),
+        rows=rows,
         hide=lambda text: redacted_text(text, secrets),
         command=page.command("connect", "try", "connector.json"),
     )
@@ -147,14 +153,12 @@ def save(page: Page) -> Change:
 
     async def run() -> str:
         config = await _submitted_config(page)
-        secrets = _secrets(config, await _redacted(page, config))
-        try:
+        secrets = secrets_of(config, await password_settings(_worker(page), config))
+        with hiding(secrets):
             if page.form.flag("exists"):
                 await _worker(page).call("PUT", "connectors", name, "config", body=config)
             else:
                 await _worker(page).call("POST", "connectors", body={"name": name, "config": config})
-        except Failure as failure:
-            raise Failure(failure.title, redacted_text(failure.detail, secrets), status=failure.status) from None
         # A new connector has no status until a worker has started it.
         for _ in range(20):
             if await _extension(page, "GET", "connectors", name, "status"):
@@ -171,7 +175,8 @@ def control(page: Page) -> Change:
 
     async def run() -> str:
         method, done = CONTROLS[verb]
-        await _worker(page).call(method, "connectors", name, verb, query="includeTasks=true" if verb == "restart" else "")
+        with hiding(_secrets(*await _shown_config(page, name))):
+            await _worker(page).call(method, "connectors", name, verb, query="includeTasks=true" if verb == "restart" else "")
         return f"{done} {name}."
 
     return Change(command=_command(page, verb, name), run=run)
@@ -196,11 +201,13 @@ def resolve(page: Page) -> Change:
     async def run() -> str:
         worker = _worker(page)
         ids = [record_id] if record_id else [one["id"] for one in await worker.call("GET", "connectors", name, "dlq")]
-        done = await worker.call("POST", "connectors", name, "dlq", verb, body={"ids": ids})
+        secrets = _secrets(*await _shown_config(page, name))
+        with hiding(secrets):
+            done = await worker.call("POST", "connectors", name, "dlq", verb, body={"ids": ids})
         if verb == "discard":
             return f"Discarded {done['discarded']} of {len(ids)} records."
         if done["failed"]:
-            reason = redacted_text(next(iter(done["failed"].values())), _secrets(*await _shown_config(page, name)))
+            reason = redacted_text(next(iter(done["failed"].values())), secrets)
             raise Failure(f"{done['written']} written, {len(done['failed'])} failed again", reason)
         return f"Delivered {done['written']} of {len(ids)} records." + (" Retry again for the rest." if done["untried"] else "")
 

@@ -66,7 +66,7 @@ def save_user(page: Page) -> Change:
         await page.admin.users.set_password(name, page.form.required("password"), mechanism=mechanisms)
         return f"Created the user {name}." if is_new else f"Changed the password of {name}."
 
-    return Change(command=page.command("user", "create" if is_new else "password", name), run=run)
+    return Change(command=page.command("user", "create" if is_new else "password", name), run=run, revoked_user=None if is_new else name)
 
 
 @routes.action("/security/users/delete")
@@ -80,7 +80,7 @@ def delete_user(page: Page) -> Change:
         await page.admin.users.delete_password(name, [ScramMechanism(one) for one in existing])
         return f"Deleted the user {name}."
 
-    return Change(command=page.command("user", "delete", name), run=run, confirm=name)
+    return Change(command=page.command("user", "delete", name), run=run, confirm=name, revoked_user=name)
 
 
 # ACLs

@@ -20,7 +20,8 @@ from odradek.console.cluster.services import Service
 from odradek.console.errors import Failure
 from odradek.console.http.page import Change, Page, Routes, command_line
 from odradek.console.http.streaming import Event
-from odradek.console.redaction import redacted_json, redacted_text
+from odradek.console.pages.sql_secrets import check_sources, connector_secrets
+from odradek.console.redaction import hiding, redacted_json, redacted_text
 from odradek.console.view.formats import counted
 from odradek.sql.syntax import statements as syntax
 from odradek.sql.syntax.parser import parse
@@ -84,6 +85,9 @@ def _script(page: Page) -> tuple[list[syntax.Statement], dict[str, str]]:
 
 
 def _command(page: Page, statements: Sequence[syntax.Statement], properties: dict[str, str]) -> str:
+    if any(isinstance(one, syntax.CreateConnector) for one in statements):
+        # A connector's settings can have secrets, which belong neither on the page nor in a shell's history.
+        return command_line("sql", "--server", _server(page).url, "-f", "script.sql")
     settings = ["SET '{}'='{}';".format(name.replace("'", "''"), value.replace("'", "''")) for name, value in properties.items()]
     script, line = " ".join([*settings, *(one.text for one in statements)]), ("sql", "--server", _server(page).url, "-e")
     # Double quotes keep SQL's single quotes readable, if the script has nothing that a shell would expand.
@@ -110,19 +114,22 @@ async def _events(page: Page, statements: list[syntax.Statement], properties: di
         yield "status", "Not run yet"
         yield "footer", page.html("sql/review.html", statements=statements, confirm=_name_to_confirm(page, statements), command=command)
     elif isinstance(statements[0], _QUERIES):
+        await check_sources(page.access, _server(page), statements)
         yield "footer", page.html("sql/entities.html", entities=[], command=command)
         async with aclosing(_query_events(page, statements[0], properties)) as events:
             async for event in events:
                 yield event
     else:
-        entities = await _server(page).call("POST", "ksql", body={"ksql": text, "streamsProperties": properties})
-        yield "footer", page.html("sql/entities.html", entities=[_table(one) for one in entities], command=command)
+        await check_sources(page.access, _server(page), statements)
+        with hiding(secrets := await connector_secrets(page.access, statements)):
+            entities = await _server(page).call("POST", "ksql", body={"ksql": text, "streamsProperties": properties})
+        yield "footer", page.html("sql/entities.html", entities=[_table(one, secrets) for one in entities], command=command)
         yield "status", f"Ran {counted(len(statements), 'statement')}"
 
 
-def _table(entity: dict[str, Any]) -> tuple[list[str], Any]:
+def _table(entity: dict[str, Any], secrets: Sequence[str]) -> tuple[list[str], Any]:
     """The columns and rows of a response that is one list of objects, or else no columns and the response as JSON."""
-    shown: Any = redacted_json({name: one for name, one in entity.items() if name not in ("@type", "statementText", "warnings")})
+    shown: Any = redacted_json({name: one for name, one in entity.items() if name not in ("@type", "statementText", "warnings")}, secrets)
     rows = next(iter(shown.values()), None)
     if len(shown) == 1 and isinstance(rows, list) and rows and all(isinstance(row, dict) for row in rows):
         return list(dict.fromkeys(name for row in rows for name in row)), rows[:ROWS_MAX]
@@ -205,7 +212,9 @@ def execute(page: Page) -> Change:
 
     async def run() -> str:
         body = {"ksql": "\n".join(one.text for one in statements), "streamsProperties": properties}
-        entities = await _server(page).call("POST", "ksql", body=body)
+        await check_sources(page.access, _server(page), statements)
+        with hiding(await connector_secrets(page.access, statements)):
+            entities = await _server(page).call("POST", "ksql", body=body)
         messages = [one.get("commandStatus", one).get("message") for one in entities or ()]
         return " ".join(filter(None, messages)) or f"Ran {counted(len(statements), 'statement')}."
 

@@ -273,8 +273,9 @@ async function copy(button) {
   if (navigator.clipboard) await navigator.clipboard.writeText(source.textContent);
   else getSelection().selectAllChildren(source);
   const icon = button.querySelector("use");
-  icon.setAttribute("href", "/static/icons.svg#check");
-  setTimeout(() => icon.setAttribute("href", "/static/icons.svg#copy"), 1500);
+  const show = (name) => icon.setAttribute("href", icon.getAttribute("href").replace(/#.*/, `#${name}`));
+  show("check");
+  setTimeout(show, 1500, "copy");
 }
 
 document.addEventListener("click", (event) => {
