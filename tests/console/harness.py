@@ -12,6 +12,7 @@ from pathlib import Path
 
 import httpx
 import pytest
+from axe_playwright_python.sync_playwright import Axe
 from playwright.sync_api import expect, sync_playwright
 
 from odradek.cli.main import argument_parser
@@ -31,10 +32,10 @@ expect.set_options(timeout=WAIT_S * 1_000)
 
 
 @contextmanager
-def started(home, *words, ready=r"https?://\S+"):
+def started(home, *words, ready=r"https?://\S+", forbidden="Traceback"):
     """Run a server command, and yield the part of its output that matches `ready`. With an empty `ready` it does not wait.
 
-    Its log must have no traceback.
+    Its log must not contain `forbidden`.
     """
     environment = {**os.environ, "XDG_CONFIG_HOME": str(home), "XDG_DATA_HOME": str(home), "PYTHONPATH": str(SOURCE)}
     environment.pop("ODRADEK_CONTEXT", None)
@@ -55,7 +56,7 @@ def started(home, *words, ready=r"https?://\S+"):
         finally:
             process.kill()
             process.stdout.close()
-    assert "Traceback" not in log.read_text(), log.read_text()
+    assert forbidden not in log.read_text(), log.read_text()
 
 
 def console(home, *words):
@@ -86,6 +87,16 @@ def tab(browser, base_url):
     yield page
     context.close()
     assert problems == []
+
+
+def accessibility_violations(page):
+    """What axe-core finds on the page. Only contrast depends on the theme, so the dark theme is checked for that alone."""
+    found = []
+    for theme, rules in (("dark", {"runOnly": ["color-contrast", "link-in-text-block"]}), ("light", {})):
+        page.emulate_media(color_scheme=theme)
+        violations = Axe().run(page, options={"resultTypes": ["violations"], **rules}).response["violations"]
+        found += [(theme, one["id"], node["html"]) for one in violations for node in one["nodes"]]
+    return found
 
 
 def click(page, name, role="button"):

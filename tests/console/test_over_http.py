@@ -6,21 +6,23 @@ import re
 from html import unescape
 from unittest.mock import AsyncMock, Mock
 
+import httpx
 import pytest
 
-from odradek.client import TopicPartition
-from odradek.client.blocking import Consumer
+from odradek.client import Header, TopicPartition
+from odradek.client.blocking import Consumer, Producer
 from odradek.console.cluster.access import OAUTH, Access, Credentials
 from odradek.console.errors import Failure
 from odradek.console.http.fields import Fields
 from odradek.console.pages import connect, groups
 from odradek.console.pages.schemas import _indented
-from odradek.console.redaction import redacted_config
+from odradek.console.redaction import redacted_config, redacted_text, secrets_of
 from odradek.console.settings import ClusterSettings
 from odradek.testing import Kafka
 from tests.connect.worker_server import WorkerServer
 from tests.console.core_pages import write
 from tests.console.harness import Session, console
+from tests.support.odradek_node import free_port
 from tests.support.shared_broker import NO_RETENTION
 
 
@@ -90,6 +92,65 @@ def test_dry_run_returns_the_reference_instead_of_a_secret(kafka, tmp_path):
 @pytest.mark.parametrize("name", ["http.headers.additional", "s3.sse.customer.key", "query.masked"])
 def test_secrets_of_the_built_in_connectors_are_hidden_by_name(name):
     assert redacted_config({name: "X-Key:hunter2"}) == {name: "[hidden]"}
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        "jdbc:oracle:thin:scott/hunter2@db:1521/shop",
+        'jdbc:oracle:thin:scott/"a hunter2"@db',
+        "postgresql://scott:hunter2@db/shop",
+        "host=db password = 'a hunter2'",
+        "jdbc:sqlserver://db;password={a;hunter2};user=scott",
+        "Endpoint=sb://db/;SharedAccessKey=hunter2",
+        '{"host": "db", "client_secret": "a hunter2"}',
+    ],
+)
+def test_password_in_a_connection_string_is_hidden_there_and_in_messages(text):
+    shown = redacted_config({"url": text})["url"]
+
+    assert "hunter2" not in shown
+    assert "db" in shown
+    assert redacted_text(re.search("(a.)?hunter2", text)[0], secrets_of({"url": text})) == "[hidden]"
+
+
+def test_connection_strings_are_hidden_in_status_records_and_dlq_headers(kafka, session):
+    trace = "cannot reach postgresql://scott:hunter2@db/shop"
+    with Producer(kafka.bootstrap) as producer:
+        headers = [Header("__connect.errors.exception.message", trace.encode())]
+        producer.send("statuses", json.dumps({"worker_id": "w", "trace": trace}).encode(), key=b"status-task-a-0", headers=headers)
+
+    assert session.client.get("topic/statuses/export").text.count("scott:[hidden]@db") == 2
+
+
+@pytest.mark.parametrize("kept", ["", "/tools/kafka"], ids=["stripped", "kept"])
+def test_urls_and_cookies_stay_under_the_prefix_of_a_proxy(session, kept):
+    root = str(session.client.base_url.join("/")).rstrip("/") + kept
+    start, bare, page = (
+        httpx.get(root + path, headers={"x-forwarded-prefix": "/tools/kafka/"}, trust_env=False)
+        for path in ("/", "/c/local", "/c/local/topics")
+    )
+
+    assert start.headers["location"] == bare.headers["location"] == "/tools/kafka/c/local/"
+    assert "Path=/tools/kafka;" in page.headers["set-cookie"]
+    assert {one[:13] for one in re.findall(r'(?:href|src|action)="([^"#]+)', page.text)} == {"/tools/kafka/"}
+
+
+@pytest.mark.parametrize("prefix", ["//other.example", "/a/../b", '/a"b', "kafka", "/static", "/a;b", "/" + "a" * 200])
+def test_invalid_prefix_is_rejected(session, prefix):
+    assert session.client.get("topics", headers={"x-forwarded-prefix": prefix}).status_code == 400
+
+
+def test_unreachable_cluster_does_not_revoke_a_session():
+    async def is_revoked():
+        cluster = ClusterSettings(name="c", bootstrap=f"127.0.0.1:{free_port()}", client={"security.protocol": "SASL_PLAINTEXT"})
+        await (access := Access(cluster, Credentials("PLAIN", "user", "password"))).open()
+        try:
+            return await access.is_revoked()
+        finally:
+            await access.close()
+
+    assert asyncio.run(is_revoked()) is False
 
 
 def test_oauth_users_do_not_share_the_session_limit_of_one_user():

@@ -1,6 +1,8 @@
 """The console on a node with TLS, SCRAM and ACLs, and the read-only and exposure rules."""
 
-from contextlib import ExitStack
+import asyncio
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import AsyncExitStack, ExitStack
 from types import SimpleNamespace
 
 import pytest
@@ -9,8 +11,12 @@ from playwright.sync_api import expect
 from odradek.client import NewTopic
 from odradek.client.blocking import Admin
 from odradek.config.properties import parse_properties
+from odradek.console.cluster.access import Credentials
+from odradek.console.http.sessions import Sessions
 from odradek.console.navigation import AREAS
+from odradek.console.settings import ClusterSettings
 from tests.console.harness import Session, chromium, click, console, done, fill, started, tab
+from tests.console.pipeline import until
 from tests.support.odradek_node import free_port
 
 
@@ -30,7 +36,7 @@ def secured(tmp_path_factory):
             admin.create_topics({"public": NewTopic(), "payroll": NewTopic()}).all()
         password = settings.get("sasl.password") or settings["sasl.jaas.config"].split('password="')[1].split('"')[0]
         url = stack.enter_context(console(home))
-        yield SimpleNamespace(browser=browser, url=f"{url}/c/safe/", password=password, home=home)
+        yield SimpleNamespace(browser=browser, url=f"{url}/c/safe/", password=password, home=home, settings=settings)
 
 
 def sign_in(page, path, user, password):
@@ -81,6 +87,47 @@ def test_every_action_runs_as_the_signed_in_user(secured):
         done(admin, "Deleted the ACL")
         click(alice, "Sign out")
         expect(alice.locator("h1")).to_contain_text("Sign in")
+
+
+def signed_in(url, user, password):
+    session = Session(url)
+    until(lambda: session.post("sign-in", {"user": user, "password": password}).is_success)
+    session.reload()
+    return session
+
+
+@pytest.mark.parametrize("verb", ["save", "delete"])
+def test_sessions_end_when_the_console_changes_the_password_or_deletes_the_user(secured, verb):
+    admin, name = signed_in(secured.url, "admin", secured.password), f"user-to-{verb}"
+    admin.post("security/users/save", {"name": name, "password": "first"}).raise_for_status()
+    sessions = [signed_in(secured.url, name, "first") for _ in range(2)]
+
+    admin.post(f"security/users/{verb}", {"name": name, "password": "second", "exists": "1", "confirm": name}).raise_for_status()
+
+    assert [one.client.get("topics").status_code for one in (*sessions, admin)] == [401, 401, 200]
+
+
+def test_reauthentication_ends_only_the_session_whose_password_was_changed_elsewhere(secured):
+    cluster = ClusterSettings(name="safe", bootstrap=secured.settings["bootstrap.servers"], client=secured.settings)
+
+    async def scenario(admin):
+        async with AsyncExitStack() as stack:
+            stack.push_async_callback((sessions := Sessions()).close)
+            ids = [await sessions.sign_in("", cluster, [Credentials("SCRAM-SHA-512", name, "first")], "") for name in ("changed", "kept")]
+            accesses = [await sessions.access(one, cluster) for one in ids]
+            admin.post("security/users/save", {"name": "changed", "password": "second", "exists": "1"}).raise_for_status()
+            signed_in(secured.url, "changed", "second")
+            await sessions.reauthenticate()
+            assert [one.closed.is_set() for one in accesses] == [True, False]
+            assert [await sessions.access(one, cluster) for one in ids] == [None, accesses[1]]
+
+    admin = signed_in(secured.url, "admin", secured.password)
+    for name in ("changed", "kept"):
+        admin.post("security/users/save", {"name": name, "password": "first"}).raise_for_status()
+    signed_in(secured.url, "kept", "first")
+    # Playwright occupies this thread's event loop.
+    with ThreadPoolExecutor() as pool:
+        pool.submit(asyncio.run, scenario(admin)).result()
 
 
 def endpoints():

@@ -5,7 +5,21 @@ from __future__ import annotations
 from typing import Final, NamedTuple
 
 from odradek.console.http.page import Routes
-from odradek.console.pages import connect, groups, operations, overview, produce, records, schemas, security, sql, streams, topics, trace
+from odradek.console.pages import (
+    connect,
+    flow,
+    groups,
+    operations,
+    overview,
+    produce,
+    records,
+    schemas,
+    security,
+    sql,
+    streams,
+    topics,
+    trace,
+)
 
 
 class Area(NamedTuple):
@@ -20,6 +34,7 @@ class Area(NamedTuple):
 
 AREAS: Final = (
     Area("Overview", "", "overview", "o", (overview.routes,)),
+    Area("Data flow", "flow", "flow", "f", (flow.routes,)),
     Area("Topics", "topics", "topics", "t", (topics.routes, records.routes, produce.routes)),
     Area("Groups", "groups", "groups", "g", (groups.routes,)),
     Area("Schemas", "schemas", "schemas", "s", (schemas.routes,)),

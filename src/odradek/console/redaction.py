@@ -9,6 +9,7 @@ from contextlib import contextmanager
 from typing import Any, Final
 from urllib.parse import quote, unquote
 
+from odradek.client import Header
 from odradek.console.errors import Failure
 
 HIDDEN: Final = "[hidden]"
@@ -130,6 +131,14 @@ def redacted_value(key: bytes | None, value: bytes | None) -> bytes | None:
     elif "worker_id" in data and isinstance(trace := data.get("trace"), str) and (redacted := redacted_text(trace)) != trace:
         return json.dumps({**data, "trace": redacted}).encode()
     return value
+
+
+def redacted_header(header: Header) -> Header:
+    """The error message and the stack trace of a record in a Connect DLQ can quote a connection string."""
+    name, value = header
+    if value is None or not name.startswith("__connect.errors.exception."):
+        return header
+    return Header(name, redacted_text(value.decode(errors="surrogateescape")).encode(errors="surrogateescape"))
 
 
 def _json_object(value: bytes | None) -> dict[str, Any]:

@@ -27,6 +27,7 @@ from odradek.console.cluster.counters import Counters
 from odradek.console.cluster.job import Job
 from odradek.console.cluster.monitor import Monitor
 from odradek.console.cluster.services import Service, is_private
+from odradek.console.flow.watcher import Watcher
 from odradek.console.settings import ClusterSettings
 from odradek.serde import RegistryClient
 
@@ -79,6 +80,8 @@ class Access:
         # The latest drain or rebalance that this identity started, and the previous counters of each Streams instance.
         self.job: Job | None = None
         self.counters: dict[str, Counters] = {}
+        # By the title and URL of the service.
+        self.watchers: dict[tuple[str, str], Watcher] = {}
         self.credentials = credentials
         self._task: asyncio.Task[None] | None = None
         self._http: httpx.AsyncClient | None = None
@@ -134,6 +137,7 @@ class Access:
                 await self.closed.wait()
             if self.job is not None:
                 await self.job.stop()
+        await asyncio.gather(*(one.close() for one in self.watchers.values()))
         if self._http is not None:
             await self._http.aclose()
         if (registry := self.__dict__.get("registry")) is not None:

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
+from itertools import pairwise
 from typing import Final, final
 
 from odradek.console.cluster.sample import Sample
@@ -14,6 +15,8 @@ POINTS_MAX: Final = 180
 STEP_MS_MIN: Final = 2_000
 # After a longer pause in sampling, the history restarts.
 GAP_MS_MAX: Final = 180_000
+# Groups commit only every few seconds, so their rates are averages over this time.
+GROUP_RATE_MS: Final = 60_000
 
 
 @final
@@ -27,6 +30,7 @@ class Point:
     lag: int
     rate_by_topic: Mapping[str, float]
     lag_by_group: Mapping[str, int]
+    consumed_by_group: Mapping[str, int] = field(default_factory=dict)
 
 
 @final
@@ -39,6 +43,13 @@ class History:
     def rate_by_topic(self) -> Mapping[str, float]:
         """The latest rates."""
         return self.points[-1].rate_by_topic if self.points else {}
+
+    def group_rates(self, sample: Sample) -> dict[str, float]:
+        """How fast the committed offsets of the sample's groups advance. A group without any has no rate."""
+        intervals = [pair for pair in pairwise(self.points) if sample.time_ms - pair[1].time_ms < GROUP_RATE_MS]
+        seconds = sum(end.time_ms - start.time_ms for start, end in intervals) / 1_000
+        names = [name for name, group in sample.groups.items() if seconds and group.lag_by_topic]
+        return {name: sum(end.consumed_by_group.get(name, 0) for _, end in intervals) / seconds for name in names}
 
     def series(self, value: Callable[[Point], float]) -> list[tuple[int, float]]:
         return [(point.time_ms, value(point)) for point in self.points]
@@ -61,11 +72,13 @@ def _point(before: Sample, now: Sample) -> Point:
     for partition, end in now.ends.items():
         if (added := end - before.ends.get(partition, end)) > 0:
             rates[partition.topic] = rates.get(partition.topic, 0) + added / seconds
-    consumed = sum(
-        max(0, group.position - earlier.position)
+    consumed = {
+        name: group.position - earlier.position
         for name, group in now.groups.items()
-        if (earlier := before.groups.get(name)) is not None and earlier.lag_by_topic.keys() == group.lag_by_topic.keys()
-    )
+        if (earlier := before.groups.get(name)) is not None
+        and earlier.lag_by_topic.keys() == group.lag_by_topic.keys()
+        and group.position > earlier.position
+    }
     lags = {name: lag for name, group in now.groups.items() if (lag := group.lag)}
     produced = sum(rate for name, rate in rates.items() if not now.cluster.topics[name].is_internal)
-    return Point(now.time_ms, produced, consumed / seconds, sum(lags.values()), rates, lags)
+    return Point(now.time_ms, produced, sum(consumed.values()) / seconds, sum(lags.values()), rates, lags, consumed)

@@ -38,6 +38,7 @@ class Monitor:
         self._latest: Sample | ClientError | None = None
         self._taken_s = self._listed_s = self._changed_s = self._cost_s = 0.0
         self._used_s = time.monotonic()
+        self._applications: set[str] = set()
         self._sampling: asyncio.Task[None] | None = None
 
     async def __aenter__(self) -> Self:
@@ -63,10 +64,10 @@ class Monitor:
         """Make the next page list the topics and groups again, because the user has changed the cluster."""
         self._changed_s = time.monotonic()
 
-    async def recent(self) -> Sample:
+    async def recent(self, cheap_s: float = CHEAP_S) -> Sample:
         """A new sample of a small cluster, or the latest of a large one. Raises ClientError if the cluster is unreachable."""
         self._used_s = time.monotonic()
-        if not isinstance(self._latest, Sample) or self._cost_s < CHEAP_S or self._used_s - self._taken_s > 3 * self.interval_s:
+        if not isinstance(self._latest, Sample) or self._cost_s < cheap_s or self._used_s - self._taken_s > 3 * self.interval_s:
             await self._refresh()
         if isinstance(self._latest, Sample) and self._listed_s < self._changed_s:
             started_s = time.monotonic()
@@ -103,10 +104,12 @@ class Monitor:
     async def _take(self) -> None:
         started_s, cpu_s = time.monotonic(), time.thread_time()
         try:
-            self._latest = await take_sample(self._admin, time.time_ns() // 1_000_000)
+            self._latest = await take_sample(self._admin, time.time_ns() // 1_000_000, self._applications)
         except ClientError as error:
             self._latest = error
             return
+        if self._latest.are_groups_known:
+            self._applications = {name for name, group in self._latest.groups.items() if group.is_streams}
         self.history.add(self._latest)
         self._taken_s = self._listed_s = started_s
         self._cost_s = time.thread_time() - cpu_s

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from typing import Final, Literal, final
 
 from odradek.client.connection.core.cluster import NO_LEADER
+from odradek.console.cluster.group_names import group_label, query_id
 from odradek.console.cluster.history import History
 from odradek.console.cluster.sample import Sample
 from odradek.console.view.formats import counted, number
@@ -116,7 +117,9 @@ def _growing_lag(history: History) -> Iterator[Problem]:
             growing.append((lag, name))
     for lag, name in sorted(growing, reverse=True)[:NAMES_MAX]:
         detail = f"It is {number(lag)} records behind. Check that its members run, or add members."
-        yield Problem("warn", f"The lag of group {name} is growing", detail, ("group", "describe", name))
+        yield Problem(
+            "warn", f"The lag of {group_label(name) if query_id(name) else f'group {name}'} is growing", detail, ("group", "describe", name)
+        )
 
 
 def _listed(names: Sequence[str]) -> str:

@@ -8,14 +8,14 @@ from __future__ import annotations
 
 import asyncio
 from collections import Counter
-from collections.abc import Awaitable, Mapping, Sequence
+from collections.abc import Awaitable, Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Final, TypeVar, final
 
 from odradek.base.identifiers import LATEST_TIMESTAMP, TopicPartition
 from odradek.client import AdminClient, ClientError
 from odradek.client.admin.core.cluster_calls import ClusterListing, QuorumDescription
-from odradek.client.admin.core.group_description import EMPTY, SHARE, STREAMS
+from odradek.client.admin.core.group_description import CONSUMER_PROTOCOL_TYPE, EMPTY, SHARE, STREAMS
 from odradek.client.admin.core.group_listing import GroupListing
 from odradek.client.admin.core.log_dir_calls import LogDirectory
 from odradek.client.connection.core.cluster import NO_LEADER, Cluster
@@ -36,6 +36,13 @@ class GroupSample:
     lag_by_topic: Mapping[str, int]
     position: int
     is_streams: bool = False
+    # The topics that the current members read, and how many of the members have partitions.
+    subscribed: frozenset[str] = frozenset()
+    assigned_members: int = 0
+
+    @property
+    def topics(self) -> frozenset[str]:
+        return self.subscribed.union(self.lag_by_topic)
 
     @property
     def lag(self) -> int | None:
@@ -57,6 +64,7 @@ class Sample:
     groups: Mapping[str, GroupSample]
     # The brokers that are advertised but did not respond.
     silent_ids: frozenset[int] = frozenset()
+    are_groups_known: bool = True
 
     def size_of(self, partition: TopicPartition, broker_id: int) -> int | None:
         """The size of a replica in bytes."""
@@ -64,11 +72,18 @@ class Sample:
         return next((files.size for files in found if files is not None), None)
 
 
-async def take_sample(admin: AdminClient, time_ms: int) -> Sample:
-    """Raises ClientError if no broker returns metadata."""
+async def take_sample(admin: AdminClient, time_ms: int, applications: Collection[str] = ()) -> Sample:
+    """`applications` are the groups that were Streams applications before, which a classic group no longer shows once it is empty.
+
+    Raises:
+        ClientError: no broker returns metadata.
+    """
     cluster = await admin.describe_topics(None)
     listing, quorum, (ends, directories, silent_ids), committed = await asyncio.gather(
-        optional(admin.describe_cluster()), optional(admin.describe_quorum()), _partitions(admin, cluster), optional(_groups(admin))
+        optional(admin.describe_cluster()),
+        optional(admin.describe_quorum()),
+        _partitions(admin, cluster),
+        optional(_groups(admin, applications)),
     )
     sizes: Counter[str] = Counter()
     for by_path in directories.values():
@@ -85,6 +100,7 @@ async def take_sample(admin: AdminClient, time_ms: int) -> Sample:
         size_by_topic=sizes,
         groups={one.listing.group_id: one.against(ends) for one in committed or ()},
         silent_ids=silent_ids,
+        are_groups_known=committed is not None,
     )
 
 
@@ -126,11 +142,19 @@ async def _partitions(
 
 
 @dataclass(frozen=True, slots=True)
+class _Members:
+    total: int | None
+    assigned: int = 0
+    subscribed: frozenset[str] = frozenset()
+    assignor: str = ""
+
+
+@dataclass(frozen=True, slots=True)
 class _Committed:
     """`lags` has the lags that the broker computed, which it does for share groups."""
 
     listing: GroupListing
-    members: int | None
+    members: _Members
     offsets: Mapping[TopicPartition, int]
     lags: Mapping[TopicPartition, int | None]
     is_streams: bool
@@ -141,12 +165,13 @@ class _Committed:
             if partition in ends:
                 lag = self.lags.get(partition)
                 by_topic[partition.topic] = by_topic.get(partition.topic, 0) + max(0, ends[partition] - offset if lag is None else lag)
-        return GroupSample(self.listing, self.members, by_topic, sum(self.offsets.values()), self.is_streams)
+        members, position = self.members, sum(self.offsets.values())
+        return GroupSample(self.listing, members.total, by_topic, position, self.is_streams, members.subscribed, members.assigned)
 
 
-async def _groups(admin: AdminClient) -> list[_Committed]:
+async def _groups(admin: AdminClient, applications: Collection[str]) -> list[_Committed]:
     listed = await admin.list_groups()
-    members, assignors = await _members_and_assignors(admin, listed)
+    described = await _members(admin, listed)
     committed = (await admin.committed_offsets([one.group_id for one in listed if one.type != SHARE])).done
     starts = (await admin.share_groups.starts([one.group_id for one in listed if one.type == SHARE])).done
     found = []
@@ -154,20 +179,25 @@ async def _groups(admin: AdminClient) -> list[_Committed]:
         started = starts.get(group.group_id, {})
         offsets = {partition: one.offset for partition, one in committed.get(group.group_id, {}).items()}
         offsets |= {partition: one.offset for partition, one in started.items()}
-        count = 0 if group.state == EMPTY else members.get(group.group_id)
-        is_streams = group.type == STREAMS or assignors.get(group.group_id) == STREAMS_ASSIGNOR
-        found.append(_Committed(group, count, offsets, {partition: one.lag for partition, one in started.items()}, is_streams))
+        members = described.get(group.group_id, _Members(0 if group.state == EMPTY else None))
+        is_streams = group.type == STREAMS or (members.assignor == STREAMS_ASSIGNOR if members.assignor else group.group_id in applications)
+        found.append(_Committed(group, members, offsets, {partition: one.lag for partition, one in started.items()}, is_streams))
     return found
 
 
-async def _members_and_assignors(admin: AdminClient, listed: Sequence[GroupListing]) -> tuple[dict[str, int], dict[str, str]]:
+async def _members(admin: AdminClient, listed: Sequence[GroupListing]) -> dict[str, _Members]:
     active = [one for one in listed if one.state != EMPTY]
     consumers = await admin.describe_groups([one.group_id for one in active if one.type not in (SHARE, STREAMS)])
     shares = await admin.share_groups.describe([one.group_id for one in active if one.type == SHARE])
     streams = await admin.streams_groups.describe([one.group_id for one in active if one.type == STREAMS])
-    counts = (
-        {name: len(group.members) for name, group in consumers.done.items()}
-        | {name: len(group.members) for name, group in shares.done.items()}
-        | {name: len(group.members) for name, group in streams.done.items()}
-    )
-    return counts, {name: group.assignor for name, group in consumers.done.items()}
+    found = {name: _Members(len(group.members)) for name, group in shares.done.items()}
+    for name, group in consumers.done.items():
+        topics = {topic for one in group.members for topic in (*one.subscribed_topics, *(each.topic for each in one.assignment))}
+        assigned = sum(bool(one.assignment) for one in group.members)
+        # The members of other protocols, such as Connect workers, have metadata that only resembles a subscription.
+        subscribed = frozenset(topics if group.protocol_type == CONSUMER_PROTOCOL_TYPE else ())
+        found[name] = _Members(len(group.members), assigned, subscribed, group.assignor)
+    for name, application in streams.done.items():
+        subscribed = frozenset(topic for one in application.subtopologies for topic in one.source_topics)
+        found[name] = _Members(len(application.members), sum(bool(one.tasks.active) for one in application.members), subscribed)
+    return found

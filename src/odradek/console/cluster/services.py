@@ -122,9 +122,13 @@ def is_private(url: str) -> bool:
     return parts.scheme == "https" or is_loopback(parts.hostname or "")
 
 
+def _unescaped(label: str) -> str:
+    return re.sub(r"\\(.)", lambda found: "\n" if found[1] == "n" else found[1], label) if "\\" in label else label
+
+
 def _metrics(text: str) -> Iterator[Metric]:
     for name, labels, value in _SAMPLE.findall(text):
         try:
-            yield Metric(name, dict(_LABEL.findall(labels)), float(value))
+            yield Metric(name, {label: _unescaped(text) for label, text in _LABEL.findall(labels)}, float(value))
         except ValueError:
             continue

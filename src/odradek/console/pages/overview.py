@@ -13,6 +13,7 @@ from odradek.config.resource_type import ConfigSource, ResourceType
 from odradek.console.cluster.problems import down_broker_ids, find_problems
 from odradek.console.cluster.sample import Sample
 from odradek.console.errors import Failure
+from odradek.console.flow.reading import read_flow
 from odradek.console.http.page import Page, Routes
 from odradek.console.redaction import HIDDEN, redacted_text
 from odradek.console.view.charts import line_chart
@@ -36,13 +37,15 @@ class BrokerRow:
 @routes.get("/")
 async def overview(page: Page) -> Response:
     sample, history = await page.access.monitor.recent(), page.access.monitor.history
-    topics = sample.cluster.topics
+    topics, flow = sample.cluster.topics, await read_flow(page.access, sample)
     rates, sizes = history.rate_by_topic, sample.size_by_topic
     names = [name for name, topic in topics.items() if not topic.is_internal and not name.startswith("_")]
     return page.render(
         "overview.html",
         sample=sample,
         problems=find_problems(sample, history),
+        flow=flow,
+        troubled=[one for one in flow.steps if one.failure or one.warning or one.has_recent_drops],
         brokers=broker_rows(sample),
         partition_count=sum(len(topic.partitions) for topic in topics.values()),
         rates=rates,

@@ -62,6 +62,16 @@ async def editor(page: Page) -> Response:
     return page.render("sql/editor.html", sources=[*streams["streams"], *tables["tables"]], queries=queries["queries"], hide=redacted_text)
 
 
+@routes.get("/sql/query")
+async def query_page(page: Page) -> Response:
+    query_id = page.query.required("id")
+    (found,) = await _server(page).call("POST", "ksql", body={"ksql": "SHOW QUERIES EXTENDED;"}, is_quick=True)
+    query = next((one for one in found["queryDescriptions"] if one["id"] == query_id), None)
+    if query is None:
+        raise Failure(f"The query {query_id} does not exist", "It may have been terminated.", status=404)
+    return page.render("sql/query.html", query=redacted_json(query))
+
+
 def _script(page: Page) -> tuple[list[syntax.Statement], dict[str, str]]:
     """The statements to send, and the properties that the form and the script's SET statements give."""
     text = page.form.required("sql")

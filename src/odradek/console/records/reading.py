@@ -23,7 +23,7 @@ from odradek.console.errors import Failure
 from odradek.console.records.scan import Scan
 from odradek.console.records.search import Search, filter_of
 from odradek.console.records.values import Decoder, Row
-from odradek.console.redaction import redacted_value
+from odradek.console.redaction import redacted_header, redacted_value
 
 FETCH_BYTES_MAX: Final = 1 << 20
 # A small window is usually in one or two batches, and a broker always returns the first batch whole.
@@ -125,8 +125,8 @@ class TopicReader:
         """The records of a fetch that match, not yet decoded. This blocks."""
         partition, matches, decode = read.partition.partition, self.filter, self.decoder.decode
         for one in read.records():
-            value = redacted_value(one.key, one.value)
-            record = ConsumerRecord(self._topic, partition, one.offset, one.timestamp, one.key, value, one.headers)
+            value, headers = redacted_value(one.key, one.value), one.headers and tuple(map(redacted_header, one.headers))
+            record = ConsumerRecord(self._topic, partition, one.offset, one.timestamp, one.key, value, headers)
             if matches is None or matches(decode(record)):
                 yield record
 

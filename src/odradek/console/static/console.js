@@ -6,6 +6,7 @@
 //   [data-open=ID]             opens a dialog, and fills its fields from `data-values`
 //   [data-stream=URL]          receives server-sent events into its `[data-slot]` elements
 //   [data-refresh=SECONDS]     reloaded from the page's URL
+//   [data-centered]            starts scrolled to its current link, or else its first
 //   tr[data-expand]            shows the target of its link below itself
 "use strict";
 
@@ -337,6 +338,10 @@ document.addEventListener("DOMContentLoaded", () => {
   showDone();
   const current = document.querySelector(".nav [aria-current]");
   if (current) current.parentNode.scrollLeft = current.offsetLeft - 80;
+  for (const area of all("[data-centered]")) {
+    const [outer, inner] = [area, area.querySelector("[aria-current]") ?? area.querySelector("a")].map((one) => one.getBoundingClientRect());
+    area.scrollLeft = inner.left - outer.left - (outer.width - inner.width) / 2;
+  }
   for (const region of all("[data-refresh]")) setTimeout(refresh, region.dataset.refresh * 1000, region);
   for (const panel of all("[data-stream]")) {
     if (panel.dataset.stream) stream(panel, (signal) => fetch(panel.dataset.stream, { headers: { "x-fragment": "1" }, signal }));

@@ -7,6 +7,7 @@ from typing import Final
 
 from jinja2 import Environment, PackageLoader, StrictUndefined
 
+from odradek.console.cluster.group_names import group_label, is_internal_topic
 from odradek.console.view import formats
 from odradek.console.view.highlighting import highlighted_json
 
@@ -29,7 +30,9 @@ _ENVIRONMENT.filters.update(
     text=formats.as_text,
     setting_hint=formats.setting_hint,
     json=highlighted_json,
+    group_label=group_label,
 )
+_ENVIRONMENT.tests.update(internal_topic=is_internal_topic)
 
 
 def render(template: str, values: Mapping[str, object]) -> str:

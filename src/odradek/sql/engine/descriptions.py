@@ -26,7 +26,7 @@ from odradek.sql.syntax.formatting import format_statement
 from odradek.sql.syntax.statements import CreateAsSelect, Describe, Explain, InsertSelect, QueryStatement, Show
 from odradek.streams.assignment.task_id import HostInfo
 from odradek.streams.query.model import StoreUnavailable
-from odradek.streams.runtime.status import dropped_by_reason
+from odradek.streams.runtime.status import dropped_by_reason, input_records
 
 
 @final
@@ -257,8 +257,7 @@ class Descriptions:
         log = self._services.processing_log
         tasks = [task for worker in await running.instance.status() for task in worker.tasks]
         return {
-            "processed": sum(task.records_processed for task in tasks),
-            "lag": sum(sum(task.lag.values()) for task in tasks),
+            "processed": input_records(tasks, running.instance.topology),
             "dropped": dropped_by_reason(tasks),
             "expressionErrors": log.expression_counts[query_id],
             "processingLogTopic": log.topic if log.exists else None,

@@ -30,7 +30,7 @@ from odradek.streams.query.model import InvalidQuery, Page, Query, StoreUnavaila
 from odradek.streams.query.routing import TIMEOUT_S, Router
 from odradek.streams.query.scans import StoreCodec, queryable_stores
 from odradek.streams.runtime.instance import Instance
-from odradek.streams.runtime.status import State, WorkerStatus, dropped_by_reason
+from odradek.streams.runtime.status import State, WorkerStatus, dropped_by_reason, input_records
 from odradek.streams.runtime.worker_process import WorkerFailed
 from odradek.streams.settings import DEAD_LETTER_TOPIC, LATE_TOPIC, QUERY_CA, QUERY_CERTIFICATE, QUERY_KEY, QUERY_KEY_PASSWORD, QUERY_USERS
 from odradek.streams.topology.diagram import external_topics, graph
@@ -152,14 +152,19 @@ class _Routes:
                 "role": task.role,
                 "lag": sum(task.lag.values()),
                 "restore_remaining": sum(one.remaining for one in task.restoration),
-                "processed": task.records_processed,
                 "dropped": dropped_by_reason([task]),
             }
             for worker in self.workers
             for task in worker.tasks
         ]
         state = self._instance.state
-        body = {"application": self._instance.settings.application_id, "state": state.value, "tasks": tasks, "topics": self._topics()}
+        body = {
+            "application": self._instance.settings.application_id,
+            "state": state.value,
+            "tasks": tasks,
+            "topics": self._topics(),
+            "processed": input_records((task for worker in self.workers for task in worker.tasks), self._instance.topology),
+        }
         return Reply(msgspec.json.encode(body), 200 if state is State.RUNNING else 503)
 
     def _topics(self) -> dict[str, object]:

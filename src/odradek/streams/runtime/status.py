@@ -10,6 +10,7 @@ from enum import Enum
 from odradek.client import TopicPartition
 from odradek.streams.assignment.task_id import TaskId
 from odradek.streams.runtime.membership import TaskAssignment
+from odradek.streams.topology.topology import Topology
 
 
 class State(Enum):
@@ -85,6 +86,12 @@ class TaskStatus:
     cache_bytes: int = 0
     lag: Mapping[TopicPartition, int] = field(default_factory=dict)
     restoration: Sequence[RestoreProgress] = ()
+
+
+def input_records(tasks: Iterable[TaskStatus], topology: Topology) -> int:
+    """The records that these tasks have processed. Tasks that read only repartition topics would count them again, and are skipped."""
+    internal = set(map(topology.topic_name, topology.internal_topics))
+    return sum(task.records_processed for task in tasks if any(one.topic not in internal for one in task.partitions))
 
 
 def dropped_by_reason(tasks: Iterable[TaskStatus]) -> dict[str, int]:

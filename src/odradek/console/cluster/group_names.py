@@ -1,0 +1,24 @@
+"""What the name of a group reveals about its owner."""
+
+from __future__ import annotations
+
+import re
+from typing import Final
+
+# The service ID is between the prefix and `query_`.
+_QUERY_GROUP: Final = re.compile(r"_confluent-ksql-.*?query_(.+)")
+_INTERNAL_TOPIC: Final = re.compile(r"-(?:changelog|repartition|subscription-(?:registration|response)(?:-\d+)?-topic)$", re.IGNORECASE)
+
+
+def query_id(group_id: str) -> str | None:
+    """The persistent SQL query that uses this group, if any."""
+    return found[1] if (found := _QUERY_GROUP.fullmatch(group_id)) else None
+
+
+def group_label(group_id: str) -> str:
+    return f"SQL query {name}" if (name := query_id(group_id)) else group_id
+
+
+def is_internal_topic(topic: str, group_id: str) -> bool:
+    """Whether the topic is named like a changelog or repartition topic of the Streams application with this group."""
+    return topic.startswith(f"{group_id}-") and _INTERNAL_TOPIC.search(topic) is not None

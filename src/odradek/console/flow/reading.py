@@ -1,0 +1,44 @@
+"""Reads the whole data flow with one user's access."""
+
+from __future__ import annotations
+
+import asyncio
+from functools import partial
+from typing import NamedTuple
+
+from odradek.console.cluster.access import Access
+from odradek.console.cluster.sample import Sample
+from odradek.console.errors import Failure
+from odradek.console.flow.model import Step
+from odradek.console.flow.services import application_steps, connector_steps, mirror_steps, query_steps
+from odradek.console.flow.steps import combined_steps
+from odradek.console.flow.watcher import Reader, Watcher
+
+
+class Flow(NamedTuple):
+    """`failures` explains what could not be read."""
+
+    steps: list[Step]
+    failures: list[Failure]
+
+
+async def read_flow(access: Access, sample: Sample) -> Flow:
+    cluster, cluster_id = access.cluster, sample.listing.cluster_id if sample.listing else None
+    configured: list[tuple[str, str | None, Reader]] = [
+        ("Connect", cluster.connect, connector_steps),
+        ("The SQL server", cluster.sql, query_steps),
+        *(("The Streams instance", url, application_steps) for url in cluster.streams),
+        *(("The mirror", url, partial(mirror_steps, cluster_id=cluster_id)) for url in cluster.mirrors),
+    ]
+    await asyncio.gather(
+        *(
+            access.watchers.setdefault((title, url), Watcher()).refresh(access.service(title, url), read)
+            for title, url, read in configured
+            if url
+        )
+    )
+    failures = [one.failure for one in access.watchers.values() if one.failure is not None]
+    if not sample.are_groups_known:
+        failures.append(Failure("The groups could not be read", "Lag, groups and some applications are missing."))
+    reported = (step for one in access.watchers.values() for step in one.steps)
+    return Flow(combined_steps(reported, sample.groups, access.monitor.history.group_rates(sample)), failures)

@@ -1,0 +1,77 @@
+"""Combines the steps that the services report with the groups that the brokers know."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import replace
+from typing import Final
+
+from odradek.console.cluster.group_names import is_internal_topic, query_id
+from odradek.console.cluster.sample import GroupSample
+from odradek.console.flow.model import Drop, Kind, Step
+from odradek.console.view.formats import counted
+
+_ADD_INSTANCES: Final = "Run each instance with --listen PORT, and pass --streams URL to odradek up or odradek console."
+_INPUTS_ONLY: Final = "Its output topics and dropped records are unknown."
+_URGENCY: Final = ("bad", "warn", "")
+
+
+def combined_steps(reported: Iterable[Step], groups: Mapping[str, GroupSample], rates: Mapping[str, float]) -> list[Step]:
+    """One step for each connector, application, query, mirror and remaining group, those with problems first. `rates` are by group."""
+    shares: dict[str, list[Step]] = {}
+    for one in reported:
+        shares.setdefault(one.key, []).append(one)
+    steps = [_merged(parts) for parts in shares.values()]
+    claimed = {one.group_id for one in steps}
+    for name, group in groups.items():
+        if name not in claimed and group.topics:
+            step = _from_group(name, group)
+            # Queries of different SQL services can have the same ID.
+            steps.append(replace(step, name=name) if step.key in shares else step)
+            shares[step.key] = []
+    steps = [_with_group(one, groups[one.group_id], rates) if one.group_id and one.group_id in groups else one for one in steps]
+    return sorted(steps, key=lambda one: (_URGENCY.index(one.tone), list(Kind).index(one.kind), one.name))
+
+
+def _merged(parts: Sequence[Step]) -> Step:
+    """The sum of an application's instances, in the state of the worst."""
+    known = [one for one in parts if one.drops is not None]
+    if len(parts) == 1 or not known:
+        return parts[0]
+    counts: Counter[tuple[str, str | None]] = Counter()
+    for drop in (drop for one in known for drop in one.drops or ()):
+        counts[drop.reason, drop.topic] += drop.records
+    rates = [one.rate for one in known if one.rate is not None]
+    return replace(
+        min(known, key=lambda one: (not one.failure, one.state == "RUNNING")),
+        rate=sum(rates) if len(rates) == len(known) else None,
+        drops=tuple(Drop(reason, count, topic) for (reason, topic), count in counts.items()),
+        has_recent_drops=any(one.has_recent_drops for one in known),
+        members=sum(one.members for one in known),
+    )
+
+
+def _from_group(name: str, group: GroupSample) -> Step:
+    step = Step(kind=Kind.GROUP, name=name, state=group.listing.state or "UNKNOWN", group_id=name)
+    if (query := query_id(name)) is not None:
+        unknown = f"{_INPUTS_ONLY} Pass its server's address with --sql URL."
+        return replace(step, kind=Kind.SQL, name=query, has_unknown_outputs=True, unknown=unknown)
+    if group.is_streams or any(is_internal_topic(topic, name) for topic in group.topics):
+        return replace(step, kind=Kind.STREAMS, has_unknown_outputs=True, unknown=f"{_INPUTS_ONLY} {_ADD_INSTANCES}")
+    return step
+
+
+def _with_group(step: Step, group: GroupSample, rates: Mapping[str, float]) -> Step:
+    name = group.listing.group_id
+    # Committed offsets outlive a subscription, so they add no topics to those that a service reports.
+    read = group.subscribed if step.inputs else group.topics
+    inputs = step.inputs | {topic for topic in read if not is_internal_topic(topic, name)}
+    lags = [lag for topic, lag in group.lag_by_topic.items() if topic in inputs or is_internal_topic(topic, name)]
+    step = replace(step, inputs=inputs, lag=sum(lags) if lags else None)
+    if step.kind is Kind.STREAMS and step.drops is not None and step.members < group.assigned_members:
+        unknown = f"Only {step.members} of its {counted(group.assigned_members, 'worker')} reported. {_ADD_INSTANCES}"
+        step = replace(step, is_partial=True, processed=None, unknown=unknown)
+    if step.kind is Kind.STREAMS and step.drops is None and group.members == 0:
+        step = replace(step, state="STOPPED", warning=f"No instance is running, and its lag is {step.lag:,}." if step.lag else "")
+    return replace(step, rate=rates.get(name)) if step.processed is None else step

@@ -1,0 +1,156 @@
+"""The console in a browser on a whole pipeline: the data flow, the overview, accessibility, a path prefix and connector secrets."""
+
+import re
+
+import pytest
+from playwright.sync_api import expect
+
+from tests.console.core_pages import ROWS, write
+from tests.console.harness import Session, accessibility_violations, chromium, click, console, done, fill, tab
+from tests.console.pipeline import SINK, TOLERANT, running_pipeline, until
+
+QUERY = re.compile(r"^CTAS_TOTALS_\d+$")
+NODES = ["shop", "orders", "billing", "invoices", "orders-dlq", QUERY, "totals", "default_ksql_processing_log", "export", "export-dlq"]
+OTHER_PAGES = (
+    "topics", "topic/orders/records", "topic/orders/produce", "topic/orders/partitions", "topic/orders/configuration", "groups",
+    "group?id=billing", "schemas", "connect", "connector?name=export", "connector?name=export&tab=dlq", "connect/edit?name=export",
+    "streams", "sql", "security", "operations", "trace", "flow?topic=missing",
+)  # fmt: skip
+
+
+@pytest.fixture(scope="module")
+def pipeline(tmp_path_factory):
+    with chromium() as browser, running_pipeline(tmp_path_factory.mktemp("home")) as pipeline:
+        pipeline.browser = browser
+        yield pipeline
+
+
+@pytest.fixture
+def page(pipeline):
+    with tab(pipeline.browser, pipeline.url) as page:
+        yield page
+
+
+@pytest.fixture
+def create_sink(pipeline, tmp_path):
+    urls = []
+
+    def create(name, config):
+        urls.append(f"{pipeline.urls['connect']}/connectors/{name}")
+        pipeline.http.put(f"{urls[-1]}/config", json=SINK | {"file": str(tmp_path / "out")} | config).raise_for_status()
+
+    yield create
+    for url in urls:
+        pipeline.http.delete(url)
+
+
+def test_each_malformed_record_is_one_link_away(page):
+    for step, reason, topic, text in (
+        ("billing", "deserialization-error", "orders-dlq", "not JSON"),
+        ("CTAS_TOTALS", "deserialization-error", "default_ksql_processing_log", "processing.CTAS_TOTALS"),
+        ("export", "value-converter-error", "export-dlq", "no total"),
+    ):
+        page.goto("flow?topic=invoices")
+        finding = page.get_by_role("region", name="Dropped records").locator(".finding", has_text=step)
+        expect(finding.locator(".badge, code")).to_have_text(["1", reason])
+        finding.get_by_role("link", name=topic).click()
+        expect(page.locator(ROWS)).to_contain_text([text])
+
+
+def test_keyboard_follows_a_topic_through_the_graph_and_every_node_has_a_page(page):
+    page.goto("topics")
+    with page.expect_navigation():
+        page.keyboard.type("gf")
+    with page.expect_navigation():
+        page.keyboard.type("/orders\n")
+    expect(page.locator(".node strong")).to_have_text(NODES)
+    page.get_by_role("link", name="Show all").focus()
+    for name in NODES:
+        page.keyboard.press("Tab")
+        expect(page.locator(".node:focus-visible strong")).to_have_text(name)
+        assert page.request.get(page.locator(":focus").get_attribute("href")).status == 200
+    page.keyboard.press("Enter")
+    expect(page.locator("h1")).to_contain_text("export-dlq")
+
+
+def test_overview_reports_drops_and_a_failed_task_and_names_the_query(pipeline, page, create_sink):
+    write(pipeline.bootstrap, "poison", ["not JSON"])
+    create_sink("strict", {"topics": "poison"})
+    until(lambda: "strict has failed" in page.request.get("./").text())
+
+    page.goto("")
+
+    expect(page.get_by_role("region", name="Data flow problems")).to_contain_text("Streams application billing dropped 1 record")
+    assert "healthy" not in page.inner_text("main")
+    for path in ("", "flow"):
+        page.goto(path)
+        assert accessibility_violations(page) == []
+    page.set_viewport_size({"width": 375, "height": 700})
+    assert page.evaluate("document.documentElement.scrollWidth") == 375
+    for path in ("", "groups", "streams", "topic/invoices/consumers"):
+        page.goto(path)
+        expect(page.locator("main")).to_contain_text("SQL query CTAS_TOTALS")
+        assert "_confluent-ksql" not in page.inner_text("main")
+
+
+@pytest.mark.parametrize("path", OTHER_PAGES)
+@pytest.mark.sampled(one_in=6)
+def test_page_has_no_accessibility_violation(page, path):
+    assert page.goto(path).ok
+    assert accessibility_violations(page) == []
+
+
+@pytest.mark.sampled(one_in=3)
+def test_console_under_a_base_path_and_without_services_marks_what_is_unknown(pipeline):
+    with console(pipeline.home, "-b", pipeline.bootstrap, "--base-path", "/kafka/") as url, tab(pipeline.browser, url) as page:
+        requested = []
+        page.on("request", lambda request: requested.append(request.url))
+        page.goto(url)
+        expect(page.locator("main")).to_contain_text("cannot fully check 2 steps")
+        click(page, "Data flow", "link")
+        expect(page.locator(".step", has_text="billing")).to_contain_text(re.compile("Streams application.*unknown dropped", re.DOTALL))
+        expect(page.get_by_role("region", name="Unknown")).to_contain_text("--streams URL")
+        page.locator(".node[title=orders]").click()
+        page.locator(ROWS, has_text="not JSON").click()
+        click(page, "Produce", "link")
+        fill(page, {"Value": '{"country": "DE", "amount": 1}'})
+        click(page, "Produce")
+        done(page, "Wrote offset")
+
+    assert url.endswith("/kafka")
+    assert [one for one in requested if not one.startswith(url)] == []
+
+
+def test_sql_and_dry_runs_do_not_read_a_config_topic_of_any_name(pipeline):
+    write(pipeline.bootstrap, "cfg.main", ['{"properties":{"connector.class":"A","password":"hunter2"}}'], key="connector-a")
+    declaration = "CREATE STREAM {} (text STRING) WITH (kafka_topic='cfg.main', value_format='KAFKA');"
+    pipeline.http.post(f"{pipeline.urls['sql']}/ksql", json={"ksql": declaration.format("declared")}).raise_for_status()
+    session = Session(pipeline.url)
+    sink = {
+        f"set.{name}": value for name, value in (SINK | {"topics": "", "topics.regex": "cfg.*", "file": str(pipeline.home / "dry")}).items()
+    }
+
+    for path, fields in (
+        ("sql/run", {"sql": "PRINT 'connect-configs' FROM BEGINNING LIMIT 1;"}),
+        ("sql/run", {"sql": "WITH c AS (SELECT * FROM Cfg.Main) SELECT * FROM c;"}),
+        ("sql/run", {"sql": "SELECT (SELECT UCASE(text) FROM declared LIMIT 1);"}),
+        ("sql/execute", {"sql": "CREATE STREAM copied AS SELECT * FROM declared;"}),
+        ("sql/execute", {"sql": declaration.format("again")}),
+        ("connect/try", {"name": "dry", "plugin": "FileStreamSink", **sink}),
+    ):
+        assert "is a Connect config topic" in session.post(path, fields).text, fields
+    assert "not JSON" in session.post("sql/run", {"sql": "PRINT 'orders' FROM BEGINNING LIMIT 2;"}).text
+
+
+def test_dlq_page_and_sql_connector_statements_hide_secrets(pipeline, create_sink):
+    session = Session(pipeline.url)
+    failing = {"topics": "connect-configs", "value.converter.schemas.enable": "true", "errors.deadletterqueue.topic.name": "configs-dlq"}
+    create_sink("backup", TOLERANT | failing)
+    statement = {"sql": "CREATE SINK CONNECTOR c WITH ('connector.class'='hunter2', 'db.password'='hunter2');"}
+
+    dlq = until(lambda: "db.password" in (text := session.client.get("connector?name=backup&tab=dlq").text) and text)
+    rejection = session.post("sql/execute", statement).text
+    command = session.post("sql/execute", statement, **{"x-draft": "1"}).json()["command"]
+
+    assert ["[hidden]" in dlq, "[hidden]" in rejection] == [True, True]
+    assert "hunter2" not in dlq + rejection + command
