@@ -1,24 +1,28 @@
-"""Streams compared with Kafka Streams and Quix Streams: input records per CPU second, and peak memory.
+"""Streams and persistent SQL queries compared with warm Kafka Streams: input records per CPU second, and peak memory.
 
-    python -m benchmarks.streams [--jobs map,window,regroup,join] [--libraries odradek,java,quix] [--quick] [--write-docs]
+    python -m benchmarks.streams [--jobs map,window,regroup,join] [--libraries odradek,sql,java,quix] [--quick]
 
-Each job runs with both guarantees, one library after the other, against one node. docs/streams.md describes the method. Run it in a
-compiled checkout (`make compile`). The first run installs Quix Streams into a separate, cached environment.
+It prints a Markdown table and its method. Run it in a compiled checkout (`make compile`). Quix Streams runs only if you name it, and is
+then installed into a separate, cached environment.
 """
 
 from __future__ import annotations
 
 import argparse
+import itertools
 import os
 import random
 import re
 import shutil
+import statistics
 import subprocess
 import sys
 import tempfile
+import textwrap
 import threading
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
@@ -30,21 +34,22 @@ from benchmarks.brokers.candidates import Broker, OdradekCandidate
 from benchmarks.brokers.odradek_install import CHECKOUT, NotMeasurable
 from benchmarks.brokers.session import Effort, Session
 from benchmarks.report import machine
-from benchmarks.report.page import with_sections
 from benchmarks.topics import create_topic, delete_topics, end_offsets
 from odradek.base.interpreted import hot_modules, is_compiled
-from odradek.client.blocking import Producer
+from odradek.client.blocking import Admin, Producer
 from tests.streams.differential import java_driver
 from tests.support import reference_kafka
 
 JOBS: Final = {"map": "Filter and map", "window": "Tumbling window", "regroup": "Repartition and window", "join": "Stream-table join"}
 GUARANTEES: Final = {"at_least_once": "at least once", "exactly_once_v2": "exactly once"}
-LIBRARIES: Final = {"odradek": "Odradek", "java": "Kafka Streams", "quix": "Quix Streams"}
+LIBRARIES: Final = {"odradek": "Streams", "sql": "SQL", "java": "Kafka Streams", "quix": "Quix Streams"}
 QUIX_VERSION: Final = "3.28.1"
 PROGRAMS: Final = Path(__file__).with_name("stream_jobs")
-PAGE: Final = CHECKOUT / "docs" / "streams.md"
-ORDER_COUNT: Final = 1_600_000
-QUICK_ORDER_COUNT: Final = 200_000
+ORDER_COUNT: Final = 600_000
+QUICK_ORDER_COUNT: Final = 100_000
+# The JVM keeps getting faster for about 3 million records.
+JAVA_WARM_UP_RUNS: Final = 6
+UNTIMED_SHARE: Final = 0.05
 # Quix Streams reads only the start of the input, so that a run stays short.
 QUIX_ORDER_COUNT: Final = 80_000
 USER_COUNT: Final = 10_000
@@ -58,7 +63,9 @@ class Result:
     peak_mib: float
 
 
-Results = Mapping[tuple[str, str], Mapping[str, Result]]
+Results = Mapping[tuple[str, str], Mapping[str, Sequence[Result]]]
+# Takes a program's arguments.
+Runner = Callable[[Sequence[str]], Result]
 
 
 def fill(broker: Broker, order_count: int) -> None:
@@ -88,6 +95,10 @@ def odradek_command(directory: Path) -> list[str]:
     return [sys.executable, "-m", "benchmarks.stream_jobs.odradek_jobs"]
 
 
+def sql_command(directory: Path) -> list[str]:
+    return [sys.executable, "-m", "benchmarks.stream_jobs.sql_jobs"]
+
+
 def java_command(directory: Path) -> list[str]:
     """Compiler threads stay alive, so that their CPU time can be subtracted."""
     if (reason := java_driver.missing_reason()) is not None:
@@ -109,7 +120,12 @@ def quix_command(directory: Path) -> list[str]:
     return [python, "-I", str(PROGRAMS / "quix_jobs.py")]
 
 
-COMMANDS: Final[Mapping[str, Callable[[Path], list[str]]]] = {"odradek": odradek_command, "java": java_command, "quix": quix_command}
+COMMANDS: Final[Mapping[str, Callable[[Path], list[str]]]] = {
+    "odradek": odradek_command,
+    "sql": sql_command,
+    "java": java_command,
+    "quix": quix_command,
+}
 
 
 def working_cpu_s(process_id: int) -> float:
@@ -125,118 +141,176 @@ def working_cpu_s(process_id: int) -> float:
     return used_s
 
 
-def run_program(command: Sequence[str]) -> Result:
-    """Measure between the two lines that the program prints."""
+@contextmanager
+def program(command: Sequence[str]) -> Iterator[subprocess.Popen[str]]:
+    """Start a program, and kill it after the block. A failed measurement gets the end of its log."""
+    environment = os.environ | {"PYTHONPATH": f"{CHECKOUT / 'src'}:{CHECKOUT}"}
+    with (
+        tempfile.TemporaryFile("w+") as log,
+        subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log, text=True, env=environment) as process,
+    ):
+        try:
+            yield process
+        except NotMeasurable as reason:
+            log.seek(0)
+            raise NotMeasurable(f"{reason}\nThe log of {command[0]}:\n{log.read()[-3_000:]}") from None
+        finally:
+            process.kill()
+
+
+def observe(process: subprocess.Popen[str]) -> Result:
+    """Measure between the two counts that a run prints, and wait for the run's end."""
+    assert process.stdout is not None
     samples: list[tuple[int, float]] = []
     peak_kib = 0
-    environment = os.environ | {"PYTHONPATH": f"{CHECKOUT / 'src'}:{CHECKOUT}"}
-    with tempfile.TemporaryFile("w+") as log:
-        with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=log, text=True, env=environment) as process:
-            assert process.stdout is not None
-            watchdog = threading.Timer(RUN_S_MAX, process.kill)
-            watchdog.start()
-            try:
-                for line in process.stdout:
-                    if line.strip().isdigit():
-                        samples.append((int(line), working_cpu_s(process.pid)))
-                        if peak := re.search(r"VmHWM:\s+(\d+)", Path(f"/proc/{process.pid}/status").read_text()):
-                            peak_kib = int(peak[1])
-                process.wait()
-            finally:
-                watchdog.cancel()
-                process.kill()
-        if process.returncode != 0 or len(samples) != 2:
-            log.seek(0)
-            raise NotMeasurable(f"{command[0]} exited with status {process.returncode}:\n{log.read()[-3_000:]}")
+    watchdog = threading.Timer(RUN_S_MAX, process.kill)
+    watchdog.start()
+    try:
+        for line in map(str.strip, process.stdout):
+            if line == "closed":
+                break
+            if line.isdigit():
+                samples.append((int(line), working_cpu_s(process.pid)))
+                if peak := re.search(r"VmHWM:\s+(\d+)", Path(f"/proc/{process.pid}/status").read_text()):
+                    peak_kib = int(peak[1])
+        else:
+            process.wait()
+    finally:
+        watchdog.cancel()
+    if process.returncode or len(samples) != 2 or samples[0][1] >= samples[1][1]:
+        raise NotMeasurable(f"a run ended with status {process.returncode}, and these counts and CPU times: {samples}")
     (warm_count, warm_s), (count, end_s) = samples
     return Result((count - warm_count) / (end_s - warm_s), peak_kib / 1_024)
 
 
-def measure(broker: Broker, directory: Path, library: str, job: str, guarantee: str, order_count: int, run: int) -> Result:
-    output = f"{library}-{job}-{guarantee.replace('_', '-')}-{run}"
+@contextmanager
+def runner(library: str, directory: Path) -> Iterator[Runner]:
+    """Java's runs share one JVM. Its memory is that of the first run, because later ones add what closed applications have left."""
+    command = COMMANDS[library](directory)
+    results: list[Result] = []
+
+    def in_new_process(arguments: Sequence[str]) -> Result:
+        with program([*command, *arguments]) as process:
+            return observe(process)
+
+    def in_jvm(arguments: Sequence[str]) -> Result:
+        print(*arguments, sep="\t", file=jvm.stdin, flush=True)
+        results.append(observe(jvm))
+        return Result(results[-1].records_per_cpu_s, results[0].peak_mib)
+
+    if library == "java":
+        with program(command) as jvm:
+            yield in_jvm
+    else:
+        yield in_new_process
+
+
+def measure(broker: Broker, directory: Path, library: str, run: Runner, job: str, guarantee: str, order_count: int) -> Result:
+    """Run a new application over the input, check the size of its output, and delete what it wrote."""
+    output, start_s = f"{library}-{job}-{time.monotonic_ns()}", time.monotonic()
     work = directory / output
     work.mkdir()
     create_topic(broker, output, PARTITION_COUNT, {"retention.ms": "-1"})
     orders = min(order_count, QUIX_ORDER_COUNT) if library == "quix" else order_count
-    # The Python programs also count the table's records.
-    # A repartitioned record is counted before and after the repartition topic.
+    # A repartitioned record is counted before and after the repartition topic. The Python programs also count the table's records.
     passes = 2 if job == "regroup" else 1
-    count = passes * orders + (USER_COUNT if job == "join" and library != "java" else 0)
-    warm_count = count // (4 if library == "quix" else 2)
-    result = run_program([*COMMANDS[library](work), broker.address, job, guarantee, str(work), output, str(warm_count), str(count)])
+    table_count = USER_COUNT if job == "join" and library != "java" else 0
+    marks = int(passes * orders * UNTIMED_SHARE) + table_count, passes * orders + table_count
+    result = run([broker.address, job, guarantee, str(work), output, *map(str, marks)])
     written = sum(end_offsets(broker, output, PARTITION_COUNT))
-    expected = {"map": orders // 2, "window": USER_COUNT, "regroup": 1_000, "join": orders}[job]
+    expected = {"map": orders // 2, "window": USER_COUNT * 0.99, "regroup": 1_000, "join": orders}[job]
     # Quix Streams stops in mid-input, and emits a window only when it closes.
     if written < (expected if library != "quix" else 0 if job in ("window", "regroup") else expected * 0.9):
-        raise NotMeasurable(f"{output} wrote {written} records instead of at least {expected}")
-    delete_topics(broker, [output])
+        raise NotMeasurable(f"{output} wrote {written} records instead of at least {expected:.0f}")
+    with Admin(broker.address) as admin:
+        delete_topics(broker, [name for name in admin.describe_topics(None).topics if output in name])
     shutil.rmtree(work)
-    return Result(result.records_per_cpu_s / passes, result.peak_mib)
+    rate = result.records_per_cpu_s / passes
+    print(f"{job}, {guarantee}, {library}: {rate:,.0f}/s, {written:,} results ({time.monotonic() - start_s:.1f} s)", file=sys.stderr)
+    return Result(rate, result.peak_mib)
 
 
-def table(results: Results, libraries: Sequence[str]) -> str:
-    """Speed in thousands of records per CPU second. A ratio is Odradek's speed divided by the other library's."""
-    names = [LIBRARIES[library] for library in libraries]
-    lines = [f"| Job | {' | '.join(names)} | Peak memory, MiB |", f"|---|{'--:|' * (len(names) + 1)}"]
-    for (job, guarantee), found in results.items():
-        cells = []
-        for library in libraries:
-            rate, own = found[library].records_per_cpu_s, found.get("odradek")
-            cells.append(f"{rate / 1_000:.0f}" + ("" if own is None or library == "odradek" else f" ({own.records_per_cpu_s / rate:.1f}×)"))
-        memory = " / ".join(f"{found[library].peak_mib:.0f}" for library in libraries)
-        lines.append(f"| {JOBS[job]}, {GUARANTEES[guarantee]} | {' | '.join(cells)} | {memory} |")
-    return "\n".join(lines)
+def measure_job(broker: Broker, directory: Path, job: str, options: argparse.Namespace) -> Results:
+    """The libraries take turns, so that a change in the machine's speed affects all of them."""
+    results: dict[tuple[str, str], dict[str, list[Result]]] = {(job, one): {} for one in options.guarantees}
+    with ExitStack() as stack:
+        runners = {library: stack.enter_context(runner(library, directory)) for library in options.libraries}
+        for guarantee in itertools.islice(itertools.cycle(options.guarantees), options.warm_up_runs if "java" in runners else 0):
+            measure(broker, directory, "java", runners["java"], job, guarantee, options.orders)
+        for _, guarantee, library in itertools.product(range(options.runs), options.guarantees, runners):
+            result = measure(broker, directory, library, runners[library], job, guarantee, options.orders)
+            results[job, guarantee].setdefault(library, []).append(result)
+    return results
 
 
-def measure_all(options: argparse.Namespace) -> Results:
-    order_count = QUICK_ORDER_COUNT if options.quick else ORDER_COUNT
-    results: dict[tuple[str, str], dict[str, Result]] = {(job, one): {} for job in options.jobs for one in options.guarantees}
+@contextmanager
+def node_with_input(order_count: int) -> Iterator[tuple[Broker, Path]]:
+    """Yield a node that has the input topics, and a temporary directory."""
+    if interpreted := [name for name in hot_modules() if not is_compiled(name)]:
+        print(f"warning: {len(interpreted)} modules are not compiled, so the figures are too low", file=sys.stderr)
     with tempfile.TemporaryDirectory(prefix="odradek-benchmark-") as directory:
-        for library in options.libraries:
-            COMMANDS[library](Path(directory))
         node = OdradekCandidate([sys.executable, "-m", "odradek.cli.main"], variables={"PYTHONPATH": str(CHECKOUT / "src")})
-        session = Session(node, Path(directory), Effort(is_quick=options.quick))
+        session = Session(node, Path(directory), Effort(is_quick=False))
         try:
             broker = session.cold_broker()
             fill(broker, order_count)
-            for (job, guarantee), found in results.items():
-                for library in options.libraries:
-                    start_s = time.monotonic()
-                    runs = [measure(broker, Path(directory), library, job, guarantee, order_count, run) for run in range(options.runs)]
-                    found[library] = one = sorted(runs, key=lambda each: each.records_per_cpu_s)[len(runs) // 2]
-                    figures = f"{one.records_per_cpu_s:,.0f}/s, {one.peak_mib:.0f} MiB"
-                    print(f"{job}, {guarantee}, {library}: {figures} ({time.monotonic() - start_s:.0f} s)", file=sys.stderr)
+            yield broker, Path(directory)
         finally:
             session.close()
-    return results
+
+
+def table(results: Results, libraries: Sequence[str]) -> str:
+    """Medians, with their ratios to Kafka Streams."""
+    names = [LIBRARIES[library] for library in libraries]
+    lines = [f"| Job | {' | '.join(names)} | Peak MiB, in the same order |", f"|---|{'--:|' * (len(names) + 1)}"]
+
+    def cells(medians: Mapping[str, float]) -> list[str]:
+        java = medians.get("java")
+        return [f"{value:.0f}" + (f" ({value / java:.2f}×)" if java and name != "java" else "") for name, value in medians.items()]
+
+    for (job, guarantee), found in results.items():
+        rates = cells({name: statistics.median(run.records_per_cpu_s / 1_000 for run in found[name]) for name in libraries})
+        memory = cells({name: statistics.median(run.peak_mib for run in found[name]) for name in libraries})
+        lines.append(f"| {JOBS[job]}, {GUARANTEES[guarantee]} | {' | '.join(rates)} | {' / '.join(memory)} |")
+    return "\n".join(lines)
+
+
+def method(options: argparse.Namespace) -> str:
+    text = (
+        f"Thousands of input records per CPU second of the application's process, and the ratios to Kafka Streams. Each is the median of "
+        f"{options.runs} runs, in which the libraries take turns. A run is a new application with one worker. It reads {options.orders:,} "
+        f"JSON orders of about 150 bytes, with {USER_COUNT:,} keys in {PARTITION_COUNT} partitions; the first {UNTIMED_SHARE:.0%} are not "
+        f"timed. The windows are one minute long, and the joined table has {USER_COUNT:,} rows. Settings are the defaults, but SQL uses "
+        "the commit intervals of the others: 100 ms with exactly-once, and otherwise 30 s, so such a run ends before its first commit. "
+        f"Streams uses msgspec structs. Kafka Streams {reference_kafka.KAFKA_VERSION} uses Jackson and a 256 MiB heap. Its JVM first "
+        f"runs the job {options.warm_up_runs} times, the CPU time of its compiler threads is subtracted, and its memory is that of the "
+        "first run. SQL's memory is that of the whole server. "
+    )
+    if "quix" in options.libraries:
+        text += f"Quix Streams {QUIX_VERSION} reads the first {QUIX_ORDER_COUNT:,} orders, and emits only closed windows. "
+    return textwrap.fill(f"{text}{machine.description()}; {machine.today()}.", 140, break_on_hyphens=False)
 
 
 def main() -> int:
     parser = argparse.ArgumentParser(prog="benchmarks.streams", description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     choices = {"jobs": JOBS, "guarantees": GUARANTEES, "libraries": LIBRARIES}
     for name, known in choices.items():
-        parser.add_argument(f"--{name}", type=lambda text: text.split(","), default=list(known), help=f"default: {','.join(known)}")
+        default = [one for one in known if one != "quix"]
+        parser.add_argument(f"--{name}", type=lambda text: text.split(","), default=default, help=f"default: {','.join(default)}")
     parser.add_argument("--runs", type=int, choices=range(1, 10, 2), default=3, help="a cell is the median of this many runs")
     parser.add_argument("--quick", action="store_true", help="a trial with few records, in which Java is not warm")
-    parser.add_argument("--write-docs", action="store_true", help="write the table into docs/streams.md")
     options = parser.parse_args()
     for name, known in choices.items():
         if not set(getattr(options, name)) <= set(known):
             parser.error(f"--{name} takes some of {','.join(known)}")
-    interpreted = [name for name in hot_modules() if not is_compiled(name)]
-    if options.write_docs and (options.quick or interpreted or any(getattr(options, name) != list(choices[name]) for name in choices)):
-        parser.error("--write-docs needs a full run in a compiled checkout")
-    if interpreted:
-        print(f"warning: {len(interpreted)} modules are not compiled, so the figures are too low", file=sys.stderr)
+    options.orders, options.warm_up_runs = (QUICK_ORDER_COUNT, 0) if options.quick else (ORDER_COUNT, JAVA_WARM_UP_RUNS)
     try:
-        text = table(measure_all(options), options.libraries)
+        with node_with_input(options.orders) as (broker, directory):
+            results = {row: runs for job in options.jobs for row, runs in measure_job(broker, directory, job, options).items()}
     except (NotMeasurable, reference_kafka.ReferenceFailure, subprocess.CalledProcessError) as reason:
         print(f"error: {reason}", file=sys.stderr)
         return 2
-    text += f"\n\nKafka Streams {reference_kafka.KAFKA_VERSION}, Quix Streams {QUIX_VERSION}; {machine.description()}; {machine.today()}."
-    print(text)
-    if options.write_docs:
-        PAGE.write_text(with_sections(PAGE.read_text(encoding="utf-8"), {"speed": text}), encoding="utf-8")
+    print(f"{table(results, options.libraries)}\n\n{method(options)}")
     return 0
 
 

@@ -6,6 +6,7 @@ import java.io.UncheckedIOException;
 import java.time.Duration;
 import java.util.Locale;
 import java.util.Map;
+import java.util.Scanner;
 import java.util.concurrent.CompletableFuture;
 import org.apache.kafka.common.serialization.Serde;
 import org.apache.kafka.common.serialization.Serdes;
@@ -24,15 +25,23 @@ public class JavaJobs {
     public record Enriched(long id, long price, String name, String tier) {}
 
     private static final Serde<String> KEY = Serdes.String();
-    private static final CompletableFuture<Void> FINISHED = new CompletableFuture<>();
     private static long processed;
 
-    public static void main(String[] arguments) {
+    public static void main(String[] unused) {
+        for (Scanner lines = new Scanner(System.in); lines.hasNextLine(); ) {
+            run(lines.nextLine().split("\t"));
+            System.out.println("closed");
+        }
+    }
+
+    private static void run(String[] arguments) {
         String job = arguments[1], output = arguments[4];
+        CompletableFuture<Void> finished = new CompletableFuture<>();
+        processed = 0;
         long warmCount = Long.parseLong(arguments[5]), count = Long.parseLong(arguments[6]);
         Runnable counting = () -> {
             if (++processed == warmCount || processed == count) System.out.println(processed);
-            if (processed == count) FINISHED.complete(null);
+            if (processed == count) finished.complete(null);
         };
         StreamsBuilder builder = new StreamsBuilder();
         KStream<String, Order> orders = builder.stream("orders", Consumed.with(KEY, serde(Order.class))).peek((key, order) -> counting.run());
@@ -63,11 +72,11 @@ public class JavaJobs {
             Map.of("application.id", output, "bootstrap.servers", arguments[0], "processing.guarantee", arguments[2], "state.dir", arguments[3]);
         try (KafkaStreams streams = new KafkaStreams(builder.build(), new StreamsConfig(settings))) {
             streams.setUncaughtExceptionHandler(error -> {
-                FINISHED.completeExceptionally(error);
+                finished.completeExceptionally(error);
                 return StreamThreadExceptionResponse.SHUTDOWN_CLIENT;
             });
             streams.start();
-            FINISHED.join();
+            finished.join();
         }
     }
 

@@ -1,9 +1,8 @@
-"""The jobs of the streams benchmark compute what its page describes, and the page can take its table."""
+"""The jobs of the streams benchmark compute what its method describes."""
 
 import pytest
 
 from benchmarks import streams
-from benchmarks.report.page import with_sections
 from benchmarks.stream_jobs.odradek_jobs import Enriched, Order, Sale, Totals, User, application
 
 
@@ -25,7 +24,7 @@ def test_a_job_writes_its_results(job, expected, tmp_path):
         assert driver.read_values("out") == expected
 
 
-def test_the_table_goes_into_the_page():
-    results = {("map", "at_least_once"): {"odradek": streams.Result(200_000, 50), "java": streams.Result(100_000, 250)}}
-    page = with_sections(streams.PAGE.read_text(encoding="utf-8"), {"speed": streams.table(results, ["odradek", "java"])})
-    assert "| Filter and map, at least once | 200 | 100 (2.0×) | 50 / 250 |" in page
+def test_the_table_has_medians_and_their_ratios_to_java():
+    runs = {"sql": [streams.Result(rate, 50) for rate in (900_000, 100_000, 200_000)], "java": [streams.Result(100_000, 250)]}
+    text = streams.table({("map", "at_least_once"): runs}, ["sql", "java"])
+    assert text.endswith("| Filter and map, at least once | 200 (2.00×) | 100 | 50 (0.20×) / 250 |")

@@ -4,9 +4,7 @@ from __future__ import annotations
 
 import argparse
 import asyncio
-import gc
 from collections.abc import Callable
-from typing import Final
 from urllib.parse import urlsplit
 
 from odradek.base.errors import SettingError, StartRefused
@@ -17,10 +15,8 @@ from odradek.cli.sql.engine_options import PORT_DEFAULT, engine_settings, read_s
 from odradek.sql.engine.settings import ADVERTISED_LISTENER, LISTENERS, SERVICE_ID, SqlSettings
 from odradek.sql.rest.serving import ServerOptions, serving_sql
 from odradek.streams.assignment.task_id import HostInfo
+from odradek.streams.runtime.launcher import tune_garbage_collector
 from odradek.web.serving import ServerAddress, TlsFiles, stopped_by_signal
-
-# A batch allocates thousands of short-lived objects, which the default threshold of 700 would have the collector scan repeatedly.
-_YOUNG_OBJECTS_MAX: Final = 50_000
 
 
 def run_server(options: argparse.Namespace, on_serving: Callable[[str], None] | None = None) -> int:
@@ -65,8 +61,7 @@ def _listener(name: str, text: str) -> tuple[bool, HostInfo]:
 
 async def _serve(settings: SqlSettings, options: ServerOptions, on_serving: Callable[[str], None] | None) -> None:
     async with serving_sql(settings, options) as server:
-        gc.freeze()
-        gc.set_threshold(_YOUNG_OBJECTS_MAX)
+        tune_garbage_collector()
         stopped = asyncio.ensure_future(stopped_by_signal())
         await asyncio.sleep(0)
         postgres = "" if server.postgres_port is None else f"   PostgreSQL port: {server.postgres_port}"

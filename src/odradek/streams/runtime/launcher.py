@@ -32,13 +32,18 @@ def run(instance: Instance) -> None:
         raise Misuse("run() blocks, so it cannot be called in an event loop; use `async with app.start() as instance`")
     if not logging.getLogger("odradek.streams").hasHandlers():
         configure(sys.stderr, LogFormat.HUMAN, "INFO")
+    tune_garbage_collector()
+    if instance.settings[NUM_STREAM_THREADS] > 1:
+        instance.fork_workers()
+    asyncio.run(_run(instance))
+
+
+def tune_garbage_collector() -> None:
+    """Call this after startup, in a process whose main activity is to run tasks."""
     # Frozen objects are never scanned again, which also keeps their pages shared with the worker processes.
     gc.freeze()
     if gc.get_threshold()[0] < _YOUNG_OBJECTS_MAX and gc.isenabled():
         gc.set_threshold(_YOUNG_OBJECTS_MAX)
-    if instance.settings[NUM_STREAM_THREADS] > 1:
-        instance.fork_workers()
-    asyncio.run(_run(instance))
 
 
 async def _run(instance: Instance) -> None:
