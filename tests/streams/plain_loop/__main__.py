@@ -5,6 +5,7 @@ import sys
 from collections import Counter
 
 from tests.streams.plain_loop.runs import run
+from tests.streams.plain_loop.shrinking import shrink, symptom
 
 
 def main():
@@ -12,18 +13,24 @@ def main():
     parser.add_argument("--seeds", default="0:100", metavar="FIRST:END")
     parser.add_argument("--set", action="append", default=[], metavar="NAME=VALUE", help="override a setting of the application")
     parser.add_argument("--trace", action="store_true", help="print the trace of each run that differs")
+    parser.add_argument("--shrink-runs", type=int, default=60, help="the most runs for shrinking one example of each symptom")
     options = parser.parse_args()
     seeds, counts = range(*map(int, options.seeds.split(":"))), Counter()
+    settings, failures = dict(each.split("=", 1) for each in options.set), {}
     for seed in seeds:
-        outcome = run(seed, dict(each.split("=", 1) for each in options.set))
+        outcome = run(seed, settings)
         counts.update(outcome.counts, runs=1, equal=outcome.failure is None)
         if outcome.failure is not None:
+            failures.setdefault(symptom(outcome.failure), {})[seed] = outcome.failure
             print(outcome.scenario() if options.trace else f"seed {seed}: {outcome.failure}", flush=True)
         if counts["runs"] % 50 == 0 or seed == seeds[-1]:
             print(
                 f"{counts['equal']} of {counts['runs']} runs agree, with {counts['results']} results and {counts['kills']} kills",
                 flush=True,
             )
+    for name, by_seed in failures.items():
+        print(f"\n{name}: seeds {list(by_seed)}", flush=True)
+        print(shrink(min(by_seed), settings, by_seed[min(by_seed)], options.shrink_runs))
     return counts["equal"] < len(seeds)
 
 

@@ -35,7 +35,13 @@ class Case:
     events: list[Event]
 
 
-def generate(seed, start):
+def parts(case):
+    """What `generate` can omit: any step but the last, and any record but the closing ones."""
+    steps = [("step", number) for number in range(len(case.steps) - 1)]
+    return steps + [("record", event.ids[0]) for event in case.events if event.ids[0] >= 0]
+
+
+def generate(seed, start, omitted=frozenset()):
     rng = random.Random(seed)
     disorder = rng.choice((0, 0, 3, 20))
     steps, timed_count = [], rng.choice((1, 1, 2, 2, 3))
@@ -47,13 +53,14 @@ def generate(seed, start):
         is_join = rng.random() < 0.3
         steps.append(_join(rng, grace) if is_join else _window(rng, grace, is_last=number == timed_count - 1))
     partition_count, events = rng.randint(1, 8), _events(rng, start, disorder)
+    steps = [step for number, step in enumerate(steps) if ("step", number) not in omitted]
     # Without a repartition topic, time does not pass between partitions, so each needs its own closing records.
     keys = sorted({partition_of_key(event.key.encode(), partition_count): event.key for event in events}.values())
     keys = keys[:1] if any(kind in ("rekey", "repartition") or "size" in options for kind, options in steps[:-1]) else keys
     end = max(event.time for event in events)
     for number in range(1, CLOSING_COUNT + 1):
         events += [Event(topic, key, [-number], end + number * CLOSING_GAP) for key in keys for topic in TOPICS]
-    return Case(partition_count, steps, events)
+    return Case(partition_count, steps, [event for event in events if ("record", event.ids[0]) not in omitted])
 
 
 def _stateless(rng):

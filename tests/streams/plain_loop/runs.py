@@ -36,20 +36,22 @@ CHOICES = {
     "poll.ms": (250,),
 }
 SETTLING_S_MAX = 60
+RESTARTS = ("restarts", 0)
 
 
-def run(seed, settings=None):
-    """Return the simulation's outcome. `settings` override those that the seed selects."""
+def run(seed, settings=None, omitted=frozenset()):
+    """Return the simulation's outcome. `settings` override those that the seed selects, and `omitted` has `parts` of its case."""
     world = World(seed)
     scene = cluster_scene(world, ClusterPlan(brokers_count=1), NODE_SETTINGS | SINGLE_NODE)
     with tempfile.TemporaryDirectory() as directory:
-        return run_scenario(world, _Run(seed, scene, Path(directory), settings or {}).run(), scene)
+        return run_scenario(world, _Run(seed, scene, Path(directory), settings or {}, omitted).run(), scene)
 
 
 class _Run:
-    def __init__(self, seed, scene, directory, settings):
+    def __init__(self, seed, scene, directory, settings, omitted):
         self.scene, self.rng = scene, scene.rng_for("run")
-        self.case = generate(seed, (scene.now_ms // SECOND - 30_000) * SECOND)
+        self.case = generate(seed, (scene.now_ms // SECOND - 30_000) * SECOND, omitted)
+        self.is_disturbed = RESTARTS not in omitted
         drawn = {name: self.rng.choice(values) for name, values in CHOICES.items()} | settings
         # The comparison also runs with Java's rule, and with releases that have no watermarks.
         has_watermarks = "stream.time.rule" in STREAMS_SETTINGS and "stream.time.rule" not in settings
@@ -89,7 +91,7 @@ class _Run:
         await producer.flush()
 
     async def disturb(self):
-        for _ in range(self.rng.choice((0, 1, 1, 3))):
+        for _ in range(self.rng.choice((0, 1, 1, 3)) if self.is_disturbed else 0):
             await asyncio.sleep(self.rng.uniform(0.3, 3))
             machine, chance = self.rng.choice(self.machines), self.rng.random()
             machine.check()

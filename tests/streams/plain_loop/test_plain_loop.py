@@ -6,6 +6,7 @@ from odradek.streams import Streams
 from tests.streams.plain_loop.cases import OUTPUT, build, generate
 from tests.streams.plain_loop.loops import difference, expected_results
 from tests.streams.plain_loop.runs import run
+from tests.streams.plain_loop.shrinking import needed
 
 
 @pytest.mark.parametrize("seed", [0, 2, 62, 1015])
@@ -17,6 +18,10 @@ def test_the_runtime_gives_the_results_of_a_plain_loop(seed):
 
 def test_the_comparison_finds_the_records_that_javas_rule_drops():
     assert "missing" in run(62, {"stream.time.rule": "java"}).failure
+
+
+def test_shrinking_keeps_only_what_a_failure_needs():
+    assert needed(list(range(100)), lambda items: {7, 8, 93} <= set(items), 60) == [7, 8, 93]
 
 
 @pytest.mark.parametrize("seed", [*range(30), 2149])
