@@ -38,6 +38,25 @@ async def test_librdkafkas_partitioner_is_detected_and_then_used_for_queries(kaf
     assert caplog.text.count(f'pass partitioner="{name}"') == 1
 
 
+@pytest.mark.parametrize("is_fixed", [False, True])
+@pytest.mark.parametrize(
+    ("options", "problem"),
+    [({"partitions": 3}, "partition counts differ"), ({"partitioner": lambda *_: 0}, "only some of them use the partitioner"), ({}, None)],
+)
+@in_loop
+async def test_a_merge_that_splits_the_state_of_a_key_is_reported(kafka, caplog, options, problem, is_fixed):
+    await kafka.create(2, other := f"other.{kafka.name}")
+    app, keys = kafka.app({"statestore.cache.max.bytes": 0}), list("abcdefgh")
+    merged = app.stream(kafka.source, value=str).merge(app.stream(other, value=str).repartition(**options))
+    (merged.repartition() if is_fixed else merged).group_by_key().count().to_stream().map_values(str).to(kafka.sink)
+    for topic in (kafka.source, other):
+        await kafka.write(keys, topic, keys=keys)
+    async with app.start():
+        is_split = (await kafka.values(2 * len(keys))).count("2") < len(keys)
+    assert is_split == (problem is not None and not is_fixed)
+    assert [problem in line for line in caplog.messages if line.startswith("merged topics")] == [True] * is_split
+
+
 @pytest.mark.parametrize("protocol", ["classic", "streams"])
 @in_loop
 async def test_a_call_that_outlasts_the_session_and_transaction_timeouts_runs_once(kafka, protocol):

@@ -1,4 +1,4 @@
-"""Samples a worker's input, and warns once per topic if its keys are not where the source's partitioner puts them."""
+"""Warns once if sampled keys are not where their source's partitioner puts them, or if merged topics place keys differently."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from collections.abc import Collection
 from typing import Final, final
 
 from odradek.client import Consumer, ConsumerRecord, TopicPartition
-from odradek.streams.topology.copartitioning import depends_on_partitioner, partitioner_problem
+from odradek.streams.topology.copartitioning import depends_on_partitioner, merge_problem, merged_inputs, partitioner_problem
 from odradek.streams.topology.nodes import SourceNode
 from odradek.streams.topology.topology import SubTopology, Topology
 
@@ -22,12 +22,21 @@ class PartitionerCheck:
         self._topology, self._consumer = topology, consumer
         self._watched: dict[str, tuple[SourceNode, int]] = {}
         self._reported: set[str] = set()
+        self._reported_operators: set[str] = set()
 
     async def watch(self, part: SubTopology, partitions: Collection[TopicPartition]) -> None:
         """Look up the partition counts of a task's input. Raises ClientError."""
         for topic, _ in sorted(partitions):
             if depends_on_partitioner(part, topic) and (source := part.source_for(topic, self._topology)):
                 self._watched[topic] = source, await self._consumer.partition_count(topic)
+        for topics, node in merged_inputs(self._topology, part, {one.topic for one in partitions}).items():
+            counts = {topic: await self._consumer.partition_count(topic) for topic in topics}
+            if node.name not in self._reported_operators and (problem := merge_problem(self._topology, part, counts)):
+                self._reported_operators.add(node.name)
+                log.warning(
+                    "merged topics can put one key into different tasks, which splits its state: %s",
+                    f"{node.name} ({node.location}) reads {', '.join(topics)}, but {problem}. Call repartition() before that operator",
+                )
 
     def sample(self, topic: str, records: list[ConsumerRecord]) -> None:
         if topic in self._watched and topic not in self._reported:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from typing import Final
 
 from odradek.client import partition_of_key
@@ -62,6 +62,31 @@ def depends_on_partitioner(part: SubTopology, topic: str) -> bool:
     """Whether joins or queries look for the keys of an input topic in a particular partition."""
     is_joined = any(topic in group and len(group) > 1 for group in part.copartition_groups)
     return topic not in part.repartition_sources and (is_joined or any(spec.is_queryable for spec in part.stores.values()))
+
+
+def merged_inputs(topology: Topology, part: SubTopology, topics: Iterable[str]) -> dict[tuple[str, ...], ProcessorNode]:
+    """For each set of several topics whose records reach an operator with local state, the first such operator."""
+    sources = {topic: part.source_for(topic, topology) for topic in topics}
+    upstream: dict[str, set[str]] = {}
+    found: dict[tuple[str, ...], ProcessorNode] = {}
+    for node in part.nodes:
+        own = {topic for topic, source in sources.items() if source is node}
+        upstream[node.name] = own.union(*(upstream[parent] for parent in node.parents))
+        if isinstance(node, ProcessorNode) and node.stores and len(upstream[node.name]) > 1:
+            found.setdefault(tuple(sorted(upstream[node.name])), node)
+    return found
+
+
+def merge_problem(topology: Topology, part: SubTopology, partition_counts: Mapping[str, int]) -> str | None:
+    """Why these topics may put one key into different partitions. That is not an error, because their keys may be disjoint."""
+    if len(set(partition_counts.values())) > 1:
+        return "their partition counts differ: " + ", ".join(f"{topic} has {count}" for topic, count in partition_counts.items())
+    sources = filter(None, (part.source_for(topic, topology) for topic in partition_counts))
+    writers = [_writers(topology, one)[0] if topology.internal_topics.keys() & one.topics else None for one in sources]
+    if max(partition_counts.values()) > 1 and len({sink and sink.partitioner for sink in writers}) > 1:
+        custom = next(sink for sink in writers if sink and sink.partitioner)
+        return f"only some of them use the partitioner that is set at {custom.location}"
+    return None
 
 
 def partitioner_problem(source: SourceNode, records: Iterable[RawRecord], partition_count: int) -> str | None:
