@@ -32,6 +32,8 @@ class Aggregation:
     grows: bool
     initial: Callable[[], Row]
     add: Callable[[Row, Row], Row]
+    # `add` with the row first, as Streams calls it.
+    add_row: Callable[[Row, Row], Row]
     undo: Callable[[Row, Row], Row]
     merge: Callable[[Row, Row], Row]
     result: Callable[[Row], Row]
@@ -66,6 +68,7 @@ def compile_aggregates(
         grows=any(call.accumulator.grows for call in checked),
         initial=_each(checked, [], lambda accumulator: accumulator.initial),
         add=_step(checked, on_error, is_undo=False),
+        add_row=_step(checked, on_error, is_undo=False, parameters=("row", "state")),
         undo=cannot_undo if without_undo else _step(checked, on_error, is_undo=True),
         merge=_each(checked, ["left", "right"], lambda accumulator: accumulator.merge),
         result=_each(checked, ["state"], lambda accumulator: accumulator.result),
@@ -95,9 +98,9 @@ def _each(calls: Sequence[_Call], states: list[str], function_of: Callable[[Accu
     return writer.finish(name)
 
 
-def _step(calls: Sequence[_Call], on_error: ErrorHandler | None, is_undo: bool) -> Any:
+def _step(calls: Sequence[_Call], on_error: ErrorHandler | None, is_undo: bool, parameters: Sequence[str] = ("state", "row")) -> Any:
     writer = Writer(on_error)
-    with writer.function(["state", "row"]) as name:
+    with writer.function(list(parameters)) as name:
         states = [writer.name("s") for _ in calls]
         listed = f"({''.join(f'{state}, ' for state in states)})"
         writer.line(f"{listed} = state")

@@ -14,7 +14,7 @@ from odradek.serde.registered_schema import Schema
 from odradek.sql.errors import FormatError, SqlError
 from odradek.sql.formats.generated_schemas import generated_schema
 from odradek.sql.formats.json_format import bare_json_reader, json_reader, json_writer
-from odradek.sql.formats.plain_formats import delimited_reader, delimited_writer, kafka_reader, kafka_writer
+from odradek.sql.formats.plain_formats import delimited_reader, delimited_writer, kafka_reader, kafka_writer, text_reader, text_writer
 from odradek.sql.formats.registered_formats import RegisteredFormat
 from odradek.sql.formats.registry import SchemaRegistry
 from odradek.sql.formats.schema_types import decoder_of, encoder_of
@@ -89,7 +89,7 @@ class Formats:
             read = _guarded(bare_json_reader(types[0]), fail) if spec.unwrap else json_reader(columns, used, fail)
             return read if spec.name == "JSON" else _after_schema_id(read, is_key, fail)
         if spec.name == "KAFKA":
-            return _guarded(kafka_reader(types[0]), fail)
+            return text_reader(fail) if types[0] == STRING else _guarded(kafka_reader(types[0]), fail)
         if spec.name == "DELIMITED":
             return _guarded(delimited_reader(types, spec.properties.get("delimiter", ",")), fail)
         if not spec.uses_registry:
@@ -113,9 +113,9 @@ class Formats:
             return lambda _: None
         types = [column.type for column in columns]
         if spec.name == "JSON":
-            return _guarded(json_writer(columns, spec.unwrap, is_key), fail)
+            return json_writer(columns, spec.unwrap, is_key, lambda write: _guarded(write, fail))
         if spec.name == "KAFKA":
-            return _guarded(kafka_writer(types[0]), fail)
+            return text_writer(fail) if types[0] == STRING else _guarded(kafka_writer(types[0]), fail)
         if spec.name == "DELIMITED":
             return _guarded(delimited_writer(types, spec.properties.get("delimiter", ",")), fail)
         if spec.uses_registry:

@@ -9,7 +9,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection, Sequence
 from decimal import Decimal
-from operator import attrgetter
 from typing import Annotated, Any, Final
 
 import msgspec
@@ -54,6 +53,8 @@ class _RecordReader:
         self._coerce = coercion(StructType(tuple(Field(column.name, column.type) for column in self._used.values())))
         self._spellings: dict[str, str] = {}
         self._unused: set[str] = set()
+        # The field positions of the latest document that was learned. msgspec is fastest if the struct has the same order.
+        self._positions: dict[str, int] = {}
         self._rebuilds = 0
         self.decode: Convert = _reject
         self.to_row: Convert = _reject
@@ -65,6 +66,7 @@ class _RecordReader:
         values = self._coerce(document)
         if self._rebuilds < _MAX_REBUILDS and self._learn(document):
             self._rebuilds += 1
+            self._positions = {key: index for index, key in enumerate(document)}
             self._build()
         return tuple([values.get(name) for name in self._names])
 
@@ -90,10 +92,11 @@ class _RecordReader:
                 if annotation is None:
                     conversions.append((index, nullable(coercion(self._used[name].type))))
         fields += [(f"u{index}", msgspec.Raw, msgspec.field(default=None, name=key)) for index, key in enumerate(sorted(self._unused))]
-        record = msgspec.defstruct("Record", fields, namespace={"absent": None}, forbid_unknown_fields=True, gc=False)
-        attributes = [f"c{index}" if name in self._spellings else "absent" for index, name in enumerate(self._names)]
-        get = attrgetter(*attributes)
-        plain: Convert = get if len(attributes) > 1 else lambda decoded: (get(decoded),)
+        fields.sort(key=lambda field: self._positions.get(field[2].name, len(self._positions)))
+        record = msgspec.defstruct("Record", fields, forbid_unknown_fields=True, gc=False)
+        # The interpreter reads slots several times faster than `attrgetter` does. The source contains only generated names.
+        items = "".join(f"record.c{index}, " if name in self._spellings else "None, " for index, name in enumerate(self._names))
+        plain: Convert = eval(f"lambda record: ({items})", {})
 
         def converted(decoded: Any) -> Row:
             row = list(plain(decoded))
@@ -154,28 +157,24 @@ def with_java_doubles(value: Any) -> Any:
     return [with_java_doubles(item) for item in value] if isinstance(value, list | tuple) else value
 
 
-def json_writer(columns: Sequence[Column], unwrap: bool, is_key: bool) -> Callable[[Sequence[Any]], bytes | None]:
+def json_writer(columns: Sequence[Column], unwrap: bool, is_key: bool, guard: Callable[[Convert], Convert]) -> Convert:
+    """`guard` adds error handling to a function. A plain row is written without it, which saves a call."""
     names = [column.name for column in columns]
     bases = {inner.base for column in columns for inner in nested_types(column.type)}
     has_doubles, has_maps = "DOUBLE" in bases, "MAP" in bases
     if unwrap:
-        return lambda row: None if row[0] is None else encode_json(with_java_doubles(row[0]) if has_doubles or has_maps else row[0])
-
-    def exactly(row: Sequence[Any]) -> bytes:
-        return encode_json(dict(zip(names, with_java_doubles(row), strict=True)))
-
+        return guard(lambda row: None if row[0] is None else encode_json(with_java_doubles(row[0]) if has_doubles or has_maps else row[0]))
+    exactly = guard(lambda row: encode_json(dict(zip(names, with_java_doubles(row), strict=True))))
     # A key must have ksqlDB's bytes, because they choose the partition.
     if (is_key and has_doubles) or any(not name.isprintable() or '"' in name or "\\" in name for name in names):
         return exactly
     record = msgspec.defstruct("Record", [(f"c{index}", Any, msgspec.field(name=name)) for index, name in enumerate(names)], gc=False)
-    if not has_doubles and not has_maps:
-        return lambda row: encode_json(record(*row))
 
-    def write(row: Sequence[Any]) -> bytes:
+    def write(row: Sequence[Any]) -> Any:
         try:
             data = encode_json(record(*row))
-        except TypeError:
-            # msgspec rejects a NULL map key.
+        except Exception:
+            # msgspec rejects a NULL map key. Any other failure repeats, and is reported then.
             return exactly(row)
         return exactly(row) if has_doubles and data.find(b"null") >= 0 else data
 

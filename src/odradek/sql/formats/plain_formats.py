@@ -27,6 +27,28 @@ def kafka_writer(sql_type: SqlType) -> Callable[[Sequence[Any]], bytes | None]:
     return lambda row: None if row[0] is None else encode(row[0])
 
 
+def text_reader(fail: Callable[[Exception], Exception]) -> Callable[..., Row]:
+    """Most keys are KAFKA strings, so their reader and writer handle errors themselves, which saves a call per record."""
+
+    def read(data: bytes, headers: object = ()) -> Row:
+        try:
+            return (data.decode(),)
+        except UnicodeError as error:
+            raise fail(error) from error
+
+    return read
+
+
+def text_writer(fail: Callable[[Exception], Exception]) -> Callable[[Sequence[Any]], bytes | None]:
+    def write(row: Sequence[Any]) -> bytes | None:
+        try:
+            return None if row[0] is None else row[0].encode()
+        except (UnicodeError, AttributeError) as error:
+            raise fail(error) from error
+
+    return write
+
+
 def delimited_reader(types: Sequence[SqlType], delimiter: str) -> Callable[[bytes], Row]:
     """An empty field is NULL."""
     parsers: list[Convert] = [(lambda text: text.lower() == "true") if each.base == "BOOLEAN" else text_parser(each) for each in types]

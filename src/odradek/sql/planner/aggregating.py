@@ -80,7 +80,7 @@ def _table_selector(
 def _aggregate_stream(assembly: Assembly, step: Aggregate, grouped: Any, functions: Any, store: Materialized) -> Table[Any, Any]:
     """An aggregate that fails, as when a decimal sum overflows, stops the query. Skipping the row would publish a wrong result."""
     initial, add, merge = functions.initial, functions.add, functions.merge
-    arguments: list[Callable[..., Any]] = [initial, lambda key, row, state: add(state, row)]
+    arguments: list[Callable[..., Any]] = [initial, functions.add_row]
     if any(isinstance(outer, Derived) and step in outer.walk() for outer in assembly.steps):
         # Streams reports the initial value as the old value of a new group, and an enclosing aggregation would subtract it.
         arguments = [lambda: None, lambda key, row, state: add(initial() if state is None else state, row)]
