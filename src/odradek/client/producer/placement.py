@@ -52,7 +52,8 @@ def as_client_error(error: BaseException) -> ClientError:
 
 
 def _check_timestamp(timestamp_ms: int) -> None:
-    if not -_TIMESTAMP_MAX <= timestamp_ms <= _TIMESTAMP_MAX:
+    # The limit is a big integer in compiled code, so the shift spares ordinary timestamps a slow comparison.
+    if timestamp_ms >> 60 and not -_TIMESTAMP_MAX <= timestamp_ms <= _TIMESTAMP_MAX:
         raise Misuse(f"{timestamp_ms} is not a valid timestamp: pass milliseconds since 1970")
 
 
@@ -340,7 +341,8 @@ class RecordPlacement:
             if are_pairs:
                 key, value = item
             elif are_rows:
-                key, value, partition, given_ms, headers = item
+                row: tuple[Any, ...] = item if type(item) is tuple else tuple(item)
+                key, value, partition, given_ms, headers = row
                 timestamp_ms = now_ms if given_ms is None else given_ms
                 _check_timestamp(timestamp_ms)
                 named = headers_of(headers) if headers else NO_HEADERS

@@ -29,6 +29,8 @@ RECORD_OVERHEAD_MAX: Final = 36
 # Values of at least this size are referenced until the batch is sent, which is cheaper than copying them.
 PIECE_BYTES_MIN: Final[i64] = 512
 _INT64_MAX: Final = (1 << 63) - 1
+# Compiled code compares with this in a register, but with `_INT64_MAX` as a big integer.
+_SMALL_INT_MAX: Final = (1 << 30) - 1
 _NO_HEADERS: Final = b"\0"
 
 
@@ -102,7 +104,7 @@ class PendingBatch:
         if index == 0:
             self.base_timestamp = timestamp_ms
         since_first = timestamp_ms - self.base_timestamp
-        if not -_INT64_MAX <= since_first <= _INT64_MAX:
+        if not -_SMALL_INT_MAX <= since_first <= _SMALL_INT_MAX and not -_INT64_MAX <= since_first <= _INT64_MAX:
             raise Misuse(f"{timestamp_ms} is not a valid timestamp")
         delta: i64 = since_first
         encoded_headers = encode_headers(headers) if headers else _NO_HEADERS
