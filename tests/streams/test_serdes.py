@@ -107,3 +107,16 @@ def test_a_float_sum_that_is_declared_as_int_fails_instead_of_being_truncated():
 def test_a_type_without_a_serde_is_rejected_when_the_topology_is_built():
     with pytest.raises(TopologyError, match="no serde for"):
         Streams("app").stream("in", value=complex)
+
+
+class Flat(msgspec.Struct):
+    count: int
+    mean: float
+
+
+@pytest.mark.parametrize("value", [Flat("1", 1.0), Flat(True, 1.0), Flat(1.5, 1.0), Flat(None, 1.0), Flat(1, float("inf"))])
+def test_a_struct_of_scalars_is_rejected_if_json_would_not_read_it_back(value):
+    encode = serde_for(Flat).encoder(SerdeUse("topic", False))
+    assert encode(Flat(2**70, 0.1)) == b'{"count":1180591620717411303424,"mean":0.1}'
+    with pytest.raises(ValueError, match="could not be read back"):
+        encode(value)

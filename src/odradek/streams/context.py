@@ -25,9 +25,9 @@ class TaskContext:
     """
 
     __slots__ = (
-        "application_id", "commit_requested", "dropped", "headers", "is_flushing", "is_interrupted", "is_on_wall_clock",
-        "next_stream_punctuation", "now_ms", "offset_metadata", "output", "partition", "record", "resubscribers", "stream_time",
-        "task_id", "timestamp",
+        "application_id", "commit_requested", "dropped", "has_punctuators", "headers", "is_flushing", "is_interrupted",
+        "is_on_wall_clock", "next_stream_punctuation", "now_ms", "offset_metadata", "output", "partition", "record", "resubscribers",
+        "stream_time", "task_id", "timestamp",
     )  # fmt: skip
 
     def __init__(self, application_id: str, task_id: str, partition: int, now_ms: Callable[[], int]) -> None:
@@ -40,6 +40,8 @@ class TaskContext:
         self.headers: Sequence[Header] = ()
         self.stream_time = -1
         self.next_stream_punctuation = TIME_MAX
+        # Spares each record a comparison with TIME_MAX, which is a big integer in compiled code.
+        self.has_punctuators = False
         self.commit_requested = False
         # True while a cache forwards its updates, which can be as old as the last commit.
         self.is_flushing = False

@@ -225,7 +225,9 @@ class StreamsSettings:
 
     def main_consumer(self, client_id: str, worker_number: int) -> dict[str, object]:
         """The settings of the consumer that reads the source topics."""
-        found = {"max.poll.records": 1_000, "auto.offset.reset": "earliest"} | self._client("consumer.", "main.consumer.")
+        # While a fetch waits for idle partitions, such as a table's, the busy partitions of that broker get no more records.
+        defaults: dict[str, object] = {"max.poll.records": 2_000, "fetch.max.wait.ms": 100, "auto.offset.reset": "earliest"}
+        found = defaults | self._client("consumer.", "main.consumer.")
         if instance_id := found.get("group.instance.id"):
             found["group.instance.id"] = f"{instance_id}-{worker_number}"
         return self._consumer(found, client_id, {"group.id": self.application_id})

@@ -101,6 +101,7 @@ class ProcessorContext(Generic[KOut, VOut]):
             first = self._task.now_ms() + interval_ms if start is None else start
             return node.wall_clock_punctuations.add(first, interval_ms, node.name, callback)
         schedule = node.stream_time_punctuations.add(max(start or 0, 0), interval_ms, node.name, callback)
+        self._task.has_punctuators = True
         self._task.next_stream_punctuation = node.stream_time_punctuations.next_due()
         return schedule
 

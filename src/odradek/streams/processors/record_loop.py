@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import Any
 
+from odradek.client import ConsumerRecord
 from odradek.streams.durations import TIME_MAX
 from odradek.streams.errors import DeserializationError
 from odradek.streams.processors.node import NodeContext, Process
@@ -29,11 +30,12 @@ def process_records(
     unchecked_max = TIME_MAX if check is None else check.unchecked_max.get(spec.name, -1)
     for record in records:
         context.record = record
-        context.headers = record.headers
-        timestamp: int = record.timestamp_ms
+        # The branches are equal, but compiled code reads the attributes of a known class directly.
+        if isinstance(record, ConsumerRecord):
+            key, value, timestamp, context.headers = record.key, record.value, record.timestamp_ms, record.headers
+        else:
+            key, value, timestamp, context.headers = record.key, record.value, record.timestamp_ms, record.headers
         context.timestamp = timestamp
-        key: Any = record.key
-        value: Any = record.value
         try:
             if key is not None:
                 key = decode_key(key)
@@ -61,7 +63,7 @@ def process_records(
             forward(key, value)
         except Exception as error:
             failed_node(error, node).handle(error)
-        if context.stream_time >= context.next_stream_punctuation:
+        if context.has_punctuators and context.stream_time >= context.next_stream_punctuation:
             punctuate(context.stream_time)
         if context.is_interrupted:
             break

@@ -16,6 +16,7 @@ _DYNAMIC_TOPICS_CACHED = 1024
 
 
 def sink(spec: SinkNode, node: NodeContext) -> Process:
+    """A sink has no children, so it passes its failures to the error handlers itself."""
     choose_topic: Any = spec.topic
     if isinstance(choose_topic, str):
         return _topic_sink(spec, node, node.topic_name(choose_topic))
@@ -23,10 +24,13 @@ def sink(spec: SinkNode, node: NodeContext) -> Process:
     metadata = node.context.metadata
 
     def process(key: Any, value: Any) -> None:
-        topic = choose_topic(key, value, metadata())
-        if not isinstance(topic, str):
-            raise TypeError(f"the topic function must return a str, not {topic!r:.60}")
-        sink_for(topic)(key, value)
+        try:
+            topic = choose_topic(key, value, metadata())
+            if not isinstance(topic, str):
+                raise TypeError(f"the topic function must return a str, not {topic!r:.60}")
+            sink_for(topic)(key, value)
+        except Exception as error:
+            node.handle(error)
 
     return process
 
@@ -51,8 +55,11 @@ def _topic_sink(spec: SinkNode, node: NodeContext, topic: str) -> Process:
             if choose_partitions is None:
                 output.append((topic, None, key_bytes, value_bytes, context.timestamp, context.headers, context.record))
             else:
-                for partition in choose_partitions(key, value, key_bytes):
-                    output.append((topic, partition, key_bytes, value_bytes, context.timestamp, context.headers, context.record))  # noqa: PERF401
+                try:
+                    for partition in choose_partitions(key, value, key_bytes):
+                        output.append((topic, partition, key_bytes, value_bytes, context.timestamp, context.headers, context.record))  # noqa: PERF401
+                except Exception as error:
+                    node.handle(error)
         context.headers = headers
 
     return process
@@ -64,10 +71,14 @@ def _partitioner(spec: SinkNode, node: NodeContext, topic: str) -> Callable[[Any
     # As in Java, a repartition topic is partitioned by the whole windowed key.
     suffix_bytes = spec.key_serde.window_suffix_bytes if node.topic_name(str(spec.topic)) == str(spec.topic) else 0
 
-    by_key = spec.key_partitioner or partition_of_key
+    by_key: Any = spec.key_partitioner
 
     def by_inner_key(key: Any, value: Any, key_bytes: Any) -> Iterable[Any]:
-        return (None if key_bytes is None else by_key(key_bytes[: -suffix_bytes or None], partition_count(topic)),)
+        if key_bytes is None:
+            return (None,)
+        data: bytes = key_bytes if type(key_bytes) is bytes else bytes(key_bytes)
+        inner, count = data[: len(data) - suffix_bytes], partition_count(topic)
+        return (partition_of_key(inner, count) if by_key is None else by_key(inner, count),)
 
     if custom is None:
         return by_inner_key if suffix_bytes or spec.key_partitioner else None

@@ -8,6 +8,7 @@ from odradek.streams.errors import fail
 from odradek.streams.processors.functions import UserFunction
 from odradek.streams.processors.node import NodeContext, Process
 from odradek.streams.processors.tables import Lookup
+from odradek.streams.stores.cache import CacheReader
 from odradek.streams.stores.grace_buffer import GraceBuffer
 
 
@@ -15,12 +16,20 @@ def table_join(lookup: Lookup, joiner: UserFunction, is_left: bool, node: NodeCo
     """Join by the record's key. A versioned table supplies the row that was valid at the record's timestamp."""
     context, forward, read = node.context, node.forward, lookup.open(node)
     join, function, omits_key = joiner.with_key(context), joiner.function, joiner.omits_key
+    reader = read if isinstance(read, CacheReader) else None
 
     def process(key: Any, value: Any) -> None:
         if value is None:
             node.drop("null-value")
-        elif key is not None and (row := read(key, context.timestamp)) is not None:
-            forward(key, function(value, row[0]) if omits_key else join(key, value, row[0]))
+            return
+        other = None
+        if key is not None:
+            if reader is not None:
+                other = reader.value(key)
+            elif (row := read(key, context.timestamp)) is not None:
+                other = row[0]
+        if other is not None:
+            forward(key, function(value, other) if omits_key else join(key, value, other))
         elif is_left:
             forward(key, join(key, value, None))
         elif key is None:

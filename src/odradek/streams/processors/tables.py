@@ -10,6 +10,7 @@ from odradek.streams.processors import mistakes
 from odradek.streams.processors.functions import UserFunction
 from odradek.streams.processors.node import UNSKIPPABLE, NodeContext, Process
 from odradek.streams.processors.stream_time import Timing
+from odradek.streams.stores.cache import CacheReader
 from odradek.streams.stores.key_value import KeyValueStore
 from odradek.streams.stores.segmented import SegmentedStore
 from odradek.streams.stores.store import Change, StoreSpec, TableStore
@@ -54,7 +55,7 @@ class TableOperator(ABC):
 
         def open_getter(node: NodeContext) -> Getter:
             store = node.store(name)
-            read: Getter = store.cache.reader(store.encode_key) if isinstance(store, KeyValueStore) else store.read
+            read: Getter = CacheReader(store.cache, store.encode_key) if isinstance(store, KeyValueStore) else store.read
             if isinstance(store, SegmentedStore):
                 read = store.with_delayed_expiry(read)
             return store.cache.as_flushed(read) if node.reads_flushed and isinstance(store, KeyValueStore | SegmentedStore) else read

@@ -113,8 +113,10 @@ class Task:
                 times[spec.name],
             )
             nodes.append(node)
-            if isinstance(spec, ProcessorNode | SinkNode):
-                process = spec.operator(node) if isinstance(spec, ProcessorNode) else sink(spec, node)
+            if isinstance(spec, SinkNode):
+                built[spec.name] = sink(spec, node)
+            elif isinstance(spec, ProcessorNode):
+                process = spec.operator(node)
                 built[spec.name] = process if process is node.forward else self._instrumented(process, node)
         self.nodes = {node.name: node for node in reversed(nodes)}
 

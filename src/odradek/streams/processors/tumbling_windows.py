@@ -7,6 +7,8 @@ from __future__ import annotations
 
 from typing import Any, final
 
+from librt.strings import BytesWriter
+
 from odradek.streams.processors import mistakes
 from odradek.streams.processors.aggregates import Aggregation
 from odradek.streams.processors.copies import unshared
@@ -36,6 +38,7 @@ class TumblingWindows:
         self._initializer, self._omits_key = unshared(aggregation.initializer), aggregation.adder.omits_key
         # The latest record's window, and what precedes and follows the record key in its backend keys.
         self._start, self._prefix, self._suffix = -1, b"", b""
+        self._writer = BytesWriter()
         self._add = mistakes.checked(aggregation.adder.shortest(node.context), node, mistakes.is_aggregate, self._use)
 
     def _use(self, bare: mistakes.Function) -> None:
@@ -52,16 +55,24 @@ class TumblingWindows:
             return
         if start != self._start:
             self._select_window(start, close_time)
-        encode_key, add = self._encode_key, self._add
-        backend_key = b"".join([self._prefix, encode_key(key).replace(b"\0", b"\0\xff"), self._suffix])
-        aggregate, newest = self._cache.lookup(backend_key)
+        encode_key, initializer, add, cache = self._encode_key, self._initializer, self._add, self._cache
+        entry = cache.entry(self._backend_key(encode_key(key)))
+        aggregate, newest = cache.value_of(entry), entry.timestamp
         if aggregate is None:
-            aggregate, newest = self._initializer(), timestamp
+            aggregate, newest = initializer(), timestamp
         aggregate = add(value, aggregate) if self._omits_key else add(key, value, aggregate)
-        self._cache.put(backend_key, aggregate, timestamp if timestamp > newest else newest)
+        cache.update(entry, aggregate, timestamp if timestamp > newest else newest)
         if self._closed is not None:
             self._closed.opened(start)
             self._closed.emit(close_time)
+
+    def _backend_key(self, key: Any) -> bytes:
+        writer = self._writer
+        writer.truncate(0)
+        writer.write(self._prefix)
+        writer.write(key.replace(b"\0", b"\0\xff"))
+        writer.write(self._suffix)
+        return writer.getvalue()
 
     def _select_window(self, start: int, close_time: int) -> None:
         self._start, self._prefix, self._suffix = start, TIME.pack(start // self._store.segment_ms), b"\0\0" + WINDOW_SUFFIX.pack(start, 0)

@@ -94,9 +94,9 @@ class TaskFactory:
         return Task(self.topology, part, partition, environment)
 
     def _partition_count(self, topic: str) -> int:
-        if not self.partition_counts.setdefault(topic, 0):
-            raise PartitionCountUnknown(topic)
-        return self.partition_counts[topic]
+        if count := self.partition_counts.setdefault(topic, 0):
+            return count
+        raise PartitionCountUnknown(topic)
 
 
 def _self_partitioned_topics(topology: Topology) -> list[str]:

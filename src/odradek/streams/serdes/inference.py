@@ -151,7 +151,9 @@ def _plain_key(key: Any) -> Any:
 
 
 def _encode_key(key: Any) -> bytes:
-    key = key if type(key) is str else _plain_key(key)
+    if type(key) is str:
+        return key.encode()
+    key = _plain_key(key)
     return key.encode() if type(key) is str else encode_tagged(key, is_key=True)
 
 

@@ -17,7 +17,7 @@ from typing import Any, TypeVar
 import msgspec
 
 from odradek.streams.serdes.record_classes import is_pydantic_model
-from odradek.streams.serdes.round_trip import checked_encoder, exact_encoder, or_tagged, untyped_encoder
+from odradek.streams.serdes.round_trip import checked_encoder, exact_encoder, flat_struct_encoder, or_tagged, untyped_encoder
 from odradek.streams.serdes.serde import InputUse, Serde, SerdeUse
 from odradek.streams.serdes.tagged import is_numpy_scalar
 
@@ -50,7 +50,7 @@ def json(kind: type[T]) -> Serde[T]:
         write = partial(model.__pydantic_serializer__.to_json, by_alias=True, round_trip=True)
         return JsonSerde(write, write, model.model_validate_json, is_immutable(kind))
     decode: Callable[[bytes], T] = msgspec.json.Decoder(Any if kind is object else kind, dec_hook=_decode_custom).decode
-    return JsonSerde(encode_json, _encode_sorted, decode, is_immutable(kind), _container=kind if kind in _UNTYPED else None)
+    return JsonSerde(encode_json, _encode_sorted, decode, is_immutable(kind), _kind=kind)
 
 
 @dataclasses.dataclass(eq=False)
@@ -62,7 +62,7 @@ class JsonSerde(Serde[T]):
     _decode: Callable[[bytes], T]
     is_immutable: bool = False
     _is_read_back: bool = True
-    _container: type | None = None
+    _kind: Any = None
 
     def encoder(self, use: SerdeUse) -> Callable[[T], bytes]:
         encode = self._encode_key if use.is_key else self._encode_value
@@ -70,11 +70,9 @@ class JsonSerde(Serde[T]):
             return encode
         if use.is_key:
             return checked_encoder(encode, self._decode)
-        return (
-            exact_encoder(encode, self._decode, use.topic)
-            if self._container is None
-            else untyped_encoder(encode, self._decode, self._container, use.topic)
-        )
+        if self._kind in _UNTYPED:
+            return untyped_encoder(encode, self._decode, self._kind, use.topic)
+        return flat_struct_encoder(encode, exact_encoder(encode, self._decode, use.topic), self._kind)
 
     def decoder(self, use: SerdeUse) -> Callable[[bytes], T]:
         return self._decode if isinstance(use, InputUse) or use.is_key else or_tagged(self._decode)

@@ -1,4 +1,4 @@
-"""Detects values that JSON would damage, before they reach a store or an internal topic."""
+"""Detects values that JSON would damage, before they reach a store or an internal topic. mypyc compiles this module."""
 
 from __future__ import annotations
 
@@ -51,6 +51,27 @@ def exact_encoder(encode: Callable[[Any], bytes], decode: Callable[[bytes], Any]
     return encode_exactly
 
 
+def flat_struct_encoder(encode: Callable[[Any], bytes], exact: Callable[[Any], bytes], kind: Any) -> Callable[[Any], bytes]:
+    """Speed up the `exact` encoder of a struct of plain scalars: if each field has exactly its declared type, JSON cannot change it."""
+    if not isinstance(kind, type) or not issubclass(kind, msgspec.Struct) or hasattr(kind, "__post_init__") or kind.__struct_config__.dict:
+        return exact
+    declared: list[Any] = [field.type for field in msgspec.structs.fields(kind)]
+    if not all(each in (str, int, bool, float) for each in declared):
+        return exact
+    astuple: Callable[[Any], tuple[Any, ...]] = msgspec.structs.astuple
+
+    def encode_flat(value: Any) -> bytes:
+        if type(value) is not kind:
+            return exact(value)
+        for index, item in enumerate(astuple(value)):
+            item_type: Any = type(item)
+            if item_type is not declared[index] or (item_type is float and not math.isfinite(item)):
+                return exact(value)
+        return encode(value)
+
+    return encode_flat
+
+
 def untyped_encoder(encode: Callable[[Any], bytes], decode: Callable[[bytes], Any], container: type, topic: str) -> Callable[[Any], bytes]:
     """For a container without declared contents: JSON if that is read back exactly, and otherwise the tagged format."""
     declared, is_array = exact_encoder(encode, decode, topic), container in (tuple, set, frozenset)
@@ -72,7 +93,7 @@ def untyped_encoder(encode: Callable[[Any], bytes], decode: Callable[[bytes], An
 def or_tagged(decode: Callable[[bytes], Any]) -> Callable[[bytes], Any]:
     """Extend a decoder that rejects the tagged format."""
 
-    def decode_either(data: bytes) -> Any:
+    def decode_either(data: Any) -> Any:
         try:
             return decode(data)
         except (ValueError, msgspec.DecodeError):
@@ -101,7 +122,7 @@ def _is_read_back(value: Any, data: bytes, decode: Callable[[bytes], Any]) -> bo
         return False
     if type(copy) is not type(value):
         return not isinstance(value, dict | list | tuple | set)
-    return getattr(copy, "__dict__", None) == getattr(value, "__dict__", None)
+    return not type(copy).__dictoffset__ or bool(copy.__dict__ == value.__dict__)
 
 
 def _compare(written: Any, read: Any) -> None:

@@ -12,6 +12,7 @@ from odradek.streams.durations import TIME_MAX
 from odradek.streams.records import RawRecord, Windowed
 from odradek.streams.stores.backend import Backend, iterate
 from odradek.streams.stores.cache import StoreCache, stored_form
+from odradek.streams.stores.segment_keys import changelog_key_reader
 from odradek.streams.stores.store import FlushListener, StateStore, StoreContext, StoreSpec
 
 K = TypeVar("K")
@@ -57,6 +58,7 @@ class SegmentedStore(StateStore, Generic[K, V]):
         self.segment_ms = max(spec.retention_ms // 2, _SEGMENT_MS_MIN)
         use = context.serde_use(is_key=True)
         self.encode_key, self._decode_key = spec.key_serde.encoder(use), spec.key_serde.decoder(use)
+        self._changelog_key, self._public_key = changelog_key_reader(self.suffix_bytes), self._key_reader()
         self.cache = StoreCache(context, spec.value_serde, self._changelog_key, self._public_key)
         saved = context.backend.get(_STREAM_TIME_KEY)
         # The highest time of any entry. Retention is measured from it.
@@ -64,7 +66,8 @@ class SegmentedStore(StateStore, Generic[K, V]):
         self._saved_time, self._first_segment = self.observed_time, 0
 
     @abstractmethod
-    def _public_key(self, changelog_key: bytes) -> Windowed[K]: ...
+    def _key_reader(self) -> Callable[[bytes], Windowed[K]]:
+        """Return the function that deserializes a changelog key."""
 
     @abstractmethod
     def time_ordered(self, key: bytes, suffix: bytes) -> bytes:
@@ -76,9 +79,6 @@ class SegmentedStore(StateStore, Generic[K, V]):
     def split(self, backend_key: bytes) -> tuple[bytes, bytes]:
         """Return the serialized key and the suffix."""
         return backend_key[8 : -self.suffix_bytes - 2].replace(b"\0\xff", b"\0"), backend_key[-self.suffix_bytes :]
-
-    def _changelog_key(self, backend_key: bytes) -> bytes:
-        return backend_key[8 : -self.suffix_bytes - 2].replace(b"\0\xff", b"\0") + backend_key[-self.suffix_bytes :]
 
     def windowed_key(self, backend_key: bytes) -> Windowed[K]:
         return self._public_key(self._changelog_key(backend_key))

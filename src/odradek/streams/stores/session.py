@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import struct
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from typing import Any, TypeVar
 
@@ -54,7 +54,10 @@ class SessionStore(SegmentedStore[K, V]):
         self._note_lengths(record.key for record in records if record.key is not None)
         super().restore(records)
 
-    def _public_key(self, changelog_key: bytes) -> Windowed[K]:
+    def _key_reader(self) -> Callable[[bytes], Windowed[K]]:
+        return self._session_key
+
+    def _session_key(self, changelog_key: bytes) -> Windowed[K]:
         end, start = _END_AND_START.unpack(changelog_key[-16:])
         return Windowed(self._decode_key(changelog_key[:-16]), start, end)
 

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import struct
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
 from typing import Any, TypeVar
 
 from odradek.streams.durations import TIME_MAX
 from odradek.streams.records import RawRecord, Windowed
+from odradek.streams.stores.segment_keys import window_key_reader
 from odradek.streams.stores.segmented import SegmentedSpec, SegmentedStore
 from odradek.streams.stores.store import StoreContext
 
@@ -37,15 +38,12 @@ class WindowStore(SegmentedStore[K, V]):
     suffix_bytes = WINDOW_SUFFIX.size
 
     def __init__(self, spec: WindowSpec, context: StoreContext) -> None:
-        super().__init__(spec, context)
         self._size_ms, self._retains_duplicates = spec.size_ms, spec.retains_duplicates
+        super().__init__(spec, context)
         self._sequence = int.from_bytes(context.backend.get(_SEQUENCE_KEY) or b"")
 
-    def _public_key(self, changelog_key: bytes) -> Windowed[K]:
-        start = int.from_bytes(changelog_key[-12:-4])
-        end = start + self._size_ms
-        # This runs for each result, and `tuple.__new__` takes half the time of the named tuple's constructor.
-        return tuple.__new__(Windowed, (self._decode_key(changelog_key[:-12]), start, end if end < TIME_MAX else TIME_MAX))
+    def _key_reader(self) -> Callable[[bytes], Windowed[K]]:
+        return window_key_reader(self._decode_key, self._size_ms)
 
     def time_ordered(self, key: bytes, suffix: bytes) -> bytes:
         return suffix[:8] + key + suffix[8:]
