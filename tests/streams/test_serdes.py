@@ -2,7 +2,7 @@
 
 import dataclasses
 import uuid
-from typing import NamedTuple
+from typing import Annotated, NamedTuple
 
 import msgspec
 import pydantic
@@ -116,7 +116,13 @@ class Flat(msgspec.Struct):
 
 @pytest.mark.parametrize("value", [Flat("1", 1.0), Flat(True, 1.0), Flat(1.5, 1.0), Flat(None, 1.0), Flat(1, float("inf"))])
 def test_a_struct_of_scalars_is_rejected_if_json_would_not_read_it_back(value):
-    encode = serde_for(Flat).encoder(SerdeUse("topic", False))
+    encode = serde_for(Flat).encoder(USE)
     assert encode(Flat(2**70, 0.1)) == b'{"count":1180591620717411303424,"mean":0.1}'
     with pytest.raises(ValueError, match="could not be read back"):
         encode(value)
+
+
+def test_a_struct_that_breaks_its_constraint_is_rejected():
+    positive = msgspec.defstruct("Positive", [("count", Annotated[int, msgspec.Meta(gt=0)])])
+    with pytest.raises(ValueError, match="could not be read back"):
+        serde_for(positive).encoder(USE)(positive(0))

@@ -53,6 +53,8 @@ class _Run:
         self.case = generate(seed, (scene.now_ms // SECOND - 30_000) * SECOND, omitted)
         self.is_disturbed = RESTARTS not in omitted
         drawn = {name: self.rng.choice(values) for name, values in CHOICES.items()} | settings
+        # Most runs wait longer than the default, because empty fetches only cost CPU time here.
+        drawn.setdefault("fetch.max.wait.ms", 500 if seed % 4 else 100)
         # The comparison also runs with Java's rule, and with releases that have no watermarks.
         has_watermarks = "stream.time.rule" in STREAMS_SETTINGS and "stream.time.rule" not in settings
         self.settings = {name: value for name, value in drawn.items() if has_watermarks or not name.startswith("watermark.")}

@@ -92,7 +92,7 @@ def _layout(step: Join, left: Flow, right: Flow) -> list[Column]:
 def _joiner(step: Join, left: Flow, right: Flow) -> Callable[..., Row]:
     no_left, no_right, is_windowed = (None,) * len(left.layout), (None,) * len(right.layout), step.shape.window is not None
     if step.kind == "INNER" and not step.has_synthetic_key:
-        return operator.concat
+        return operator.add
     if step.kind == "LEFT" and not step.has_synthetic_key:
         return lambda first, second: first + (second or no_right)
 
