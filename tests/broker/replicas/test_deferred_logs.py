@@ -69,6 +69,54 @@ def test_deferred_log_follows_the_metadata_of_its_own_turn():
     with_deferred_logs(scenario)
 
 
+def test_deleted_topic_stops_serving_immediately_and_its_logs_are_renamed_over_several_turns():
+    async def scenario(node, deferred, _):
+        topic_id = node.create_topic("wide", COUNT)
+        await deferred.wait()
+        counts = [len(node.logs)]
+        node.delete_topic(topic_id)
+        assert len(node.partitions) == 1
+        for _ in range(COUNT):
+            counts.append(len(node.logs))
+            await asyncio.sleep(0)
+
+        assert max(before - after for before, after in pairwise(counts)) == LOGS_PER_TURN_MAX
+        assert counts[-1] == 1
+
+    with_deferred_logs(scenario)
+
+
+def test_topic_that_is_recreated_during_its_deletion_keeps_only_its_new_records():
+    async def scenario(node, deferred, _):
+        topic_id = node.create_topic("wide", COUNT)
+        await deferred.wait()
+        for index in range(COUNT):
+            node.append("wide", b"old", b"old", index=index)
+        node.delete_topic(topic_id)
+        node.create_topic("wide", COUNT)
+        node.partitions.create_for_produce("wide", LAST)
+        node.append("wide", b"new", index=LAST)
+        await deferred.wait()
+
+        logs = [node.partition("wide", index).log for index in range(COUNT)]
+        assert [(held.log_end_offset, held.is_offline) for held in logs] == [(0, False)] * LAST + [(1, False)]
+
+    with_deferred_logs(scenario)
+
+
+def test_shutdown_finishes_the_deferred_deletions():
+    async def scenario(node, deferred, task):
+        topic_id = node.create_topic("wide", COUNT)
+        await deferred.wait()
+        node.delete_topic(topic_id)
+        task.cancel()
+        await asyncio.wait([task])
+
+        assert len(node.logs) == 1
+
+    with_deferred_logs(scenario)
+
+
 def test_logs_of_internal_topics_are_not_deferred():
     async def scenario(node, *_):
         node.create_topic("__consumer_offsets", COUNT)

@@ -1,4 +1,4 @@
-"""Creates the logs that the partition registry has deferred, a few in each turn of the event loop, so that other clients are served."""
+"""Creates and deletes the logs that the partition registry has deferred, a few in each turn, so that other clients are served."""
 
 from __future__ import annotations
 
@@ -25,13 +25,20 @@ class DeferredLogs:
         try:
             while True:
                 self._work.clear()
-                while self._partitions.deferred_count:
+                while self._partitions.deferred_count or self._partitions.has_deferred_deletions:
                     await asyncio.sleep(0)
+                    # Deletions come first: a log that reuses a name rewrites the checkpoints, unless an earlier one has done that.
+                    if self._partitions.has_deferred_deletions:
+                        self._partitions.delete_deferred()
+                        continue
                     self._partitions.create_deferred()
                     self._notify()
                 await self._work.wait()
         finally:
             self._partitions.on_deferred = None
+            # An offline log would prevent a clean shutdown.
+            while self._partitions.has_deferred_deletions:
+                self._partitions.delete_deferred()
             self._notify()
 
     async def wait(self) -> None:

@@ -9,6 +9,8 @@ A partition whose directory cannot be read is tracked as offline: its clients ge
 Creating a log takes about half a millisecond. If an image adds many partitions, most are deferred to later turns of the event loop, and
 their clients get NOT_LEADER_OR_FOLLOWER until then, as from an Apache Kafka broker that is still creating them. Producers are the
 exception: a Produce request creates the log that it needs (`create_for_produce`).
+
+The partitions of a deleted topic stop serving immediately, but the renaming of their logs is deferred in the same way.
 """
 
 from __future__ import annotations
@@ -77,6 +79,7 @@ class PartitionRegistry:
         "_configuration_of",
         "_creations_left",
         "_deferred",
+        "_deleted",
         "_follow_up",
         "_image",
         "_logs",
@@ -128,6 +131,8 @@ class PartitionRegistry:
         self._deferred: deque[tuple[str, int]] = deque()
         self.undeferred_total = 0
         self._creations_left = 0
+        # The offline logs of deleted topics that `delete_deferred` will rename.
+        self._deleted: dict[TopicPartition, Log] = {}
         # Called when a log is deferred. Without it, every log is created immediately.
         self.on_deferred: Callable[[], None] | None = None
         # Increases whenever a partition is added, removed or reconfigured.
@@ -182,9 +187,11 @@ class PartitionRegistry:
         is_first, self._image = self._image is EMPTY_IMAGE, image
         self._creations_left = LOGS_PER_TURN_MAX
         # Deletions come first, because the same delta may create a new topic with the same name.
+        dropped_count = 0
         for topic_image in delta.topics.deleted_topics.values():
             for index in topic_image.partitions:
-                self._drop(topic_image.name, index)
+                dropped_count += 0 if self.get(topic_image.name, index) is None else 1
+                self._drop(topic_image.name, index, may_defer=dropped_count > LOGS_PER_TURN_MAX)
         for topic in delta.topics.changed_topics.values():
             self._update_topic(topic, image, is_first=is_first)
         changed = delta.configs.changed
@@ -199,6 +206,22 @@ class PartitionRegistry:
     def deferred_count(self) -> int:
         return len(self._deferred)
 
+    @property
+    def has_deferred_deletions(self) -> bool:
+        return bool(self._deleted)
+
+    def delete_deferred(self) -> None:
+        """Rename the next few logs of deleted topics. After a crash, the next start removes those that are left."""
+        for _ in range(min(LOGS_PER_TURN_MAX, len(self._deleted))):
+            name, held = self._deleted.popitem()
+            if self._logs.get(name) is held:
+                self._delete_log(name)
+
+    def _has_log(self, topic: str, index: int) -> bool:
+        """Whether there is a log of this name, other than that of a deleted topic."""
+        name = TopicPartition(topic, index)
+        return self._logs.holds(name) and name not in self._deleted
+
     def create_deferred(self) -> None:
         """Create the next few deferred logs, if the current metadata still assigns their partitions to this node."""
         configurations: dict[str, LogConfiguration] = {}
@@ -209,7 +232,7 @@ class PartitionRegistry:
             registration = None if topic is None else topic.partitions.get(index)
             if topic is None or registration is None or self._node_id not in registration.replicas:
                 continue
-            if self.get(name, index) is None and not self._logs.holds(TopicPartition(name, index)):
+            if self.get(name, index) is None and not self._has_log(name, index):
                 if name not in configurations:
                     configurations[name] = self._configuration_of(name, self._image)
                 self._add(name, topic.id, index, registration, configurations[name], is_first=False)
@@ -224,7 +247,7 @@ class PartitionRegistry:
         registration = None if image is None else image.partitions.get(index)
         if image is None or registration is None or registration.leader != self._node_id:
             return None
-        if (topic, index) not in self._offline and not self._logs.holds(TopicPartition(topic, index)):
+        if (topic, index) not in self._offline and not self._has_log(topic, index):
             self._add(topic, image.id, index, registration, self._configuration_of(topic, self._image), is_first=False)
         return self.get(topic, index)
 
@@ -298,9 +321,9 @@ class PartitionRegistry:
     def _defer(self, topic: str, index: int) -> bool:
         """Defer a new log if this turn has created enough. Coordinators expect the logs of internal topics along with the image."""
         on_deferred = self.on_deferred
-        if on_deferred is None or topic.startswith("__") or self._logs.holds(TopicPartition(topic, index)):
+        if on_deferred is None or topic.startswith("__") or self._has_log(topic, index):
             return False
-        if self._creations_left > 0:
+        if self._creations_left > 0 and TopicPartition(topic, index) not in self._deleted:
             self._creations_left -= 1
             return False
         self._deferred.append((topic, index))
@@ -359,6 +382,8 @@ class PartitionRegistry:
 
     def _open(self, topic: str, topic_id: Uuid, index: int, configuration: LogConfiguration, directory_id: Uuid) -> Partition | None:
         name = TopicPartition(topic, index)
+        if self._deleted.pop(name, None) is not None:
+            self._delete_log(name)
         try:
             existing = self._logs.get(name) or self._logs.open_again(name)
             if existing is not None and existing.topic_id is None:
@@ -425,11 +450,20 @@ class PartitionRegistry:
         if directory.directory_id != registration.directory_of(self._node_id):
             self._on_placement(partition.topic_id, partition.index, directory.directory_id)
 
-    def _drop(self, topic: str, index: int, *, has_moved: bool = False) -> None:
+    def _drop(self, topic: str, index: int, *, has_moved: bool = False, may_defer: bool = False) -> None:
         self._forget_offline(topic, index)
         self._maybe_stale.discard((topic, index))
         self._remove(topic, index, has_moved=has_moved)
         name = TopicPartition(topic, index)
+        held, on_deferred = self._logs.get(name), self.on_deferred
+        if held is not None and on_deferred is not None and (may_defer or name in self._deleted):
+            held.go_offline()
+            self._deleted[name] = held
+            on_deferred()
+        else:
+            self._delete_log(name)
+
+    def _delete_log(self, name: TopicPartition) -> None:
         if not self._logs.holds(name):
             return
         try:
