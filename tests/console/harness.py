@@ -12,7 +12,6 @@ from pathlib import Path
 
 import httpx
 import pytest
-from axe_playwright_python.sync_playwright import Axe
 from playwright.sync_api import expect, sync_playwright
 
 from odradek.cli.main import argument_parser
@@ -87,16 +86,6 @@ def tab(browser, base_url):
     yield page
     context.close()
     assert problems == []
-
-
-def accessibility_violations(page):
-    """What axe-core finds on the page. Only contrast depends on the theme, so the dark theme is checked for that alone."""
-    found = []
-    for theme, rules in (("dark", {"runOnly": ["color-contrast", "link-in-text-block"]}), ("light", {})):
-        page.emulate_media(color_scheme=theme)
-        violations = Axe().run(page, options={"resultTypes": ["violations"], **rules}).response["violations"]
-        found += [(theme, one["id"], node["html"]) for one in violations for node in one["nodes"]]
-    return found
 
 
 def click(page, name, role="button"):

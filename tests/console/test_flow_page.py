@@ -3,10 +3,11 @@
 import re
 
 import pytest
+from axe_playwright_python.sync_playwright import Axe
 from playwright.sync_api import expect
 
 from tests.console.core_pages import ROWS, write
-from tests.console.harness import Session, accessibility_violations, chromium, click, console, done, fill, tab
+from tests.console.harness import Session, chromium, click, console, done, fill, tab
 from tests.console.pipeline import SINK, TOLERANT, running_pipeline, until
 
 QUERY = re.compile(r"^CTAS_TOTALS_\d+$")
@@ -42,6 +43,18 @@ def create_sink(pipeline, tmp_path):
     yield create
     for url in urls:
         pipeline.http.delete(url)
+
+
+def accessibility_violations(page):
+    """What axe-core finds on the page. Only contrast depends on the theme, so the dark theme is checked for that alone."""
+    # A hidden page does not refresh, which would replace elements during the check.
+    page.evaluate("() => { Object.defineProperty(document, 'hidden', {value: true}) }")
+    found = []
+    for theme, rules in (("dark", {"runOnly": ["color-contrast", "link-in-text-block"]}), ("light", {})):
+        page.emulate_media(color_scheme=theme)
+        violations = Axe().run(page, options={"resultTypes": ["violations"], **rules}).response["violations"]
+        found += [(theme, one["id"], node["html"]) for one in violations for node in one["nodes"]]
+    return found
 
 
 def test_each_malformed_record_is_one_link_away(page):
@@ -140,6 +153,8 @@ def test_sql_and_dry_runs_do_not_read_a_config_topic_of_any_name(pipeline):
     ):
         assert "is a Connect config topic" in session.post(path, fields).text, fields
     assert "not JSON" in session.post("sql/run", {"sql": "PRINT 'orders' FROM BEGINNING LIMIT 2;"}).text
+    write(pipeline.bootstrap, "unused", [])
+    assert "Stream created" in session.post("sql/execute", {"sql": declaration.format("unused").replace("cfg.main", "unused")}).text
 
 
 def test_dlq_page_and_sql_connector_statements_hide_secrets(pipeline, create_sink):

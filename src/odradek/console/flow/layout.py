@@ -1,7 +1,7 @@
 """Lays out a pipeline from top to bottom, in the phases of Sugiyama's method.
 
 Edges that close a cycle are reversed, nodes get rows, and an edge reserves a lane in each row that it crosses, so it never runs through a
-node. Each node then moves toward its neighbors. Error topics give way, which keeps the main path straight.
+node. Each node then moves toward its neighbors. Error topics and lanes give way, which keeps the main path straight.
 """
 
 from __future__ import annotations
@@ -20,7 +20,9 @@ ROW_GAP: Final = 32
 MARGIN: Final = 4
 # An edge that points up is drawn this far from the middle, so that it does not cover one that points down.
 _RETURN_OFFSET: Final = 32
-_ERROR_WEIGHT: Final = 0.001
+# Rows may spread over this width, or over that of the widest row.
+_WIDTH_MIN: Final = 3 * NODE_WIDTH + 2 * COLUMN_GAP
+_LOW_WEIGHT: Final = 1e-5
 
 
 class Box(NamedTuple):
@@ -54,14 +56,13 @@ class _Slot:
 
 def draw(pipeline: Pipeline, heights: Mapping[str, int]) -> Drawing:
     slots = {node: _Slot(node, row, NODE_WIDTH) for node, row in _row_numbers(pipeline).items()}
-    chains = {
-        edge: _chain(slots[edge.source], slots[edge.target], _ERROR_WEIGHT if edge.style == "error" else 1) for edge in pipeline.edges
-    }
+    chains = {edge: _chain(slots[edge.source], slots[edge.target], _LOW_WEIGHT if edge.style == "error" else 1) for edge in pipeline.edges}
     everything = [*slots.values(), *(lane for chain in chains.values() for lane in chain[1:-1])]
     rows = [[one for one in everything if one.row == number] for number in range(1 + max(one.row for one in everything))]
+    width_max = max(_WIDTH_MIN, *(sum(one.width + COLUMN_GAP for one in row) - COLUMN_GAP for row in rows))
     for is_down in (True, False, True, False, True):
         for row in rows if is_down else reversed(rows):
-            _place(row, is_down=is_down)
+            _place(row, width_max, is_down=is_down)
     left = min(one.x - one.width / 2 for one in everything) - MARGIN
     for one in everything:
         one.x = round(one.x - left)
@@ -108,13 +109,13 @@ def _chain(source: _Slot, target: _Slot, weight: float) -> list[_Slot]:
     top, bottom = sorted((source, target), key=lambda one: one.row)
     chain = [top, *(_Slot(None, row) for row in range(top.row + 1, bottom.row)), bottom]
     for upper, lower in pairwise(chain):
-        upper.below[lower] = lower.above[upper] = weight if top is source else _ERROR_WEIGHT
+        upper.below[lower] = lower.above[upper] = weight if top is source and len(chain) == 2 else _LOW_WEIGHT
     return chain
 
 
-def _place(row: list[_Slot], *, is_down: bool) -> None:
+def _place(row: list[_Slot], width_max: int, *, is_down: bool) -> None:
     """Order a row by its neighbors' positions, and place it as near to them as fits, by pooling adjacent slots that would overlap."""
-    pulls = {one: (one.above if is_down else one.below) or {one: _ERROR_WEIGHT} for one in row}
+    pulls = {one: (one.above if is_down else one.below) or {one: _LOW_WEIGHT} for one in row}
     wanted = {one: fmean([other.x for other in pull], list(pull.values())) for one, pull in pulls.items()}
     row.sort(key=lambda one: round(wanted[one]))
     offsets = list(accumulate(((left.width + right.width) / 2 + COLUMN_GAP for left, right in pairwise(row)), initial=0.0))
@@ -125,8 +126,9 @@ def _place(row: list[_Slot], *, is_down: bool) -> None:
             other_shift, other_weight, other_size = pools.pop()
             shift, weight, size = fmean([shift, other_shift], [weight, other_weight]), weight + other_weight, size + other_size
         pools.append((shift, weight, size))
+    lowest, highest = (row[0].width - width_max) / 2, (width_max - row[-1].width) / 2 - offsets[-1]
     for one, offset, shift in zip(row, offsets, (shift for shift, _, size in pools for _ in range(size)), strict=True):
-        one.x = round(shift) + offset
+        one.x = round(min(max(shift, lowest), highest)) + offset
 
 
 def _paths(edge: Edge, chain: Sequence[_Slot], tops: Sequence[int], heights: Mapping[str, int]) -> tuple[str, str]:

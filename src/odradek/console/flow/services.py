@@ -67,6 +67,8 @@ def _connector(name: str, status: Mapping[str, Any], config: Mapping[str, str]) 
 def _with_task_counters(step: Step, task_count: int, metrics: Sequence[Metric]) -> Step:
     """A worker reports only its own tasks, and at least one reason for each."""
     dropped = [one for one in metrics if one.name == "odradek_connect_task_records_dropped_total"]
+    if not dropped and step.state in ("FAILED", "STOPPED"):
+        return replace(step, unknown="A task's counters are lost when it fails or stops.")
     if not dropped:
         return replace(step, unknown="The worker reports no counters: it runs none of the tasks, or is not a current Odradek worker.")
     reported, dlq = len({one.labels["task"] for one in dropped}), next(iter(step.error_topics), None)
