@@ -104,9 +104,7 @@ def add_companion_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--streams", type=service_url, action="append", default=[], metavar="URL", help="a Streams instance for the console; repeatable"
     )
-    parser.add_argument(
-        "--users", type=Path, metavar="FILE", help="the users of the registry, Connect and SQL; default with --secure: admin"
-    )
+    parser.add_argument("--users", type=Path, metavar="FILE", help="registry, Connect and SQL users; --secure: admin")
 
 
 def chosen_ports(options: argparse.Namespace) -> dict[ServerKind, int]:
