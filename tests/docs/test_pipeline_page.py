@@ -2,10 +2,12 @@
 
 import re
 
+import httpx
 import pytest
 
 from tests.support.database_server import missing_reason
 from tests.support.pipeline import BROKER, CONNECT, CONSOLE, DATABASE, POSTGRES, PROJECT, REGISTRY, SQL, STREAMS, Pipeline
+from tests.support.sql_server import eventually
 
 PAGE = (PROJECT / "docs/pipeline.md").read_text(encoding="utf-8")
 PORTS = f"--port {BROKER} --registry-port {REGISTRY} --connect-port {CONNECT} --sql-port {SQL} --console-port {CONSOLE}"
@@ -28,3 +30,12 @@ def test_tutorial_prints_what_the_page_shows():
                     pipeline.run(line)
 
         assert next(servers, None) is None
+
+        def missing_from_data_flow():
+            page = httpx.get(f"{pipeline.url(CONSOLE)}/c/local/flow?topic=entries", timeout=60).text
+            text = " ".join(re.sub(r"<[^>]*>", " ", page).split())
+            return [
+                part for part in ("orders-cdc", "ledger 1 deserialization-error", "Sent to ledger-dlq", "CTAS_REVENUE") if part not in text
+            ]
+
+        eventually(missing_from_data_flow, [])
