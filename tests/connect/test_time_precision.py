@@ -5,12 +5,12 @@ from functools import partial
 
 import pytest
 
-from odradek.connect.converters.avro_schemas import value_changes
+from odradek.connect.converters.avro_schemas import change_for_writing
 from odradek.connect.data import logical_types
 from odradek.connect.data.logical_types import TIMESTAMP, as_base
 
 
-@pytest.mark.parametrize("write", [partial(as_base, TIMESTAMP), value_changes(TIMESTAMP, is_reading=False)], ids=["json", "avro"])
+@pytest.mark.parametrize("write", [partial(as_base, TIMESTAMP), change_for_writing(TIMESTAMP)], ids=["json", "avro"])
 def test_truncation_is_logged_once(write, caplog):
     logical_types._warn_of_truncation.cache_clear()
     counts = []

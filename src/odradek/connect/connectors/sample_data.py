@@ -19,7 +19,7 @@ from typing import Any, Final, final
 from odradek.base.errors import SettingError
 from odradek.config.value_text import SettingType
 from odradek.connect.connectors.random_avro import Generate, generator_of
-from odradek.connect.converters.avro_schemas import schema_of_avro
+from odradek.connect.converters.avro_schemas import file_reader
 from odradek.connect.data.errors import DataError
 from odradek.connect.data.record import ConnectRecord
 from odradek.connect.data.schema import Schema
@@ -182,7 +182,7 @@ def _custom(settings: SampleSettings) -> tuple[Schema, Generate] | None:
         raise SettingError("set only one of schema.string and schema.filename")
     try:
         text = settings.schema_string or Path(settings.schema_filename).read_bytes().decode()
-        avro, schema = read_json(text), schema_of_avro(text)
+        avro, schema = read_json(text), file_reader(text)[0]
         if schema is None or schema.type != "struct":
             raise SettingError("the schema must be an Avro record, without recursion and without unions of several types")
         generate = generator_of(avro, schema, {})

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Any, final
 
-from odradek.connect.converters.avro_schemas import annotated, avro_of, is_map, value_changes
+from odradek.connect.converters.avro_schemas import annotated, avro_of, change_for_writing, map_rule
 from odradek.connect.converters.registry_converter import Decoder, RegistryConverter, connect_decoder
 from odradek.connect.data.errors import DataError
 from odradek.connect.data.schema import Schema
@@ -12,7 +12,7 @@ from odradek.connect.data.value_types import connect_schema, read_rule
 from odradek.schema.parsed_schema import SchemaType
 from odradek.serde.avro_serde import AvroSerde
 from odradek.serde.formats.codec import Codec, Serde
-from odradek.values.conversion import Convert, entries_to_map
+from odradek.values.conversion import Convert
 
 
 @final
@@ -29,10 +29,13 @@ class AvroConverter(RegistryConverter):
 
     def _decoder(self, codec: Codec) -> Decoder:
         schema = self._schema_of(codec)
-        return connect_decoder(codec, schema, lambda type_: entries_to_map if schema and is_map(type_) else read_rule(type_))
+        return connect_decoder(codec, schema, lambda type_: (map_rule(type_) if schema else None) or read_rule(type_))
 
     def _change_for_writing(self, schema: Schema) -> Convert:
-        change = value_changes(schema, is_reading=False)
+        change = change_for_writing(schema)
+
+        if change is not None and schema.is_optional:
+            return change
 
         def changed(value: Any) -> Any:
             if value is None and not schema.is_optional:

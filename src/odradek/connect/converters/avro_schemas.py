@@ -5,7 +5,6 @@ Connect cannot express unions of several types or recursive records, so such val
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from dataclasses import replace
 from typing import Any, Final
 
@@ -23,9 +22,11 @@ from odradek.connect.data.schema import Field, Schema, replace_schema
 from odradek.connect.data.value_types import connect_schema, scalar_type
 from odradek.schema.avro.avro_schema import parse
 from odradek.values import avro, model
+from odradek.values.conversion import Convert, chained, conversion, entries_to_map, map_to_entries, nullable
 from odradek.values.model import DEFAULT_PRECISION, Type
 
 DEFAULT_NAME: Final = "io.confluent.connect.avro.ConnectDefault"
+_TIMES: Final = (TIME_NAME, TIMESTAMP_NAME)
 _MAP_ENTRY: Final = {"connect.internal.type": "MapEntry"}
 
 
@@ -73,10 +74,17 @@ def _present_type(schema: Schema, name: str) -> Type:
     return replace(scalar, precision=precision, properties=properties)
 
 
-def schema_of_avro(text: str) -> Schema | None:
-    """Returns None if any part has no Connect equivalent. Raises InvalidSchema."""
+def file_reader(text: str) -> tuple[Schema | None, Convert]:
+    """The Connect schema of an Avro file, if it has one, and the conversion of fastavro's values. Raises InvalidSchema."""
     parsed = parse(text, {}, is_new=False)
-    return connect_schema(avro.type_of(parsed.root, parsed.types), annotated)
+    root = avro.type_of(parsed.root, parsed.types)
+    schema = connect_schema(root, annotated)
+    return schema, nullable(None if schema is None else conversion(root, map_rule))
+
+
+def map_rule(type_: Type) -> Convert | None:
+    """The `Rule` that restores a map with non-string keys."""
+    return entries_to_map if is_map(type_) else None
 
 
 def is_map(type_: Type) -> bool:
@@ -103,24 +111,31 @@ def _with_default(schema: Schema, default: Any) -> Schema:
     return replace_schema(schema, default=default.encode("iso-8859-1") if schema.type == "bytes" else default)
 
 
-def value_changes(schema: Schema, *, is_reading: bool) -> Callable[[Any], Any] | None:
-    """Return a conversion between fastavro and Connect values, or None if none is needed. Only maps with non-string keys differ."""
-    if not is_reading and schema.name in (TIME_NAME, TIMESTAMP_NAME):
+def change_for_writing(schema: Schema) -> Convert | None:
+    """The conversion of a Connect value for fastavro, or None if none is needed. Maps with non-string keys become lists."""
+    if schema.name in _TIMES:
         return checked_precision
     if schema.type == "struct":
-        changes = {one.name: change for one in schema.fields if (change := value_changes(one.schema, is_reading=is_reading))}
-        if not changes:
-            return None
-        return lambda value: value and {**value, **{name: change(value[name]) for name, change in changes.items() if name in value}}
-    item = None if schema.items is None else value_changes(schema.items, is_reading=is_reading)
-    if schema.type == "array":
+        return _struct_change(schema)
+    item = None if schema.items is None else change_for_writing(schema.items)
+    if schema.keys is None:
         return None if item is None else lambda value: value and [item(one) for one in value]
-    if schema.type != "map":
-        return None
-    assert schema.keys is not None, "a map schema has a key schema"
-    change_item = item or (lambda value: value)
-    if schema.keys.type == "string" and not schema.keys.is_optional:
-        return None if item is None else lambda value: value and {key: change_item(one) for key, one in value.items()}
-    if is_reading:
-        return lambda value: None if value is None else {one["key"]: change_item(one["value"]) for one in value}
-    return lambda value: None if value is None else [{"key": key, "value": change_item(one)} for key, one in value.items()]
+    items = None if item is None else lambda value: {key: item(one) for key, one in value.items()}
+    change = items if schema.keys.type == "string" and not schema.keys.is_optional else chained(items, map_to_entries)
+    return change and nullable(change)
+
+
+def _struct_change(schema: Schema) -> Convert | None:
+    # Times are only checked, so they need no copy of the struct.
+    times = [one.name for one in schema.fields if one.schema.name in _TIMES]
+    changes = {one.name: change for one in schema.fields if one.name not in times and (change := change_for_writing(one.schema))}
+
+    def change_fields(value: Any) -> Any:
+        if not value:
+            return value
+        for name in times:
+            if getattr(value.get(name), "microsecond", 0) % 1_000:
+                checked_precision(value[name])
+        return {**value, **{name: change(value[name]) for name, change in changes.items() if name in value}} if changes else value
+
+    return change_fields if times or changes else None

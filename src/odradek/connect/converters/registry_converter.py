@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Mapping, Sequence
+from functools import partial
 from typing import Any, ClassVar, Final, Self
 
 from odradek.connect.converters.registered_types import RegisteredTypes
@@ -50,6 +51,7 @@ class RegistryConverter(ABC):
         self._is_key = is_key
         self._reader = RecordReader(self._registry, self._decoder, is_key=is_key, settings=self._settings, only=self.schema_type)
         self._writers: BoundedCache[Schema, tuple[Serde, Convert]] = BoundedCache(SCHEMAS_MAX)
+        self._last: tuple[Schema, Serde, Convert] | None = None
         choice = SchemaChoice(self._registry, self._settings, subject=None, rules=None)
         self._types = RegisteredTypes(choice, self._connect_schema, is_key=is_key)
 
@@ -92,12 +94,16 @@ class RegistryConverter(ABC):
         """See `Converter.write`."""
         if value is None and schema is None:
             return None
-
-        def serialize(content: Any, known: Schema) -> bytes | None:
-            serde, change = self._writers.get(known, lambda: (self._serde(known), self._change_for_writing(known)))
-            return serde.serialize(topic, change(content), is_key=self._is_key, headers=headers)
-
         try:
-            return self._types.write(topic, value, schema or inferred_schema(value), serialize)
+            return self._types.write(topic, value, schema or inferred_schema(value), partial(self._serialize, topic, headers))
         except SerdeError as error:
             raise converter_error(error) from error
+
+    def _serialize(self, topic: str, headers: list[Header], value: Any, schema: Schema) -> bytes | None:
+        if self._last is None or self._last[0] is not schema:
+            self._last = schema, *self._writers.get(schema, partial(self._writer, schema))
+        _, serde, change = self._last
+        return serde.serialize(topic, change(value), is_key=self._is_key, headers=headers)
+
+    def _writer(self, schema: Schema) -> tuple[Serde, Convert]:
+        return self._serde(schema), self._change_for_writing(schema)

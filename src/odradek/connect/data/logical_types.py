@@ -93,7 +93,7 @@ def as_logical(schema: Schema, value: Any) -> Any:
 
 def checked_precision(value: Any) -> Any:
     """Return a value that is about to be written in milliseconds. The first time that loses digits, log a warning."""
-    if isinstance(value, datetime | time) and value.microsecond % 1_000:
+    if getattr(value, "microsecond", 0) % 1_000:
         _warn_of_truncation()
     return value
 

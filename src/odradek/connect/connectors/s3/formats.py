@@ -10,7 +10,7 @@ from typing import Final, NamedTuple
 
 from odradek.base.errors import SettingError
 from odradek.base.install_hint import install_command
-from odradek.connect.converters.avro_schemas import avro_of, value_changes
+from odradek.connect.converters.avro_schemas import avro_of, change_for_writing
 from odradek.connect.converters.json_text import json_bytes, with_quoted_floats
 from odradek.connect.data.errors import DataError
 from odradek.connect.data.record import ConnectRecord
@@ -58,7 +58,7 @@ def _avro(records: Sequence[ConnectRecord]) -> bytes:
         raise SettingError(f"format.class=AvroFormat needs fastavro: {install_command('serde')}") from error
     schema = records[0].value_schema
     assert schema is not None, "others were reported"
-    change = value_changes(schema, is_reading=False)
+    change = change_for_writing(schema)
     out = io.BytesIO()
     fastavro.writer(out, fastavro.parse_schema(avro_of(schema)), [one.value if change is None else change(one.value) for one in records])
     return out.getvalue()

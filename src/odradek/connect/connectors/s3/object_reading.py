@@ -8,7 +8,7 @@ from typing import Any
 
 from odradek.base.errors import Misuse
 from odradek.base.install_hint import install_command
-from odradek.connect.converters.avro_schemas import schema_of_avro, value_changes
+from odradek.connect.converters.avro_schemas import file_reader
 from odradek.connect.converters.json_text import parsed_json
 from odradek.connect.data.errors import DataError
 from odradek.connect.data.schema import BYTES, Schema
@@ -40,9 +40,8 @@ def _avro(content: bytes) -> list[tuple[Any, Schema | None]]:
     import fastavro
 
     reader = fastavro.reader(io.BytesIO(content))
-    schema = schema_of_avro(reader.metadata["avro.schema"])
-    change = None if schema is None else value_changes(schema, is_reading=True)
-    return [(value if change is None else change(value), schema) for value in reader]
+    schema, change = file_reader(reader.metadata["avro.schema"])
+    return [(change(value), schema) for value in reader]
 
 
 def _parquet(content: bytes) -> list[tuple[Any, Schema | None]]:
