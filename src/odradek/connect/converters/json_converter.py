@@ -15,6 +15,7 @@ from odradek.connect.converters.json_schema_text import schema_as_json, schema_i
 from odradek.connect.converters.json_text import document_bytes, json_bytes, parsed_json, with_quoted_floats
 from odradek.connect.data.errors import DataError
 from odradek.connect.data.logical_types import DECIMAL_NAME
+from odradek.connect.data.nulls import REPLACE_NULL_DOC
 from odradek.connect.data.schema import OPTIONAL_STRING, Schema
 from odradek.connect.plugin.settings import setting
 from odradek.records.record import Header
@@ -35,7 +36,7 @@ class JsonSettings:
     schemas_enable: bool = setting("Whether each record is an envelope with its schema and its payload.", default=True)
     schemas_cache_size: int = setting("The maximum number of cached schemas.", default=1_000, minimum=1)
     decimal_format: str = setting("How decimals are written.", default="BASE64", one_of=("BASE64", "NUMERIC"))
-    replace_null_with_default: bool = setting("Whether to replace null with the field's default value.", default=True)
+    replace_null_with_default: bool | None = setting(REPLACE_NULL_DOC, default=None)
     schema_content: str = setting(
         "A schema for all records, in the envelope's format. Records are then read without an envelope.", default=""
     )

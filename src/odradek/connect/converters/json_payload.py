@@ -8,17 +8,19 @@ from __future__ import annotations
 import base64
 import math
 from binascii import b2a_base64
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from dataclasses import dataclass
 from decimal import Decimal
+from functools import partial
 from typing import Any, Final, NamedTuple, NoReturn
 
 from odradek.base.java.numbers import shortest_float32
 from odradek.base.long_numbers import LongNumber
 from odradek.connect.converters.json_text import number_of, with_quoted_floats
 from odradek.connect.data.errors import DataError
-from odradek.connect.data.logical_types import DECIMAL_NAME, LOGICAL_NAMES, as_base, as_logical
-from odradek.connect.data.schema import INTEGER_BITS, Schema, default_of
+from odradek.connect.data.logical_types import DECIMAL_NAME, LOGICAL_NAMES, as_base, as_logical, scale_of, unscaled_bytes
+from odradek.connect.data.nulls import is_source_block, keeps_nulls, null_replacement
+from odradek.connect.data.schema import INTEGER_BITS, Field, Schema, default_of
 
 Change = Callable[[Any], Any]
 
@@ -27,7 +29,7 @@ Change = Callable[[Any], Any]
 class PayloadRules:
     """The JsonConverter settings that affect payloads."""
 
-    replaces_null_with_default: bool = True
+    replaces_null_with_default: bool | None = None
     has_numeric_decimals: bool = False
 
 
@@ -36,11 +38,12 @@ class WideFloat(float):
 
 
 class _Part(NamedTuple):
-    """A field's name, its reader, and the supplier of its value when it is null."""
+    """A field's name, its reader, and the suppliers of its value when it is absent and when it is null."""
 
     name: str
     change: Change
     if_missing: Callable[[], Any]
+    if_null: Callable[[], Any]
 
 
 def reader_of(schema: Schema, rules: PayloadRules) -> Change:
@@ -50,9 +53,15 @@ def reader_of(schema: Schema, rules: PayloadRules) -> Change:
 
 
 def _if_missing(schema: Schema, rules: PayloadRules) -> Callable[[], Any]:
-    if schema.is_optional and not rules.replaces_null_with_default:
+    if schema.is_optional and rules.replaces_null_with_default is False:
         return lambda: None
     return lambda: default_of(schema)
+
+
+def _if_null(struct: Schema, field: Field, rules: PayloadRules) -> Callable[[], Any]:
+    if field.schema.default is None:
+        return partial(default_of, field.schema)
+    return partial(null_replacement, struct, field, rules.replaces_null_with_default)
 
 
 def _present_reader(schema: Schema, rules: PayloadRules) -> Change:
@@ -85,7 +94,10 @@ def _integer_reader(bits: int) -> Change:
 
 
 def _struct_reader(schema: Schema, rules: PayloadRules) -> Change:
-    parts = [_Part(one.name, _present_reader(one.schema, rules), _if_missing(one.schema, rules)) for one in schema.fields]
+    parts = [
+        _Part(one.name, _present_reader(one.schema, rules), _if_missing(one.schema, rules), _if_null(schema, one, rules))
+        for one in schema.fields
+    ]
 
     def read(value: Any) -> dict[str, Any]:
         if type(value) is not dict:
@@ -93,9 +105,9 @@ def _struct_reader(schema: Schema, rules: PayloadRules) -> Change:
         found = {}
         name = ""
         try:
-            for name, change, if_missing in parts:
+            for name, change, if_missing, if_null in parts:
                 content = value.get(name)
-                found[name] = if_missing() if content is None else change(content)
+                found[name] = change(content) if content is not None else if_null() if name in value else if_missing()
         except DataError as error:
             raise DataError(f"{name}: {error}") from None
         return found
@@ -158,7 +170,7 @@ def _refuse(value: Any, wanted: str) -> NoReturn:
 def writer_of(schema: Schema, rules: PayloadRules) -> Change | None:
     """Build a function from a Connect value to JSON data, or return None if no conversion is needed."""
     write = _present_writer(schema, rules)
-    has_default = schema.default is not None and rules.replaces_null_with_default
+    has_default = schema.default is not None and rules.replaces_null_with_default is not False
     if write is None and not has_default:
         return None
     present: Final = write or _same
@@ -183,7 +195,7 @@ def _present_writer(schema: Schema, rules: PayloadRules) -> Change | None:
         case "bytes":
             return lambda value: base64.b64encode(value).decode()
         case "struct":
-            return _struct_writer({one.name: writer_of(one.schema, rules) for one in schema.fields})
+            return _struct_writer(schema, rules)
         case "array":
             assert schema.items is not None, "an array schema has an item schema"
             write = writer_of(schema.items, rules)
@@ -198,20 +210,32 @@ def _present_writer(schema: Schema, rules: PayloadRules) -> Change | None:
 def _decimal_writer(schema: Schema, rules: PayloadRules) -> Change:
     if rules.has_numeric_decimals:
         return number_of
-    return lambda value: b2a_base64(as_base(schema, value), newline=False).decode()
+    scale = scale_of(schema)
+    return lambda value: b2a_base64(
+        unscaled_bytes(value, scale) if type(value) is Decimal else as_base(schema, value), newline=False
+    ).decode()
 
 
-def _struct_writer(writers: Mapping[str, Change | None]) -> Change | None:
-    changed = {name: write for name, write in writers.items() if write is not None}
-    if not changed:
+def _struct_writer(schema: Schema, rules: PayloadRules) -> Change | None:
+    replaces = rules.replaces_null_with_default
+    changes = [(one.name, change) for one in schema.fields if (change := _present_writer(one.schema, rules))]
+    if replaces is False and is_source_block(schema) and schema.by_name["snapshot"].default == "false":
+        changes.append(("snapshot", lambda phase: None if phase == "false" else phase))  # Debezium leaves it unset
+    is_keeping = keeps_nulls(schema, replaces)
+    with_default = [one for one in schema.fields if one.schema.default is not None and not (is_keeping and one.schema.is_optional)]
+    if not changes and not with_default:
         return None
 
-    def write(value: Any) -> dict[str, Any]:
+    def write(value: Any) -> Any:
         # Preserve the field order, so that equal structs serialize to equal bytes.
-        written = dict(value)
-        for name, change in changed.items():
-            written[name] = change(written.get(name))
-        return written
+        for field in with_default:
+            if value.get(field.name) is None:
+                value = {**value, field.name: null_replacement(schema, field, replaces)}
+        if changes:
+            value = {**value}
+            for name, change in changes:
+                value[name] = None if (one := value.get(name)) is None else change(one)
+        return value
 
     return write
 

@@ -31,7 +31,7 @@ _COMPOSITIONS: Final = frozenset({"$ref", "allOf", "oneOf", "anyOf", "not", "if"
 
 @dataclass(frozen=True, kw_only=True)
 class _NullSettings:
-    ignore_default_for_nullables: bool = setting("Keep null in an optional field that has a default value.", default=False)
+    ignore_default_for_nullables: bool | None = setting("Keep null in an optional field that has a default value.", default=None)
 
 
 def json_schema_of(schema: Schema) -> dict[str, Any]:
@@ -90,7 +90,8 @@ class JsonSchemaConverter(RegistryConverter):
     def from_config(cls, config: Mapping[str, str], *, is_key: bool) -> Self:
         """Raises SettingError."""
         converter = super().from_config({name: text for name, text in config.items() if name != _KEEP_NULLS}, is_key=is_key)
-        converter._rules = PayloadRules(not settings_from(_NullSettings, config).ignore_default_for_nullables)
+        keeps = settings_from(_NullSettings, config).ignore_default_for_nullables
+        converter._rules = PayloadRules(None if keeps is None else not keeps)
         return converter
 
     def _serde(self, schema: Schema) -> Serde:

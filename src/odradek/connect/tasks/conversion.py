@@ -18,11 +18,6 @@ from odradek.records.record import Header
 
 # The partition and the offset of a DLQ record without context headers.
 UNKNOWN_POSITION: Final = -1
-# The converters that replace a null with its field's default, and the settings that prevent it.
-_KEEPING_NULLS: Final = {
-    "JsonConverter": ("value.converter.replace.null.with.default", "false"),
-    "JsonSchemaConverter": ("value.converter.ignore.default.for.nullables", "true"),
-}
 # Module constants: enum attribute access is slow on 3.11.
 KEY_STAGE: Final = Stage.KEY_CONVERTER
 VALUE_STAGE: Final = Stage.VALUE_CONVERTER
@@ -105,7 +100,6 @@ class SourceOutlet:
     """See `source_task.Outlet`."""
 
     def __init__(self, connector: Mapping[str, str], worker: Mapping[str, str]) -> None:
-        self._connector, self._worker = connector, worker
         self._key, self._value = converter_for("key", connector, worker), converter_for("value", connector, worker)
         self._header = header_converter_for(connector, worker)
         self._transformations = chain_of(connector)
@@ -119,12 +113,9 @@ class SourceOutlet:
         self._converted: tuple[Header, ...] = ()
 
     def use_debezium_format(self) -> None:
-        """Write JSON keys as Java does, and keep a null in a column with a default unless the converter is configured not to."""
+        """Write JSON keys as Java does."""
         if isinstance(self._key, JsonConverter):
             self._key = JavaKeys(self._key)
-        name, text = _KEEPING_NULLS.get(type(self._value).__name__, ("", ""))
-        if name and name not in self._connector and name not in self._worker:
-            self._value = converter_for("value", {**self._connector, name: text}, self._worker)
 
     def plain(self, records: Sequence[ConnectRecord]) -> list[tuple[bytes | None, bytes | None]]:
         """The fast path: convert the leading records that share a topic and have only a key and a value. `write` handles the rest."""

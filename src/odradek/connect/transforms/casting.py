@@ -18,6 +18,7 @@ from odradek.base.java.numbers import format_double, format_float, shortest_floa
 from odradek.connect.converters.header_text import text_of
 from odradek.connect.data.errors import DataError
 from odradek.connect.data.logical_types import as_base
+from odradek.connect.data.nulls import REPLACE_NULL_DOC
 from odradek.connect.data.record import ConnectRecord
 from odradek.connect.data.schema import INTEGER_BITS, Field, Schema, TypeName, replace_schema
 from odradek.connect.plugin.settings import setting
@@ -29,7 +30,7 @@ class CastSettings:
     """Either one type for the whole value, or one type per field."""
 
     spec: tuple[str, ...] = setting("One type for the whole value, such as `int32`, or one per field, such as `a:int32,b:string`.")
-    replace_null_with_default: bool = setting("Whether to replace null with the field's default value.", default=True)
+    replace_null_with_default: bool | None = setting(REPLACE_NULL_DOC, default=None)
 
 
 def _integer(bits: int) -> Callable[[Any], int]:

@@ -86,7 +86,7 @@ class OfKey:
         part = Part(record.key, record.key_schema)
         if isinstance(self._change, HeaderFrom):
             record = record.with_headers([*record.headers, *self._change.headers_from(part)])
-        return record.with_key(*self._change.change(with_defaults(part) if self._change.needs_defaults else part, record))
+        return record.with_key(*self._change.change(with_defaults(part, self._change.needs_defaults), record))
 
 
 @final
@@ -100,7 +100,7 @@ class OfValue:
         part = Part(record.value, record.value_schema)
         if isinstance(self._change, HeaderFrom):
             record = record.with_headers([*record.headers, *self._change.headers_from(part)])
-        return record.with_value(*self._change.change(with_defaults(part) if self._change.needs_defaults else part, record))
+        return record.with_value(*self._change.change(with_defaults(part, self._change.needs_defaults), record))
 
 
 @final

@@ -14,6 +14,7 @@ from typing import Any, ClassVar, Final, NamedTuple, final
 from odradek.base.errors import SettingError
 from odradek.connect.data.errors import DataError
 from odradek.connect.data.logical_types import TIMESTAMP, timestamp_of
+from odradek.connect.data.nulls import REPLACE_NULL_DOC, null_replacement
 from odradek.connect.data.record import ConnectRecord
 from odradek.connect.data.schema import INT32, INT64, STRING, Field, Schema, replace_schema, struct_of
 from odradek.connect.plugin.settings import setting
@@ -31,7 +32,7 @@ class InsertFieldSettings:
     timestamp_field: str | None = setting("The field for the record timestamp.", default=None)
     static_field: str | None = setting("The field for static.value.", default=None)
     static_value: str | None = setting("The value of static.field.", default=None)
-    replace_null_with_default: bool = setting("Whether to replace null with the field's default value.", default=True)
+    replace_null_with_default: bool | None = setting(REPLACE_NULL_DOC, default=None)
 
 
 class _Insertion(NamedTuple):
@@ -94,7 +95,7 @@ class ReplaceFieldSettings:
     renames: tuple[str, ...] = setting("New names, as old:new.", default=())
     whitelist: tuple[str, ...] = setting("The name of include before Kafka 4.", default=())
     blacklist: tuple[str, ...] = setting("The name of exclude before Kafka 4.", default=())
-    replace_null_with_default: bool = setting("Whether to replace null with the field's default value.", default=True)
+    replace_null_with_default: bool | None = setting(REPLACE_NULL_DOC, default=None)
 
 
 @final
@@ -139,7 +140,7 @@ class MaskFieldSettings:
 
     fields: tuple[str, ...] = setting("Fields to mask.")
     replacement: str | None = setting("The mask value; if unset, the type's empty value, such as 0 or an empty string.", default=None)
-    replace_null_with_default: bool = setting("Whether to replace null with the field's default value.", default=True)
+    replace_null_with_default: bool | None = setting(REPLACE_NULL_DOC, default=None)
 
 
 # The order matters, because bool is a subclass of int and datetime is a subclass of date.
@@ -203,7 +204,7 @@ class ExtractFieldSettings:
     field_syntax_version: str = setting(
         "V2 reads a.b as a nested path, with backticks around names that contain dots.", default="V1", one_of=("V1", "V2")
     )
-    replace_null_with_default: bool = setting("Whether to replace null with the field's default value.", default=True)
+    replace_null_with_default: bool | None = setting(REPLACE_NULL_DOC, default=None)
 
 
 @final
@@ -227,14 +228,14 @@ class ExtractField(PartChange):
         found: Any = part.value if part.value is None else fields_in(part, "ExtractField")
         current = part.schema
         for name in self._path:
-            current = current and current.by_name[name]
+            parent, current = current, current and current.by_name[name]
             if found is None:
                 return Part(None, schema)
             if not isinstance(found, dict):
                 raise DataError(f"ExtractField cannot read the field {name} of a value of type {type(found).__name__}")
             found = found.get(name)
-            if found is None and current is not None and self._uses_defaults:
-                found = current.default
+            if found is None and parent is not None and current is not None:
+                found = null_replacement(parent, Field(name, current), self._uses_defaults)
         return Part(found, schema)
 
 
@@ -265,7 +266,7 @@ class SchemaMetadataSettings:
 
     schema_name: str | None = setting("The schema name to set.", default=None)
     schema_version: int | None = setting("The schema version to set.", default=None)
-    replace_null_with_default: bool = setting("Whether to replace null with the field's default value.", default=True)
+    replace_null_with_default: bool | None = setting(REPLACE_NULL_DOC, default=None)
 
 
 @final

@@ -18,6 +18,7 @@ from typing import Any, Final, TypeAlias, final
 
 from odradek.base.errors import SettingError
 from odradek.connect.data.errors import DataError
+from odradek.connect.data.nulls import keeps_nulls
 from odradek.connect.transforms.part import Part
 from odradek.connect.transforms.routing import java_pattern
 
@@ -155,6 +156,7 @@ def _combine(results: Iterable[bool | None], *, decisive: bool) -> bool | None:
 def _find(part: Part, path: Iterable[str | int]) -> Part | None:
     value, schema = part
     for step in path:
+        is_row = schema is not None and keeps_nulls(schema, None)
         if isinstance(step, int):
             if not isinstance(value, list) or step >= len(value):
                 return None
@@ -163,7 +165,7 @@ def _find(part: Part, path: Iterable[str | int]) -> Part | None:
             value, schema = value[step], schema and (schema.items or schema.by_name.get(step))
         else:
             return None
-        if value is None and schema is not None:
+        if value is None and schema is not None and not is_row:
             value = schema.default
     return Part(value, schema)
 

@@ -39,7 +39,7 @@ class NestedReplacement:
         return path not in self._excluded and (is_included or (has_members and path in self._included_parents))
 
     def _value(self, part: Part, prefix: str, *, is_included: bool) -> dict[Any, Any]:
-        value, schema = with_defaults(part) if self._uses_defaults else part
+        value, schema = with_defaults(part, self._uses_defaults)
         if isinstance(value, list):
             raise DataError(f"ReplaceField cannot change fields inside the array {prefix[:-1]}")
         changed: dict[Any, Any] = {}

@@ -6,6 +6,7 @@ from collections.abc import Callable, Mapping
 from typing import Any, ClassVar, Final, NamedTuple, TypeVar
 
 from odradek.connect.data.errors import DataError
+from odradek.connect.data.nulls import keeps_nulls, null_replacement
 from odradek.connect.data.record import ConnectRecord
 from odradek.connect.data.schema import Schema, names_of
 
@@ -26,8 +27,8 @@ class PartChange:
     """Transforms a key or value, with read-only access to the record. Its settings are an instance of `settings_class`."""
 
     settings_class: ClassVar[type]
-    # Whether the caller applies `with_defaults` to the part before `change`.
-    needs_defaults = False
+    # The caller applies `with_defaults` with this argument before `change`.
+    needs_defaults: bool | None = False
 
     def __init__(self, settings: Any) -> None:
         raise NotImplementedError
@@ -64,12 +65,16 @@ def fields_in(part: Part, purpose: str) -> Mapping[str, Any]:
     raise DataError(f"only {wanted} has fields, and {purpose} got {kind}{_hint(part)}")
 
 
-def with_defaults(part: Part) -> Part:
-    """Replace the null fields of a struct with their default values, as `replace.null.with.default=true` requires."""
+def with_defaults(part: Part, replaces: bool | None) -> Part:
+    """Replace the null fields of a struct with their default values, as `replace.null.with.default` specifies."""
     value, schema = part
-    if schema is None or not isinstance(value, dict):
+    if schema is None or not isinstance(value, dict) or keeps_nulls(schema, replaces):
         return part
-    defaults = {one.name: one.schema.default for one in schema.fields if one.schema.default is not None and value.get(one.name) is None}
+    defaults = {
+        one.name: null_replacement(schema, one, replaces)
+        for one in schema.fields
+        if one.schema.default is not None and value.get(one.name) is None
+    }
     return Part({**value, **defaults}, schema) if defaults else part
 
 

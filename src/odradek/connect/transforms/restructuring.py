@@ -8,6 +8,7 @@ from typing import Any, ClassVar, final
 
 from odradek.base.errors import SettingError
 from odradek.connect.data.errors import DataError
+from odradek.connect.data.nulls import REPLACE_NULL_DOC
 from odradek.connect.data.record import ConnectRecord
 from odradek.connect.data.schema import Field, Schema, replace_schema, struct_of
 from odradek.connect.plugin.settings import setting
@@ -78,7 +79,7 @@ class ValueToKeySettings:
     """The new key has these fields and no others."""
 
     fields: tuple[str, ...] = setting("The fields of the value that form the key.")
-    replace_null_with_default: bool = setting("Whether to replace null with the field's default value.", default=True)
+    replace_null_with_default: bool | None = setting(REPLACE_NULL_DOC, default=None)
 
 
 @final
@@ -97,6 +98,6 @@ class ValueToKey:
     def apply(self, record: ConnectRecord) -> ConnectRecord | None:
         """The record with its new key."""
         part = Part(record.value, record.value_schema)
-        fields = fields_in(with_defaults(part) if self._uses_defaults else part, "ValueToKey")
+        fields = fields_in(with_defaults(part, self._uses_defaults), "ValueToKey")
         schema = None if record.value_schema is None else self._schemas[record.value_schema]
         return record.with_key({name: fields.get(name) for name in self._names}, schema)

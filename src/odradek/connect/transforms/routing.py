@@ -13,6 +13,7 @@ from odradek.base.java.simple_date_format import SimpleDateFormat
 from odradek.connect.converters.header_text import value_in_text
 from odradek.connect.data.errors import DataError
 from odradek.connect.data.logical_types import timestamp_of
+from odradek.connect.data.nulls import REPLACE_NULL_DOC
 from odradek.connect.data.record import ConnectHeader, ConnectRecord
 from odradek.connect.data.schema import Schema, replace_schema
 from odradek.connect.plugin.settings import NoSettings, setting
@@ -158,7 +159,7 @@ class HeaderFromSettings:
     fields: tuple[str, ...] = setting("Fields whose values become headers.")
     headers: tuple[str, ...] = setting("The header names, one for each field.")
     operation: str = setting("Whether to move or copy the fields.", one_of=("move", "copy"))
-    replace_null_with_default: bool = setting("Whether to replace null with the field's default value.", default=True)
+    replace_null_with_default: bool | None = setting(REPLACE_NULL_DOC, default=None)
 
 
 @final
@@ -174,7 +175,7 @@ class HeaderFrom(PartChange):
         self._pairs = list(zip(settings.fields, settings.headers, strict=True))
         self._uses_defaults = settings.replace_null_with_default
         self._is_moving = settings.operation.lower() == "move"
-        self.needs_defaults = self._uses_defaults and self._is_moving
+        self.needs_defaults = self._is_moving and self._uses_defaults
         self._schemas = BySchema(self._left_schema)
 
     def _left_schema(self, schema: Schema) -> Schema:
@@ -186,7 +187,7 @@ class HeaderFrom(PartChange):
 
     def headers_from(self, part: Part) -> Sequence[ConnectHeader]:
         """Build the headers from the configured fields."""
-        fields: Any = fields_in(with_defaults(part) if self._uses_defaults else part, "HeaderFrom")
+        fields: Any = fields_in(with_defaults(part, self._uses_defaults), "HeaderFrom")
         schemas = {} if part.schema is None else part.schema.by_name
         return [ConnectHeader(header, fields.get(name), schemas.get(name)) for name, header in self._pairs]
 

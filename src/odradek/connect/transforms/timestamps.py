@@ -10,6 +10,7 @@ from odradek.base.errors import SettingError
 from odradek.base.java.simple_date_format import SimpleDateFormat
 from odradek.connect.data.errors import DataError
 from odradek.connect.data.logical_types import DATE, DATE_NAME, TIME, TIME_NAME, TIMESTAMP, TIMESTAMP_NAME, milliseconds_of, timestamp_of
+from odradek.connect.data.nulls import REPLACE_NULL_DOC
 from odradek.connect.data.record import ConnectRecord
 from odradek.connect.data.schema import INT64, STRING, Field, Schema, replace_schema
 from odradek.connect.plugin.settings import setting
@@ -30,7 +31,7 @@ class TimestampSettings:
     target_type: str = setting("The type to convert to.", one_of=("string", "unix", "Date", "Time", "Timestamp"))
     format: str = setting("The SimpleDateFormat pattern for parsing or formatting strings.", default="")
     unix_precision: str = setting("The unit of Unix timestamps, for input and output.", default="milliseconds", one_of=tuple(_PRECISIONS))
-    replace_null_with_default: bool = setting("Whether to replace null with the field's default value.", default=True)
+    replace_null_with_default: bool | None = setting(REPLACE_NULL_DOC, default=None)
 
 
 @final

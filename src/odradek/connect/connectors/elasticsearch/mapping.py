@@ -5,7 +5,8 @@ from __future__ import annotations
 from typing import Any, Final
 
 from odradek.connect.data.logical_types import DATE_NAME, DECIMAL_NAME, TIME_NAME, TIMESTAMP_NAME
-from odradek.connect.data.schema import Schema
+from odradek.connect.data.nulls import keeps_nulls
+from odradek.connect.data.schema import Schema, replace_schema
 from odradek.values.text import iso_text
 
 KEYWORD_LENGTH_MAX: Final = 256
@@ -28,7 +29,9 @@ def mapping_of(schema: Schema, *, has_compact_maps: bool) -> dict[str, Any]:
     if schema.name in _LOGICAL:
         return _with_null_value({"type": _LOGICAL[schema.name]}, schema)
     if schema.type == "struct":
-        return {"properties": {one.name: mapping_of(one.schema, has_compact_maps=has_compact_maps) for one in schema.fields}}
+        # A search for a column's default must not find the rows where it is null.
+        fields = {name: replace_schema(one, default=None) if keeps_nulls(schema, None) else one for name, one in schema.by_name.items()}
+        return {"properties": {name: mapping_of(one, has_compact_maps=has_compact_maps) for name, one in fields.items()}}
     if schema.type == "array":
         # A field may always have several values.
         assert schema.items is not None, "an array schema has an item schema"
