@@ -29,6 +29,9 @@ S = TypeVar("S")
 SourcePartition = Mapping[str, Any]
 SourceOffset = Mapping[str, Any]
 
+# A source partition with this field holds state that survives a reset of the offsets. The REST API does not list it.
+RETAINED: Final = "odradek_retained"
+
 # Connectors that were written for an earlier release define and call these names.
 _FORMER_NAMES: Final = {
     "ignored_settings": "inert",
@@ -177,6 +180,13 @@ class SourceConnector(Connector[S]):
     def validate_offset(cls, partition: Mapping[str, Any], offset: Mapping[str, Any] | None) -> str | None:
         """The validation error for an offset that a user sets, or resets with None; None if it is valid."""
         return None
+
+    @classmethod
+    def replace_offset(
+        cls, partition: SourcePartition, old: SourceOffset, new: SourceOffset | None
+    ) -> Sequence[tuple[SourcePartition, SourceOffset | None]]:
+        """The offsets to store when a user replaces a stored offset, or resets it with None. They can include a RETAINED partition."""
+        return [(partition, new)]
 
     async def poll(self) -> Sequence[ConnectRecord]:
         """Return the next records, each with `source_partition` and `source_offset`. It may wait briefly, and may return none.

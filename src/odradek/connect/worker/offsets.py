@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Mapping, Sequence
 from typing import Any, Final, final
 
@@ -12,10 +13,10 @@ from odradek.client.admin.admin import Admin
 from odradek.client.errors import ClientError, Refused
 from odradek.connect.client_settings import ClientSettings
 from odradek.connect.core.configs import TargetState
-from odradek.connect.core.source_offsets import SourceOffsets
+from odradek.connect.core.source_offsets import Fields, SourceOffsets
 from odradek.connect.core.worker_settings import WorkerSettings
 from odradek.connect.plugin.catalog import UnknownConnector
-from odradek.connect.plugin.connector import SourceConnector
+from odradek.connect.plugin.connector import RETAINED, SourceConnector
 from odradek.connect.store.errors import StoreFailed
 from odradek.connect.store.own_offsets import OwnOffsets, merged
 from odradek.connect.store.state import Kind
@@ -45,7 +46,7 @@ class ConnectorOffsets:
         """`{"offsets": [{"partition": {}, "offset": {}}]}`"""
         config = self._connectors.config(name)
         if self._connectors.kind(config) != "sink":
-            known = (await self._of_source(name)).of(name)
+            known = await self._positions(name)
             found: list[JsonValue] = [{"partition": dict(partition), "offset": dict(offset)} for partition, offset in known]
             return {"offsets": found}
         try:
@@ -68,19 +69,38 @@ class ConnectorOffsets:
             await self._alter_group(name, places)
         else:
             self._check(config, offsets)
-            await self._write(name, offsets)
+            await self._replace(name, offsets)
         return "The offsets for this connector have been altered successfully"
 
     def _check(self, config: Mapping[str, str], offsets: Sequence[tuple[Mapping[str, Any], Mapping[str, Any] | None]]) -> None:
         """Let the source reject offsets that it could not resume from."""
+        connector = self._source_class(config)
+        for partition, offset in offsets:
+            complaint = connector.validate_offset(partition, offset)
+            if complaint is not None:
+                raise HttpRefusal(400, complaint)
+
+    def _source_class(self, config: Mapping[str, str]) -> type[SourceConnector[Any]]:
         try:
             connector = self._connectors.catalog.find(config["connector.class"])
         except UnknownConnector:
-            return
-        for partition, offset in offsets:
-            complaint = connector.validate_offset(partition, offset) if issubclass(connector, SourceConnector) else None
-            if complaint is not None:
-                raise HttpRefusal(400, complaint)
+            return SourceConnector
+        return connector if issubclass(connector, SourceConnector) else SourceConnector
+
+    async def _positions(self, name: str) -> list[tuple[Fields, Fields]]:
+        return [one for one in (await self._of_source(name)).of(name) if RETAINED not in one[0]]
+
+    async def _replace(self, name: str, offsets: Sequence[tuple[Fields, Fields | None]]) -> None:
+        connector = self._source_class(self._connectors.config(name))
+        stored = {json.dumps(partition, sort_keys=True): offset for partition, offset in await self._positions(name)}
+        changes: list[tuple[Fields, Fields | None]] = []
+        for partition, new in offsets:
+            old = stored.get(json.dumps(partition, sort_keys=True))
+            changes += [(partition, new)] if old is None else connector.replace_offset(partition, old, new)
+        # Retained state comes first, so that a crash cannot lose it.
+        if retained := [one for one in changes if RETAINED in one[0]]:
+            await self._write(name, retained)
+        await self._write(name, [one for one in changes if RETAINED not in one[0]])
 
     async def reset(self, name: str) -> str:
         """Delete all offsets, so that the connector starts from scratch."""
@@ -95,7 +115,7 @@ class ConnectorOffsets:
             except ClientError as error:
                 raise _failed(name, error) from error
         else:
-            await self._write(name, [(partition, None) for partition, _ in (await self._of_source(name)).of(name)])
+            await self._replace(name, [(partition, None) for partition, _ in await self._positions(name)])
         return "The offsets for this connector have been reset successfully"
 
     async def _stopped(self, name: str) -> Mapping[str, str]:

@@ -1,7 +1,7 @@
 """Selects between Debezium's records and those of earlier releases, and has the parts of Debezium's format that all databases share.
 
 A change of format changes key bytes, and with them partitions. Every offset in Debezium's format therefore has a marker, and a connector
-whose offset comes from an earlier release keeps its format.
+whose offset comes from an earlier release keeps its format. The format also survives when a user resets or edits the offset.
 """
 
 from __future__ import annotations
@@ -15,6 +15,7 @@ from odradek.connect.connectors import debezium_types as debezium
 from odradek.connect.connectors.cdc.settings import CdcSettings
 from odradek.connect.data.record import ConnectHeader, ConnectRecord
 from odradek.connect.data.schema import INT64, OPTIONAL_STRING, STRING, Schema, replace_schema, struct_of
+from odradek.connect.plugin.connector import RETAINED, SourceConnector, SourceOffset, SourcePartition
 
 S = TypeVar("S", bound=CdcSettings)
 
@@ -27,13 +28,37 @@ _SOURCE: Final = _LEGACY_SOURCE | {
 }  # fmt: skip
 
 
-def with_format(settings: S, config: Mapping[str, str], offset: Mapping[str, Any], *, is_from_debezium: bool) -> S:
-    """The settings with `record.format=auto` resolved. `is_from_debezium` is whether Debezium wrote the offset."""
-    chosen = settings.record_format.lower()
-    if chosen == "auto":
-        names_debezium = "changes" not in config.get("connector.class", "changes").lower()
-        chosen = "debezium" if (is_from_debezium or _MARKER in offset if offset else names_debezium) else "legacy"
-    return replace(settings, record_format=chosen)
+class CdcSource(SourceConnector[S]):
+    """A source whose offsets determine its record format."""
+
+    @staticmethod
+    def is_from_debezium(offset: SourceOffset) -> bool:
+        """Whether Debezium wrote the offset."""
+        raise NotImplementedError
+
+    @classmethod
+    def _format_of(cls, offset: SourceOffset) -> str:
+        return str(offset.get(_MARKER) or ("debezium" if cls.is_from_debezium(offset) else "legacy"))
+
+    @classmethod
+    def replace_offset(
+        cls, partition: SourcePartition, old: SourceOffset, new: SourceOffset | None
+    ) -> Sequence[tuple[SourcePartition, SourceOffset | None]]:
+        """Keep the format of the old offset."""
+        marker = {_MARKER: cls._format_of(old)}
+        if not new:
+            return [({**partition, RETAINED: _MARKER}, marker), (partition, None)]
+        return [(partition, new if cls._format_of(new) == marker[_MARKER] else {**new, **marker})]
+
+    async def resolve_format(self, partition: SourcePartition, offset: SourceOffset) -> None:
+        """Replace `record.format=auto` in the settings."""
+        chosen = self.settings.record_format.lower()
+        if chosen == "auto":
+            names_debezium = "changes" not in self.context.config.get("connector.class", "changes").lower()
+            known = offset or await self.context.offset({**partition, RETAINED: _MARKER})
+            chosen = self._format_of(known) if known else "debezium" if names_debezium else "legacy"
+        self.settings = replace(self.settings, record_format=chosen)
+        self.has_debezium_format = self.settings.is_debezium
 
 
 def offset_marker(settings: CdcSettings) -> dict[str, Any]:

@@ -110,7 +110,7 @@ class CdcSettings(ExactSourceSettings, TlsSettings):
 
     @property
     def is_debezium(self) -> bool:
-        """Whether records have Debezium's format, once `record_format.with_format` has resolved it."""
+        """Whether records have Debezium's format, once `CdcSource.resolve_format` has resolved it."""
         return self.record_format == "debezium"
 
     @property

@@ -22,7 +22,7 @@ from odradek.base.errors import Misuse, SettingError
 from odradek.base.install_hint import install_command
 from odradek.connect.connectors.cdc.incremental import IncrementalSnapshot, KeyRange
 from odradek.connect.connectors.cdc.notifications import INITIAL, notify
-from odradek.connect.connectors.cdc.record_format import SnapshotPhases, offset_marker, with_format
+from odradek.connect.connectors.cdc.record_format import CdcSource, SnapshotPhases, offset_marker
 from odradek.connect.connectors.cdc.selection import InvalidSelection, Selection, Table
 from odradek.connect.connectors.cdc.signal_topic import SignalTopic
 from odradek.connect.connectors.cdc.transactions import Transaction
@@ -34,7 +34,6 @@ from odradek.connect.connectors.mysql_changes.settings import IGNORED, UNSUPPORT
 from odradek.connect.connectors.mysql_changes.statements import ddl_of, names_in_dml
 from odradek.connect.data.record import ConnectRecord
 from odradek.connect.plugin.compatibility import Unsupported
-from odradek.connect.plugin.connector import SourceConnector
 from odradek.connect.plugin.errors import ConnectError
 
 if TYPE_CHECKING:
@@ -54,13 +53,17 @@ _SNAPSHOT_MODES: Final = ("initial", "initial_only", "always", "when_needed")
 
 
 @final
-class MySqlChanges(SourceConnector[MySqlSettings]):
+class MySqlChanges(CdcSource[MySqlSettings]):
     """Runs one task, because the binlog has a single order."""
 
     aliases = ("io.debezium.connector.mysql.MySqlConnector", "io.debezium.connector.mariadb.MariaDbConnector")
     ignored_settings: ClassVar[Mapping[str, str]] = IGNORED
     unsupported_settings: ClassVar[Mapping[str, Unsupported]] = UNSUPPORTED
     supports_exactly_once = True
+
+    @staticmethod
+    def is_from_debezium(offset: Mapping[str, Any]) -> bool:
+        return "ts_sec" in offset
 
     @classmethod
     async def validate(cls, settings: MySqlSettings) -> Mapping[str, str]:
@@ -92,8 +95,7 @@ class MySqlChanges(SourceConnector[MySqlSettings]):
         self._events = binlog
         self._partition = {"server": self.settings.topic_prefix}
         stored = dict(await self.context.offset(self._partition) or {})
-        self.settings = with_format(self.settings, self.context.config, stored, is_from_debezium="ts_sec" in stored)
-        self.has_debezium_format = self.settings.is_debezium
+        await self.resolve_format(self._partition, stored)
         # A dry run does not stream, so it needs no exact position and must not block writes with the global read lock.
         self._server = Server(replace(self.settings, snapshot_locking_mode="none") if self.is_dry_run else self.settings)
         self._selection = Selection(self.settings)

@@ -23,7 +23,7 @@ from odradek.base.install_hint import install_command
 from odradek.connect.connectors.cdc.envelope import UNCHANGED
 from odradek.connect.connectors.cdc.incremental import IncrementalSnapshot, KeyRange
 from odradek.connect.connectors.cdc.notifications import INITIAL, notify
-from odradek.connect.connectors.cdc.record_format import SnapshotPhases, offset_marker, with_format
+from odradek.connect.connectors.cdc.record_format import CdcSource, SnapshotPhases, offset_marker
 from odradek.connect.connectors.cdc.selection import InvalidSelection, Selection
 from odradek.connect.connectors.cdc.signal_topic import SignalTopic
 from odradek.connect.connectors.jdbc.library import sqlalchemy
@@ -37,7 +37,7 @@ from odradek.connect.connectors.postgres_changes.tables import Tables
 from odradek.connect.connectors.postgres_changes.wal_records import WalRecords
 from odradek.connect.data.record import ConnectRecord
 from odradek.connect.plugin.compatibility import Unsupported
-from odradek.connect.plugin.connector import SourceConnector, SourceOffset, SourcePartition
+from odradek.connect.plugin.connector import SourceOffset, SourcePartition
 from odradek.connect.plugin.errors import ConnectError, RetriableError
 
 if TYPE_CHECKING:
@@ -59,13 +59,17 @@ _TEXT_ORDER_KEY: Final = "key"
 
 
 @final
-class PostgresChanges(SourceConnector[ChangesSettings]):
+class PostgresChanges(CdcSource[ChangesSettings]):
     """Runs one task, because the WAL has a single order."""
 
     aliases = ("io.debezium.connector.postgresql.PostgresConnector",)
     ignored_settings: ClassVar[Mapping[str, str]] = IGNORED
     unsupported_settings: ClassVar[Mapping[str, Unsupported]] = UNSUPPORTED
     supports_exactly_once = True
+
+    @staticmethod
+    def is_from_debezium(offset: Mapping[str, Any]) -> bool:
+        return is_from_debezium(offset)
 
     @classmethod
     async def validate(cls, settings: ChangesSettings) -> Mapping[str, str]:
@@ -98,8 +102,7 @@ class PostgresChanges(SourceConnector[ChangesSettings]):
         self._stream: WalStream | None = None
         self._partition = {"server": self.settings.topic_prefix}
         stored = dict(await self.context.offset(self._partition) or {})
-        self.settings = with_format(self.settings, self.context.config, stored, is_from_debezium=is_from_debezium(stored))
-        self.has_debezium_format = self.settings.is_debezium
+        await self.resolve_format(self._partition, stored)
         # A cancelled poll leaves its thread running, and the next call must not share the connection with it.
         self._lock = threading.Lock()
         self._tables = Tables(self.settings)
