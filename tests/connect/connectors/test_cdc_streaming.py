@@ -3,19 +3,20 @@
 import asyncio
 import json
 from contextlib import suppress
+from types import SimpleNamespace
 
 import pytest
 
 from odradek.connect.connectors.jdbc.debezium_sink import DebeziumJdbcSink
 from odradek.connect.plugin.errors import RetriableError
 from odradek.connect.plugin.harness import SourceRun, try_sink
-from odradek.connect.tasks.conversion import outlet_of
+from odradek.connect.tasks.conversion import intake_of, outlet_of
 from tests.connect.connectors.test_cdc_recovery import both, events, only_postgres, polled
 from tests.connect.connectors.test_cdc_recovery import server as server
 from tests.connect.connectors.test_cdc_recovery import servers as servers
 from tests.connect.connectors.test_cdc_recovery import shop as shop
 from tests.connect.connectors.test_round_trip import converted
-from tests.connect.worker_server import until
+from tests.connect.worker_server import WorkerServer, until
 
 pytestmark = pytest.mark.timeout(240)
 
@@ -135,3 +136,81 @@ def test_schemas_with_defaults_pass_avro_and_create_a_table(shop, server):
     config = {"connection.url": server.jdbc_url, "schema.evolution": "basic", "primary.key.mode": "record_key"}
     run = try_sink(DebeziumJdbcSink, config | {"collection.name.format": f"{shop.name}.copied"}, list(converted([record], "Avro")))
     assert (run.reported, shop.sql("SELECT to_json(c) FROM copied c")) == ([], shop.sql("SELECT to_json(t) FROM t"))
+
+
+def through(records, config):
+    """The records as a sink with this configuration receives them from a source with the same converters."""
+    outlet, intake = outlet_of(config | {"transforms": ""}, {}), intake_of(config, {})
+    for offset, one in enumerate(map(outlet.write, records)):
+        fetched = SimpleNamespace(topic="t", key=one.key, value=one.value, headers=one.headers, partition=0, offset=offset, timestamp_ms=0)
+        if (record := intake.read(fetched)) is not None:
+            yield record
+
+
+UNWRAP = {
+    "transforms": "row,drop", "transforms.row.type": "ExtractNewRecordState", "transforms.drop.type": "ReplaceField$Value",
+    "transforms.drop.exclude": "other",
+}  # fmt: skip
+POSTGRES_COLUMNS = {
+    "id BYTEA PRIMARY KEY": r"'\xfbff'", "a TEXT DEFAULT 'x'": "NULL", "b JSONB": """'"x"'""", "c JSONB": "'null'", "d JSONB[]": "'{1}'",
+    "e NUMERIC": "-12.5", "f VARBIT": "'101'", "g BIT(3)": "'000'", "h TIMESTAMP": "'2026-01-02 03:04:05.678901'", "i TIME": "'12:00:01'",
+    "j TIMESTAMP(3)": "'1066-10-14'", "k TIME(0)": "'00:00:01'", "l INTERVAL": "'90 minutes'", "m BOX": "'(3,4),(1,2)'",
+    "n DATE": "'2026-01-02'", "o TIMESTAMP": "'infinity'", "p NUMERIC[]": "'{1.5,NULL}'", "q NUMERIC(30,2)": "12345678901234567890.12",
+}  # fmt: skip
+MYSQL_COLUMNS = {
+    "id VARBINARY(4) PRIMARY KEY": "x'fbff'", "a INT DEFAULT 5": "NULL", "b BLOB": "x'00ff'", "c BIT(9)": "b'110'", "d TIME": "'00:00:01'",
+    "e DATETIME": "'1066-10-14'", "f DATETIME(6)": "'2026-01-02 03:04:05.678901'",
+}  # fmt: skip
+
+
+@both
+@pytest.mark.parametrize("converters", [{}, {"value.converter": "JsonConverter"}], ids=["default", "json"])
+@pytest.mark.parametrize("transforms", [{}, UNWRAP], ids=["events", "rows"])
+def test_a_pipeline_with_default_settings_copies_the_table(shop, server, converters, transforms):
+    columns = POSTGRES_COLUMNS if shop.is_postgres else MYSQL_COLUMNS
+    records = [start(shop, ", ".join(columns), ", ".join(columns.values()))]
+    shop.sql(f"CREATE TABLE copied ({', '.join(columns)})", "UPDATE t SET id = 'new'")
+    config = {
+        "connection.url": server.jdbc_url, "primary.key.mode": "record_key", "insert.mode": "upsert", "delete.enabled": "true",
+        "collection.name.format": f"{shop.name}.copied",
+    }  # fmt: skip
+    run = try_sink(DebeziumJdbcSink, config, list(through(records + shop.read(3), converters | transforms)))
+    query = f"SELECT {'r::text' if shop.is_postgres else '*'} FROM {{}} r".format
+    assert ([str(error) for _, error in run.reported], shop.sql(query("copied"))) == ([], shop.sql(query("t")))
+
+
+@only_postgres
+@pytest.mark.parametrize(("kind", "value"), [("TIMESTAMP", "'1975-01-01'"), ("TIME", "'00:00:01'"), ("NUMERIC(5, 2)", "1.5")])
+def test_a_value_that_needs_its_schema_is_rejected_with_the_remedy(shop, server, kind, value):
+    records = through([start(shop, f"v {kind}", value)], {"value.converter.schemas.enable": "false"})
+    run = try_sink(DebeziumJdbcSink, {"connection.url": server.jdbc_url, "collection.name.format": f"{shop.name}.t"}, list(records))
+    assert ["schemas.enable=true" in str(error) for _, error in run.reported] == [True]
+
+
+@both
+def test_a_connector_keeps_its_format_when_its_offsets_are_reset(shop, broker):
+    start(shop, topic_prefix=shop.name)
+    topic, path = broker.create_topic(f"{shop.name}.{shop.name}.t"), f"/connectors/{shop.name}"
+    with WorkerServer(broker.bootstrap) as worker:
+        worker(f"PUT {path}/config", shop.config | {"record.format": "legacy"})
+        for count in (1, 2):
+            until(lambda: worker(f"GET {path}/offsets")[1]["offsets"])
+            worker(f"PUT {path}/stop")
+            worker.wait_for(shop.name, "STOPPED")
+            until(lambda: worker(f"DELETE {path}/offsets")[0] == 200)
+            assert (len(topic.records()), worker(f"GET {path}/offsets")[1]) == (count, {"offsets": []})
+            worker(f"PUT {path}/config", shop.config)
+            worker(f"PUT {path}/resume" if count == 1 else f"DELETE {path}")
+    assert ["sequence" in one.json()["source"] for one in topic.records()] == [False, False]
+
+
+@both
+@pytest.mark.parametrize("chosen", ["legacy", "debezium"])
+def test_a_connector_keeps_its_format_when_its_offset_is_edited(shop, chosen):
+    first = start(shop, record_format=chosen)
+    ((partition, old),) = shop.offsets
+    edited = {name: one for name, one in old.items() if name != "record_format"} | ({"lsn": 1, "ts_sec": 1} if chosen == "legacy" else {})
+    shop.offsets = shop.connector.replace_offset(partition, old, edited)
+    shop.configure(record_format="auto")
+    shop.sql("INSERT INTO t VALUES (1)")
+    assert shop.read(1)[0].value_schema == first.value_schema

@@ -11,6 +11,8 @@ from typing import Any, Final
 from odradek.connect.data.logical_types import as_logical, decimal_schema, unscaled_bytes
 from odradek.connect.data.schema import BYTES, FLOAT64, INT32, INT64, STRING, Schema, map_of, replace_schema, struct_of
 
+# The header of a change event that names the kind of its database.
+CONNECTOR_HEADER: Final = "__debezium.context.connectorName"
 # The placeholder for a TOASTed value that an update did not change, and that is therefore not in the WAL.
 UNAVAILABLE_VALUE: Final = "__debezium_unavailable_value"
 # PostgreSQL's infinities in Debezium 3.7. `logical_types` has those in milliseconds, and those of earlier versions.

@@ -10,11 +10,12 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, fields
 from typing import ClassVar, Final, final
 
+from odradek.connect.connectors.debezium_types import CONNECTOR_HEADER
 from odradek.connect.connectors.jdbc.settings import JdbcSinkSettings
 from odradek.connect.connectors.jdbc.sink import JdbcSink
 from odradek.connect.connectors.tls import TlsSettings
 from odradek.connect.data.errors import DataError
-from odradek.connect.data.record import ConnectRecord
+from odradek.connect.data.record import ConnectHeader, ConnectRecord
 from odradek.connect.data.schema import replace_schema
 from odradek.connect.plugin.compatibility import Unsupported, each
 from odradek.connect.plugin.connector import SinkConnector
@@ -95,7 +96,7 @@ class DebeziumJdbcSink(SinkConnector[DebeziumSinkSettings]):
         """Prepare; the first rows connect."""
         name = self.settings.schema_and_table
         assert name is not None, "validation has checked it"
-        self._table_format = name[2]
+        self._table_format, self._connector = name[2], ""
         self._folds_case = "postgresql" in self.settings.connection_url.partition("//")[0] and not self.settings.quote_identifiers
         self._sink = JdbcSink(self.settings.for_jdbc_sink(), self.context)
         self._sink.creates_debezium_types = True
@@ -132,6 +133,8 @@ class DebeziumJdbcSink(SinkConnector[DebeziumSinkSettings]):
             record = record.with_value(None) if value["op"] == "d" else record.with_value(value["after"], row_schema)
         elif value is None and "${source." in self._table_format:
             return None  # a tombstone names no source, and the delete event before it has removed the row
+        if schema is None or record.key_schema is None or isinstance(record.key, str):
+            record = self._marked(record, names.get("source.connector"))
         if record.value is None and not self.settings.delete_enabled:
             return None
         try:
@@ -139,6 +142,13 @@ class DebeziumJdbcSink(SinkConnector[DebeziumSinkSettings]):
         except KeyError as error:
             raise DataError(f"collection.name.format refers to {error.args[0]}, which the record does not have") from None
         return record.with_topic(table.lower() if self._folds_case else table)
+
+    def _marked(self, record: ConnectRecord, connector: str | None) -> ConnectRecord:
+        """Add the header by which the JDBC sink recognizes a change event's row. A tombstone gets that of the previous event."""
+        self._connector = connector or self._connector
+        if connector is None and record.value is not None:
+            return record
+        return record.with_headers([*record.headers, ConnectHeader(CONNECTOR_HEADER, self._connector)])
 
 
 def _has_row_images(value: Mapping[str, object]) -> bool:

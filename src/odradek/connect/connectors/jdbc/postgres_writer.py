@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple, final
 from odradek.base.long_numbers import LongNumber
 from odradek.connect.connectors import debezium_types as debezium
 from odradek.connect.connectors.jdbc.column_schemas import UNCONSTRAINED_SCALE
-from odradek.connect.connectors.jdbc.values import ColumnValues, as_json, is_day_count, without_debezium_struct
+from odradek.connect.connectors.jdbc.values import ColumnValues, as_json, is_day_count, schemaless_decimal, without_debezium_struct
 from odradek.connect.connectors.postgres import text_format
 from odradek.connect.connectors.postgres.column_types import ColumnType, TypeCatalog, table_columns
 from odradek.connect.connectors.postgres.geometry import geometry_text
@@ -134,6 +134,8 @@ class PostgresWriter:
                 return text_format.hstore_text(parsed_json(value.encode()))
             case "numeric" | "money" | "int2" | "int4" | "int8" | "float4" | "float8", bytes():
                 raise ValueError("the converter has dropped the scale of this decimal; set decimal.handling.mode=string on the source")
+            case "numeric" | "float4" | "float8", dict():
+                return f"{schemaless_decimal(value):f}"
             case _, bytes():
                 return f"\\x{value.hex()}"
             case _, Decimal():

@@ -3,18 +3,19 @@
 from __future__ import annotations
 
 from base64 import b64encode
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any, Final, final
 
-from odradek.connect.connectors.debezium_types import UNAVAILABLE_VALUE, unavailable_decimals, unavailable_uuid
+from odradek.connect.connectors.debezium_types import CONNECTOR_HEADER, UNAVAILABLE_VALUE, unavailable_decimals, unavailable_uuid
 from odradek.connect.connectors.jdbc.settings import JdbcSinkSettings
 from odradek.connect.converters.json_converter import LenientValues
 from odradek.connect.data.errors import DataError
 from odradek.connect.data.inference import inferred_schema
 from odradek.connect.data.record import ConnectRecord
 from odradek.connect.data.schema import INT32, INT64, STRING, Schema
+from odradek.connect.transforms.part import Part
 
 KAFKA_COLUMNS: Final = ("__connect_topic", "__connect_partition", "__connect_offset")
 _BASE64_PLACEHOLDER: Final = b64encode(UNAVAILABLE_VALUE.encode()).decode()
@@ -38,6 +39,9 @@ class Row:
     values: Mapping[str, Any] | None
     schemas: Mapping[str, Schema]
     unavailable: tuple[str, ...] = ()
+    # For the row of a change event: the fields that came without a schema, and `source.connector` if it is known.
+    untyped: Collection[str] = ()
+    connector: str = ""
 
     @property
     def declared_schemas(self) -> Mapping[str, Schema]:
@@ -55,8 +59,8 @@ class Row:
 class RowRules:
     """Maps records to rows according to a sink's settings."""
 
-    def __init__(self, settings: JdbcSinkSettings) -> None:
-        self._settings = settings
+    def __init__(self, settings: JdbcSinkSettings, *, has_change_events: bool = False) -> None:
+        self._settings, self._has_change_events = settings, has_change_events
         self._mode = settings.pk_mode.lower()
         self._fields = settings.pk_fields
         self._json = LenientValues()
@@ -70,6 +74,25 @@ class RowRules:
         Raises:
             DataError: the record lacks the key or the fields that the settings require.
         """
+        key = self._parsed_key(record)
+        row = self._row(record, key)
+        has_key_schema = key.schema is not None if self._mode == "record_key" else record.value_schema is not None
+        if (has_key_schema and record.value_schema is not None) or not (record.headers or self._has_change_events):
+            return row
+        connector = next((str(one.value) for one in record.headers if one.key == CONNECTOR_HEADER), None)
+        if connector is None and not self._has_change_events:
+            return row
+        untyped = {*(() if has_key_schema else row.keys), *(() if record.value_schema else row.values or ())}
+        return replace(row, untyped=untyped, connector=connector or "")
+
+    def _parsed_key(self, record: ConnectRecord) -> Part:
+        if self._mode == "record_key" and isinstance(record.key, str) and record.key.startswith("{"):
+            # The default converter reads keys as strings. This one is a JSON object, perhaps an envelope, or else text such as a GUID.
+            with suppress(DataError):
+                return Part(*self._json.read(record.topic, record.key.encode(), ()))
+        return Part(record.key, record.key_schema)
+
+    def _row(self, record: ConnectRecord, key: Part) -> Row:
         schema = self._schema_format.replace("${topic}", record.topic) or None
         table = self._table_format.replace("${topic}", record.topic)
         if record.value is None:
@@ -77,13 +100,13 @@ class RowRules:
                 raise DataError(
                     "the value is null, and delete.enabled=false; the Filter transformation with RecordIsTombstone drops tombstones"
                 )
-            keys, schemas = self._of_key(record)
+            keys, schemas = self._of_key(*key)
             return Row(record, schema, table, keys, None, schemas)
         value, value_schema = record.value, record.value_schema
         if not isinstance(value, dict) or (value_schema is not None and value_schema.type != "struct"):
             raise DataError(f"a row needs fields, but this value is {type(value).__name__}; wrap it with HoistField")
         value_schemas = (value_schema or inferred_schema(value)).by_name
-        keys, schemas = self._keys(record, value, value_schemas)
+        keys, schemas = self._keys(record, key, value, value_schemas)
         if missing := [name for name, one in keys.items() if one is None]:
             raise DataError(f"the key column {missing[0]} is null")
         rest = {name: one for name, one in value.items() if name not in keys and (not self._allowed or name in self._allowed)}
@@ -91,7 +114,7 @@ class RowRules:
         return Row(record, schema, table, keys, rest, {**schemas, **{name: value_schemas[name] for name in rest}}, unavailable)
 
     def _keys(
-        self, record: ConnectRecord, value: Mapping[str, Any], schemas: Mapping[str, Schema]
+        self, record: ConnectRecord, key: Part, value: Mapping[str, Any], schemas: Mapping[str, Schema]
     ) -> tuple[dict[str, Any], dict[str, Schema]]:
         match self._mode:
             case "none":
@@ -105,17 +128,12 @@ class RowRules:
                 place = (record.original_topic, record.original_partition, record.offset)
                 return dict(zip(names, place, strict=True)), dict(zip(names, (STRING, INT32, INT64), strict=True))
             case "record_key":
-                return self._of_key(record)
+                return self._of_key(*key)
         return _chosen(value, schemas, self._fields or tuple(value), "value")
 
-    def _of_key(self, record: ConnectRecord) -> tuple[dict[str, Any], dict[str, Schema]]:
-        key, schema = record.key, record.key_schema
+    def _of_key(self, key: Any, schema: Schema | None) -> tuple[dict[str, Any], dict[str, Schema]]:
         if key is None:
             raise DataError("pk.mode=record_key needs a key, but this record has none; ValueToKey creates one from its fields")
-        if isinstance(key, str) and key.startswith("{"):
-            # The default converter reads keys as strings. This one is a JSON object, perhaps an envelope, or else text such as a GUID.
-            with suppress(DataError):
-                key, schema = self._json.read(record.topic, key.encode(), ())
         if isinstance(key, dict):
             return _chosen(key, (schema or inferred_schema(key)).by_name, self._fields or tuple(key), "key")
         if len(self._fields) != 1:

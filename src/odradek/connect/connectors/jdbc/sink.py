@@ -12,6 +12,7 @@ from itertools import groupby
 from typing import TYPE_CHECKING, ClassVar, final
 
 from odradek.base.errors import OdradekError
+from odradek.connect.connectors.jdbc.change_values import SCHEMA_HINT
 from odradek.connect.connectors.jdbc.connection_checks import connection_problems
 from odradek.connect.connectors.jdbc.database import Database, reason_of
 from odradek.connect.connectors.jdbc.library import sqlalchemy
@@ -62,7 +63,8 @@ class JdbcSink(SinkConnector[JdbcSinkSettings]):
         self._database = Database(settings.connection_url, settings.connection_user, settings.connection_password, settings.tls_over)
         self._database.creates_debezium_types = self.creates_debezium_types
         self._database.warn_of_ignored_options(self.context.connector)
-        self._rules = RowRules(self.settings)
+        unwraps = any(str(text).endswith(("ExtractNewRecordState", "UnwrapFromEnvelope")) for text in self.context.config.values())
+        self._rules = RowRules(self.settings, has_change_events=unwraps)
         values = ColumnValues(zone_named(self.settings.db_timezone))
         self._statements = Statements(self._database.engine.dialect, self.settings.insert_mode.lower(), values)
         self._failures = 0
@@ -107,7 +109,9 @@ class JdbcSink(SinkConnector[JdbcSinkSettings]):
                 self._in_transaction([row])
             except (sqlalchemy.exc.SQLAlchemyError, DataError, OSError) as error:
                 self._raise_if_passing(error)
-                refused.append((row.record, reason_of(error)))
+                refused.append(
+                    (row.record, f"{reason_of(error)}. {SCHEMA_HINT}" if row.untyped and _is_about_value(error) else reason_of(error))
+                )
         return refused
 
     def _raise_if_passing(self, error: Exception) -> None:
@@ -159,6 +163,11 @@ class JdbcSink(SinkConnector[JdbcSinkSettings]):
             table = self._database.widen_table(connection, table, missing)
             names = _column_names(table, first.schemas)
         return table, names
+
+
+def _is_about_value(error: Exception) -> bool:
+    """Our own conversion failed, or the database reports a data exception (SQLSTATE class 22)."""
+    return isinstance(error, DataError | sqlalchemy.exc.DataError) or "[22" in reason_of(error)
 
 
 def _column_names(table: Table, fields: Mapping[str, object]) -> dict[str, str]:

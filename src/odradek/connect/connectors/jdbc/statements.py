@@ -5,11 +5,13 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any, final
 
+from odradek.connect.connectors.jdbc.change_values import postgres_equivalent, restored
 from odradek.connect.connectors.jdbc.library import mysql, sqlalchemy, sqlite
 from odradek.connect.connectors.jdbc.postgres_writer import PostgresWriter
 from odradek.connect.connectors.jdbc.rows import Row
 from odradek.connect.connectors.jdbc.values import ColumnValues
 from odradek.connect.data.errors import DataError
+from odradek.connect.data.schema import Schema
 from odradek.connect.plugin.errors import ConnectError
 
 if TYPE_CHECKING:
@@ -69,10 +71,13 @@ class Statements:
 
     def _content(self, connection: Connection, table: Table, names: Mapping[str, str], row: Row, fields: Sequence[str]) -> dict[str, Any]:
         values = {**row.keys, **{field: (row.values or {})[field] for field in fields}}
-        schemas = row.declared_schemas
+        schemas: dict[str, Schema | None] = {**row.declared_schemas}
+        columns = {} if self._postgres is None else self._postgres.columns(connection, table)
+        for name in values.keys() & row.untyped:
+            kind = columns[names[name]].kind if columns else postgres_equivalent(table.c[names[name]].type)
+            values[name], schemas[name] = restored(values[name], kind, row.connector, names[name])
         if self._postgres is None:
             return {names[name]: self._values.fitted(one, table.c[names[name]].type, schemas.get(name)) for name, one in values.items()}
-        columns = self._postgres.columns(connection, table)
         return {names[name]: self._postgres.fitted(one, columns[names[name]].kind, schemas.get(name)) for name, one in values.items()}
 
     def _insert(self, table: Table, keys: Sequence[str], rest: Sequence[str]) -> Any:

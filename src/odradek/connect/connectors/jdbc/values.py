@@ -7,6 +7,7 @@ time zone holds the local time of `db.timezone`. Debezium's types have no zone t
 from __future__ import annotations
 
 import json
+from base64 import b64decode
 from datetime import UTC, date, datetime, time, timedelta, tzinfo
 from decimal import Decimal
 from typing import Any, Final, final
@@ -24,6 +25,8 @@ from odradek.connect.data.logical_types import INFINITE_DAY_COUNTS, timestamp_of
 from odradek.connect.data.schema import Schema
 
 _EPOCH: Final = datetime(1970, 1, 1)
+# The most fraction digits of a number in PostgreSQL.
+_SCALE_MAX: Final = 16_383
 # The years 1 to 9999 in days since 1970. As milliseconds, all of these numbers would be within an hour of 1970-01-01.
 _DAYS: Final = range(-719_162, 2_932_897)
 
@@ -64,6 +67,14 @@ def without_debezium_struct(value: Any, schema: Schema | None) -> Any:
     if isinstance(value, dict) and value.keys() == {"scale", "value"} and schema is not None and isinstance(value["value"], bytes):
         return debezium.variable_scale_number(value)
     return value
+
+
+def schemaless_decimal(struct: dict[str, Any]) -> Decimal:
+    """The number in a `VariableScaleDecimal` that was written as plain JSON. Raises ValueError for any other object."""
+    match struct:
+        case {"scale": int(scale), "value": str(digits), **rest} if not rest and abs(scale) <= _SCALE_MAX:
+            return debezium.variable_scale_number({"scale": scale, "value": b64decode(digits, validate=True)})
+    raise ValueError("it is not a number")
 
 
 @final
@@ -118,6 +129,8 @@ class ColumnValues:
             return date.fromisoformat(value[:10]) if isinstance(value, str) else _timestamp(value, UTC).date()
         if wanted is time and not isinstance(value, time | datetime):
             return time.fromisoformat(value)
+        if wanted in (Decimal, float) and isinstance(value, dict):
+            return schemaless_decimal(value)
         if wanted is Decimal and not isinstance(value, Decimal):
             return Decimal(str(value))
         if wanted is str and isinstance(value, dict | list | Decimal):
