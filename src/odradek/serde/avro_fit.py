@@ -190,7 +190,7 @@ class _Compiler:
                 check_by_name[name](inner)
                 return
             last = None
-            for fits in checks:
+            for fits in checks if value is None else others:
                 try:
                     fits(value)
                     return
