@@ -29,6 +29,7 @@ from odradek.connect.data.schema import (
     replace_schema,
     struct_of,
 )
+from odradek.connect.tasks.java_keys import JavaKeys
 
 JSON = "org.apache.kafka.connect.json.JsonConverter"
 ALL_TYPES = struct_of(
@@ -232,3 +233,8 @@ def test_header_is_read_as_what_its_text_looks_like(text: str, value: object, sc
 def test_header_stays_text_when_its_converter_says_so() -> None:
     converter = header_converter_for({"header.converter": "org.apache.kafka.connect.storage.StringConverter"}, {})
     assert converter.read("t", "h", b"007") == ("007", OPTIONAL_STRING)
+
+
+def test_a_cdc_key_escapes_emoji_as_java_does():
+    keys = JavaKeys(converter_for("key", {"key.converter.schemas.enable": "false"}, {}))
+    assert keys.write("t", "é😀", Schema(type="string"), []).decode() == r'"é\uD83D\uDE00"'

@@ -1,8 +1,9 @@
-"""Gives JSON keys the exact bytes of Java's JsonConverter, which spells control characters and some floats differently."""
+"""Gives JSON keys the exact bytes of Java's JsonConverter, which spells control characters, emoji and some floats differently."""
 
 from __future__ import annotations
 
 import re
+import struct
 from collections.abc import Sequence
 from typing import Any, Final, final
 
@@ -11,7 +12,9 @@ from odradek.connect.converters.converter import Converter
 from odradek.connect.data.schema import Schema
 from odradek.records.record import Header
 
+_BACKSLASH: Final = ord("\\")
 _ESCAPE: Final = re.compile(rb"\\(?:u(00[01][a-f])|.)")
+_SUPPLEMENTARY: Final = re.compile(rb"[\xf0-\xf4]...")
 _STRING_OR_FLOAT: Final = re.compile(rb'"(?:[^"\\]|\\.)*+"|(-?\d+[.e][\de+-]+)')
 
 
@@ -35,4 +38,10 @@ class JavaKeys:
             self._schema, self._has_floats = schema, any(one.type.startswith("float") for one in (schema, *schema.by_name.values()))
         if self._has_floats:
             data = _STRING_OR_FLOAT.sub(lambda found: format_double(float(found[1])).encode() if found[1] else found[0], data)
-        return _ESCAPE.sub(lambda found: b"\\u" + found[1].upper() if found[1] else found[0], data) if b"\\u" in data else data
+        if not data.isascii():
+            data = _SUPPLEMENTARY.sub(_surrogate_escapes, data)
+        return _ESCAPE.sub(lambda found: b"\\u" + found[1].upper() if found[1] else found[0], data) if _BACKSLASH in data else data
+
+
+def _surrogate_escapes(character: re.Match[bytes]) -> bytes:
+    return rb"\u%04X\u%04X" % struct.unpack(">HH", character[0].decode().encode("utf-16-be"))
