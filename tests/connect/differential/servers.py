@@ -178,8 +178,11 @@ class MySql(DatabaseServer):
             "--innodb-flush-log-at-trx-commit=0", "--innodb-flush-method=nosync", "--sql-mode=", f"--tmpdir={self._directory}",
         ]  # fmt: skip
 
+    def connect(self, database=None):
+        return pymysql.connect(host="127.0.0.1", port=self.port, user=self.user, database=database, autocommit=True)
+
     def run(self, statements, database=None):
-        with closing(pymysql.connect(host="127.0.0.1", port=self.port, user=self.user, database=database, autocommit=True)) as connection:
+        with closing(self.connect(database)) as connection:
             for statement in statements:
                 connection.cursor().execute(statement)
 

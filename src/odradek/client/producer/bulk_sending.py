@@ -41,10 +41,11 @@ class BulkSending(RecordSending):
     def _check_may_send(self) -> None:
         """Raises ClientError or Misuse if the producer cannot send now."""
 
-    def place(self, topic: str, pairs: Iterator[tuple[Any, Any]], into: BlockDelivery) -> int:
+    def place(self, topic: str, pairs: Iterator[tuple[Any, ...]], into: BlockDelivery, *, are_rows: bool = False) -> int:
         """Accept one record for each pair of key and value without waiting, and return how many were accepted.
 
         Pairs stay in the iterator if the buffer is full or the topic is not known yet. Pass the next one to `send` then.
+        With `are_rows`, the items are rows as in `send_rows`.
 
         Raises:
             Misuse: the last pair that was taken is too large, or cannot be encoded.
@@ -61,7 +62,7 @@ class BulkSending(RecordSending):
         if self._sees_each_record:
             return 0
         self._check_may_send()
-        return self._placement.send_all(topic, pairs, are_pairs=True, are_rows=False, into=into.batches, late=into.late)
+        return self._placement.send_all(topic, pairs, are_pairs=not are_rows, are_rows=are_rows, into=into.batches, late=into.late)
 
     async def send_many(
         self,

@@ -171,8 +171,8 @@ def writer_of(schema: Schema, rules: PayloadRules) -> Change | None:
     """Build a function from a Connect value to JSON data, or return None if no conversion is needed."""
     write = _present_writer(schema, rules)
     has_default = schema.default is not None and rules.replaces_null_with_default is not False
-    if write is None and not has_default:
-        return None
+    if not has_default and (write is None or schema.type == "struct"):
+        return write
     present: Final = write or _same
     missing = None if not has_default else present(schema.default)
     return lambda value: missing if value is None else present(value)
@@ -227,6 +227,8 @@ def _struct_writer(schema: Schema, rules: PayloadRules) -> Change | None:
         return None
 
     def write(value: Any) -> Any:
+        if value is None:
+            return None
         # Preserve the field order, so that equal structs serialize to equal bytes.
         for field in with_default:
             if value.get(field.name) is None:

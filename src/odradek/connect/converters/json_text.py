@@ -102,7 +102,8 @@ def document_bytes(value: object) -> bytes:
         except TypeError:
             pass  # non-string keys, or integers beyond 64 bits
         else:
-            return written if _MARK_BYTES not in written else with_decimals(written.decode()).encode()
+            # The result has kilobytes of spare capacity, which a producer would hold until the record is delivered.
+            return bytes(memoryview(written)) if written.find(_MARK_BYTES) < 0 else with_decimals(written.decode()).encode()
     return json_bytes(value)
 
 

@@ -12,7 +12,7 @@ from odradek.connect.converters.json_converter import JsonConverter
 from odradek.connect.core.error_handling import Stage
 from odradek.connect.data.record import ConnectHeader, ConnectRecord
 from odradek.connect.tasks.java_keys import JavaKeys
-from odradek.connect.tasks.source_writing import Outgoing
+from odradek.connect.tasks.source_writing import Outgoing, Row
 from odradek.connect.transforms.chain import Step, chain_of
 from odradek.records.record import Header
 
@@ -117,23 +117,19 @@ class SourceOutlet:
         if isinstance(self._key, JsonConverter):
             self._key = JavaKeys(self._key)
 
-    def plain(self, records: Sequence[ConnectRecord]) -> list[tuple[bytes | None, bytes | None]]:
-        """The fast path: convert the leading records that share a topic and have only a key and a value. `write` handles the rest."""
-        found: list[tuple[bytes | None, bytes | None]] = []
+    def plain(self, records: Sequence[ConnectRecord]) -> list[Row]:
+        """See `Outlet.plain`."""
+        found: list[Row] = []
         if self._transformations or not records:
             return found
         topic = records[0].topic
-        headers: list[Header] = []
         write_key, write_value = self._key.write, self._value.write
         try:
             for record in records:
-                if record.topic != topic or record.headers or record.partition is not None or record.timestamp is not None:
-                    break
+                headers = self._headers_of(record) if record.headers else []
                 key = write_key(topic, record.key, record.key_schema, headers)
                 value = write_value(topic, record.value, record.value_schema, headers)
-                if headers:
-                    break
-                found.append((key, value))
+                found.append((key, value, record.partition, record.timestamp, headers))
         except Exception:  # `write` raises the error again and records the failing stage
             return found
         return found
@@ -149,19 +145,21 @@ class SourceOutlet:
                 record = changed
         topic = record.topic
         key_name, value_name, header_name = self._names
-        headers: list[Header] = []
-        if record.headers is self._last_headers and topic == self._last_topic:
-            headers = list(self._converted)
-        elif record.headers:
-            self.stage, self.class_name = HEADER_STAGE, header_name
-            headers = [Header(one.key, self._header.write(topic, one.key, one.value, one.schema)) for one in record.headers]
-            if type(record.headers) is tuple and all(type(one.value) is str for one in record.headers):
-                self._last_topic, self._last_headers, self._converted = topic, record.headers, tuple(headers)
+        self.stage, self.class_name = HEADER_STAGE, header_name
+        headers = self._headers_of(record) if record.headers else []
         self.stage, self.class_name = KEY_STAGE, key_name
         key = self._key.write(topic, record.key, record.key_schema, headers)
         self.stage, self.class_name = VALUE_STAGE, value_name
         value = self._value.write(topic, record.value, record.value_schema, headers)
         return Outgoing(topic, key, value, record.partition, record.timestamp, headers)
+
+    def _headers_of(self, record: ConnectRecord) -> list[Header]:
+        if record.headers is self._last_headers and record.topic == self._last_topic:
+            return [*self._converted]
+        headers = [Header(one.key, self._header.write(record.topic, one.key, one.value, one.schema)) for one in record.headers]
+        if type(record.headers) is tuple and all(type(one.value) is str for one in record.headers):
+            self._last_topic, self._last_headers, self._converted = record.topic, record.headers, tuple(headers)
+        return headers
 
 
 def intake_of(connector: Mapping[str, str], worker: Mapping[str, str]) -> SinkIntake:

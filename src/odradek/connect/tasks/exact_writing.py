@@ -15,13 +15,14 @@ from typing import Final, final
 from odradek.base.errors import Misuse
 from odradek.base.json_value import compact_json
 from odradek.client.errors import ClientError
+from odradek.client.producer.block_delivery import BlockDelivery
 from odradek.client.producer.producer import Producer
 from odradek.connect.core.configs import TaskId
 from odradek.connect.core.connector_settings import SourceSettings
 from odradek.connect.core.source_offsets import Fields, SourceOffsets
 from odradek.connect.plugin.errors import RetriableError, ToleranceExceeded
 from odradek.connect.tasks.host import Host, Signals, TaskPlan
-from odradek.connect.tasks.source_writing import NEEDED, Outgoing, Places, close_within, sent_to
+from odradek.connect.tasks.source_writing import NEEDED, Outgoing, Places, Row, close_within, last_places, placed_together, sent_to
 
 log = logging.getLogger("odradek.connect")
 
@@ -39,6 +40,8 @@ def transactional_id(group: str, task: TaskId) -> str:
 @final
 class ExactWriting:
     """A transaction begins with the first record, and commits after each poll or after an interval."""
+
+    can_write_together = True
 
     def __init__(self, plan: TaskPlan, settings: SourceSettings, host: Host, signals: Signals) -> None:
         self._plan = plan
@@ -86,9 +89,12 @@ class ExactWriting:
                 raise ToleranceExceeded(error) from error
         self._read[compact_json(partition)] = partition, offset
 
-    def write_together(self, topic: str, pairs: Sequence[tuple[bytes | None, bytes | None]], places: Places) -> int:
-        """Always returns 0, because transactional records are sent individually."""
-        return 0
+    def write_together(self, topic: str, rows: Sequence[Row], places: Places) -> int:
+        """A record that fails later also fails the commit."""
+        self._open()
+        count = placed_together(self._producer, topic, rows, BlockDelivery())
+        self._read |= {compact_json(place[0]): place for place in last_places(places[:count])}
+        return count
 
     def _open(self) -> None:
         if not self._is_open:

@@ -6,6 +6,8 @@ import asyncio
 import logging
 import time
 from collections.abc import Mapping, Sequence
+from itertools import groupby, islice
+from operator import attrgetter
 from typing import Any, Final, Protocol, final
 
 from odradek.base.json_value import compact_json
@@ -16,7 +18,7 @@ from odradek.connect.plugin.connector import SourceConnector
 from odradek.connect.plugin.errors import ConnectError, RetriableError
 from odradek.connect.tasks.host import Host, Signals, TaskPlan
 from odradek.connect.tasks.record_errors import RecordErrors
-from odradek.connect.tasks.source_writing import Outgoing, Places, SourceWriting, places_of
+from odradek.connect.tasks.source_writing import Outgoing, Places, Row, SourceWriting, places_of
 from odradek.connect.tasks.stall import Stall
 from odradek.connect.tasks.topic_creation import TopicCreation
 from odradek.connect.transforms.lookups import after_lookups
@@ -24,6 +26,10 @@ from odradek.connect.transforms.lookups import after_lookups
 log = logging.getLogger("odradek.connect")
 
 EMPTY_POLL_S: Final = 0.1
+# Fewer consecutive records of one topic are cheaper to send individually.
+TOGETHER_MIN: Final = 4
+# Converted records are appended to their batches while they are still in the CPU cache.
+TOGETHER_MAX: Final = 128
 
 
 class Outlet(Protocol):
@@ -38,8 +44,8 @@ class Outlet(Protocol):
         """None for a record that a transformation has dropped."""
         ...
 
-    def plain(self, records: Sequence[ConnectRecord]) -> list[tuple[bytes | None, bytes | None]]:
-        """The fast path: convert the leading records that share a topic and have only a key and a value. `write` handles the rest."""
+    def plain(self, records: Sequence[ConnectRecord]) -> list[Row]:
+        """The fast path: convert records of one topic, up to the first that fails or needs a transformation. `write` handles the rest."""
         ...
 
 
@@ -126,8 +132,7 @@ class SourceTask:
                     continue
                 started_s = time.monotonic()
                 records = await self._poll(stopped)
-                for record in records[self._send_plain(records) :]:
-                    await self._send(record)
+                await self._send_all(records)
                 if self._filtered:
                     self._host.on_dropped(FILTERED, self._filtered)
                     self._filtered = 0
@@ -136,6 +141,7 @@ class SourceTask:
                 else:
                     # A source that waits for records itself must not be delayed further.
                     await self._signals.pause_s(EMPTY_POLL_S - (time.monotonic() - started_s))
+                del records  # the next poll reuses their memory
                 await self._tell(await self._writing.on_polled())
         finally:
             stopped.cancel()
@@ -159,12 +165,19 @@ class SourceTask:
                 polling.cancel()
                 await asyncio.wait([polling])
 
+    async def _send_all(self, records: Sequence[ConnectRecord]) -> None:
+        for _, group in groupby(records, attrgetter("topic")):
+            while run := list(islice(group, TOGETHER_MAX)):
+                for record in run[self._send_plain(run) :]:
+                    await self._send(record)
+
     def _send_plain(self, records: Sequence[ConnectRecord]) -> int:
         """Send the leading records that qualify for the fast path in one call, at a third of the cost, and return their count."""
-        if not records or records[0].topic not in self._topics:
+        if len(records) < TOGETHER_MIN or not self._writing.can_write_together or records[0].topic not in self._topics:
             return 0
         places = places_of(records)
-        return self._writing.write_together(records[0].topic, self._outlet.plain(records[: len(places)]), places)
+        rows = self._outlet.plain(records[: len(places)])
+        return self._writing.write_together(records[0].topic, rows, places) if rows else 0
 
     async def _send(self, record: ConnectRecord) -> None:
         if record.source_partition is None or record.source_offset is None:

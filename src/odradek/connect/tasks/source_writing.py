@@ -33,10 +33,12 @@ log = logging.getLogger("odradek.connect")
 DELIVERY_MS: Final = 2**31 - 1
 NEEDED: Final[Mapping[str, str]] = {"acks": "all", "delivery.timeout.ms": str(DELIVERY_MS), "linger.ms": "5"}
 # A source that is faster than the cluster waits after this much data. A full producer buffer takes several times its size in memory.
-UNFLUSHED_BYTES_MAX: Final = 8 << 20
+UNFLUSHED_BYTES_MAX: Final = 4 << 20
 FLUSH_WAIT_S: Final = 2.0
 
 Places = Sequence[tuple[Fields, Fields]]
+# A key, a value, a partition, a timestamp and headers.
+Row = tuple[bytes | None, bytes | None, int | None, int | None, Sequence[tuple[str, bytes | None]]]
 
 
 @final
@@ -65,6 +67,9 @@ class Outgoing:
 class SourceWriting(Protocol):
     """Call `begin` and `end` once each. `on_polled`, `store` and `give_up` return the newly stored source offsets, if any."""
 
+    # False if a failed record must be identified, so that it can be skipped.
+    can_write_together: bool
+
     async def begin(self) -> Places | None:
         """Return the stored source offsets, or None if the task was stopped in the meantime."""
         ...
@@ -73,8 +78,8 @@ class SourceWriting(Protocol):
         """Send a record and track its source offset. `outgoing` is None for a skipped record."""
         ...
 
-    def write_together(self, topic: str, pairs: Sequence[tuple[bytes | None, bytes | None]], places: Places) -> int:
-        """Send as many key-value pairs as fit in the buffer, and return their count. `places` has at least one source offset per pair."""
+    def write_together(self, topic: str, rows: Sequence[Row], places: Places) -> int:
+        """Send as many rows as fit in the buffer, and return their count. `places` has at least one source offset per row."""
         ...
 
     async def on_polled(self) -> Places:
@@ -118,13 +123,13 @@ def last_places(places: Places) -> Places:
     return [place for place, following in zip_longest(places, places[1:]) if following is None or following[0] is not place[0]]
 
 
-def placed_together(producer: Producer, topic: str, pairs: Sequence[tuple[bytes | None, bytes | None]], into: BlockDelivery) -> int:
+def placed_together(producer: Producer, topic: str, rows: Sequence[Row], into: BlockDelivery) -> int:
     """Send records in one call and return how many were accepted. An unsendable record is left for `sent_to`, which reports the error."""
-    given = iter(pairs)
+    given = iter(rows)
     try:
-        return producer.place(topic, given, into)
+        return producer.place(topic, given, into, are_rows=True)
     except Misuse:
-        return len(pairs) - length_hint(given) - 1
+        return len(rows) - length_hint(given) - 1
 
 
 async def close_within(producer: Producer, wait_ms: int) -> None:
@@ -141,6 +146,7 @@ class RepeatingWriting:
     def __init__(self, plan: TaskPlan, errors: RecordErrors, host: Host) -> None:
         self._plan = plan
         self._errors = errors
+        self.can_write_together = not errors.is_tolerant
         self._host = host
         self._producer = Producer(settings=plan.client.producer(NEEDED))
         self._acknowledged = Acknowledged()
@@ -176,12 +182,10 @@ class RepeatingWriting:
                 sent.when_done(partial(self._on_sent, sent))
         self._acknowledged.add(partition, offset, sent)
 
-    def write_together(self, topic: str, pairs: Sequence[tuple[bytes | None, bytes | None]], places: Places) -> int:
-        """If errors are tolerated, records are sent individually so that a failed one can be identified."""
-        if self._errors.is_tolerant or not pairs:
-            return 0
+    def write_together(self, topic: str, rows: Sequence[Row], places: Places) -> int:
         block = BlockDelivery()
-        count = placed_together(self._producer, topic, pairs, block)
+        count = placed_together(self._producer, topic, rows, block)
+        self._unflushed_bytes += sum([len(row[1] or b"") for row in rows[:count]])
         for partition, offset in last_places(places[:count]):
             self._acknowledged.add(partition, offset, block)
         if count:
