@@ -1,6 +1,7 @@
 """Copies generated histories from PostgreSQL through compacted topics to tables, S3 objects and Iceberg, with faults in between.
 
-Each history is one table. In the end, every target must have the rows of its source. The source is exactly-once for an odd seed.
+Each history is one table. In the end, every target must have the rows of its source. The histories are divided among four runs:
+at least once and exactly once, each with and without tombstones.
 """
 
 import argparse
@@ -10,6 +11,7 @@ import tempfile
 import time
 from collections import Counter
 from contextlib import ExitStack
+from itertools import product
 from pathlib import Path
 
 from psycopg.errors import UndefinedTable
@@ -23,6 +25,7 @@ from tests.connect.differential.servers import WAIT_S, Postgres, Worker, wait
 KINDS = [Kind("bigint", integers(64)), Kind("text", TEXTS), Kind("boolean", ["true", "false"]), Kind("float8", ["0.5", "-1e-9"])]
 COMPACTED = {"cleanup.policy": "compact", "segment.ms": 2_000, "min.cleanable.dirty.ratio": 0.01, "odradek.iceberg.enable": "true"}
 KEYS = range(12)
+FAULTS = ("kill", "kill", "restart", "jdbc", "s3", "outage")
 
 
 class History:
@@ -58,9 +61,9 @@ def _by_key(rows):
     return {row["id"]: {name: value for name, value in row.items() if value is not None} for row in rows}
 
 
-def _applied(events_by_offset):
-    rows = {(event["after"] or event["before"])["id"]: event["after"] for _, event in sorted(events_by_offset.items())}
-    return _by_key(filter(None, rows.values()))
+def _applied(changes_by_offset):
+    """A change is a key, and a row or None."""
+    return _by_key(filter(None, {key["id"]: row for _, (key, row) in sorted(changes_by_offset.items())}.values()))
 
 
 def table_rows(connection, name):
@@ -71,8 +74,11 @@ def table_rows(connection, name):
 
 
 def s3_rows(directory, topic):
-    lines = [line for path in Path(directory, "bucket", "topics", topic).rglob("*.json") for line in path.read_bytes().splitlines()]
-    return _applied({event["offset"]: event for event in map(json.loads, lines)})
+    changes = {}
+    for path in Path(directory, "bucket", "topics", topic).rglob("*[0-9].json"):
+        values, keys = (map(json.loads, one.read_bytes().splitlines()) for one in (path, path.with_suffix(".keys.json")))
+        changes |= {one["offset"]: (key, one["event"] and one["event"]["after"]) for key, one in zip(keys, values, strict=False)}
+    return _applied(changes)
 
 
 def _parsed(value):
@@ -82,21 +88,23 @@ def _parsed(value):
 def iceberg_rows(catalog, history):
     topic = history.topic
     try:
-        rows = catalog.load_table(("kafka", topic)).scan(selected_fields=("offset", "value", "value_bytes")).to_arrow().to_pylist()
+        rows = catalog.load_table(("kafka", topic)).scan(selected_fields=("offset", "key", "value", "value_bytes")).to_arrow().to_pylist()
     except NoSuchTableError:
         return None
     assert len({row["offset"] for row in rows}) == len(rows), f"{topic} has an offset twice in Iceberg"
-    values = {row["offset"]: row["value"] or row["value_bytes"] for row in rows}
-    events = {at: _parsed(value)["payload"] for at, value in values.items()}
-    # A field that is null in all of a table's first records becomes a column of JSON text.
-    found = _applied({at: {part: _parsed(event.get(part)) for part in ("before", "after")} for at, event in events.items()})
+    changes = {}
+    for row in rows:
+        value = _parsed(row["value"] or row["value_bytes"])
+        # A field that is null in all of a table's first records becomes a column of JSON text.
+        changes[row["offset"]] = _parsed(row["key"])["payload"], value and _parsed(value["payload"].get("after"))
+    found = _applied(changes)
     texts = {name for name, kind in history.columns.items() if kind.declaration == "text"}
     return {key: {name: one if name in texts else _parsed(one) for name, one in row.items()} for key, row in found.items()}
 
 
-def connectors(server, directory, histories):
+def connectors(server, directory, histories, has_tombstones):
     sink = {
-        "topics": ",".join(one.topic for one in histories), "value.converter.replace.null.with.default": "false",
+        "topics": ",".join(one.topic for one in histories),
         "consumer.override.isolation.level": "read_committed", "consumer.override.session.timeout.ms": "6000",
         "consumer.override.heartbeat.interval.ms": "1000", "consumer.override.group.protocol": "classic",
     }  # fmt: skip
@@ -105,13 +113,15 @@ def connectors(server, directory, histories):
         "primary.key.mode": "record_key", "delete.enabled": "true", "schema.evolution": "basic", "flush.max.retries": "100",
     }  # fmt: skip
     return {
-        # The S3 sink cannot write a tombstone, and compaction would remove the delete event before it.
-        "source": server.connector("shop", "histories") | {"max.batch.size": "50", "tombstones.on.delete": "false"},
+        "source": server.connector("shop", "histories") | {"max.batch.size": "50", "tombstones.on.delete": str(has_tombstones)},
         "jdbc": jdbc | {"collection.name.format": "jdbc_${source.table}"},
         "s3": sink | {
             "connector.class": "s3-sink", "store.url": f"file://{directory}", "s3.bucket.name": "bucket", "format.class": "JsonFormat",
-            "flush.size": "7", "rotate.schedule.interval.ms": "1000", "transforms": "at", "transforms.at.offset.field": "offset",
+            "flush.size": "7", "rotate.schedule.interval.ms": "1000", "transforms": "wrap,at", "transforms.at.offset.field": "offset",
             "transforms.at.type": "org.apache.kafka.connect.transforms.InsertField$Value",
+            # These turn a tombstone into a line with its key.
+            "transforms.wrap.type": "org.apache.kafka.connect.transforms.HoistField$Value", "transforms.wrap.field": "event",
+            "store.kafka.keys": "true", "keys.format.class": "JsonFormat",
         },
         "late": jdbc | {"collection.name.format": "late_${source.table}"},
     }  # fmt: skip
@@ -129,6 +139,17 @@ def rewind(worker, name, rng):
     worker.request("PUT", f"/connectors/{name}/resume")
 
 
+def outage(server, worker, histories):
+    """Stop the sinks for so long that compaction removes changes that they have not read."""
+    for name in ("jdbc", "s3"):
+        worker.request("PUT", f"/connectors/{name}/stop")
+    for count in (8, 1, 1):
+        time.sleep(3)
+        server.run([one.statement() for one in histories for _ in range(count)], "shop")
+    for name in ("jdbc", "s3"):
+        worker.request("PUT", f"/connectors/{name}/resume")
+
+
 def check_targets(server, worker, directory, histories):
     catalog = load_catalog("odradek", type="sql", uri=f"sqlite:///{directory}/catalog.db")
     with server.connect("shop") as source, server.connect() as target:
@@ -142,12 +163,12 @@ def check_targets(server, worker, directory, histories):
                 while (found := rows_of(history)) != expected:
                     status = worker.request("GET", "/connectors?expand=status")
                     assert time.monotonic() < end_s, f"{history.name} in {name} has {found}, not {expected}; {status}"
-                    time.sleep(3)
+                    time.sleep(1)
             print(f"{name} is equal to the source", flush=True)
 
 
-def run(seed, count):
-    print(f"seed {seed}", flush=True)
+def run(seed, count, *, is_exact, has_tombstones, faults=FAULTS):
+    print(f"seed {seed}, {is_exact=}, {has_tombstones=}", flush=True)
     rng = random.Random(seed)
     histories = [History(f"h{number}", rng) for number in range(count)]
     with ExitStack() as stack:
@@ -158,16 +179,16 @@ def run(seed, count):
             "log.cleaner.backoff.ms": 2_000,
         }
         kafka, server = stack.enter_context(Kafka(broker)), stack.enter_context(Postgres())
-        settings = {"exactly.once.source.support": "enabled" if seed % 2 else "disabled", "session.timeout.ms": 6_000}
+        settings = {"exactly.once.source.support": "enabled" if is_exact else "disabled", "session.timeout.ms": 6_000}
         worker = stack.enter_context(Worker("odradek", kafka.bootstrap, directory, settings | {"heartbeat.interval.ms": 1_000}))
         server.run(["CREATE DATABASE shop"])
         server.run([sql for one in histories for sql in one.creation] + ["CREATE TABLE ticks (id serial PRIMARY KEY)"], "shop")
         topics = [kafka.create_topic(one.topic, settings=COMPACTED) for one in histories]
-        ticks, configs = kafka.create_topic("shop.public.ticks"), connectors(server, directory, histories)
+        ticks, configs = kafka.create_topic("shop.public.ticks"), connectors(server, directory, histories, has_tombstones)
         for name in ("source", "jdbc", "s3"):
             worker.request("PUT", f"/connectors/{name}/config", configs[name])
         wait(topics[0].records, "the snapshot")
-        for turn, fault in enumerate(rng.sample(["kill", "kill", "restart", "jdbc", "s3"], 5), 1):
+        for turn, fault in enumerate(rng.sample(faults, len(faults)), 1):
             # The fault comes when the first half of a transaction has reached the topics.
             first, second = ([one.statement() for one in histories for _ in range(3)] for _ in range(2))
             server.run(["BEGIN", *first, "INSERT INTO ticks DEFAULT VALUES", *second, "COMMIT"], "shop")
@@ -178,6 +199,8 @@ def run(seed, count):
                 worker.start()
             elif fault == "restart":
                 server.restart()
+            elif fault == "outage":
+                outage(server, worker, histories)
             else:
                 rewind(worker, fault, rng)
         # A target that has this row has processed everything before it.
@@ -185,7 +208,7 @@ def run(seed, count):
         worker.request("PUT", "/connectors/late/config", configs["late"])
         check_targets(server, worker, directory, histories)
         repeats = Counter(one.key for one in ticks.records() if one.json()["payload"]["op"] == "c")
-        assert seed % 2 == 0 or set(repeats.values()) == {1}, "an exactly-once source has repeated a change"
+        assert not is_exact or set(repeats.values()) == {1}, "an exactly-once source has repeated a change"
         compacted = sum(topic.records()[0].offset > 0 for topic in topics)
     print(f"{count} histories agree; compaction removed the first record of {compacted}")
 
@@ -195,4 +218,6 @@ if __name__ == "__main__":
     parser.add_argument("--seed", type=int, default=random.randrange(1 << 32))
     parser.add_argument("--count", type=int, default=100)
     options = parser.parse_args()
-    run(options.seed, options.count)
+    for index, (exact, tombstones) in enumerate(product((False, True), (True, False))):
+        if share := len(range(index, options.count, 4)):
+            run(options.seed + index, share, is_exact=exact, has_tombstones=tombstones)

@@ -13,6 +13,7 @@ from typing import ClassVar, Final, final
 from odradek.connect.connectors.debezium_types import CONNECTOR_HEADER
 from odradek.connect.connectors.jdbc.settings import JdbcSinkSettings
 from odradek.connect.connectors.jdbc.sink import JdbcSink
+from odradek.connect.connectors.jdbc.tombstone_sources import TombstoneSources
 from odradek.connect.connectors.tls import TlsSettings
 from odradek.connect.data.errors import DataError
 from odradek.connect.data.record import ConnectHeader, ConnectRecord
@@ -100,6 +101,9 @@ class DebeziumJdbcSink(SinkConnector[DebeziumSinkSettings]):
         self._folds_case = "postgresql" in self.settings.connection_url.partition("//")[0] and not self.settings.quote_identifiers
         self._sink = JdbcSink(self.settings.for_jdbc_sink(), self.context)
         self._sink.creates_debezium_types = True
+        needed = frozenset(_PLACEHOLDER.findall(self._table_format)) - {"topic"}
+        self._sources = TombstoneSources(needed) if needed and self.settings.delete_enabled else None
+        self._sink.infers_delete_tables = self._sources is not None
         await self._sink.open()
 
     async def close(self) -> None:
@@ -129,10 +133,14 @@ class DebeziumJdbcSink(SinkConnector[DebeziumSinkSettings]):
             if value["op"] in ("t", "m"):
                 return None
             names |= {f"source.{name}": str(one) for name, one in (value.get("source") or {}).items()}
+            if self._sources is not None:
+                self._sources.on_event(record, names)
             row_schema = schema and replace_schema(schema.by_name["after"], is_optional=False)
             record = record.with_value(None) if value["op"] == "d" else record.with_value(value["after"], row_schema)
-        elif value is None and "${source." in self._table_format:
-            return None  # a tombstone names no source, and the delete event before it has removed the row
+        elif value is None and self._sources is not None:
+            if (source := self._sources.of(record)) is None:
+                return None
+            names |= source
         if schema is None or record.key_schema is None or isinstance(record.key, str):
             record = self._marked(record, names.get("source.connector"))
         if record.value is None and not self.settings.delete_enabled:

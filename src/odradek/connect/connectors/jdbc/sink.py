@@ -19,6 +19,7 @@ from odradek.connect.connectors.jdbc.library import sqlalchemy
 from odradek.connect.connectors.jdbc.rows import Row, RowRules
 from odradek.connect.connectors.jdbc.settings import SINK_IGNORED, SINK_UNSUPPORTED, JdbcSinkSettings
 from odradek.connect.connectors.jdbc.statements import Statements
+from odradek.connect.connectors.jdbc.tombstone_sources import warn_of_unknown_table
 from odradek.connect.connectors.jdbc.values import ColumnValues, zone_named
 from odradek.connect.data.errors import DataError
 from odradek.connect.data.record import ConnectRecord
@@ -43,6 +44,8 @@ class JdbcSink(SinkConnector[JdbcSinkSettings]):
     unsupported_settings: ClassVar[Mapping[str, Unsupported]] = SINK_UNSUPPORTED
     # Debezium's sink creates temporal and JSON columns for Debezium's types. Confluent's creates integer and text columns.
     creates_debezium_types = False
+    # Whether the table of a delete may be a guess; see `TombstoneSources`.
+    infers_delete_tables = False
 
     @classmethod
     async def validate(cls, settings: JdbcSinkSettings) -> Mapping[str, str]:
@@ -123,6 +126,11 @@ class JdbcSink(SinkConnector[JdbcSinkSettings]):
         try:
             with self._connection() as connection, connection.begin():
                 for batch in self._batches(rows):
+                    first = batch[0]
+                    is_guess = first.values is None and self.infers_delete_tables
+                    if is_guess and self._database.table(connection, first.schema, first.table) is None:
+                        warn_of_unknown_table(first.record)
+                        continue
                     table, names = self._table(connection, batch)
                     self._statements.execute(connection, table, names, batch)
         except Exception:
