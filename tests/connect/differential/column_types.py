@@ -41,7 +41,7 @@ def _clock(rng):
     return f"{rng.randrange(23):02}:{rng.randrange(60):02}:{rng.randrange(60):02}.{rng.randrange(10 ** rng.randint(0, 6))}"
 
 
-TEXTS = [*strings("|new|it's|ß |f(x)"), text]
+TEXTS = [*strings("|new|it's|ß |f(x)"), text, text, text]
 DECIMALS = ["0", "-1.5", "10.00", "2500", decimal]
 FLOATS = ["0", "0.3", "-2.5e-7", "1e30", decimal]
 DATES = [*strings("1970-01-01|1582-10-10|9999-12-31"), lambda rng: f"'{_day(rng)}'"]
@@ -51,7 +51,7 @@ TIMESTAMPS = [*RECENT, *strings("1969-07-20 20:17:40.0005|1066-10-14 09:00:00")]
 INFINITE = strings("infinity|-infinity")
 DOCUMENTS = strings('{}|{"z": [1, 2.5, null],  "a": "ü"}|null|"x"')
 UUIDS = ["'123E4567-e89b-12d3-a456-426614174000'", lambda rng: f"'{rng.getrandbits(128):032x}'"]
-NOW = ("now()", "CURRENT_TIMESTAMP")
+NOW = ("now()", "CURRENT_TIMESTAMP", "LOCALTIMESTAMP")
 
 POSTGRES_SETUP = [
     *(f"CREATE EXTENSION {name}" for name in ("citext", "hstore", "ltree")),
@@ -96,7 +96,7 @@ MYSQL = [
     *(Kind(name, FLOATS) for name in ("float", "double")),
     *(Kind(name, TIMES, (), True) for name in ("time", "time(3)", "time(6)")),
     *(Kind(f"datetime({n})", [*TIMESTAMPS, "'0000-00-00'"], (f"CURRENT_TIMESTAMP({n})",), True) for n in (0, 2, 6)),
-    *(Kind(f"timestamp({n})", RECENT, (f"CURRENT_TIMESTAMP({n})",), True) for n in (0, 3, 6)),
+    *(Kind(f"timestamp({n})", [*RECENT, "'0000-00-00'"], (f"CURRENT_TIMESTAMP({n})",), True) for n in (0, 3, 6)),
     *(Kind(name, ["''", "'ab'", lambda rng: f"x'{rng.getrandbits(24):06x}'"], (), True) for name in ("binary(3)", "varbinary(8)")),
     Kind("date", [*DATES, "'0000-00-00'"], (), True), Kind("year", ["1901", "2155"], (), True), Kind("boolean", ["true", "false"]),
     Kind("enum('small','x,l','é')", strings("small|x,l|é"), (), True), Kind("set('r','w','x')", strings("|w|x,r")),

@@ -7,7 +7,8 @@ from collections import Counter
 from itertools import zip_longest
 from pathlib import Path
 
-LISTED = tomllib.loads((Path(__file__).parents[3] / "tools" / "cdc_differences.toml").read_text())["difference"]
+DIFFERENCES = tomllib.loads((Path(__file__).parents[3] / "tools" / "cdc_differences.toml").read_text())
+LISTED = DIFFERENCES["difference"]
 ABSENT = "<absent>"
 CLOCKS = ("ts_ms", "ts_us", "ts_ns")
 
@@ -42,29 +43,20 @@ def leaves(theirs, ours, path=()):
         yield path, theirs, ours
 
 
-def _empty_kind(record):
-    if record[1] is None:
-        return "tombstone without a key" if record[0] is None else None
-    return "empty transaction" if '"status":"END"' in record[1] and '"event_count":0' in record[1] else None
+def _is_empty(record):
+    return record[0] is None and record[1] is None
 
 
 def pairs(theirs, ours):
-    """The records side by side. An empty record of Debezium has no partner, and an empty transaction counts as one record."""
-    kept = []
-    for record in theirs:
-        if (kind := _empty_kind(record)) is None:
-            kept.append(record)
-            continue
-        if kind == "empty transaction":
-            kept.pop()
-        yield record, None
-    yield from zip_longest(kept, ours)
+    """The records side by side. A tombstone without a key has no partner."""
+    yield from ((record, None) for record in theirs if _is_empty(record))
+    yield from zip_longest([record for record in theirs if not _is_empty(record)], ours)
 
 
 def differences(theirs, ours, columns):
     """(cause, text) of each difference. The text is `OPERATION PATH [COLUMN DEFINITION]: DEBEZIUM'S | OURS`."""
     if theirs is None or ours is None:
-        kind = _empty_kind(theirs) if theirs else None
+        kind = "tombstone without a key" if theirs and _is_empty(theirs) else None
         yield "record", f"- record []: {kind or (theirs and str(theirs[1])[-160:])} | {ours and str(ours[1])[-160:]}"
         return
     left = comparable(theirs)
@@ -87,7 +79,7 @@ def report(run):
             found = [(cause, f"{topic.partition('.')[0]} {text}") for cause, text in differences(theirs, ours, columns)]
             unlisted = [(cause, text) for cause, text in found if not any(re.match(pattern, text) for pattern in patterns)]
             counts["different" if unlisted else "equal" if not found else "with listed differences" if ours else "omitted as listed"] += 1
-            counts["with equal key bytes"] += bool(theirs and ours and theirs[0] == ours[0])
+            counts["with other key bytes"] += bool(theirs and ours and theirs[0] != ours[0])
             counts["records"] += 1
             for cause, text in unlisted:
                 causes.setdefault(cause, []).append(f"{topic.rpartition('.')[2]} {text}")

@@ -20,12 +20,16 @@ NULLS = {"value.converter": JSON, "value.converter.replace.null.with.default": "
 # Each database has one connector with these settings.
 MODES = {
     "plain": {},
-    "defaults": {"value.converter": JSON, "value.converter.replace.null.with.default": "true"},
+    "defaults": {"value.converter": JSON, "value.converter.replace.null.with.default": "true", "include.unknown.datatypes": "false"},
+    "connect": {
+        "time.precision.mode": "connect", "decimal.handling.mode": "double", "extended.headers.enabled": "false",
+        "include.unknown.datatypes": "true", **NULLS,
+    },
     "texts": {
         "decimal.handling.mode": "string", "binary.handling.mode": "base64", "interval.handling.mode": "string",
-        "hstore.handling.mode": "map", "provide.transaction.metadata": "true", "bigint.unsigned.handling.mode": "precise", **NULLS,
+        "hstore.handling.mode": "map", "provide.transaction.metadata": "true", "bigint.unsigned.handling.mode": "precise",
+        "include.unknown.datatypes": "true", "table.exclude.list": ".*skipped", **NULLS,
     },
-    "connect": {"time.precision.mode": "connect", "decimal.handling.mode": "double", "extended.headers.enabled": "false", **NULLS},
 }  # fmt: skip
 # This table is read and written last, so its records show how far a connector is.
 MARKS = "zz_marks"
@@ -38,6 +42,10 @@ def _text(data):
 def _has_marks(worker, topic, count):
     worker.check_tasks()
     return len(topic.records()) >= count
+
+
+def _has_ended(topic):
+    return sum(MARKS.encode() in one.value for one in topic.records()) == 2
 
 
 def _records(topic):
@@ -61,8 +69,10 @@ def capture(database, seed, table_count):
         for mode in MODES:
             server.run([f"CREATE DATABASE {mode}"])
             server.run([*(POSTGRES_SETUP if database == "postgres" else ()), f"CREATE TABLE {MARKS} (n int PRIMARY KEY)"], mode)
+        server.run(["CREATE TABLE skipped (n int)"], "texts")
         # Both read defaults from the current catalog, so they must have caught up before a table is altered.
         for step in range(3):
+            server.run(["INSERT INTO skipped VALUES (1)"], "texts")
             for mode in MODES:
                 server.run([*(sql for one in tables[mode] for sql in one.steps[step]), f"INSERT INTO {MARKS} VALUES ({step})"], mode)
             for worker in workers if step == 0 else ():
@@ -72,6 +82,8 @@ def capture(database, seed, table_count):
                 for mode in MODES:
                     marks = clusters[worker.kind].topic(server.topic(mode, MARKS))
                     wait(partial(_has_marks, worker, marks, step + 1), f"step {step} of {mode} on {worker.kind}")
+        for kafka in clusters.values():
+            wait(partial(_has_ended, kafka.topic("texts.transaction")), "the last transaction")
         found = {kind: {topic: _records(kafka.topic(topic)) for topic in topics} for kind, kafka in clusters.items()}
     return {"database": database, "seed": seed, "topics": topics, **found}
 

@@ -51,6 +51,6 @@ def generate(name, database, rng):
     steps = [first, ["BEGIN", *changes, "COMMIT"] if rng.random() < 0.5 else changes, []]
     if rng.random() < 0.3:
         kinds["added"] = rng.choice([one for one in known if one.has_defaults])
-        columns["added"] = _declaration(kinds["added"], rng, False)
+        columns["added"] = _declaration(kinds["added"], rng, False) + " /* added */"
         steps[2] = [f"ALTER TABLE {name} ADD added {columns['added']}", insert(31), update(21)]
     return Table(name, columns, steps)

@@ -14,7 +14,7 @@ from typing import Any, Final, final
 from odradek.base.java.numbers import format_double, format_float
 from odradek.connect.converters.json_text import json_text, parsed_json
 from odradek.connect.data.errors import DataError
-from odradek.connect.data.logical_types import DATE, TIME, TIMESTAMP, decimal_schema
+from odradek.connect.data.logical_types import DATE, INFINITE_TIMESTAMPS, NEWER_INFINITE_DATES, TIME, TIMESTAMP, decimal_schema
 from odradek.connect.data.schema import BOOLEAN, FLOAT64, INTEGER_BITS, STRING, Schema
 from odradek.connect.plugin.settings import NoSettings
 
@@ -22,6 +22,11 @@ _NUMBER: Final = re.compile(r"[+-]?(\d+\.?\d*|\.\d+)([eE][+-]?\d{1,3})?")
 _MOMENT: Final = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}Z")
 _DAY: Final = re.compile(r"\d{4}-\d\d-\d\d")
 _TIME: Final = re.compile(r"\d\d:\d\d:\d\d\.\d{3}Z")
+# PostgreSQL's `infinity`, which Java formats like any other date.
+_INFINITIES: Final = {
+    (TIMESTAMP.name, INFINITE_TIMESTAMPS["infinity"]): "292278994-08-16T23:00:00.000Z",
+    (DATE.name, NEWER_INFINITE_DATES["infinity"]): "5877611-06-21",
+}
 _INTEGERS: Final = tuple((1 << (bits - 1), Schema(type=kind)) for kind, bits in INTEGER_BITS.items())  # type: ignore[arg-type]
 
 
@@ -83,6 +88,8 @@ def _java_text(value: Any, schema: Schema | None, *, is_nested: bool = False) ->
     match value:
         case float():
             return format_float(value) if schema is not None and schema.type == "float32" else format_double(value)
+        case int() if schema is not None and (schema.name, value) in _INFINITIES:
+            return _INFINITIES[schema.name, value]
         case Decimal():
             return str(value)
         case bytes():
@@ -95,7 +102,15 @@ def _java_text(value: Any, schema: Schema | None, *, is_nested: bool = False) ->
             keys = (_java_text(key, schema.keys, is_nested=True) for key in value)
             items = (_java_text(one, schema.items or schema.by_name.get(key), is_nested=True) for key, one in value.items())
             return "{" + ",".join(map("{}:{}".format, keys, items)) + "}"
+        case list():
+            return "[" + ",".join(map(_schemaless_text, value)) + "]"
+        case dict() if all(isinstance(key, str) for key in value):
+            return "{" + ",".join(f"{json_text(key)}:{_schemaless_text(one)}" for key, one in value.items()) + "}"
     return text_of(value)
+
+
+def _schemaless_text(value: Any) -> str:
+    return _java_text(value, None) if type(value) in (float, list, dict) else json_text(value)
 
 
 @final

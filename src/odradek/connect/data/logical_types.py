@@ -28,7 +28,8 @@ PRECISION: Final = "connect.decimal.precision"
 # PostgreSQL's `infinity` and `-infinity`, as Debezium writes them. Python has no such date or datetime, so they stay integers.
 INFINITE_DATES: Final = {"infinity": -2_147_472_692, "-infinity": -2_147_472_691}
 NEWER_INFINITE_DATES: Final = INFINITE_DATES | {"infinity": 2_146_033_979}
-INFINITE_DAY_COUNTS: Final = frozenset({*INFINITE_DATES.values(), *NEWER_INFINITE_DATES.values()})
+INFINITE_DEFAULT_DATES: Final = {"infinity": 169_560_311, "-infinity": -170_999_002}
+INFINITE_DAY_COUNTS: Final = frozenset({*INFINITE_DEFAULT_DATES.values(), *INFINITE_DATES.values(), *NEWER_INFINITE_DATES.values()})
 INFINITE_TIMESTAMPS: Final = {"infinity": 9_223_372_036_825_200_000, "-infinity": -9_223_372_036_832_400_000}
 
 DATE: Final = Schema(type="int32", name=DATE_NAME, version=1)

@@ -36,6 +36,7 @@ class Column(NamedTuple):
     read: Callable[[Any], Any]
     is_text: bool = False
     length_max: int | None = None
+    is_omitted: bool = False
 
 
 class Layout(NamedTuple):
@@ -80,6 +81,7 @@ class ChangeEvents:
         names = sorted(layout.columns, key=lambda name: rank.get(name, len(rank)))
         keys = selection.key_columns(layout.lineage, names) or [name for name in layout.primary_key if name in layout.columns]
         published = {name for name in names if selection.has_column(layout.lineage, name, layout.former_parents)}
+        published -= {name for name in names if layout.columns[name].is_omitted and name not in keys}
         fields = {}
         for position, (name, kind) in enumerate(layout.columns.items()):
             if name not in keys and name not in published:
@@ -105,21 +107,25 @@ class ChangeEvents:
         envelope |= {"op": STRING, "ts_ms": _OPTIONAL_INT64, "ts_us": _OPTIONAL_INT64, "ts_ns": _OPTIONAL_INT64}
         self.schema = struct_of(envelope, name=f"{namespace}.Envelope", version=2 if settings.is_debezium else 1)
         self._empty_event: dict[str, Any] = dict.fromkeys(envelope)
+        # Plain tuples unpack faster than named ones.
+        self._readers_by_position = [(one.name, one.position, one.read) for one in self._fields]
         self._has_asterisks = any(one.if_null is not None for one in self._fields)
 
     def record(self, operation: str, before: Values | None, after: Values | None, source: Mapping[str, Any], now_ms: int) -> ConnectRecord:
         """One change event. Raises ConnectError if a value cannot be converted."""
         value = self._empty_event.copy()
         if before is not None:
-            value["before"] = self._struct(self._fields, before)
+            value["before"] = self._row(before)
         if after is not None:
-            value["after"] = self._struct(self._fields, after)
+            value["after"] = self._row(after)
         value["source"], value["op"] = source, operation
         value["ts_ms"], value["ts_us"], value["ts_ns"] = now_ms, now_ms * 1_000, now_ms * 1_000_000
         record = ConnectRecord(self.topic, value)
         record.value_schema, record.headers = self.schema, self._headers
         if self._keys and (row := after or before):
-            record.key, record.key_schema = self._struct(self._keys, row), self._key_schema
+            record.key, record.key_schema, image = {}, self._key_schema, value["after" if after else "before"]
+            for field in self._keys:
+                record.key[field.name] = image[field.name] if field.name in image else self._value(field, row[field.position])
         return record
 
     def change(
@@ -151,13 +157,15 @@ class ChangeEvents:
         """Whether a column of the record key is null."""
         return any(row[one.position] is None for one in self._keys)
 
-    def _struct(self, fields: Sequence[EventField], values: Values) -> dict[str, Any]:
+    def _row(self, values: Values) -> dict[str, Any]:
         if not self._has_asterisks and UNCHANGED not in values:
             try:
-                return {name: None if (text := values[position]) is None else read(text) for name, position, _, read, _ in fields}
+                return {
+                    name: None if (text := values[position]) is None else read(text) for name, position, read in self._readers_by_position
+                }
             except (ValueError, OverflowError):
                 pass  # `_value` handles the column that failed
-        return {field.name: self._value(field, values[field.position]) for field in fields}
+        return {field.name: self._value(field, values[field.position]) for field in self._fields}
 
     def _value(self, field: EventField, text: Any) -> Any:
         if text is None or field.if_null is not None:

@@ -25,7 +25,7 @@ _VALUE: Final = struct_of(
 
 @final
 class Transaction:
-    """It must also be given the events that were delivered before a restart. A transaction without events has no records."""
+    """It must also be given the events that were delivered before a restart."""
 
     def __init__(self, settings: CdcSettings, transaction_id: str, time_ms: int) -> None:
         self.id, self._time_ms = transaction_id, time_ms
@@ -48,9 +48,10 @@ class Transaction:
         return begin + records
 
     def end(self, event_id: str) -> list[ConnectRecord]:
-        """The END record."""
+        """The END record, after the BEGIN record if the transaction has no events."""
         tables = [{"data_collection": name, "event_count": self._counts[name]} for name in in_hash_map_order(self._counts)]
-        return [self._boundary("END", event_id, self._total, tables)] if tables else []
+        begin = [] if tables else [self._boundary("BEGIN", self.id)]
+        return [*begin, self._boundary("END", event_id, self._total, tables)]
 
     def _boundary(self, status: str, event_id: str, count: int | None = None, tables: list[Any] | None = None) -> ConnectRecord:
         value = {"status": status, "id": event_id, "event_count": count, "data_collections": tables, "ts_ms": self._time_ms}

@@ -22,6 +22,7 @@ log = logging.getLogger("odradek.connect")
 
 # Bounds the time for which a read blocks, and with it the time that a task needs to stop.
 HEARTBEAT_S_MAX: Final = 1.0
+_WAITED_S_MIN: Final = 0.002
 _OPERATIONS: Final = {row_event.WriteRowsEvent: "c", row_event.UpdateRowsEvent: "u", row_event.DeleteRowsEvent: "d"}
 _EVENTS: Final = (
     *_OPERATIONS, row_event.PartialUpdateRowsEvent, row_event.TableMapEvent, events.QueryEvent, events.XidEvent, events.XAPrepareEvent,
@@ -77,6 +78,8 @@ class Binlog:
         self.position = server.with_gtids(position)
         self.gtid: str | None = None
         self.time_us = self.server_id = self.event_pos = self._commit_us = 0
+        # Set when a read had to wait for the next transaction, so the server has no backlog. The caller clears it.
+        self.has_waited = False
         self.thread: int | None = None
         self._has_commit_times = settings.is_debezium
         self._server = server
@@ -137,6 +140,8 @@ class Binlog:
             raise ConnectionError("the server ended the binlog stream")
         if isinstance(event, events.HeartbeatLogEvent):
             return Idle(is_queued=time.monotonic() - started_s < self._heartbeat_s / 2)
+        if self.gtid is None and not self._is_in_transaction and time.monotonic() - started_s > _WAITED_S_MIN:
+            self.has_waited = True
         self.time_us, self.server_id = self._commit_us or event.timestamp * 1_000_000, event.packet.server_id
         self.event_pos = max(event.packet.log_pos - event.packet.event_size, 0)
         match event:

@@ -19,6 +19,9 @@ from odradek.connect.data import logical_types as logical
 from odradek.connect.data.schema import BOOLEAN, BYTES, FLOAT32, FLOAT64, INT8, INT16, INT32, INT64, STRING, replace_schema
 
 EPOCH: Final = datetime(1970, 1, 1)
+# These stand for a zero date. They equal the epoch, and only their identity tells them from it.
+_ZERO_DATE: Final = date(1970, 1, 1)
+_ZERO_DATETIME: Final = datetime(1970, 1, 1)
 # Stands for the default CURRENT_TIMESTAMP.
 CURRENT_TIME: Final = object()
 _MICROSECOND: Final = timedelta(microseconds=1)
@@ -58,7 +61,12 @@ def column_of(kind: ColumnType, settings: MySqlSettings) -> Column:
     column = _column(kind, settings)
     if settings.is_debezium:
         column = _debezium_column(kind, column)
-        column = column._replace(schema=replace_schema(column.schema, default=_default(kind, column)))
+        default, zero, read = _default(kind, column), zero_date(kind), column.read
+        column = column._replace(schema=replace_schema(column.schema, default=default))
+        if default is None and kind.name == "timestamp":
+            default = _zoned_text(EPOCH, 0)
+        if default is not None and zero is not None and kind.name in ("date", "datetime", "timestamp"):
+            column = column._replace(read=lambda value: default if value is zero else read(value))
     return column._replace(schema=column.schema.as_optional()) if kind.is_nullable else column
 
 
@@ -90,7 +98,7 @@ def _default(kind: ColumnType, column: Column) -> Any:
 
 def zero_date(kind: ColumnType) -> date | None:
     """The replacement for a date such as 0000-00-00. As in Debezium, it is null, or the epoch if the column is not nullable."""
-    return None if kind.is_nullable else EPOCH.date() if kind.name == "date" else EPOCH
+    return None if kind.is_nullable else _ZERO_DATE if kind.name == "date" else _ZERO_DATETIME
 
 
 def _column(kind: ColumnType, settings: MySqlSettings) -> Column:

@@ -1,4 +1,7 @@
-"""Parses `information_schema.COLUMNS.COLUMN_DEFAULT` into the value that a row would have. It does no I/O."""
+"""Parses `information_schema.COLUMNS.COLUMN_DEFAULT` into the default of a schema. It does no I/O.
+
+A default is part of the key bytes, so it keeps the escapes that Debezium reads in SHOW CREATE TABLE.
+"""
 
 from __future__ import annotations
 
@@ -19,7 +22,7 @@ def unescaped(text: str) -> str:
     return _ESCAPE.sub(lambda found: _ESCAPES[found[0]], text)
 
 
-def default_value(kind: ColumnType, text: str | None, extra: str, *, is_mariadb: bool) -> Any:
+def default_value(kind: ColumnType, text: str | None, extra: str, *, is_padded: bool, is_mariadb: bool) -> Any:
     """None if the column has no default, or if it is an expression other than the current time."""
     if text is None:
         return None
@@ -32,9 +35,12 @@ def default_value(kind: ColumnType, text: str | None, extra: str, *, is_mariadb:
     elif "DEFAULT_GENERATED" in extra:
         return None
     try:
-        return _parsed(kind, text, is_mariadb=is_mariadb)
+        value = _parsed(kind, text, is_mariadb=is_mariadb)
     except (ValueError, ArithmeticError):
         return zero_date(kind) if kind.name in ("date", "datetime", "timestamp") else None
+    if is_padded:
+        return value.ljust(kind.length_max or 0, b"\0").replace(b"\0", rb"\0")
+    return value.replace("'", "''") if kind.name == "text" else value
 
 
 def _parsed(kind: ColumnType, text: str, *, is_mariadb: bool) -> Any:

@@ -229,7 +229,10 @@ def _definition(connection: Any, table: Table) -> Definition:
         labels = re.findall(r"'((?:[^']|'')*)'", declared) if kind in ("enum", "set") else ()
         digits = int(precision or 0), int(scale or 0)
         column = ColumnType(kind, nullable == "YES", " unsigned" in declared, *digits, tuple(map(unescaped, labels)), length, charset)
-        columns[name] = column._replace(default=default_value(column, default, extra, is_mariadb=is_mariadb), is_point=data_type == "point")
+        columns[name] = column._replace(
+            default=default_value(column, default, extra, is_padded=data_type == "binary", is_mariadb=is_mariadb),
+            is_point=data_type == "point",
+        )
     indexes: dict[str, list[str]] = {}
     for index, name in _query(connection, _UNIQUE_INDEXES, (table.schema, table.name)):
         indexes.setdefault(index, []).append(name)

@@ -251,9 +251,9 @@ class MySqlChanges(CdcSource[MySqlSettings]):
             self._incremental.restore(self._offset)
         self._incremental.read_chunk()
         binlog, records = self._binlog, list[ConnectRecord]()
-        end_s = time.monotonic() + POLL_S_MAX
+        end_s, binlog.has_waited = time.monotonic() + POLL_S_MAX, False
         while len(records) < self.settings.max_batch_size and time.monotonic() < end_s and not self._incremental.is_due:
-            event = binlog.read()
+            start, event = binlog.position, binlog.read()
             if isinstance(event, self._events.Idle):
                 # The worker pauses after an empty poll, so one heartbeat per poll could be slower than they arrive.
                 if records or not event.is_queued:
@@ -261,12 +261,17 @@ class MySqlChanges(CdcSource[MySqlSettings]):
             elif isinstance(event, self._events.Rows):
                 records += self._row_records(event, binlog)
             elif event is not None:
+                if event.sql == "BEGIN" and self.settings.provide_transaction_metadata:
+                    self._metadata = Transaction(self.settings, _metadata_id(binlog), binlog.time_us // 1_000)
                 records += self._undelivered(_STATEMENTS, self._statement_records(event, binlog), binlog)
             elif self._metadata is not None and self._metadata.id != _metadata_id(binlog):
                 for record in self._metadata.end(self._metadata.id):
-                    record.source_offset = binlog.position.as_offset() | self._incremental.offset
+                    position = start if record.value["status"] == "BEGIN" else binlog.position
+                    record.source_offset = position.as_offset() | self._incremental.offset
                     records.append(record)
                 self._metadata = None
+            if records and binlog.has_waited and binlog.position is not start:
+                break  # a transaction has ended, and the next read could block until a heartbeat
         if records and Position.of(records[-1].source_offset or {}) != binlog.position:
             # The last record's transaction has ended, so a restart does not need that part of the binlog.
             records[-1].source_offset = binlog.position.as_offset() | self._incremental.offset

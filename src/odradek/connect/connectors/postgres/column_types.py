@@ -33,6 +33,12 @@ class ColumnType:
     element: ColumnType | None = None
     labels: tuple[str, ...] = ()
     is_domain: bool = False
+    is_composite_or_multirange: bool = False
+
+    @property
+    def is_unknown(self) -> bool:
+        """Whether Debezium has no mapping for the type."""
+        return (self.element or self).is_composite_or_multirange
 
     @property
     def digits(self) -> tuple[int, int] | None:
@@ -94,4 +100,4 @@ class TypeCatalog:
             return ColumnType("enum", labels=tuple(labels))
         if is_array:
             return ColumnType("array", element=self.resolve(connection, element_id, modifier))
-        return ColumnType(name if kind == "b" else "other", modifier)
+        return ColumnType(name if kind == "b" else "other", modifier, is_composite_or_multirange=kind in "cm")

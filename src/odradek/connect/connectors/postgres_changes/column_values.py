@@ -167,6 +167,9 @@ class ColumnReaders:
 
     def reader_of(self, kind: ColumnType) -> ColumnReader:
         """A type without a mapping, such as a range, is PostgreSQL's text."""
+        if kind.is_unknown and self._settings.is_debezium and self._settings.include_unknown_datatypes:
+            schema, read = _BINARY[self._settings.binary_handling_mode.lower()]
+            return ColumnReader(schema, lambda text: read(f"\\x{text.encode().hex()}"))
         legacy = self._legacy_reader(kind)
         return _debezium_reader(kind, legacy) if self._settings.is_debezium else legacy
 

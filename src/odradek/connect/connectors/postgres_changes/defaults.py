@@ -9,13 +9,17 @@ import re
 from decimal import ROUND_HALF_UP, Context, Decimal
 from typing import Any, Final
 
+from odradek.connect.connectors.debezium_types import MICRO_TIMESTAMP
 from odradek.connect.connectors.postgres.column_types import ColumnType, TableColumn
 from odradek.connect.connectors.postgres_changes.column_values import ColumnReader
+from odradek.connect.data.logical_types import INFINITE_DEFAULT_DATES
 
 _CASTS: Final = r"""(?:::[\w ."]+(?:\([\d,]+\))?[\w ]*)*"""
 _LITERAL: Final = re.compile(rf"\(?(?:'((?:[^']|'')*)'|(-?[\d.]+|true|false)){_CASTS}\)?{_CASTS}")
-_CALL: Final = re.compile(r"\(?[\w.]+\(.*\)|CURRENT_(?:DATE|TIMESTAMP)$", re.DOTALL)
+_CALL: Final = re.compile(r"\(?[\w.]+\(.*\)|(?:CURRENT_(?:DATE|TIME|TIMESTAMP)|LOCALTIME(?:STAMP)?)$", re.DOTALL)
 _EXACT: Final = Context(prec=2_000, rounding=ROUND_HALF_UP)
+# The first number has overflowed in Debezium.
+_INFINITE_MICROSECONDS: Final = {"infinity": -9_223_372_036_853_775_810, "-infinity": -(1 << 63)}
 # The types whose defaults Debezium reads, with the text that stands for a function call.
 _CALL_RESULTS: Final = {
     **dict.fromkeys(("int2", "int4", "int8", "float4", "float8", "bit", "varbit"), "0"),
@@ -39,10 +43,14 @@ def default_value(column: TableColumn, kind: ColumnType, reader: ColumnReader) -
         text = literal[2] or literal[1].replace("''", "'")
     elif _CALL.match(column.default):
         text = _CALL_RESULTS[kind.name]
+    elif kind.name in ("text", "varchar", "bpchar") and column.default.isidentifier():
+        text = column.default  # Debezium takes a keyword such as CURRENT_USER for a string
     else:
         return None
-    if kind.name.startswith(("date", "timestamp")) and text.endswith("infinity"):
-        return None
+    if kind.name == "date" and text in INFINITE_DEFAULT_DATES:
+        return INFINITE_DEFAULT_DATES[text]
+    if kind.name.startswith("timestamp") and text in _INFINITE_MICROSECONDS:
+        return _INFINITE_MICROSECONDS[text] if reader.schema == MICRO_TIMESTAMP else None
     try:
         return reader.read(text[:1] if kind.name == "bool" else _scaled(text, kind))
     except (ValueError, ArithmeticError):

@@ -9,12 +9,13 @@ from typing import Any, Final, NamedTuple, final
 from odradek.connect.connectors.cdc.envelope import ChangeEvents, Column, EventField, Layout, Unchanged, Values
 from odradek.connect.connectors.cdc.record_format import at_time, source_schema, source_template
 from odradek.connect.connectors.cdc.selection import Selection, Table
+from odradek.connect.connectors.debezium_types import ENUM
 from odradek.connect.connectors.postgres.column_types import ColumnType, TableColumn
 from odradek.connect.connectors.postgres_changes.column_values import ColumnReaders, unavailable_value
 from odradek.connect.connectors.postgres_changes.defaults import default_value, zero_value
 from odradek.connect.connectors.postgres_changes.pgoutput import Origin
 from odradek.connect.connectors.postgres_changes.settings import ChangesSettings
-from odradek.connect.data.record import ConnectHeader
+from odradek.connect.data.record import ConnectHeader, ConnectRecord
 from odradek.connect.data.schema import INT64, OPTIONAL_STRING, STRING, replace_schema
 
 CONNECTOR: Final = "postgresql"
@@ -26,7 +27,8 @@ _ORIGIN: Final = {"origin": OPTIONAL_STRING, "origin_lsn": _OPTIONAL_INT64}
 class TableLayout(NamedTuple):
     """`columns` is in the order of the values in a row. `field_order` is the column order of `target`, which a partition may not share.
 
-    `catalog` has the current definitions of the columns, whose constraints and defaults are not in the WAL.
+    `catalog` has the current definitions of the columns, whose constraints and defaults are not in the WAL. `has_null_labels` makes the
+    elements of enum arrays optional; Debezium always declares them as required.
     """
 
     target: Table
@@ -37,6 +39,7 @@ class TableLayout(NamedTuple):
     record_key: Sequence[str]
     catalog: Mapping[str, TableColumn]
     former_parents: Sequence[Table] = ()
+    has_null_labels: bool = False
 
 
 @final
@@ -53,14 +56,21 @@ class TableRecords(ChangeEvents):
         catalog = layout.catalog if settings.is_debezium else {}
         self._not_null = [name for name in layout.columns if name in catalog and not catalog[name].is_nullable]
         columns, fillers = {}, {}
+        self._enum_arrays: list[int] = []
+        omits_unknown = settings.is_debezium and settings.include_unknown_datatypes is False
         for position, (name, kind) in enumerate(layout.columns.items()):
             schema, read = reader = readers.reader_of(kind)
+            if settings.is_debezium and not layout.has_null_labels and schema.items and schema.items.name == ENUM.name:
+                schema = replace_schema(schema, items=replace_schema(schema.items, is_optional=False))
+                self._enum_arrays.append(position)
             is_required = name in self._not_null if name in catalog else name in layout.primary_key
             default = default_value(catalog[name], kind, reader) if name in catalog else None
             schema = replace_schema(schema, is_optional=schema.is_optional or not is_required, default=default)
             if name in self._not_null:
                 fillers[position] = zero_value(kind, reader) if default is None else default
-            columns[name] = Column(schema, read, kind.name in ("text", "varchar", "bpchar", "citext"), kind.length_max)
+            columns[name] = Column(
+                schema, read, kind.name in ("text", "varchar", "bpchar", "citext"), kind.length_max, omits_unknown and kind.is_unknown
+            )
         key = layout.record_key
         if not settings.is_debezium:
             key = [name for name in dict.fromkeys((*layout.field_order, *columns)) if name in layout.primary_key]
@@ -69,19 +79,35 @@ class TableRecords(ChangeEvents):
         super().__init__(settings, selection, shared, source, headers)
         names = {"db": settings.database_dbname, "schema": self.table.schema, "table": self.table.name}
         self._source = source_template(settings, CONNECTOR, source) | names
+        self._time_us: int | None = None
         self._fillers = {one.name: fillers[one.position] for one in self._fields if one.position in fillers}
 
     def source(
         self, time_us: int, transaction_id: int | None, lsn: int | None, previous_lsn: int = 0, origin: Origin | None = None
     ) -> dict[str, Any]:
         """The `source` field of an event. `previous_lsn` is the end of the previous transaction, if it is known."""
-        source = at_time(self._source, time_us)
+        if time_us != self._time_us:
+            self._source, self._time_us = at_time(self._source, time_us), time_us
+        source = self._source.copy()
         source["txId"], source["lsn"] = transaction_id, lsn
         if "sequence" in source:
             source["sequence"] = f'["{previous_lsn}","{lsn}"]' if previous_lsn else f'[null,"{lsn}"]'
             if origin is not None:
                 source["origin"], source["origin_lsn"] = origin
         return source
+
+    def record(self, operation: str, before: Values | None, after: Values | None, source: Mapping[str, Any], now_ms: int) -> ConnectRecord:
+        record = ChangeEvents.record(self, operation, before, after, source, now_ms)
+        for position in self._enum_arrays:
+            if "NULL" in f"{before and before[position]}{after and after[position]}":
+                record.value_schema = self._with_null_labels.schema
+                if any(one.position == position for one in self._keys):
+                    record.key_schema = self._with_null_labels._key_schema
+        return record
+
+    @cached_property
+    def _with_null_labels(self) -> TableRecords:
+        return TableRecords(self._settings, self._selection, self._readers, self._headers, self._layout._replace(has_null_labels=True))
 
     def accepting(self, row: Values) -> TableRecords:
         """A builder whose schema allows the nulls of a whole row, which may be older than a NOT NULL constraint."""

@@ -64,7 +64,9 @@ class Origin(NamedTuple):
     lsn: int
 
 
-class Change(NamedTuple):
+@final
+@dataclass(slots=True)
+class Change:
     """A row that was created (`c`), updated (`u`) or deleted (`d`). Without REPLICA IDENTITY FULL, `before` `is_partial`."""
 
     operation: str
@@ -99,6 +101,8 @@ def read_message(data: bytes) -> Message | None:
 
 def _read(data: bytes) -> Message | None:
     match data[:1]:
+        case b"I":
+            return Change("c", _unpack_int(data, 1)[0], None, _values(data, 6)[0])
         case b"B":
             commit_lsn, time_us, transaction_id = struct.unpack_from(">qqI", data, 1)
             return Begin(commit_lsn, EPOCH_US + time_us, transaction_id)
@@ -106,8 +110,6 @@ def _read(data: bytes) -> Message | None:
             return Commit(struct.unpack_from(">bqqq", data, 1)[2])
         case b"R":
             return _relation(data)
-        case b"I":
-            return Change("c", _unpack_int(data, 1)[0], None, _values(data, 6)[0])
         case b"U":
             before, position = (None, 5) if data[5:6] == b"N" else _values(data, 6)
             after = _values(data, position + 1)[0]

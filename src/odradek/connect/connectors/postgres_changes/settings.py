@@ -55,6 +55,10 @@ class ChangesSettings(CdcSettings):
         "How to represent dates, times and timestamps. connect uses Kafka Connect's types, which have only milliseconds.",
         default="adaptive", one_of=("adaptive", "adaptive_time_microseconds", "microseconds", "connect"),
     )  # fmt: skip
+    include_unknown_datatypes: bool | None = setting(
+        "In the debezium format, true publishes composite types and multiranges as bytes, and false omits them unless they are in the key. "
+        "Otherwise they are text.", default=None,
+    )  # fmt: skip
     interval_handling_mode: str = setting(
         "Represent an interval as microseconds, with average months, or exactly in ISO 8601.", default="numeric",
         one_of=("numeric", "string"),
@@ -140,7 +144,6 @@ IGNORED: Final[Mapping[str, str]] = {
         "streaming resumes at the slot and skips the changes up to the stored offset",
     ),
     "message.prefix.exclude.list": "logical decoding messages are never published",
-    "include.unknown.datatypes": "a type without a mapping is always published as PostgreSQL's text",
     "money.fraction.digits": "the scale comes from the server's lc_monetary",
     "database.tcpKeepAlive": "TCP keepalive is always on",
     "custom.sanitize.pattern": "setting values are never logged",

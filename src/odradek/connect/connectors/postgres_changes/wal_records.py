@@ -74,9 +74,11 @@ class WalRecords:
 
     def _commit(self, end_lsn: int, batch: list[ConnectRecord]) -> None:
         self.end_lsn, self._previous_lsn, self.is_in_transaction = end_lsn, end_lsn, False
-        self._offset = transaction_offset(self._settings, self._begin, end_lsn)
         if self._metadata is not None and self._begin.commit_lsn >= self._passed.commit_lsn:
-            batch += self._metadata.end(self._id_at(end_lsn))
+            for record in self._metadata.end(self._id_at(end_lsn)):
+                record.source_offset = self._offset_at(self._event, self._truncation) | self._incremental.offset
+                batch.append(record)
+        self._offset = transaction_offset(self._settings, self._begin, end_lsn)
         if batch:
             batch[-1].source_offset = self._offset_at(self._event, self._truncation) | self._incremental.offset
 
@@ -123,7 +125,7 @@ class WalRecords:
         now_ms = time.time_ns() // 1_000_000
         if isinstance(event, Truncate):
             return [] if "t" in self._settings.skipped_operations else self._truncations(lsn, event, now_ms)
-        operation, relation_id, before, after, is_partial = event
+        operation, relation_id, before, after, is_partial = event.operation, event.relation_id, event.before, event.after, event.is_partial
         table = self._builders.get(relation_id)
         if table is None:
             return []
