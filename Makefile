@@ -155,6 +155,7 @@ integrations: $(VENV)/.development $(VENV)/.compiled
 
 differential: $(VENV)/.development $(VENV)/.compiled
 	set -e; for program in records takeover; do for database in postgres mysql; do $(BIN)/python -m tests.connect.differential.$$program $$database; done; done
+	$(BIN)/python -m tests.connect.differential.transformations
 	$(BIN)/python -m tests.connect.differential.histories
 
 check: $(CHECKS)

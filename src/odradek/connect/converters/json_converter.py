@@ -159,7 +159,13 @@ class JsonConverter:
         if schema is None:
             if value is None:
                 return None
-            return json_bytes({"schema": None, "payload": value} if self._settings.schemas_enable else value)
+            content = {"schema": None, "payload": value} if self._settings.schemas_enable else value
+            try:
+                return json_bytes(content)
+            except DataError as error:
+                if not isinstance(error.__cause__, ValueError):
+                    raise
+                return json_bytes(with_quoted_floats(content))
         if self._last is None or self._last.schema is not schema:
             self._last = self._writer(schema)._replace(schema=schema)
         _, prefix, change, encode = self._last

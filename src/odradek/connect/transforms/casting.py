@@ -6,11 +6,11 @@ An integer that is too large keeps its low bits, a fraction is truncated, and a 
 from __future__ import annotations
 
 import base64
-import math
 from collections.abc import Callable
 from dataclasses import dataclass
 from datetime import date, datetime, time
 from decimal import Decimal
+from functools import partial
 from typing import Any, ClassVar, Final, cast, final
 
 from odradek.base.errors import SettingError
@@ -22,6 +22,7 @@ from odradek.connect.data.nulls import REPLACE_NULL_DOC
 from odradek.connect.data.record import ConnectRecord
 from odradek.connect.data.schema import INTEGER_BITS, Field, Schema, TypeName, replace_schema
 from odradek.connect.plugin.settings import setting
+from odradek.connect.transforms.java_numbers import to_double, to_integer
 from odradek.connect.transforms.part import BySchema, Part, PartChange, fields_in
 
 
@@ -31,24 +32,6 @@ class CastSettings:
 
     spec: tuple[str, ...] = setting("One type for the whole value, such as `int32`, or one per field, such as `a:int32,b:string`.")
     replace_null_with_default: bool | None = setting(REPLACE_NULL_DOC, default=None)
-
-
-def _integer(bits: int) -> Callable[[Any], int]:
-    half = 1 << (bits - 1)
-
-    def to_integer(value: Any) -> int:
-        if isinstance(value, str):
-            number = int(value)
-            if not -half <= number < half:
-                raise ValueError(value)
-            return number
-        if isinstance(value, float):
-            # Java first converts a float to an int or long, saturating at the limits, and then narrows it.
-            wide = 1 << (max(bits, 32) - 1)
-            value = 0 if math.isnan(value) else max(-wide, min(wide - 1, value if math.isinf(value) else int(value)))
-        return (int(value) + half) % (2 * half) - half
-
-    return to_integer
 
 
 def _text(value: Any) -> str:
@@ -69,9 +52,9 @@ def _boolean(value: Any) -> bool:
 
 
 _CASTS: Final[dict[TypeName, Callable[[Any], Any]]] = {
-    **{cast(TypeName, kind): _integer(bits) for kind, bits in INTEGER_BITS.items()},
-    "float32": lambda value: shortest_float32(float(value)),
-    "float64": float,
+    **{cast(TypeName, kind): partial(to_integer, bits) for kind, bits in INTEGER_BITS.items()},
+    "float32": lambda value: shortest_float32(to_double(value)),
+    "float64": to_double,
     "boolean": _boolean,
     "string": _text,
 }

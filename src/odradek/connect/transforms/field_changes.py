@@ -13,12 +13,13 @@ from typing import Any, ClassVar, Final, NamedTuple, final
 
 from odradek.base.errors import SettingError
 from odradek.connect.data.errors import DataError
-from odradek.connect.data.logical_types import TIMESTAMP, timestamp_of
+from odradek.connect.data.logical_types import LOGICAL_NAMES, TIMESTAMP, timestamp_of
 from odradek.connect.data.nulls import REPLACE_NULL_DOC, null_replacement
 from odradek.connect.data.record import ConnectRecord
-from odradek.connect.data.schema import INT32, INT64, STRING, Field, Schema, replace_schema, struct_of
+from odradek.connect.data.schema import INT32, INT64, INTEGER_BITS, STRING, Field, Schema, replace_schema, struct_of
 from odradek.connect.plugin.settings import setting
 from odradek.connect.transforms.field_path import path_of
+from odradek.connect.transforms.java_numbers import to_double, to_integer
 from odradek.connect.transforms.part import BySchema, Part, PartChange, fields_in, schema_of_field
 
 
@@ -173,6 +174,8 @@ class MaskField(PartChange):
 
     def change(self, part: Part, record: ConnectRecord) -> Part:
         fields = fields_in(part, "MaskField")
+        if part.schema is None:
+            fields = {**fields, **{name: None for name in sorted(self._masked) if name not in fields}}
         return Part({name: self._mask(part, name, value) if name in self._masked else value for name, value in fields.items()}, part.schema)
 
     def _mask(self, part: Part, name: str, value: Any) -> Any:
@@ -185,13 +188,20 @@ class MaskField(PartChange):
                 if self._replacement is None:
                     return empty if kind is not list else []
                 if kind in _REPLACED:
-                    return self._replaced(name, kind)
+                    return self._replaced(name, kind, part.schema and part.schema.by_name[name])
                 break
         raise DataError(f"field {name} of type {type(value).__name__} cannot be masked{' with a replacement' * bool(self._replacement)}")
 
-    def _replaced(self, name: str, kind: type) -> Any:
+    def _replaced(self, name: str, kind: type, schema: Schema | None) -> Any:
+        text = self._replacement or ""
+        if kind is str:
+            return text
         try:
-            return kind(self._replacement)
+            to_double(text)
+            number = Decimal(text)
+            if not number.is_finite():
+                raise ValueError(text)
+            return to_integer(INTEGER_BITS[schema.type] if schema else 64, number) if kind is int else kind(number)
         except (ValueError, InvalidOperation):
             raise DataError(f"replacement={self._replacement} is not a number, but field {name} is numeric") from None
 
@@ -286,4 +296,7 @@ class SetSchemaMetadata(PartChange):
             if part.value is None:
                 return part
             raise DataError("SetSchemaMetadata needs a record with a schema, but this one is schemaless")
-        return Part(part.value, self._schemas[part.schema])
+        schema = self._schemas[part.schema]
+        if (part.value, schema.default) != (None, None) and schema.name != part.schema.name and part.schema.name in LOGICAL_NAMES:
+            raise DataError(f"SetSchemaMetadata cannot rename the logical type {part.schema.name}")
+        return Part(part.value, schema)

@@ -58,11 +58,12 @@ class RegexRouter:
         return record if renamed == record.topic else record.with_topic(renamed)
 
     def _renamed(self, topic: str) -> str:
-        found = self._pattern.fullmatch(topic)
+        # The first match can be shorter than the name, if a quantifier is reluctant.
+        found = self._pattern.fullmatch(topic) and self._pattern.match(topic)
         if found is None:
             return topic
         try:
-            return expand(found, self._replacement)
+            return expand(found, self._replacement) + topic[found.end() :]
         except ValueError:
             raise DataError(f"replacement={self._replacement} names a group that {self._regex} does not have") from None
 
@@ -135,7 +136,7 @@ class InsertHeaderSettings:
     """The same header is added to every record."""
 
     header: str = setting("The header's name.")
-    value_literal: str = setting("The header's value. Its type, such as string, number or date, is inferred.")
+    value_literal: str = setting("The header's value. Its type, such as string, number or date, is inferred.", may_be_empty=True)
 
 
 @final

@@ -57,17 +57,15 @@ class TimestampConverter(PartChange):
         return replace_schema(schema, fields=tuple(fields), default=None)
 
     def _schema_like(self, schema: Schema) -> Schema:
-        if schema.type not in ("string", "int64") and schema.name not in _KNOWN_NAMES:
-            raise DataError(f"Schema {schema.name or schema.type} does not correspond to a known timestamp type format")
         target = _TARGETS[self._target]
         return target.as_optional() if schema.is_optional else target
 
     def change(self, part: Part, record: ConnectRecord) -> Part:
         schema = None if part.schema is None else self._schemas[part.schema]
-        if part.value is None:
-            return Part(None, schema)
         if not self._name:
             return Part(self._converted(part.value, part.schema), schema)
+        if part.value is None:
+            return Part(None, schema)
         fields = fields_in(part, "TimestampConverter")
         if schema is not None and self._name not in schema.by_name:
             return Part(fields, schema)
@@ -76,11 +74,13 @@ class TimestampConverter(PartChange):
         )
 
     def _converted(self, value: Any, schema: Schema | None) -> Any:
+        if schema is not None and schema.type not in ("string", "int64") and schema.name not in _KNOWN_NAMES:
+            raise DataError(f"Schema {schema.name or schema.type} does not correspond to a known timestamp type format")
         if value is None:
             return None
         if isinstance(value, int) and schema is not None and schema.name in _KNOWN_NAMES:
             raise DataError("TimestampConverter cannot convert an infinite date or timestamp")
-        if type(value) is int and self._target == "unix" and self._units <= _PRECISIONS["microseconds"]:
+        if type(value) is int and self._target == "unix":
             return value  # also beyond the years of a datetime
         moment = self._moment(value)
         match self._target:
