@@ -7,6 +7,7 @@ import pytest
 from odradek.connect.plugin.connector import SinkConnector, SourceConnector
 from odradek.connect.plugin.errors import RetriableError
 from odradek.connect.plugin.settings import NoSettings
+from odradek.testing import Kafka
 from tests.connect.worker_server import WorkerServer, until
 
 IS_UP = threading.Event()
@@ -40,3 +41,23 @@ def test_the_status_has_the_reason_until_the_task_recovers(broker, name):
         assert "makes no progress and is retrying: the server is down" in until(trace)
         IS_UP.set()
         until(lambda: not trace())
+
+
+def test_the_status_shows_that_kafka_does_not_acknowledge_records(broker, tmp_path):
+    (lines := tmp_path / "lines").write_text("first\n")
+    with Kafka() as target, WorkerServer(broker.bootstrap, {"offset.flush.timeout.ms": "200"}) as worker:
+        topic = target.create_topic("lines")
+        config = {"connector.class": "FileStreamSource", "topic": "lines", "file": str(lines)}
+        worker("PUT /connectors/lines/config", config | {"producer.override.bootstrap.servers": target.bootstrap})
+        worker.wait_for("lines", "RUNNING", "RUNNING")
+        until(topic.records)
+
+        def is_stalled():
+            return "not acknowledged" in worker("GET /connectors/lines/status")[1]["tasks"][0].get("trace", "")
+
+        target.fill_disks()
+        with lines.open("a") as file:
+            file.write("second\n")
+        until(is_stalled)
+        target.free_disks()
+        until(lambda: not is_stalled())

@@ -63,6 +63,11 @@ class Acknowledged:
             if arrived is not None:
                 self._moved[key] = arrived.partition, arrived.offset
 
+    def oldest(self) -> Sent | None:
+        """A delivery that holds back the offset of its partition."""
+        self.settle()
+        return next((waiting[0].sent for waiting in self._waiting.values() if waiting), None)
+
     def moved(self) -> Moved:
         """Return the latest acknowledged offset of each partition that has advanced since it was last stored."""
         self.settle()

@@ -96,6 +96,10 @@ class ExactWriting:
         self._read |= {compact_json(place[0]): place for place in last_places(places[:count])}
         return count
 
+    def pending(self) -> object:
+        """The start of a transaction that is due."""
+        return self._since_s if self._is_open and asyncio.get_running_loop().time() - self._since_s >= self._interval_s else None
+
     def _open(self) -> None:
         if not self._is_open:
             self._producer.begin_transaction()

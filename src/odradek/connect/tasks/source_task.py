@@ -19,7 +19,7 @@ from odradek.connect.plugin.errors import ConnectError, RetriableError
 from odradek.connect.tasks.host import Host, Signals, TaskPlan
 from odradek.connect.tasks.record_errors import RecordErrors
 from odradek.connect.tasks.source_writing import Outgoing, Places, Row, SourceWriting, places_of
-from odradek.connect.tasks.stall import Stall
+from odradek.connect.tasks.stall import Stall, watch_writes
 from odradek.connect.tasks.topic_creation import TopicCreation
 from odradek.connect.transforms.lookups import after_lookups
 
@@ -121,6 +121,7 @@ class SourceTask:
 
     async def _move(self) -> None:
         stopped: asyncio.Task[bool] = asyncio.create_task(self._signals.stop.wait())
+        watch = asyncio.create_task(watch_writes(self._writing.pending, self._plan.worker.offset_flush_timeout_ms / 1_000, self._host))
         try:
             while not self._signals.stop.is_set():
                 if self._signals.is_paused:
@@ -145,6 +146,7 @@ class SourceTask:
                 await self._tell(await self._writing.on_polled())
         finally:
             stopped.cancel()
+            watch.cancel()
 
     async def _poll(self, stopped: asyncio.Task[bool]) -> Sequence[ConnectRecord]:
         """Poll the source. A pending poll is cancelled when the task is stopped."""

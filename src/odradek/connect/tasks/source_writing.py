@@ -94,6 +94,10 @@ class SourceWriting(Protocol):
         """Called when the task has failed."""
         ...
 
+    def pending(self) -> object:
+        """Identifies the write that Kafka has to acknowledge next; None if there is none."""
+        ...
+
     async def end(self) -> None: ...
 
 
@@ -191,6 +195,9 @@ class RepeatingWriting:
         if count:
             self._blocks.append(block)
         return count
+
+    def pending(self) -> object:
+        return self._acknowledged.oldest()
 
     def _on_sent(self, sent: Delivery) -> None:
         if sent.error is not None:

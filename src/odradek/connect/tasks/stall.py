@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import asyncio
+from collections.abc import Callable
 from typing import Final, final
 
 from odradek.connect.tasks.host import Host
 
 # A single failure, such as a connection that the server has closed, is not worth two status records.
 FAILURES_MIN: Final = 2
+INTERVAL_S_MIN: Final = 0.1
 
 
 @final
@@ -28,3 +31,15 @@ class Stall:
         if self._failures >= FAILURES_MIN:
             self._host.on_stalled(None)
         self._failures = 0
+
+
+async def watch_writes(pending: Callable[[], object], interval_s: float, host: Host) -> None:
+    """Report a write that stays unacknowledged. A source's producer retries without limit, so no error would show it."""
+    stall, previous = Stall(host), None
+    while True:
+        await asyncio.sleep(max(interval_s, INTERVAL_S_MIN))
+        if (current := pending()) is not None and current == previous:
+            stall.on_failure(TimeoutError("Kafka has not acknowledged its records; check the leaders and the ISR of its topics"))
+        else:
+            stall.on_success()
+        previous = current
