@@ -53,7 +53,9 @@ def pages() -> dict[Path, str]:
 
 def _introduction() -> str:
     introduction = INTRODUCTION.read_text().replace("{TLS_SETTINGS}", "\n".join(map(_row, definitions_of(TlsSettings))))
-    listed = tomllib.loads(DIFFERENCES.read_text())["difference"]
+    differences = tomllib.loads(DIFFERENCES.read_text())
+    listed = differences["difference"]
+    introduction = introduction.replace("{SMT_DIFFERENCES}", "\n".join(f"  - {one['reason']}" for one in differences["transformation"]))
     introduction = introduction.replace(
         "{CDC_DIFFERENCES}", "\n".join(f"| {', '.join(one['databases'])} | {one['reason']} |" for one in listed)
     )

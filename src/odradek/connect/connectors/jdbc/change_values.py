@@ -59,7 +59,7 @@ def restored(value: Any, kind: ColumnType, connector: str, column: str) -> tuple
 
 def postgres_equivalent(column_type: Any) -> ColumnType:
     """The type that `restored` needs for a column of another database."""
-    names = {
+    names: dict[type, str] = {
         sqlalchemy.JSON: "json", sqlalchemy.DateTime: "timestamp", sqlalchemy.Time: "time", mysql.BIT: "bit",
         **dict.fromkeys((sqlalchemy.LargeBinary, sqlalchemy.BINARY, sqlalchemy.VARBINARY), "bytea"),
         **dict.fromkeys((mysql.TINYBLOB, mysql.MEDIUMBLOB, mysql.LONGBLOB), "bytea"),
