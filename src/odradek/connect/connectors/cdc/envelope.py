@@ -151,7 +151,12 @@ class ChangeEvents:
 
     def key_has_changed(self, before: Values | None, after: Values | None) -> bool:
         """Whether an update moves a row to another key, which is published as a delete and a create."""
-        return before is not None and after is not None and any(before[one.position] != after[one.position] for one in self._keys)
+        if before is None or after is None:
+            return False
+        if self._settings.is_debezium:
+            # Different values can have one key, such as a zero date and its column's default. NaN equals itself only as text.
+            return any(repr(self._value(one, before[one.position])) != repr(self._value(one, after[one.position])) for one in self._keys)
+        return any(before[one.position] != after[one.position] for one in self._keys)
 
     def lacks_key(self, row: Values) -> bool:
         """Whether a column of the record key is null."""

@@ -88,7 +88,7 @@ def _debezium_column(kind: ColumnType, legacy: Column) -> Column:
 
 def _default(kind: ColumnType, column: Column) -> Any:
     """As in Debezium, the epoch stands for the current time."""
-    if kind.default is CURRENT_TIME:
+    if kind.default is CURRENT_TIME or kind.default is _ZERO_DATETIME:
         return column.read(EPOCH) if kind.name == "datetime" else None if kind.is_nullable else _zoned_text(EPOCH, 0)
     try:
         return None if kind.default is None else column.read(kind.default)
