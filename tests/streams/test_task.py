@@ -280,3 +280,23 @@ def test_an_aggregate_that_cannot_be_serialized_fails_only_its_own_record():
     task.process("in", records(b'{"n": 1}', b'{"n": 0.5}', b'{"n": 2}'))
     task.flush()
     assert values(task.take_output()) == [(3).to_bytes(8)]
+
+
+def test_a_session_is_not_emitted_if_only_its_store_logged_its_merge_before_a_crash():
+    app, emitted = Streams("app"), []
+    sessions = app.stream("in", value=str).group_by_key().windowed_by(session(10, grace=100)).count()
+    sessions.suppress(until_window_closes()).to_stream().foreach(lambda key, count: emitted.append(key))
+
+    def send(task, key, *times):
+        task.process("in", [TopicRecord("in", 0, time, time, key, b"", ()) for time in times])
+
+    crashed, successor = new_task(app, cache_bytes_max=0), new_task(app, start=False, cache_bytes_max=0)
+    send(crashed, b"a", 0, 50, 90)
+    send(crashed, b"b", 52)
+    crashed.flush()
+    send(crashed, b"a", 55)
+    for topic, _, key, value, time, headers, _ in crashed.take_output():
+        successor.restore(topic.removeprefix("app-").removesuffix("-changelog"), [TopicRecord(topic, 0, 0, time, key, value, headers)])
+    successor.start()
+    send(successor, b"a", 55, 1_000)
+    assert emitted == [("a", 0, 0), ("b", 52, 52), ("a", 50, 55), ("a", 90, 90)]

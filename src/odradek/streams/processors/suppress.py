@@ -64,6 +64,8 @@ class Suppress(TableOperator):
         context, forward, time, suppression, wait_ms = node.context, node.forward, node.time, self._suppression, self._wait_ms
         buffer: SuppressionBuffer = self.open_store(node)
         is_final = suppression.wait_ms is None
+        if is_final:
+            buffer.watch_restored_sessions()
         # Java emits a session or a sliding window in the last millisecond in which it can still change.
         wait_ms += self._includes_end and not node.environment.follows_java
 

@@ -13,6 +13,7 @@ from sortedcontainers import SortedList  # type: ignore[import-untyped]
 from odradek.client import Header
 from odradek.streams.errors import StoreError
 from odradek.streams.records import RawRecord
+from odradek.streams.serdes.windowed import SessionWindowedSerde
 from odradek.streams.stores.store import Change, StateStore, StoreContext, StoreSpec
 
 _INT = struct.Struct(">i")
@@ -64,7 +65,26 @@ class SuppressionBuffer(StateStore):
         self._rows: dict[bytes, _Row] = {}
         self._order = SortedList()
         self._unlogged: dict[bytes, None] = {}
+        self._has_session_keys = isinstance(spec.key_serde, SessionWindowedSerde)
+        # The rows that `watch_restored_sessions` found and that are still buffered, as `_session` tuples.
+        self._restored_sessions = SortedList()
         self.size_bytes = 0
+
+    def watch_restored_sessions(self) -> None:
+        """From now on, a change of a session removes the restored sessions that it contains.
+
+        After a crash with at_least_once, the session store can have a merge that this buffer has not logged. The replayed record then
+        forwards no deletion, and the merged session would be emitted as a final result.
+        """
+        if self._has_session_keys:
+            self._restored_sessions = SortedList(map(_session, self._rows))
+
+    def _remove_sessions_within(self, key: bytes) -> None:
+        inner, end, start = _session(key)
+        for _, other_end, other_start in list(self._restored_sessions.irange((inner, start), (inner, end + 1))):
+            if other_start >= start and (other := inner + _TWO_LONGS.pack(other_end, other_start)) != key:
+                self._remove(other)
+                self._unlogged[other] = None
 
     def record_count(self) -> int:
         return len(self._rows)
@@ -80,6 +100,8 @@ class SuppressionBuffer(StateStore):
         prior = old if previous is None else previous.prior
         self._set(key_bytes, _Row(buffer_time, Origin(*source, task.timestamp, task.headers), prior, old, new))
         self._unlogged[key_bytes] = None
+        if self._restored_sessions:
+            self._remove_sessions_within(key_bytes)
 
     def take_oldest(self) -> tuple[Any, Change, Origin]:
         key = self._order[0][1]
@@ -111,6 +133,8 @@ class SuppressionBuffer(StateStore):
         if row is not None:
             self._order.remove((row.buffer_time, key))
             self.size_bytes -= _size(key, row)
+            if self._restored_sessions:
+                self._restored_sessions.discard(_session(key))
 
     def flush(self) -> bool:
         now = self._context.task.now_ms()
@@ -130,6 +154,12 @@ class SuppressionBuffer(StateStore):
                 if _FORMAT_HEADER not in record.headers:
                     raise StoreError(f"offset {record.offset} of {record.topic} is not in the format of Kafka Streams 2.6 or later")
                 self._set(record.key or b"", _deserialize(record.value))
+
+
+def _session(key: bytes) -> tuple[bytes, int, int]:
+    """The record key, the end and the start."""
+    end, start = _TWO_LONGS.unpack(key[-_TWO_LONGS.size :])
+    return key[: -_TWO_LONGS.size], end, start
 
 
 def _size(key: bytes, row: _Row) -> int:
