@@ -7,6 +7,7 @@
 
 #include <endian.h>
 #include <errno.h>
+#include <fcntl.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
 #include <stdbool.h>
@@ -35,6 +36,7 @@ struct peer {
 static uint8_t received[RECEIVE_BYTES];
 static uint8_t *response; /* length field, room for the correlation id, zeros */
 static size_t response_size;
+static int log_file = -1; /* receives every request, if a file was named */
 static int watched, zeros; /* what is polled; a file as long as a response */
 
 static void await_room(struct peer *peer, bool waits) {
@@ -48,9 +50,10 @@ static void await_room(struct peer *peer, bool waits) {
 /* All small responses leave in one send, as from any broker that gathers them; a large one without a copy, as from a log. */
 static void respond(struct peer *peer) {
     static uint8_t gathered[64 * 1024];
-    while (peer->count > 0) {
+    const uint32_t incomplete = peer->left > 0;
+    while (peer->count > incomplete) {
         size_t size = 0, whole = 0;
-        while (whole < peer->count && size + response_size <= sizeof gathered) {
+        while (whole < peer->count - incomplete && size + response_size <= sizeof gathered) {
             memcpy(gathered + size, response, response_size);
             memcpy(gathered + size + LENGTH_BYTES, &peer->owed[(peer->first + whole) % OWED_MAX], 4);
             size += response_size;
@@ -86,6 +89,8 @@ static bool take(struct peer *peer) {
         return true;
     if (size <= 0)
         return false;
+    if (log_file >= 0 && write(log_file, received, (size_t)size) != size)
+        fail("cannot write the file: %s", strerror(errno));
     for (const uint8_t *bytes = received, *end = received + size; bytes < end;) {
         const size_t there = (size_t)(end - bytes);
         if (peer->left > 0) {
@@ -112,7 +117,7 @@ static bool take(struct peer *peer) {
 static void welcome(int listener) {
     struct peer *peer = calloc(1, sizeof *peer);
     int one = 1;
-    if (peer == NULL || (peer->socket = accept4(listener, NULL, NULL, SOCK_CLOEXEC)) < 0)
+    if (peer == NULL || (peer->socket = accept4(listener, NULL, NULL, SOCK_CLOEXEC | SOCK_NONBLOCK)) < 0)
         fail("a connection cannot be accepted");
     setsockopt(peer->socket, IPPROTO_TCP, TCP_NODELAY, &one, sizeof one);
     struct epoll_event event = {.events = EPOLLIN, .data.ptr = peer};
@@ -120,8 +125,10 @@ static void welcome(int listener) {
 }
 
 int main(int count, char **arguments) {
-    if (count != 2)
-        fail("one argument: how many bytes stand behind the correlation id of a response");
+    if (count != 2 && count != 3)
+        fail("usage: sink RESPONSE_BYTES [FILE]");
+    if (count == 3 && (log_file = open(arguments[2], O_WRONLY | O_APPEND | O_CLOEXEC)) < 0)
+        fail("cannot open %s: %s", arguments[2], strerror(errno));
     response_size = LENGTH_BYTES + 4 + (size_t)atoll(arguments[1]);
     response = calloc(1, response_size);
     if ((zeros = memfd_create("zeros", MFD_CLOEXEC)) < 0 || ftruncate(zeros, (off_t)response_size) != 0 ||
