@@ -1,12 +1,15 @@
 """Records outside the sample must not change an answer silently."""
 
+import random
 from datetime import date, datetime
 from decimal import Decimal
 
 import pytest
 
 import odradek.sql
-from odradek.sql.adhoc import running
+from odradek.sql.adhoc import raw_records, running, topics
+from odradek.sql.adhoc.json_columns import INFERENCE
+from odradek.sql.adhoc.json_tally import Tally
 from odradek.sql.errors import SqlError
 
 
@@ -31,6 +34,60 @@ def test_odd_field_affects_only_itself_unless_the_query_is_strict(cluster):
     assert "NULL instead: 1. First: N is a BIGINT column" in cluster.warnings[0]
     with pytest.raises(SqlError, match="cannot be read: N is a BIGINT column"):
         cluster.query("SELECT SUM(n) FROM payments", is_strict=True)
+
+
+@pytest.mark.parametrize(
+    ("topic", "ends", "middle", "expected"),
+    [
+        ("numbers_at_the_ends", [1], ["a"] * 200 + [2] * 800, ("a", 2200, 0)),
+        ("text_at_the_ends", ["a"], [9, 10] * 1000, (10, 2000, 1)),
+        ("mixed_at_the_ends", ["a", 1], [9, 10] * 1000, (10, 2100, 1)),
+    ],
+)
+def test_majority_type_is_that_of_the_whole_topic(cluster, monkeypatch, topic, ends, middle, expected):
+    monkeypatch.setattr(topics, "SAMPLE_RECORDS", 200)
+    monkeypatch.setattr(raw_records, "_RAW_ROWS_MAX", 10)
+    edge = ends * (100 // len(ends))
+    cluster.fill(topic, [{"v": one, "o": {"v": one}} for one in (edge + middle * (2000 // len(middle)) + edge)])
+
+    for name in ("v", "o->v"):
+        assert (*cluster.query(f"SELECT MAX({name}), COUNT({name}) FROM {topic}")[0], len(cluster.warnings)) == expected
+
+
+def test_tally_agrees_with_the_shared_inference():
+    rng = random.Random(1)
+
+    def value(depth):
+        if depth and rng.random() < 0.93:
+            return [value(depth - 1)] if depth % 3 == 2 else {f"k{rng.randrange(key_count)}": value(depth - 1)}
+        return usual if rng.random() < 0.9 else rng.choice(scalars)
+
+    def described(type_):
+        return type_.kind, {one.name: described(one.type) for one in type_.fields}, list(map(described, type_.parts))
+
+    scalars = [None, True, 1, 2.0, 2**63, -(10**40), "a", [], {}]
+    for _ in range(60):
+        usual, key_count, depth, tally = rng.choice(scalars), rng.choice([2, 400]), rng.randrange(10), Tally()
+        values = [value(depth) for _ in range(rng.choice([10, 400]))]
+        for start in range(0, len(values), 70):
+            tally.add(values[start : start + 70])
+        assert described(tally.inferred()) == described(INFERENCE.type_of(values, 1))
+
+
+@pytest.mark.parametrize(
+    ("topic", "odd", "expected"),
+    [
+        ("split_object", [b'{"a":{}', b',"b":1}', b'{"a":1}{"a":2}'], [(None, None)] * 3),
+        ("split_string", [b'{"a":1,"c":"}', b'{"}', b'{"a":1}\n{"a":2}'], [(None, None)] * 3),
+        ("two_objects", [b'{"a":1}\n{"a":2}'], [(None, None)]),
+        ("odd_fields", [b'{"a":1e999,"b":2}', b'{"a":3,"b":"\xff"}', b'{"a":4,"c":1e999}'], [(None, 2), (3, None), (4, None)]),
+    ],
+)
+def test_malformed_json_affects_only_its_own_record_or_field(cluster, topic, odd, expected):
+    cluster.fill(topic, [*odd, *[{"a": 0, "b": 0, "c": ""}] * 5])
+
+    assert cluster.query(f"SELECT a, b FROM {topic}") == [*expected, *[(0, 0)] * 5]
+    assert len(cluster.warnings) == 1
 
 
 def test_type_that_can_no_longer_widen_is_an_error(cluster, monkeypatch):

@@ -56,6 +56,20 @@ def test_time_range_finds_records_that_are_out_of_order(cluster):
     assert cluster.query(f"SELECT n FROM late WHERE ROWTIME BETWEEN {START_MS + 2} AND {START_MS + 5}") == [(2,), (3,)]
 
 
+def test_metadata_columns_have_headers_and_missing_timestamps(cluster):
+    cluster.fill("traced", [])
+
+    async def send(_):
+        async with Producer(cluster.kafka.bootstrap) as producer:
+            await producer.send("traced", b"a", headers=[("trace", b"1"), ("é", None)], timestamp_ms=5)
+            await producer.send("traced", None, timestamp_ms=-1)
+
+    cluster.run(send)
+    first = ("a", 5, [{"KEY": "trace", "VALUE": b"1"}, {"KEY": "é", "VALUE": None}])
+    assert cluster.query("SELECT ROWVALUE, ROWTIME, ROWHEADERS FROM traced") == [first, (None, -1, [])]
+    assert cluster.query("SELECT ROWVALUE, ROWTIME, ROWHEADERS FROM traced WHERE ROWOFFSET = 0") == [first]
+
+
 def test_records_that_do_not_fit_are_kept_and_reported(cluster):
     values = [{"n": 1}] * 3000
     values[1400:1404] = [{"n": 1.5}, b"{broken", None, {"n": 1, "extra": 2}]

@@ -9,7 +9,7 @@ from typing import Any, Final, final
 import pyarrow as pa
 
 from odradek.sql.adhoc.program import Program, SourceUse, Translated
-from odradek.sql.adhoc.sources import Scan
+from odradek.sql.adhoc.sources import ColumnBatch, Scan
 from odradek.sql.duck.jobs import MEMORY_BYTES_MIN, Input, Job, JobFailed, run_job
 from odradek.sql.duck.storage import storage_of
 from odradek.sql.errors import LimitExceeded, SqlError
@@ -81,9 +81,12 @@ class Execution:
 
         def batches() -> Iterator[pa.RecordBatch]:
             for rows in filter(None, scan.produce()):
-                self._row_counts[use.name] += len(rows)
-                arrays = [one.array([row[index] for row in rows]) for index, one in enumerate(storages.values())]
-                yield pa.RecordBatch.from_arrays(arrays or [pa.nulls(len(rows), pa.bool_())], schema=schema)
+                if isinstance(rows, ColumnBatch):
+                    count, arrays = rows
+                else:
+                    count, arrays = len(rows), [one.array([row[index] for row in rows]) for index, one in enumerate(storages.values())]
+                self._row_counts[use.name] += count
+                yield pa.RecordBatch.from_arrays(arrays or [pa.nulls(count, pa.bool_())], schema=schema)
 
         return Input(name, schema, batches())
 

@@ -1,16 +1,29 @@
-"""The columns of a JSON topic. They start from a sample, and change when a query meets records that the sample did not represent."""
+"""The columns of a JSON topic. They start from a sample, and change when a query meets records that the sample did not represent.
+
+A field whose values are all of one kind only widens, so the records that a query reads determine its type. A field with several kinds gets
+the type of their majority, which only a scan of the whole topic can determine.
+"""
 
 from __future__ import annotations
 
+import reprlib
 from collections.abc import Callable, Iterable, Sequence
 from typing import Any, Final, final
 
 import msgspec
+import pyarrow as pa
 
-from odradek.sql.adhoc.json_columns import DECODE_ERRORS, JsonField, batch_decoder, fields_of
-from odradek.sql.adhoc.run import Batch, Run
-from odradek.sql.errors import SqlError
+from odradek.sql.adhoc.json_columns import COLUMNS_MAX, JsonField, Misfit, fields_of
+from odradek.sql.adhoc.json_decoding import DECODE_ERRORS, FieldParser
+from odradek.sql.adhoc.json_tally import Tally
+from odradek.sql.adhoc.raw_records import byte_strings, value_bounds
+from odradek.sql.adhoc.run import Run
+from odradek.sql.duck.storage import storage_of
+from odradek.sql.errors import LimitExceeded, SqlError
+from odradek.values.inference import values_by_key
 
+# The most nested fields in one column.
+PATHS_MAX: Final = 100_000
 _DECLARE_HINT: Final = "Add ORDER BY, so that the scan ends before the first row is sent, or declare the types with CREATE STREAM."
 
 
@@ -30,63 +43,115 @@ def json_objects(values: Iterable[bytes | None]) -> list[dict[str, Any]]:
 
 @final
 class JsonTopic:
+    """`scan` yields all values of the topic. It is None if the sample has them all."""
+
     def __init__(
-        self, topic: str, sample: list[dict[str, Any]], reserved: Sequence[str], run: Run, on_misfit: Callable[[str], None]
+        self,
+        topic: str,
+        sample: list[dict[str, Any]],
+        scan: Callable[[], Iterable[pa.Array]] | None,
+        reserved: Sequence[str],
+        run: Run,
+        on_misfit: Callable[[str], None],
     ) -> None:
         self._topic = topic
-        self._sample = sample
+        self._scan = scan
         self._reserved = reserved
         self._run = run
         self._on_misfit = on_misfit
         self._nested_keys: list[str | None] = []
-        self.fields = self._fields_with([])
+        self._tallies: dict[str, Tally] = {}
+        # The fields whose tallies have each value of the topic exactly once.
+        self._counted: set[str] = set()
+        self._add(values_by_key(sample))
+        if scan is None:
+            self._counted.update(self._tallies)
+        self.fields = self._inferred()
 
-    def _fields_with(self, objects: list[dict[str, Any]]) -> list[JsonField]:
+    def _add(self, columns: dict[str, list[Any]]) -> None:
         """Fields keep their positions, and new ones follow."""
-        return fields_of(self._sample + objects, self._reserved, self._nested_keys.append)
+        for key, values in columns.items():
+            if key and key not in self._counted and (key in self._tallies or len(self._tallies) < COLUMNS_MAX):
+                tally = self._tallies.setdefault(key, Tally())
+                tally.add(values)
+                if sum(1 for _ in tally.paths()) > PATHS_MAX:
+                    message = f"The field {key!r} of {self._topic} has more than {PATHS_MAX:,} nested fields."
+                    raise LimitExceeded(message, hint="Declare it as a MAP or a STRING with CREATE STREAM.")
 
-    def search(self, batches: Iterable[Sequence[bytes | None]], names: Sequence[str]) -> bool:
-        """Read until a record with one of these field names changes the columns, and return whether one did."""
+    def _inferred(self) -> list[JsonField]:
+        return fields_of({key: one.inferred() for key, one in self._tallies.items()}, set(self._reserved), self._nested_keys.append)
+
+    def _adopt(self) -> bool:
+        """Update the columns, and return whether they have changed."""
+        old, self.fields = self.fields, self._inferred()
+        return [one.shape.type for one in old] != [one.shape.type for one in self.fields]
+
+    def _count_mixed(self, fields: Iterable[JsonField]) -> None:
+        keys = list({one.key for one in fields if one.key not in self._counted and self._tallies[one.key].is_mixed})
+        if keys and self._scan is not None:
+            self._tallies |= {key: Tally() for key in keys}
+            parser = FieldParser(dict.fromkeys(keys, Any))
+            for values in self._scan():
+                self._add(dict(zip(keys, parser.parse_usual(values) or parser.parse_any(values, {}, lambda _: None), strict=True)))
+            self._counted.update(keys)
+
+    def search(self, name: str | None, used: Sequence[JsonField]) -> bool:
+        """Scan for a field with this name, or else for the true types of the used fields. Return whether the columns have changed."""
+        if self._scan is None:
+            return False
+        self._count_mixed(used)
+        if self._adopt():
+            return True
+        names = [name] if name else [one.key for one in used if one.shape.is_guess]
         # A name with other characters has several spellings in JSON.
         marks = [f'"{name}"'.upper().encode() if name.isascii() and name.isidentifier() else b"" for name in names]
-        for values in batches:
-            text = b"".join(filter(None, values)).upper()
+        for values in self._scan() if names else ():
+            text = value_bounds(values)[0].to_pybytes().upper()
             if any(mark in text for mark in marks):
-                fields = self._fields_with(objects := json_objects(values))
-                if [one.shape.type for one in fields] != [one.shape.type for one in self.fields]:
-                    self._sample, self.fields = self._sample + objects, fields
+                self._add(values_by_key(json_objects(byte_strings(values))))
+                if self._adopt():
                     return True
         return False
 
-    def decoder(self, indexes: Sequence[int]) -> Callable[[Sequence[Any]], Batch]:
+    def decoder(self, indexes: Sequence[int]) -> Callable[[pa.RecordBatch], list[pa.Array]]:
         """The function raises ColumnsChanged, or SqlError if a type is too narrow and the query cannot start again."""
-        misfits: list[str] = []
-        keys: list[str] = []
-        decode = batch_decoder(
-            [self.fields[one] for one in indexes], misfits.append, keys.append if len(indexes) == len(self.fields) else None
-        )
+        fields = [self.fields[index] for index in indexes]
+        parser = FieldParser({one.key: one.shape.annotation for one in fields}, finds_new_keys=len(fields) == len(self.fields))
 
-        def checked(values: Sequence[Any]) -> Batch:
-            for problems in (misfits, keys, self._nested_keys):
-                problems.clear()
-            rows = decode(values)
-            if misfits or (self._run.may_restart and (keys or self._nested_keys)):
-                self._widen(json_objects(values), indexes, has_new_keys=bool(keys))
-            for detail in misfits:
-                self._on_misfit(detail)
-            for what, path, found in (("Records of", "name", keys), ("Nested objects in", "object.name", self._nested_keys)):
-                for key in filter(None, found):
-                    hint = f"Select them by name, or with EXTRACTJSONFIELD(ROWVALUE, '$.{path}')."
-                    self._run.report(f"{what} {self._topic} with fields that the sample did not have", repr(key), hint)
-            return rows
+        def decode(records: pa.RecordBatch) -> list[pa.Array]:
+            values, misfits, keys, may_restart = records["value"], dict[int, str](), list[str](), self._run.may_restart
+            self._nested_keys.clear()
+            usual = parser.parse_usual(values)
+            parsed = usual or parser.parse_any(values, misfits, keys.append)
+            columns = [
+                column if usual and field.shape.is_plain else _converted(field, column, misfits)
+                for field, column in zip(fields, parsed, strict=True)
+            ]
+            if may_restart and keys:
+                self._add(values_by_key(json_objects(byte_strings(values))))
+            if misfits or None in self._nested_keys or (may_restart and (keys or self._nested_keys)):
+                self._add({field.key: column for field, column in zip(fields, parsed, strict=True)})
+                self._widen(indexes, has_new_keys=bool(keys))
+            self._report(misfits, keys)
+            return [storage_of(field.shape.type).array(column) for field, column in zip(fields, columns, strict=True)]
 
-        return checked
+        return decode
 
-    def _widen(self, objects: list[dict[str, Any]], indexes: Sequence[int], *, has_new_keys: bool) -> None:
-        fields = self._fields_with(objects)
+    def _report(self, misfits: dict[int, str], keys: list[str]) -> None:
+        for _, detail in sorted(misfits.items()):
+            self._on_misfit(detail)
+        for what, path, found in (("Records of", "name", keys), ("Nested objects in", "object.name", self._nested_keys)):
+            for key in filter(None, found):
+                hint = f"Select them by name, or with EXTRACTJSONFIELD(ROWVALUE, '$.{path}')."
+                self._run.report(f"{what} {self._topic} with fields that the sample did not have", repr(key), hint)
+
+    def _widen(self, indexes: Sequence[int], *, has_new_keys: bool) -> None:
+        if not self._run.is_preview:
+            self._count_mixed(self.fields[index] for index in indexes)
+        fields = self._inferred()
         changed = [index for index in indexes if fields[index].shape.type != self.fields[index].shape.type]
         if self._run.may_restart and (changed or (has_new_keys and len(fields) > len(self.fields))):
-            self._sample, self.fields = self._sample + objects, fields
+            self.fields = fields
             raise ColumnsChanged
         if changed:
             old, new = self.fields[changed[0]], fields[changed[0]]
@@ -95,3 +160,14 @@ class JsonTopic:
                 "The query can no longer start again, so its result is incomplete.",
                 hint=_DECLARE_HINT,
             )
+
+
+def _converted(field: JsonField, values: Sequence[Any], misfits: dict[int, str]) -> list[Any]:
+    convert, result = field.shape.convert, list[Any]()
+    for one in values:
+        try:
+            result.append(None if one is None else convert(one))
+        except (Misfit, RecursionError):
+            misfits.setdefault(len(result), f"{field.name} is a {field.shape.type} column, but a record has {reprlib.repr(one)[:60]}")
+            result.append(None)
+    return result

@@ -38,7 +38,9 @@ class _Problem:
 class Run:
     """Any thread may call `cancel` and `progress_text`. Everything else belongs to the query's thread."""
 
-    def __init__(self, memory_bytes: int = MEMORY_BYTES_DEFAULT, *, is_strict: bool = False) -> None:
+    def __init__(self, memory_bytes: int = MEMORY_BYTES_DEFAULT, *, is_strict: bool = False, is_preview: bool = False) -> None:
+        # Whether the query only shows a few records, which does not justify a scan of the whole topic for their types.
+        self.is_preview = is_preview
         self.memory_bytes = memory_bytes
         # Whether the query can be planned again with other column types, because its client has seen nothing yet.
         self.may_restart = False

@@ -32,7 +32,8 @@ from odradek.sql.errors import LimitExceeded, SqlError, nearest
 from odradek.sql.formats.codecs import Formats
 from odradek.sql.functions.registry import Functions
 from odradek.sql.results import Rows
-from odradek.sql.syntax.queries import Join, Query, Select, SourceRef
+from odradek.sql.syntax.expressions import ColumnRef
+from odradek.sql.syntax.queries import Join, Query, Select, SelectExpression, SourceRef
 from odradek.sql.types.schema import Column
 from odradek.sql.types.sql_types import Row
 
@@ -99,6 +100,14 @@ def _stops_at_limit(query: Query) -> bool:
     return isinstance(first, SourceRef)
 
 
+def _is_preview(query: Query) -> bool:
+    """Return whether a query is `SELECT columns FROM source LIMIT n`, which computes nothing from the values."""
+    if not (isinstance(query, Select) and isinstance(query.source, SourceRef) and query.limit is not None):
+        return False
+    are_columns = all(not isinstance(one, SelectExpression) or isinstance(one.expression, ColumnRef) for one in query.items)
+    return are_columns and query == Select(query.items, query.source, limit=query.limit)
+
+
 @final
 class _RunningQuery:
     """`plan`, `settle` and `explain` block, so they run through `in_thread`."""
@@ -107,7 +116,7 @@ class _RunningQuery:
         self._query = query
         self._context = context
         self._loop = asyncio.get_running_loop()
-        self._run = Run(context.memory_bytes, is_strict=context.is_strict)
+        self._run = Run(context.memory_bytes, is_strict=context.is_strict, is_preview=_is_preview(query))
         self._bridge = LoopBridge(self._loop, self._run)
         self._topics = Topics(context.admin, self._bridge, self._run)
         self._thread = ThreadPoolExecutor(1, "odradek sql query")

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
-from typing import Protocol, final
+from typing import NamedTuple, Protocol, final
+
+import pyarrow as pa
 
 from odradek.sql.adhoc.conditions import Bounds
 from odradek.sql.adhoc.run import Batch
@@ -17,13 +19,20 @@ class UnknownSource(SqlError):
     """No stream, table or topic has this name."""
 
 
+class ColumnBatch(NamedTuple):
+    """Rows whose columns already have their storage types."""
+
+    row_count: int
+    arrays: Sequence[pa.Array]
+
+
 @final
 @dataclass(frozen=True, slots=True)
 class Scan:
     """A planned read. Nothing is read before `produce` is called."""
 
     label: str
-    produce: Callable[[], Iterator[Batch]]
+    produce: Callable[[], Iterator[Batch | ColumnBatch]]
 
 
 class Source(Protocol):

@@ -7,30 +7,35 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import replace
-from typing import Any, Final, NamedTuple, final
+from functools import partial
+from typing import Final, NamedTuple, final
+
+import pyarrow as pa
 
 from odradek.client.consumer.core.fetched_part import ConsumerRecord
 from odradek.serde.frame import find_frame
-from odradek.sql.adhoc.conditions import Bounds
+from odradek.sql.adhoc.conditions import Bounds, Span
 from odradek.sql.adhoc.json_topic import JsonTopic, json_objects
 from odradek.sql.adhoc.names import unique_names
-from odradek.sql.adhoc.run import Batch, Run
-from odradek.sql.adhoc.sources import Scan
+from odradek.sql.adhoc.raw_records import byte_strings
+from odradek.sql.adhoc.registered_columns import RegisteredColumns
+from odradek.sql.adhoc.run import Run
+from odradek.sql.adhoc.sources import ColumnBatch, Scan
 from odradek.sql.adhoc.topics import Topics, offset_count
-from odradek.sql.errors import FormatError
+from odradek.sql.duck.storage import storage_of
 from odradek.sql.formats.codecs import Formats
 from odradek.sql.formats.registered_formats import FORMAT_NAMES, subject_of
 from odradek.sql.formats.spec import format_spec
 from odradek.sql.types.schema import Column
 from odradek.sql.types.sql_types import BIGINT, BYTES, HEADERS_TYPE, INTEGER, STRING
 
-Decoder = Callable[[Sequence[Any]], Batch]
+Decoder = Callable[[pa.RecordBatch], list[pa.Array]]
 
-_METADATA: Final[dict[Column, Callable[[ConsumerRecord], Any]]] = {
-    Column("ROWTIME", BIGINT): lambda record: record.timestamp_ms,
-    Column("ROWPARTITION", INTEGER): lambda record: record.partition,
-    Column("ROWOFFSET", BIGINT): lambda record: record.offset,
-    Column("ROWHEADERS", HEADERS_TYPE): lambda record: [{"KEY": key, "VALUE": value} for key, value in record.headers],
+_METADATA: Final[dict[Column, Decoder]] = {
+    Column("ROWTIME", BIGINT): lambda records: [records["timestamp"].cast(pa.int64())],
+    Column("ROWPARTITION", INTEGER): lambda records: [records["partition"].cast(pa.int64())],
+    Column("ROWOFFSET", BIGINT): lambda records: [records["offset"]],
+    Column("ROWHEADERS", HEADERS_TYPE): lambda records: [records["headers"].view(storage_of(HEADERS_TYPE).arrow)],
 }
 _RESERVED: Final = (*(column.name for column in _METADATA), "ROWVALUE")
 _MISFIT_HINT: Final = "ROWVALUE has each record's value as it is, and CREATE STREAM declares the types."
@@ -42,8 +47,6 @@ class _Part(NamedTuple):
     format: str
     columns: Sequence[Column]
     decoder: Callable[[Sequence[int]], Decoder]
-    # The decoder takes whole records, because a header may have the schema id.
-    takes_records: bool = False
 
 
 @final
@@ -63,19 +66,22 @@ class TopicSource:
         self._has_keys = bool(keys)
         self._value = self._registered(sample, is_key=False)
         self._json: JsonTopic | None = None
-        if self._value is None and 2 * len(objects := json_objects(values)) >= len(values):
-            self._json = JsonTopic(topic, objects, _RESERVED, run, self._on_misfit)
         # Whether a scan may change the columns.
-        self.is_provisional = self._json is not None and len(sample) < offset_count(topics.ranges(topic, Bounds()))
+        self.is_provisional = False
+        if self._value is None and 2 * len(objects := json_objects(values)) >= len(values):
+            self.is_provisional = len(sample) < offset_count(topics.ranges(topic, Bounds())) or len(objects) < len(values)
+            self._json = JsonTopic(topic, objects, self._values if self.is_provisional else None, _RESERVED, run, self._on_misfit)
         self.update_columns()
 
+    def _values(self) -> Iterator[pa.Array]:
+        return (records["value"] for records in self._topics.batches(self._topics.ranges(self._topic, Bounds()), Span()))
+
     def search(self, name: str | None, used: Iterable[int]) -> bool:
-        """Scan for a field with this name, or else for a value of a used column whose type is a guess. Return whether columns changed."""
-        if self._json is None or not self.is_provisional:
+        """Scan for a field with this name, or else for the true types of the used columns. Return whether columns changed."""
+        if self._json is None:
             return False
         fields = dict(enumerate(self._json.fields, len(self._key.columns)))
-        names = [name] if name else [fields[index].key for index in used if index in fields and fields[index].shape.is_guess]
-        return bool(names) and self._json.search(self._topics.values(self._topics.ranges(self._topic, Bounds())), names)
+        return self._json.search(name, [fields[index] for index in used if index in fields])
 
     def update_columns(self) -> None:
         if self._json is not None and self._json.fields:
@@ -90,31 +96,20 @@ class TopicSource:
 
     def scan(self, used: Sequence[int], bounds: Bounds) -> Scan:
         ranges = self._topics.ranges(self._topic, bounds)
-        decoders: list[tuple[_Part, Decoder]] = []
+        decoders: list[Decoder] = []
         start = 0
         for part in filter(None, (self._key, self._value, self._raw_value)):
             if indexes := [index - start for index in used if start <= index < start + len(part.columns)]:
-                decoders.append((part, part.decoder(indexes)))
+                decoders.append(part.decoder(indexes))
             start += len(part.columns)
-        getters = [_METADATA[self.columns[index]] for index in used if index >= start]
+        decoders += [_METADATA[self.columns[index]] for index in used if index >= start]
 
-        def from_values() -> Iterator[Batch]:
-            for values in self._topics.values(ranges):
-                yield _side_by_side([decode(values) for _, decode in decoders], len(values))
-
-        def from_records() -> Iterator[Batch]:
-            for records in self._topics.records(ranges, bounds.timestamps):
-                parts = [
-                    decode(records if part.takes_records else [one.key if part is self._key else one.value for one in records])
-                    for part, decode in decoders
-                ]
-                if getters:
-                    parts.append(list(zip(*(map(getter, records) for getter in getters), strict=True)))
-                yield _side_by_side(parts, len(records))
+        def produce() -> Iterator[ColumnBatch]:
+            for records in self._topics.batches(ranges, bounds.timestamps):
+                yield ColumnBatch(len(records), [array for decode in decoders for array in decode(records)])
 
         label = f"scan topic {self._topic} as {(self._value or self._raw_value).format}: {self._topics.describe(self._topic, ranges)}"
-        needs_records = getters or any(part is self._key or part.takes_records for part, _ in decoders)
-        return Scan(label, from_records if needs_records else from_values)
+        return Scan(label, produce)
 
     def _on_misfit(self, detail: str) -> None:
         self._run.report_unreadable(
@@ -138,36 +133,29 @@ class TopicSource:
             return None
         spec = format_spec(FORMAT_NAMES[schema.schema_type], is_key=is_key)
         columns, spec = self._formats.infer(spec, self._topic, is_key, None if latest else schema)
-
-        def decoder(indexes: Sequence[int]) -> Decoder:
-            read = self._formats.reader(spec, columns, self._topic, is_key, {columns[index].name for index in indexes})
-
-            def decode(record: ConsumerRecord) -> tuple[Any, ...]:
-                data = record.key if is_key else record.value
-                try:
-                    row = None if data is None else read(data, record.headers)
-                except FormatError as error:
-                    self._on_misfit(error.message)
-                    row = None
-                return tuple([None if row is None else row[index] for index in indexes])
-
-            return lambda values: list(map(decode, values))
-
-        return _Part(spec.name, columns, decoder, takes_records=True)
+        reader = partial(RegisteredColumns, self._formats, spec, columns, self._topic, is_key=is_key, on_misfit=self._on_misfit)
+        return _Part(spec.name, columns, lambda indexes: reader(indexes).decode)
 
     def _raw(self, name: str, sample: Sequence[bytes]) -> _Part:
         """Return one column with the whole key or value, as a STRING if most of the sample is text."""
+        part = "key" if name == "ROWKEY" else "value"
         if 2 * sum(map(_is_text, sample)) < len(sample):
-            return _Part("bytes", [Column(name, BYTES)], lambda _: lambda values: list(zip(values, strict=True)))
+            return _Part("bytes", [Column(name, BYTES)], lambda _: lambda records: [records[part]])
 
-        def decode(data: bytes | None) -> tuple[str | None]:
+        def text(data: bytes | None) -> str | None:
             try:
-                return (None if data is None else data.decode(),)
+                return None if data is None else data.decode()
             except UnicodeDecodeError:
                 self._on_misfit(f"{name} is not valid UTF-8")
-                return (None,)
+                return None
 
-        return _Part("text", [Column(name, STRING)], lambda _: lambda values: list(map(decode, values)))
+        def decode(records: pa.RecordBatch) -> list[pa.Array]:
+            try:
+                return [records[part].cast(pa.string())]
+            except pa.ArrowInvalid:
+                return [pa.array(map(text, byte_strings(records[part])), pa.string())]
+
+        return _Part("text", [Column(name, STRING)], lambda _: decode)
 
 
 def _is_text(data: bytes) -> bool:
@@ -175,10 +163,3 @@ def _is_text(data: bytes) -> bool:
         return "\0" not in data.decode()
     except UnicodeDecodeError:
         return False
-
-
-def _side_by_side(parts: Sequence[Batch], count: int) -> Batch:
-    rows = parts[0] if parts else [()] * count
-    for part in parts[1:]:
-        rows = list(map(tuple.__add__, rows, part))
-    return rows

@@ -10,17 +10,20 @@ from collections.abc import Iterator, Mapping
 from contextlib import aclosing
 from typing import Final, TypeAlias, final
 
+import pyarrow as pa
+
 from odradek.base.error_codes import ErrorCode
 from odradek.base.identifiers import EARLIEST_TIMESTAMP, TopicPartition
 from odradek.client.admin.admin_client import AdminClient
 from odradek.client.admin.core.offset_calls import ListOffsets
 from odradek.client.connection.requester import Deadline
-from odradek.client.consumer.core.fetched_part import ConsumerRecord, FetchedPart
+from odradek.client.consumer.core.fetched_part import ConsumerRecord
 from odradek.client.consumer.core.reading_plan import OffsetRange, ReadingPlan
 from odradek.client.consumer.partition_reader import PartitionReader, ReadBatches
 from odradek.sql.adhoc.conditions import Bounds, Span
 from odradek.sql.adhoc.loop_bridge import LoopBridge
-from odradek.sql.adhoc.run import BATCH_ROWS, Run, in_batches
+from odradek.sql.adhoc.raw_records import raw_batches, records_of
+from odradek.sql.adhoc.run import Run
 from odradek.sql.errors import SqlError
 
 Ranges: TypeAlias = Mapping[TopicPartition, OffsetRange]
@@ -119,21 +122,17 @@ class Topics:
     def records(self, ranges: Ranges, timestamps: Span) -> Iterator[list[ConsumerRecord]]:
         """Yield the records in the ranges that have these timestamps, one partition after the other."""
         for read in self._fetches(ranges):
-            for records in _records(read):
+            for records in records_of(read):
                 self._run.check()
                 yield records if timestamps == Span() else [record for record in records if record.timestamp_ms in timestamps]
 
-    def values(self, ranges: Ranges) -> Iterator[list[bytes | None]]:
-        """Like `records`, but faster, because it creates no record objects."""
+    def batches(self, ranges: Ranges, timestamps: Span) -> Iterator[pa.RecordBatch]:
+        """Like `records`, but yield Arrow batches, none of which is empty."""
         for read in self._fetches(ranges):
-            if read.fetched.next_offset > read.wanted.until:
-                yield from ([record.value for record in records] for records in _records(read))
-                continue
-            part = _part(read)
-            while not part.is_empty:
-                for values in in_batches(part.take_values()):
-                    self._run.check()
-                    yield values
+            for batch in raw_batches(read):
+                self._run.check()
+                if len(wanted := batch if timestamps == Span() else _within(batch, timestamps)):
+                    yield wanted
 
     def _fetches(self, ranges: Ranges) -> Iterator[ReadBatches]:
         run, plan = self._run, ReadingPlan(ranges)
@@ -153,9 +152,14 @@ class Topics:
 async def _first_fetch(reader: PartitionReader, partition: TopicPartition, offsets: OffsetRange) -> list[ConsumerRecord]:
     async with aclosing(reader.read(ReadingPlan({partition: offsets}))) as fetches:
         async for read in fetches:
-            if records := next(_records(read), None):
+            if records := next(records_of(read), None):
                 return records
     return []
+
+
+def _within(batch: pa.RecordBatch, span: Span) -> pa.RecordBatch:
+    times = batch["timestamp"].cast(pa.int64()).to_numpy()
+    return batch.filter((span.first is None or times >= span.first) & (span.last is None or times <= span.last))
 
 
 def offset_count(ranges: Ranges) -> int:
@@ -164,18 +168,3 @@ def offset_count(ranges: Ranges) -> int:
 
 def location(record: ConsumerRecord) -> str:
     return f"partition {record.partition}, offset {record.offset}"
-
-
-def _part(read: ReadBatches) -> FetchedPart:
-    return FetchedPart(read.partition, read.fetched.batches, read.wanted.first, read.fetched.aborted, is_checked=True)
-
-
-def _records(read: ReadBatches) -> Iterator[list[ConsumerRecord]]:
-    part, until = _part(read), read.wanted.until
-    while not part.is_empty and part.next_offset < until:
-        records = part.peek(BATCH_ROWS)
-        part.advance(len(records))
-        if records and records[-1].offset >= until:
-            records = [record for record in records if record.offset < until]
-        if records:
-            yield records

@@ -69,11 +69,12 @@ def adapter(source: SqlType, target: SqlType, *, is_writing: bool = False, path:
     return fail
 
 
-def _struct_adapter(source: StructType, target: StructType, is_writing: bool, path: str) -> Convert:
+def matched_fields(source: StructType, target: StructType, *, is_writing: bool) -> tuple[dict[Field, Field], list[str]]:
+    """Return the source field of each target field that has one, and the names of the source fields without a target."""
     targets = {field.name: field for field in target.fields}
     if is_writing:
         targets = {name.upper(): field for name, field in targets.items()} | targets
-    pairs: dict[str, tuple[str, Convert]] = {}
+    matches: dict[Field, Field] = {}
     unmatched = []
     for field in source.fields:
         match = targets.get(field.name) or targets.get(field.name.replace(".", "_") if is_writing else field.name.upper())
@@ -82,9 +83,18 @@ def _struct_adapter(source: StructType, target: StructType, is_writing: bool, pa
             match = next((each for each in target.fields if each.name.replace(".", "_") == field.name), None)
         if match is None:
             unmatched.append(field.name)
-        elif match.name not in pairs or match.name == field.name:
-            pairs[match.name] = field.name, nullable(adapter(field.type, match.type, is_writing=is_writing, path=f"{path}->{match.name}"))
-    nulls = {} if is_writing else dict.fromkeys(targets)
+        elif match not in matches or match.name == field.name:
+            matches[match] = field
+    return matches, unmatched
+
+
+def _struct_adapter(source: StructType, target: StructType, is_writing: bool, path: str) -> Convert:
+    matches, unmatched = matched_fields(source, target, is_writing=is_writing)
+    pairs = {
+        new.name: (old.name, nullable(adapter(old.type, new.type, is_writing=is_writing, path=f"{path}->{new.name}")))
+        for new, old in matches.items()
+    }
+    nulls = {} if is_writing else dict.fromkeys(field.name for field in target.fields)
 
     def convert(value: dict[str, Any]) -> dict[str, Any]:
         if is_writing and unmatched:
