@@ -46,6 +46,11 @@ QUERIES = [
     "SELECT id, tag FROM sales LEFT JOIN unnest(tags) t(tag) ON true",
     "SELECT s.id, m FROM sales s, LATERAL (SELECT max(rate) m FROM rates WHERE id < s.id) x",
     "WITH v(k, w) AS (VALUES (1, 'a'), (2, NULL)) SELECT * FROM v, generate_series(1, 2) g(x) ORDER BY 1, 3 FETCH FIRST 3 ROWS ONLY",
+    "WITH RECURSIVE t(n) AS (VALUES (1), (7) UNION ALL SELECT n + 1 FROM t WHERE n < 9) SELECT * FROM t a JOIN t b USING (n)",
+    "WITH RECURSIVE t AS (SELECT 13 id UNION SELECT n FROM sales JOIN t USING (id)) SELECT * FROM t",
+    "WITH RECURSIVE s AS (SELECT * FROM sales), t(id, path) AS (SELECT id, shop FROM rates WHERE id = 0 UNION ALL "
+    "SELECT s.id, path || reverse(s.id::text) FROM s, t WHERE s.id IN (2 * t.id + 1, 2 * t.id + 2)) SELECT * FROM t",
+    "SELECT id, (WITH RECURSIVE t(k) AS (SELECT s.n UNION ALL SELECT k - 1 FROM t WHERE k > 0) SELECT sum(k) FROM t) FROM sales s",
     "SELECT extract(day FROM DATE '2024-01-31' + INTERVAL 1 MONTH), substring('hello' FROM position('l' IN 'hello') FOR 2)",
 ]
 
@@ -68,6 +73,20 @@ def test_query_agrees_with_duckdb(cluster, oracle, text):
         # A LIMIT changes how the sources are read.
         assert sorted(map(repr, cluster.query(f"{text} LIMIT 1000"))) == sorted(map(repr, found))
     assert parse_statement(format_query(query)).query == query
+
+
+@pytest.mark.parametrize(
+    ("body", "message"),
+    [
+        ("SELECT 1 UNION ALL SELECT n + 1 FROM t WHERE n < 60", "did not end within"),
+        ("SELECT 1.5 UNION ALL SELECT n + 1 FROM t", "grow with each iteration"),
+        ("SELECT n FROM t UNION SELECT 1", "only the last part reads it"),
+    ],
+)
+def test_invalid_recursion_is_an_error(cluster, monkeypatch, body, message):
+    monkeypatch.setattr("odradek.sql.adhoc.queries.ITERATIONS_MAX", 50)
+    with pytest.raises(SqlError, match=message):
+        cluster.query(f"WITH RECURSIVE t(n) AS ({body}) SELECT count(*) FROM t")
 
 
 def test_user_functions_run_for_each_row(cluster, oracle):

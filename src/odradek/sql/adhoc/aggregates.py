@@ -10,6 +10,7 @@ from odradek.sql.adhoc.lowering import lowered
 from odradek.sql.adhoc.program import Sql
 from odradek.sql.adhoc.python_aggregates import PythonAggregate
 from odradek.sql.adhoc.scalars import Scalars
+from odradek.sql.adhoc.text_times import by_time, sortable
 from odradek.sql.duck.storage import DECIMAL_DIGITS_MAX, literal
 from odradek.sql.errors import SqlError
 from odradek.sql.expressions.checker import Checker
@@ -111,6 +112,10 @@ class AggregateWriter:
     def _native(self, arguments: Sequence[Sql], accumulator: Accumulator) -> str | None:
         call, listed, result = self._call, self._listed(arguments), accumulator.result_type
         match call.name, [one.type for one in arguments]:
+            case "MIN" | "MAX", [_] if self._scalars.may_be_time(arguments[0]):
+                return by_time(arguments[0].text, lambda pair: self._apply(call.name, pair))
+            case "COUNT", [_] if call.distinct and self._scalars.may_be_time(arguments[0]):
+                return self._apply("count", f"DISTINCT {sortable(arguments[0].text)}")
             case name, _ if name in _SAME_IN_DUCKDB:
                 return self._apply(_SAME_IN_DUCKDB[name], listed)
             case "SUM", [DecimalType(precision, scale)]:
@@ -138,6 +143,8 @@ class AggregateWriter:
             return Sql(self._apply("mode", value.text, is_ordered=True), value.type)
         *parameters, result = BATCH_AGGREGATES[call.name]
         arguments = typed_arguments(call, parameters, self._scalars)
+        if call.name in ("ARG_MAX", "ARG_MIN", "MAX_BY", "MIN_BY"):
+            arguments[1] = Sql(self._scalars.comparable(arguments[1]), arguments[1].type)
         if call.name == "COUNT_IF":
             return Sql(self._apply("count", self._listed(arguments), where=[arguments[0].text]), BIGINT)
         return Sql(self._apply(call.name, self._listed(arguments), is_ordered=bool(call.order_by)), result or arguments[0].type)
@@ -149,8 +156,14 @@ class AggregateWriter:
                 argument = _argument(call, value, BATCH_AGGREGATES[call.name][0], self._scalars)
                 # DuckDB counts a negative fraction from the end.
                 position = (-float(fraction) or 1.0) if is_standard and call.order_by[0].descending else float(fraction)
-                return Sql(
-                    self._apply(f"quantile{call.name[-5:]}", f"{self._listed([argument])}, {literal(position, DOUBLE)}"), argument.type
-                )
+                return Sql(self._quantile(argument, position), argument.type)
         usage = "(0.5) WITHIN GROUP (ORDER BY x)" if is_standard else "(x, 0.5)"
         raise SqlError(f"{call.name} needs one value and a literal fraction from 0 to 1.", call.position, f"Write {call.name}{usage}.")
+
+    def _quantile(self, argument: Sql, position: float) -> str:
+        def of(text: str) -> str:
+            return self._apply(
+                f"quantile{self._call.name[-5:]}", f"{self._listed([Sql(text, argument.type)])}, {literal(position, DOUBLE)}"
+            )
+
+        return by_time(argument.text, of) if self._scalars.may_be_time(argument) else of(argument.text)

@@ -9,12 +9,15 @@ from typing import Any, Final, final
 import pyarrow as pa
 
 from odradek.sql.adhoc.program import Program, SourceUse, Translated
+from odradek.sql.adhoc.queries import ITERATIONS_MAX
 from odradek.sql.adhoc.sources import ColumnBatch, Scan
+from odradek.sql.adhoc.text_times import MACRO
 from odradek.sql.duck.jobs import MEMORY_BYTES_MIN, Input, Job, JobFailed, run_job
 from odradek.sql.duck.storage import storage_of
 from odradek.sql.errors import LimitExceeded, SqlError
 
 _MESSAGES: Final = {
+    "reached maximum value of sequence": f"A recursive CTE did not end within {ITERATIONS_MAX:,} iterations. Check its data for a cycle.",
     "More than one row returned by a subquery": "A subquery that is used as a value returned more than one row.",
     "INT128 with value": "Error computing aggregate SUM: the result is out of range for BIGINT.",
     "Referenced column": "A subquery uses an outer column that is not in GROUP BY, or that a later join provides.",
@@ -47,7 +50,11 @@ class Execution:
             prefix=prefix,
             keeps_join_order=self._streams_first and program.has_joins,
             spills_distinct=program.has_distinct_aggregates and not program.has_ordered_callbacks,
-            setup=[f"CREATE TEMP TABLE {name} AS FROM {name}_input" for name in loaded],
+            setup=[
+                *[MACRO] * ("sortable_time(" in self._text),
+                *program.setup,
+                *(f"CREATE TEMP TABLE {name} AS FROM {name}_input" for name in loaded),
+            ],
             inputs=[self._input(use.name + "_input" * (use.name in loaded), use, scan) for use, scan in self._scans],
             callbacks=program.callbacks,
             memory_bytes=program.run.memory_bytes,

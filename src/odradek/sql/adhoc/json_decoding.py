@@ -1,10 +1,9 @@
-"""Parses some fields of a batch of JSON objects into lists, and skips the other fields."""
+"""Parses some fields of a batch of JSON objects, and skips the other fields."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
-from operator import attrgetter
 from typing import Any, Final, final
 
 import msgspec
@@ -13,8 +12,11 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from odradek.sql.adhoc.raw_records import byte_strings, value_bounds
+from odradek.sql.duck.storage import Storage
 
 DECODE_ERRORS: Final = (msgspec.MsgspecError, ValueError, RecursionError)
+# The objects of this many records stay in the CPU cache while they are copied to columns.
+_CHUNK_ROWS: Final = 1024
 _split: Final = msgspec.json.Decoder(dict[str, msgspec.Raw] | None).decode
 
 
@@ -27,7 +29,10 @@ class FieldParser:
         self._finds_new_keys = finds_new_keys
         names = {f"f{index}": key for index, key in enumerate(expected)}
         members = [(name, expected[key] | None if expected[key] is not Any else Any, None) for name, key in names.items()]
-        self._getters = list(map(attrgetter, names))
+        # Generated attribute access takes half the time of `attrgetter`. The source has no text from the records.
+        self._columns: Callable[[list[Any]], list[list[Any]]] = eval(
+            f"lambda rows: [{', '.join(f'[one.{name} for one in rows]' for name in names)}]"
+        )
         self._row = msgspec.defstruct("Row", members, gc=False)
         self._decoder: msgspec.json.Decoder[Any] | None = None
         # msgspec rejects names with quotes, backslashes or control characters.
@@ -35,17 +40,22 @@ class FieldParser:
             struct = msgspec.defstruct("Value", members, rename=names, gc=False, forbid_unknown_fields=finds_new_keys)
             self._decoder = msgspec.json.Decoder(struct)
 
-    def parse_usual(self, values: pa.Array) -> list[list[Any]] | None:
-        """Return one list per field, or None unless all records are as expected."""
-        if self._decoder is None or values.null_count or not _are_in_braces(values):
+    def parse_usual(self, values: pa.Array, storages: Sequence[Storage]) -> list[pa.Array] | None:
+        """Return one array per field, or None unless all records are as expected."""
+        buffer, starts, ends = value_bounds(values)
+        data = np.frombuffer(buffer, np.uint8)
+        if self._decoder is None or (starts == ends).any() or (data[starts] != ord("{")).any() or (data[ends - 1] != ord("}")).any():
             return None
-        lines = pc.binary_join(pa.ListArray.from_arrays([0, len(values)], values), pa.scalar(b"\n"))[0].as_buffer()
-        try:
-            rows = self._decoder.decode_lines(lines)
-        except DECODE_ERRORS:
-            return None
+        chunks = pa.ListArray.from_arrays([*range(0, len(values), _CHUNK_ROWS), len(values)], values)
+        parts = []
+        for lines in pc.binary_join(chunks, pa.scalar(b"\n")):
+            try:
+                parts.append(list(map(Storage.array, storages, self._columns(self._decoder.decode_lines(lines.as_buffer())))))
+            except DECODE_ERRORS:
+                return None
+        arrays = list(map(pa.concat_arrays, zip(*parts, strict=True)))
         # No JSON document contains "}\n{", so each record has yielded at least one row.
-        return self._columns(rows) if len(rows) == len(values) else None
+        return arrays if len(arrays[0]) == len(values) else None
 
     def parse_any(self, values: pa.Array, misfits: dict[int, str], on_new_key: Callable[[str], None]) -> list[list[Any]]:
         """Return values of any type. What cannot be parsed is None, and `misfits` receives the reason by row number."""
@@ -60,9 +70,6 @@ class FieldParser:
                     break
             rows.append(self._row(*self._unusual(records[len(rows)], len(rows), misfits, on_new_key)))
         return self._columns(rows)
-
-    def _columns(self, rows: list[Any]) -> list[list[Any]]:
-        return [list(map(get, rows)) for get in self._getters]
 
     def _unusual(self, data: bytes | None, number: int, misfits: dict[int, str], on_new_key: Callable[[str], None]) -> list[Any]:
         if data is None:
@@ -82,9 +89,3 @@ class FieldParser:
         if texts and self._finds_new_keys:
             on_new_key(next(iter(texts)))
         return row
-
-
-def _are_in_braces(values: pa.Array) -> bool:
-    buffer, starts, ends = value_bounds(values)
-    data = np.frombuffer(buffer, np.uint8)
-    return bool((starts < ends).all() and (data[starts] == ord("{")).all() and (data[ends - 1] == ord("}")).all())

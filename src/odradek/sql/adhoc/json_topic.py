@@ -8,6 +8,8 @@ from __future__ import annotations
 
 import reprlib
 from collections.abc import Callable, Iterable, Sequence
+from contextlib import suppress
+from types import GenericAlias
 from typing import Any, Final, final
 
 import msgspec
@@ -18,7 +20,7 @@ from odradek.sql.adhoc.json_decoding import DECODE_ERRORS, FieldParser
 from odradek.sql.adhoc.json_tally import Tally
 from odradek.sql.adhoc.raw_records import byte_strings, value_bounds
 from odradek.sql.adhoc.run import Run
-from odradek.sql.duck.storage import storage_of
+from odradek.sql.duck.storage import Storage, storage_of
 from odradek.sql.errors import LimitExceeded, SqlError
 from odradek.values.inference import values_by_key
 
@@ -92,7 +94,7 @@ class JsonTopic:
             self._tallies |= {key: Tally() for key in keys}
             parser = FieldParser(dict.fromkeys(keys, Any))
             for values in self._scan():
-                self._add(dict(zip(keys, parser.parse_usual(values) or parser.parse_any(values, {}, lambda _: None), strict=True)))
+                self._add(dict(zip(keys, parser.parse_any(values, {}, lambda _: None), strict=True)))
             self._counted.update(keys)
 
     def search(self, name: str | None, used: Sequence[JsonField]) -> bool:
@@ -117,23 +119,22 @@ class JsonTopic:
         """The function raises ColumnsChanged, or SqlError if a type is too narrow and the query cannot start again."""
         fields = [self.fields[index] for index in indexes]
         parser = FieldParser({one.key: one.shape.annotation for one in fields}, finds_new_keys=len(fields) == len(self.fields))
+        storages, are_plain = [storage_of(one.shape.type) for one in fields], all(one.shape.is_plain for one in fields)
 
         def decode(records: pa.RecordBatch) -> list[pa.Array]:
             values, misfits, keys, may_restart = records["value"], dict[int, str](), list[str](), self._run.may_restart
+            if are_plain and (arrays := parser.parse_usual(values, storages)):
+                return arrays
             self._nested_keys.clear()
-            usual = parser.parse_usual(values)
-            parsed = usual or parser.parse_any(values, misfits, keys.append)
-            columns = [
-                column if usual and field.shape.is_plain else _converted(field, column, misfits)
-                for field, column in zip(fields, parsed, strict=True)
-            ]
+            parsed = parser.parse_any(values, misfits, keys.append)
+            columns = [_converted(field, column, misfits) for field, column in zip(fields, parsed, strict=True)]
             if may_restart and keys:
                 self._add(values_by_key(json_objects(byte_strings(values))))
             if misfits or None in self._nested_keys or (may_restart and (keys or self._nested_keys)):
                 self._add({field.key: column for field, column in zip(fields, parsed, strict=True)})
                 self._widen(indexes, has_new_keys=bool(keys))
             self._report(misfits, keys)
-            return [storage_of(field.shape.type).array(column) for field, column in zip(fields, columns, strict=True)]
+            return list(map(Storage.array, storages, columns))
 
         return decode
 
@@ -163,6 +164,9 @@ class JsonTopic:
 
 
 def _converted(field: JsonField, values: Sequence[Any], misfits: dict[int, str]) -> list[Any]:
+    if field.shape.is_plain:
+        with suppress(msgspec.ValidationError):
+            return list(msgspec.convert(values, GenericAlias(list, field.shape.annotation | None)))
     convert, result = field.shape.convert, list[Any]()
     for one in values:
         try:

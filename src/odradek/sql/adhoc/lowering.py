@@ -64,11 +64,10 @@ def _with_times(node: Expression, type_of: _TypeOf) -> Expression:
     match node:
         case Cast(operand, target) if target == DATE:
             return replace(node, operand=as_time(operand))
-        case Comparison(operator, left, right):
+        case Comparison(_, left, right):
             if (types := {type_of(left), type_of(right)}) == {STRING, DATE}:
                 return replace(node, left=as_time(left), right=as_time(right))
-            orders_columns = operator in ("<", "<=", ">", ">=") and not isinstance(left, Literal) and not isinstance(right, Literal)
-            if types == {STRING} and (orders_columns or _is_time_literal(left) or _is_time_literal(right)):
+            if types == {STRING} and _may_be_time(left) and _may_be_time(right):
                 return replace(node, left=_sortable(left), right=_sortable(right))
         # Only a column is repeated, because nested expressions would grow exponentially.
         case ast.Between(ast.ColumnRef() | ast.Dereference() as operand, low, high) if type_of(operand) == STRING:
@@ -79,7 +78,7 @@ def _with_times(node: Expression, type_of: _TypeOf) -> Expression:
                 return replace(node, operand=_sortable(operand), low=_sortable(low), high=_sortable(high))
             if DATE in (type_of(low), type_of(high)):
                 return replace(node, operand=as_time(operand))
-        case ast.InList(operand, values) if any(map(_is_time_literal, values)) and {*map(type_of, (operand, *values))} <= {STRING, None}:
+        case ast.InList(operand, values) if any(map(_may_be_time, values)) and {*map(type_of, (operand, *values))} <= {STRING, None}:
             return replace(node, operand=_sortable(operand), values=tuple(map(_sortable, values)))
         case ast.Arithmetic(_, left, ast.Interval()):
             return replace(node, left=as_time(left))
@@ -93,8 +92,8 @@ def _with_times(node: Expression, type_of: _TypeOf) -> Expression:
     return node
 
 
-def _is_time_literal(node: Expression) -> bool:
-    return isinstance(node, Literal) and isinstance(node.value, str) and sortable_time(node.value) is not None
+def _may_be_time(node: Expression) -> bool:
+    return not isinstance(node, Literal) or (isinstance(node.value, str) and sortable_time(node.value) is not None)
 
 
 def _sortable(node: Expression) -> Expression:

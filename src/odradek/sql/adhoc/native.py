@@ -11,6 +11,7 @@ from typing import Any, Final, final
 from odradek.base.java.calendar import DAY_MS
 from odradek.sql.adhoc.conditions import is_volatile
 from odradek.sql.adhoc.program import Sql
+from odradek.sql.adhoc.text_times import sortable
 from odradek.sql.codegen.compiler import EvaluationError, compile_value
 from odradek.sql.duck.storage import DECIMAL_DIGITS_MAX, literal, storage_of
 from odradek.sql.expressions import typed
@@ -210,9 +211,7 @@ class NativeWriter:
                 text = self.write(value)
                 return self._unless(f"strlen({text}) <> length({text})", f"{_CASE_FUNCTIONS[name]}({text})")
             case "SORTABLE_TIME", [value]:
-                text = self.write(value)
-                ms = self._parsed_time(f"(CASE WHEN contains({text}, ':') THEN {text} END)", _DAY_PATTERN + _CLOCK_PATTERN)
-                return f"coalesce(TRY(strftime(make_timestamp({ms} * 1000), '%Y-%m-%dT%H:%M:%S.%f000')), {text})"
+                return sortable(self.write(value))
             case "DATE_TRUNC" | "DATE_PART", [ast.Literal(str() as written), value] if self._type(value) in (BIGINT, TIMESTAMP):
                 ms, unit = self._ordinary_time(self.write(value)), written.upper()
                 if name == "DATE_TRUNC" and (size := UNIT_MS.get(f"{unit}S")):

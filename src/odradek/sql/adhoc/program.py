@@ -53,6 +53,7 @@ class Program:
         self.run = run
         self.uses: list[SourceUse] = []
         self.callbacks: list[Callback] = []
+        self.setup: list[str] = []
         # DuckDB cannot order joins without knowing the sizes of their inputs, so the sources are then loaded first.
         self.has_joins = False
         self.has_distinct_aggregates = False

@@ -10,26 +10,33 @@ from odradek.sql.adhoc.binding import Binder, Outer, ordinal
 from odradek.sql.adhoc.from_clause import FromClause, Leaf
 from odradek.sql.adhoc.names import NamedColumns, matching, unique_names
 from odradek.sql.adhoc.program import Program, SourceUse, Sql, Translated
-from odradek.sql.adhoc.scalars import Scalars, sort_key
+from odradek.sql.adhoc.scalars import Scalars
 from odradek.sql.adhoc.select import SelectTranslator, final_clauses
 from odradek.sql.adhoc.sources import Sources
+from odradek.sql.adhoc.text_times import set_operation, sortable
 from odradek.sql.errors import LimitExceeded, SqlError, nearest
 from odradek.sql.expressions.coercion import common_type
 from odradek.sql.syntax.expressions import ColumnRef, Expression
-from odradek.sql.syntax.queries import Join, Query, Relation, Select, SourceRef, Subquery, Union
+from odradek.sql.syntax.parameters import nodes_of
+from odradek.sql.syntax.queries import AllColumns, CommonTable, Join, Query, Relation, Select, SourceRef, Subquery, Union
 from odradek.sql.types.schema import Column
 from odradek.sql.types.sql_types import STRING, SqlType
 
 # The most SELECTs and sources in a query. CTEs that each use the previous one twice would otherwise double it at every level.
 PARTS_MAX: Final = 500
 TEXT_LENGTH_MAX: Final = 8 << 20
+ITERATIONS_MAX: Final = 100_000
+# How often the recursive part of a CTE may widen its columns. A sum of decimals would gain a digit each time.
+_WIDENINGS_MAX: Final = 3
 
 
 @dataclass(frozen=True, slots=True)
 class _Cte:
-    query: Query
+    definition: CommonTable
     visible: Mapping[str, _Cte]
     outer: Outer
+    # Within the recursive part, the table with the rows of the previous iteration.
+    previous: Translated | None = None
 
 
 def translate_query(query: Query, sources: Sources, program: Program) -> Translated:
@@ -53,7 +60,7 @@ class _Translator:
             if cte.name in defined:
                 raise SqlError(f"WITH defines `{cte.name}` twice.", cte.position)
             defined.add(cte.name)
-            ctes = {**ctes, cte.name: _Cte(cte.query, ctes, outer)}
+            ctes = {**ctes, cte.name: _Cte(cte, ctes, outer)}
         result = self._union(query, ctes, outer) if isinstance(query, Union) else self._select(query, ctes, outer)
         if len(result.text) > TEXT_LENGTH_MAX:
             raise LimitExceeded(f"The query is too large: its translation exceeds {TEXT_LENGTH_MAX:,} characters.", query.position)
@@ -98,7 +105,10 @@ class _Translator:
         alias = relation.alias or relation.name
         if relation.schema is None and (names := matching(relation.name, ctes)):
             cte = ctes[names[0]]
-            return self._subquery(Subquery(cte.query, alias, position=relation.position), cte.visible, cte.outer)
+            if cte.definition.is_recursive and _reads(cte.definition.query, cte.definition.name):
+                inner = self._recursive(cte) if cte.previous is None else self._renamed(cte.previous)
+                return Leaf(NamedColumns(alias, inner.columns), inner)
+            return self._subquery(Subquery(cte.definition.query, alias, position=relation.position), cte.visible, cte.outer)
         self._count_part(relation)
         try:
             use = SourceUse(self._program.name("scan"), self._sources(relation))
@@ -108,21 +118,80 @@ class _Translator:
         self._program.uses.append(use)
         return Leaf(NamedColumns(alias, use.source.columns, use.source.hidden), use)
 
-    def _union(self, union: Union, ctes: Mapping[str, _Cte], outer: Outer) -> Translated:
-        parts = [self.query(part, ctes, outer) for part in union.parts]
-        names = [column.name for column in parts[0].columns]
-        outputs = [Sql(self._program.name(), one) for one in _union_types(union, parts)]
+    def _renamed(self, table: Translated) -> Translated:
+        outputs = [Sql(self._program.name(), one.type) for one in table.outputs]
+        return table._replace(text=self._converted(table, outputs, as_keys=False), outputs=outputs)
+
+    def _converted(self, part: Translated, outputs: Sequence[Sql], *, as_keys: bool) -> str:
         scalars = Scalars(self._program, lambda _: None)
 
         def item(value: Sql, output: Sql) -> str:
             value = scalars.converted(value, output.type or STRING)
-            return f"{(scalars.key(value) if union.distinct or union.operator != 'UNION' else value).text} AS {output.text}"
+            return f"{(scalars.key(value) if as_keys else value).text} AS {output.text}"
 
-        texts = (f"SELECT {', '.join(map(item, part.outputs, outputs))} FROM ({part.text})" for part in parts)
-        text = f" {union.operator} {'' if union.distinct else 'ALL '}".join(texts)
-        keys = [sort_key(one, outputs[_union_position(one.expression, names)]) for one in union.order_by]
-        columns = tuple(Column(name, one.type or STRING) for name, one in zip(names, outputs, strict=True))
-        return Translated(f"SELECT * FROM ({text}) {final_clauses(union, keys)}", outputs, columns, all(one.is_declared for one in parts))
+        return f"SELECT {', '.join(map(item, part.outputs, outputs))} FROM ({part.text})"
+
+    def _union(self, union: Union, ctes: Mapping[str, _Cte], outer: Outer) -> Translated:
+        parts = [self.query(part, ctes, outer) for part in union.parts]
+        names, is_declared = [column.name for column in parts[0].columns], all(one.is_declared for one in parts)
+        outputs = [Sql(self._program.name(), one) for one in _union_types(union, parts)]
+        scalars = Scalars(self._program, lambda _: None, has_text_times=not is_declared)
+        compares_rows = union.distinct or union.operator != "UNION"
+        texts = [self._converted(part, outputs, as_keys=compares_rows) for part in parts]
+        if compares_rows and any(map(scalars.may_be_time, outputs)):
+            compared = [sortable(one.text) if scalars.may_be_time(one) else one.text for one in outputs]
+            text = set_operation(union.operator, union.distinct, texts, [one.text for one in outputs], compared)
+        else:
+            text = f" {union.operator} {'' if union.distinct else 'ALL '}".join(texts)
+        keys = [scalars.sort_key(one, outputs[_union_position(one.expression, names)]) for one in union.order_by]
+        return Translated(f"SELECT * FROM ({text}) {final_clauses(union, keys)}", outputs, _columns(names, outputs), is_declared)
+
+    def _recursive(self, cte: _Cte) -> Translated:
+        """Translate the recursive part again until its types are those of the rows that it reads."""
+        program, name = self._program, cte.definition.name
+        union, aliases = _recursive_union(cte.definition)
+        first = self._subquery(Subquery(union.parts[0], name, aliases, position=union.position), cte.visible, cte.outer)
+        assert isinstance(first.origin, Translated)
+        table, names, use_count = program.name("cte"), [one.name for one in first.names.columns], len(program.uses)
+        types = [one.type for one in first.origin.outputs]
+        for _ in range(_WIDENINGS_MAX + 1):
+            del program.uses[use_count:]
+            outputs = [Sql(program.name(), one) for one in types]
+            rows = Translated(f"SELECT * FROM {table}", outputs, _columns(names, outputs), first.origin.is_declared)
+            step = self.query(union.parts[1], {**cte.visible, name: replace(cte, previous=rows)}, cte.outer)
+            if types == (types := _union_types(union, [rows, step])):
+                break
+        else:
+            hint = "Cast the computed columns of its recursive part."
+            raise SqlError(f"The column types of `{name}` grow with each iteration.", union.position, hint)
+        # Each iteration reads the sources again, so they must be loaded first.
+        program.has_joins = True
+        program.setup.append(f"CREATE TEMP SEQUENCE {table}_iterations MAXVALUE {ITERATIONS_MAX}")
+        start, repeated = (self._converted(one, outputs, as_keys=union.distinct) for one in (first.origin, step))
+        counted = f"{repeated} WHERE (SELECT count(*) + nextval('{table}_iterations') FROM {table}) > 0"
+        text = f"WITH RECURSIVE {table} AS ({start} UNION {'' if union.distinct else 'ALL '}{counted}) {rows.text}"
+        return rows._replace(text=text, is_declared=rows.is_declared and step.is_declared)
+
+
+def _reads(query: Query, name: str) -> bool:
+    return any(isinstance(one, SourceRef) and one.schema is None and matching(one.name, [name]) for one in nodes_of(query))
+
+
+def _recursive_union(cte: CommonTable) -> tuple[Union, tuple[str, ...]]:
+    """Return the union of the first rows and the recursive part, and the column aliases."""
+    query, aliases = cte.query, tuple[str, ...]()
+    if isinstance(query, Select) and isinstance(query.source, Subquery) and query == Select((AllColumns(),), query.source):
+        query, aliases = query.source.query, query.source.columns
+    if isinstance(query, Union) and query == Union(query.parts, query.distinct):
+        first = query.parts[0] if len(query.parts) == 2 else replace(query, parts=query.parts[:-1])
+        if not _reads(first, cte.name):
+            return replace(query, parts=(first, query.parts[-1])), aliases
+    message = f"The recursive CTE `{cte.name}` must be a UNION, without WITH, ORDER BY or LIMIT, of which only the last part reads it."
+    raise SqlError(message, cte.position)
+
+
+def _columns(names: Sequence[str], outputs: Sequence[Sql]) -> tuple[Column, ...]:
+    return tuple(Column(name, one.type or STRING) for name, one in zip(names, outputs, strict=True))
 
 
 def _union_types(union: Union, parts: Sequence[Translated]) -> list[SqlType | None]:

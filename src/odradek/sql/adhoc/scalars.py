@@ -11,6 +11,7 @@ from odradek.sql.adhoc.conditions import conjuncts, is_volatile
 from odradek.sql.adhoc.lowering import lowered
 from odradek.sql.adhoc.native import NativeWriter, NotNative, compared_types, comparison, is_container
 from odradek.sql.adhoc.program import Program, Sql
+from odradek.sql.adhoc.text_times import sortable
 from odradek.sql.codegen.compiler import compile_predicate, compile_value
 from odradek.sql.codegen.table_functions import compile_table_functions
 from odradek.sql.duck.storage import literal, rows_of
@@ -19,7 +20,7 @@ from odradek.sql.expressions.checker import check_predicate, type_of
 from odradek.sql.expressions.scope import Scope
 from odradek.sql.syntax.expressions import Cast, ColumnRef, Comparison, Expression, FunctionCall, Literal
 from odradek.sql.syntax.queries import OrderItem
-from odradek.sql.types.sql_types import BOOLEAN, DOUBLE, ArrayType, MapType, Row, SqlType, nested_types
+from odradek.sql.types.sql_types import BOOLEAN, DOUBLE, STRING, ArrayType, MapType, Row, SqlType, nested_types
 
 
 @final
@@ -33,6 +34,8 @@ class Scalars:
     program: Program
     resolve: Callable[[Expression], Sql | None]
     is_standard: bool = True
+    # Declared sources sort and group text as text, as their persistent queries do.
+    has_text_times: bool = True
 
     def scope(self) -> tuple[Scope, list[Sql]]:
         """Return a scope, and the list in which it collects the values that it resolves."""
@@ -65,6 +68,13 @@ class Scalars:
             return value
         return self._python(lambda row: _with_sorted_maps(row[0]), [value], value.type)
 
+    def may_be_time(self, value: Sql) -> bool:
+        return self.has_text_times and value.type == STRING
+
+    def comparable(self, value: Sql) -> str:
+        """Return the expression by which a value is sorted and compared."""
+        return sortable(value.text) if self.may_be_time(value) else self.key(value).text
+
     def condition(self, expression: Expression, clause: str) -> str:
         """Return text that is true for the rows that pass. ANDs and comparisons stay visible, so that DuckDB can join on them."""
         scope, _ = self.scope()
@@ -73,7 +83,13 @@ class Scalars:
         return " AND ".join(self._comparison(one, scope) or self._test(one, clause) for one in conjuncts(expression))
 
     def sort_keys(self, items: Sequence[OrderItem]) -> list[str]:
-        return [sort_key(item, self.value(item.expression)) for item in items]
+        return [self.sort_key(item, self.value(item.expression)) for item in items]
+
+    def sort_key(self, item: OrderItem, value: Sql) -> str:
+        if is_container(value.type):
+            hint = "Order by one of its fields or elements."
+            raise SqlError(f"Cannot order by a value of type {value.type}.", item.expression.position, hint)
+        return f"{self.comparable(value)} {'DESC' if item.descending else 'ASC'} NULLS {'FIRST' if item.nulls_first else 'LAST'}"
 
     def table_function(self, call: FunctionCall) -> Sql:
         """Return an expression that multiplies the rows."""
@@ -148,14 +164,6 @@ class Scalars:
 def without_nan(text: str) -> str:
     """Replace NaN with NULL. NULLIF evaluates its operand twice, so it suits only a name."""
     return f"nullif({text}, 'NaN'::DOUBLE)" if text.isidentifier() else f"list_filter([{text}], lambda x: NOT isnan(x))[1]"
-
-
-def sort_key(item: OrderItem, value: Sql) -> str:
-    if is_container(value.type):
-        raise SqlError(
-            f"Cannot order by a value of type {value.type}.", item.expression.position, "Order by one of its fields or elements."
-        )
-    return f"{value.text} {'DESC' if item.descending else 'ASC'} NULLS {'FIRST' if item.nulls_first else 'LAST'}"
 
 
 def _with_sorted_maps(value: Any) -> Any:

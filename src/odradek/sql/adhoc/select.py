@@ -12,7 +12,8 @@ from odradek.sql.adhoc.conditions import all_of, columns_in, conjuncts, is_volat
 from odradek.sql.adhoc.from_clause import FromClause
 from odradek.sql.adhoc.names import NamedColumns, unique_names
 from odradek.sql.adhoc.program import Program, Sql, Translated
-from odradek.sql.adhoc.scalars import Scalars, sort_key
+from odradek.sql.adhoc.scalars import Scalars
+from odradek.sql.adhoc.text_times import distinct_rows, sortable
 from odradek.sql.adhoc.windows import window_call
 from odradek.sql.codegen.compiler import compile_predicate
 from odradek.sql.duck.storage import literal
@@ -94,10 +95,15 @@ class SelectTranslator:
             for one in (*needed, *repeated)
         }
         named, listed = self._named(values)
-        self._steps.append(("DISTINCT " * select.distinct + listed, ""))
-        sort_keys = [sort_key(item, named[slot(item.expression)]) for item in order]
+        self._steps.append((listed, ""))
+        if select.distinct:
+            times = self._add_time_keys(named, scalars)
+            self._steps.append(distinct_rows([one.text for one in named.values()], [one.text for one in (named | times).values()]))
+        sort_keys = [scalars.sort_key(item, named[slot(item.expression)]) for item in order]
         if distinct_on:
-            partition = ", ".join(named[slot(one)].text for one in distinct_on) + f" ORDER BY {', '.join(sort_keys)}" * bool(order)
+            partition = ", ".join(scalars.comparable(named[slot(one)]) for one in distinct_on) + f" ORDER BY {', '.join(sort_keys)}" * bool(
+                order
+            )
             self._steps.append(("*", f"QUALIFY row_number() OVER (PARTITION BY {partition}) = 1"))
         outputs = [Sql(self._program.name(), named[slot(one)].type) for one in selected]
         listed = ", ".join(f"{named[slot(one)].text} AS {output.text}" for one, output in zip(selected, outputs, strict=True))
@@ -121,6 +127,12 @@ class SelectTranslator:
             named, listed = self._named(values)
             self._steps.append((f"*, {listed}", ""))
             self._computed |= named
+
+    def _add_time_keys(self, columns: Mapping[_Key, Sql], scalars: Scalars) -> dict[_Key, Sql]:
+        named, listed = self._named({key: Sql(sortable(one.text), STRING) for key, one in columns.items() if scalars.may_be_time(one)})
+        if listed:
+            self._steps.append((f"*, {listed}", ""))
+        return named
 
     def _filter(self, conditions: Sequence[Expression], clause: str) -> None:
         if conditions:
@@ -156,10 +168,13 @@ class SelectTranslator:
         if listed:
             self._steps.append((f"*, {listed}", ""))
         values |= named
-        results, listed = self._named({one: self._aggregate(call, values) for one, call in calls.items()})
+        times = self._add_time_keys(values, scalars)
+        grouped = values | times
+        results, listed = self._named({one: self._aggregate(call, grouped) for one, call in calls.items()})
         sets = [[*(keys[index] for index in one), *bounds] for one in self._select.grouping_sets or [tuple(range(len(keys)))]]
-        grouping = ", ".join(f"({', '.join(values[key].text for key in one)})" for one in sets)
-        items = [*(one.text for one in values.values()), listed or f"count(*) AS {self._program.name()}"]
+        grouping = ", ".join(f"({', '.join(grouped[key].text for key in one)})" for one in sets)
+        shown, _ = distinct_rows([one.text for one in values.values()], [one.text for one in grouped.values()])
+        items = [*[shown] * bool(values), listed or f"count(*) AS {self._program.name()}"]
         if not self._select.grouping_sets:
             # A subquery may repeat a grouping expression, for which any row of the group gives the same value.
             self._key_columns = {column for key in keys for column in columns_in(key)} - {*values, *self._binder.outer_columns}
@@ -216,7 +231,8 @@ class SelectTranslator:
                 raise SqlError(f"The {kind} function {node.name} is not allowed in {clause}.", node.position, hint)
             return None
 
-        scalars = Scalars(self._program, resolve, is_standard or self._is_grouped or not self._sources.is_declared)
+        is_inferred = not self._sources.is_declared
+        scalars = Scalars(self._program, resolve, is_standard or self._is_grouped or is_inferred, has_text_times=is_inferred)
         return scalars
 
     def _subquery(self, node: ScalarSubquery | InSubquery | Exists, scalars: Scalars) -> Sql:
@@ -233,8 +249,8 @@ class SelectTranslator:
         own, other = scalars.type(node.operand), inner.outputs[0].type
         if (shared := common_type(own, other)) is None and own is not None:
             raise SqlError(f"Cannot compare {own} to the subquery's {other}.", node.position, "Cast one side.")
-        operand, value = scalars.key(scalars.value(node.operand, shared)), scalars.key(scalars.converted(inner.outputs[0], shared))
-        text = f"({operand.text} {node.operator} ANY (SELECT {value.text} FROM ({inner.text})))"
+        operand, value = map(scalars.comparable, (scalars.value(node.operand, shared), scalars.converted(inner.outputs[0], shared)))
+        text = f"({operand} {node.operator} ANY (SELECT {value} FROM ({inner.text})))"
         return Sql(f"coalesce({text}, false)" if self._sources.is_declared else text, BOOLEAN)
 
     def _check_key_columns(self, query: Query) -> None:

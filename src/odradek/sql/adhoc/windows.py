@@ -62,7 +62,7 @@ def _window(over: Over, scalars: Scalars) -> str:
     if key in (DATE, STRING) and any(isinstance(bound.distance, Interval) for bound in over.bounds):
         order_by, key = (replace(order_by[0], expression=Cast(order_by[0].expression, TIMESTAMP)),), TIMESTAMP
     clauses = {
-        "PARTITION BY": ", ".join(scalars.key(scalars.value(one)).text for one in over.partition_by),
+        "PARTITION BY": ", ".join(scalars.comparable(scalars.value(one)) for one in over.partition_by),
         "ORDER BY": ", ".join(scalars.sort_keys(order_by)),
         f"{over.unit} BETWEEN": " AND ".join(_bound(one, over, key, scalars) for one in over.bounds),
         "EXCLUDE": over.exclusion,

@@ -7,8 +7,11 @@ its key may be NULL. A decimal of more than 38 digits is text of a fixed width, 
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from decimal import Decimal
 from functools import lru_cache
+from struct import error as PackingError
+from struct import pack
 from typing import Any, Final, NamedTuple
 
 import pyarrow as pa
@@ -37,6 +40,10 @@ class Storage(NamedTuple):
         return self.store is _same
 
     def array(self, values: Sequence[Any]) -> pa.Array:
+        if self.name == "BIGINT":
+            # This is twice as fast as Arrow's conversion, and rejects NULL.
+            with suppress(PackingError):
+                return pa.Array.from_buffers(self.arrow, len(values), [None, pa.py_buffer(pack(f"{len(values)}q", *values))])
         try:
             return pa.array(values if self.is_plain else list(map(self.store, values)), self.arrow)
         except (ValueError, OverflowError, TypeError) as error:

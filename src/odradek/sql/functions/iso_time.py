@@ -21,6 +21,11 @@ _DATE_PATTERN: Final = r"(\d{4}|[+-]\d{4,9})(?:-(\d\d)(?:-(\d\d))?)?"
 _DATE: Final = re.compile(_DATE_PATTERN, re.ASCII)
 _TIME: Final = re.compile(r"(\d\d):(\d\d)(?::(\d\d)(?:\.(\d{0,9}))?)?", re.ASCII)
 _TIMESTAMP: Final = re.compile(_DATE_PATTERN + r"(?:[T ](?:(\d\d)(?::(\d\d)(?::(\d\d)(?:\.(\d{0,9}))?)?)?)?(Z|[+-][\d:]{1,8})?)?", re.ASCII)
+# DuckDB matches this pattern too.
+SORTABLE_PATTERN: Final = (
+    r"(\d{4}-\d\d-\d\d)[T ]((?:[01]\d|2[0-3]):[0-5]\d)(?::([0-5]\d)(?:\.(\d{1,9}))?)?(?:Z|([+-])(0\d|1[0-7])(?::?([0-5]\d))?)?"
+)
+_SORTABLE: Final = re.compile(SORTABLE_PATTERN, re.ASCII)
 
 
 def parse_date(text: str) -> int:
@@ -54,12 +59,13 @@ def parse_timestamp(text: str) -> int:
 
 def sortable_time(text: str) -> str | None:
     """Rewrite a date with a time of day in UTC with nine fraction digits, so that text order is time order. Other text gives None."""
-    if (found := _TIMESTAMP.fullmatch(text)) is None or not (found[3] and found[5]):
+    if (found := _SORTABLE.fullmatch(text)) is None:
         return None
     try:
-        return timestamp_text(parse_timestamp(text)) + (found[7] or "").ljust(9, "0")[3:]
+        in_utc = timestamp_text(parse_timestamp(text))
     except ValueError:
         return None
+    return in_utc + (found[4] or "").ljust(9, "0")[3:] if in_utc > "0001" else None
 
 
 def _groups(pattern: re.Pattern[str], text: str) -> tuple[str, ...]:

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from typing import Final
 
 from odradek.sql.syntax.expressions import Node
-from odradek.sql.syntax.queries import AnalyticCall, FieldText, Join, Select, Subquery
+from odradek.sql.syntax.queries import AnalyticCall, CommonTable, FieldText, Join, Select, Subquery
 from odradek.sql.types.sql_types import BIGINT, BOOLEAN, DOUBLE, SqlType
 
 # The types of the parameters and then of the result. None is any type, and the result then has the type of the first argument.
@@ -26,6 +26,8 @@ def batch_feature(node: Node) -> str | None:
     match node:
         case AnalyticCall():
             return "A window function" if node.over else "FILTER" if node.filter else "An ordered aggregate"
+        case CommonTable() if node.is_recursive:
+            return "WITH RECURSIVE"
         case FieldText():
             return "The operator ->>"
         case Join() if node.is_asof or node.using is not None:

@@ -130,7 +130,8 @@ def format_query(query: q.Query, quote: Quote = quoted_if_needed) -> str:
     """Format a query with one clause per line."""
     lines = []
     if query.ctes:
-        lines.append("WITH " + ", ".join(f"{quote(cte.name)} AS ({format_query(cte.query, quote)})" for cte in query.ctes))
+        words = "WITH RECURSIVE " if query.ctes[0].is_recursive else "WITH "
+        lines.append(words + ", ".join(f"{quote(cte.name)} AS ({format_query(cte.query, quote)})" for cte in query.ctes))
     if isinstance(query, q.Union):
         lines.append(
             f"\n{query.operator}{'' if query.distinct else ' ALL'}\n".join(f"({format_query(part, quote)})" for part in query.parts)

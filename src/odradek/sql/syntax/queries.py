@@ -155,6 +155,8 @@ class CommonTable(Node):
 
     name: str
     query: Query
+    # Whether the clause is WITH RECURSIVE, which lets the query read itself.
+    is_recursive: bool = False
 
 
 @dataclass(frozen=True)

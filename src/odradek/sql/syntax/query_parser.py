@@ -44,9 +44,8 @@ class QueryParser:
             raise LimitExceeded(
                 f"Statement is too large to parse: queries nest more than {MAX_QUERY_NESTING} levels deep.", cursor.position
             )
-        if cursor.at("WITH", "RECURSIVE") and cursor.at_name(2):
-            raise SqlError("Recursive CTEs are not supported.", cursor.peek(1).position)
-        ctes = cursor.separated(self._common_table) if cursor.accept("WITH") else ()
+        is_recursive = cursor.at("WITH", "RECURSIVE") and cursor.at_name(2) and bool(cursor.accept("WITH", "RECURSIVE"))
+        ctes = cursor.separated(lambda: self._common_table(is_recursive)) if is_recursive or cursor.accept("WITH") else ()
         result = self._intersection()
         while cursor.peek().key in ("UNION", "EXCEPT"):
             result = self._union(result, self._intersection)
@@ -54,7 +53,7 @@ class QueryParser:
         self._nesting -= 1
         return result
 
-    def _common_table(self) -> ast.CommonTable:
+    def _common_table(self, is_recursive: bool) -> ast.CommonTable:
         cursor = self._cursor
         position, name = cursor.position, cursor.name()
         columns = self._column_aliases()
@@ -62,7 +61,7 @@ class QueryParser:
         query = self._parenthesized()
         if columns:
             query = ast.Select((ast.AllColumns(),), ast.Subquery(query, name, columns, position=position), position=position)
-        return ast.CommonTable(name, query, position=position)
+        return ast.CommonTable(name, query, is_recursive, position=position)
 
     def _column_aliases(self) -> tuple[str, ...]:
         return self._cursor.enclosed(self._cursor.name) if self._cursor.at("(") else ()
