@@ -4,14 +4,22 @@ from __future__ import annotations
 
 from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, Protocol, Self, final
+from typing import TYPE_CHECKING, Any, Final, Protocol, Self, final
 
+from odradek.sql.errors import SqlError
 from odradek.sql.types.schema import Column
 from odradek.sql.types.sql_types import Row
 
 if TYPE_CHECKING:
     from odradek.sql.catalog.catalog import Catalog
     from odradek.sql.syntax.statements import Statement
+
+# Odradek's library lists in this header what it accepts from /query, in addition to what earlier releases do.
+FEATURES_HEADER: Final = "x-odradek-features"
+# Progress lines, and then also an error, before the result's header.
+EARLY_PROGRESS: Final = "early-progress"
+# Arrow batches in place of an ad hoc query's rows. The number must change if `duck.storage` changes a type.
+ARROW_BATCHES: Final = "arrow-1"
 
 
 class Tombstone(tuple[Any, ...]):
@@ -46,9 +54,11 @@ class Rows:
         # The text with which ksqlDB's HTTP API ends this query's result, if any.
         self.final_message: str | None = None
         self.on_close: list[Callable[[], object]] = []
-        # An ad hoc query sets these. The first implements `settle`. After a call of the second, each batch holds one Arrow table.
+        # An ad hoc query sets these. The first implements `settle`. After a call of the second, each batch holds one Arrow table
+        # with the types of `duck.storage`. The third interrupts the work on a batch.
         self.find_columns: Callable[[], Awaitable[Sequence[Column]]] | None = None
         self.use_arrow: Callable[[], None] | None = None
+        self.interrupt: Callable[[], None] = lambda: None
         self._batches = batches
         self._is_stopped = self._is_reading = False
         self._error: Exception | None = None
@@ -83,6 +93,8 @@ class Rows:
             self._is_reading = True
             try:
                 return await anext(self._batches)
+            except SqlError as error:
+                raise self._error or error from error.__cause__
             finally:
                 self._is_reading = False
         except BaseException:
@@ -92,6 +104,7 @@ class Rows:
     def stop(self, error: Exception | None = None) -> None:
         """End the result after the current batch, with `error` if that is given. Any task may call this."""
         self._is_stopped, self._error = True, error
+        self.interrupt()
 
     async def close(self) -> None:
         """Cancel the query and release its resources. If another task is waiting for a batch, that task releases them."""

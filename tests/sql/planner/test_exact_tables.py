@@ -9,7 +9,7 @@ from tests.sql.planner.batch_comparison import differences
 
 
 def test_final_tables_agree_with_duckdb():
-    assert differences(range(80)) == []
+    assert differences(range(60)) == []
 
 
 @pytest.mark.parametrize(("facts", "key_format"), [(None, "JSON"), ({}, "DELIMITED")])

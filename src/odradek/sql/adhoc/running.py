@@ -26,7 +26,6 @@ from odradek.sql.adhoc.sources import Source, UnknownSource
 from odradek.sql.adhoc.topic_source import TopicSource
 from odradek.sql.adhoc.topics import Topics
 from odradek.sql.catalog.catalog import Catalog
-from odradek.sql.duck.arrow_results import from_storage
 from odradek.sql.duck.storage import rows_of
 from odradek.sql.errors import LimitExceeded, SqlError, nearest
 from odradek.sql.formats.codecs import Formats
@@ -77,6 +76,7 @@ async def run_query(query: Query, context: QueryContext) -> Rows:
     warnings: list[str] = []
     rows = Rows(columns, running.batches(warnings), warnings=warnings)
     rows.find_columns, rows.use_arrow = lambda: running.in_thread(running.settle), running.use_arrow
+    rows.interrupt = running.interrupt
     rows.on_close.append(running.close)
     return rows
 
@@ -127,6 +127,9 @@ class _RunningQuery:
         self._held: deque[pa.Table] = deque()
         self._plan_count = 0
         self._is_arrow = False
+
+    def interrupt(self) -> None:
+        self._run.cancel()
 
     def close(self) -> None:
         self._run.cancel()
@@ -198,7 +201,7 @@ class _RunningQuery:
         table, columns = self._held.popleft() if self._held else next(self._tables, None), self._execution.columns
         if table is None:
             return None
-        return [from_storage(table, columns)] if self._is_arrow else rows_of(table, [column.type for column in columns])
+        return [table] if self._is_arrow else rows_of(table, [column.type for column in columns])
 
     async def batches(self, warnings: list[str]) -> AsyncGenerator[Batch, None]:
         while (batch := await self.in_thread(self._next_batch)) is not None:

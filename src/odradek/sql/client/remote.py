@@ -7,6 +7,8 @@ import ssl
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import closing, contextmanager
 from http.client import HTTPConnection, HTTPException, HTTPResponse, HTTPSConnection, IncompleteRead
+from importlib.util import find_spec
+from itertools import chain
 from typing import Any, Final, final
 from urllib.parse import urlsplit
 
@@ -16,7 +18,7 @@ from odradek.sql.answers import answer_of
 from odradek.sql.client.result import Result
 from odradek.sql.errors import Position, SqlError
 from odradek.sql.json_values import decode, encode, row_from_json
-from odradek.sql.results import Answer, Tombstone
+from odradek.sql.results import ARROW_BATCHES, EARLY_PROGRESS, FEATURES_HEADER, Answer, Tombstone
 from odradek.sql.syntax.parser import parse_statement
 from odradek.sql.syntax.statements import CreateSource, Define, SetProperty
 from odradek.sql.syntax.tokens import scan
@@ -54,6 +56,7 @@ class Remote:
         except (ValueError, OSError) as error:
             raise SqlError(f"The server's URL or CA file is invalid: {error}") from error
         self._headers = {"Content-Type": "application/vnd.ksql.v1+json", "Accept": "application/vnd.ksql.v1+json"}
+        self._headers[FEATURES_HEADER] = f"{EARLY_PROGRESS} {ARROW_BATCHES}" if find_spec("pyarrow") else EARLY_PROGRESS
         if token is not None or user is not None:
             basic = base64.b64encode(":".join(user or ()).encode()).decode()
             self._headers["Authorization"] = f"Bearer {token}" if token is not None else f"Basic {basic}"
@@ -138,49 +141,78 @@ class Remote:
         if is_text:
             batches = ([(line.decode(),) for line in batch] for batch in lines)
             return Result([Column("RECORD", STRING)], batches, close=connection.close, is_push=True, is_text=True)
+        elements = self._elements(lines, warnings)
         try:
-            first, *rest = next(batch for batch in lines if batch)
-            header = _element(first)["header"]
+            first, *rest = next(filter(None, elements))
+            header = first["header"]
             declared = parse_statement(f"CREATE STREAM S ({header['schema']});")
         except BaseException:
             connection.close()
             raise
         assert isinstance(declared, CreateSource)
         columns = [Column(one.name, one.type) for one in declared.columns]
+        if header.get("encoding") == ARROW_BATCHES:
+            return _arrow_result(columns, chain(rest, chain.from_iterable(elements)), connection.close, warnings)
         is_push = any(token.text.upper() == "EMIT" for token in scan(text))
-        return Result(columns, self._rows(columns, rest, lines, warnings), close=connection.close, warnings=warnings, is_push=is_push)
+        return Result(columns, _rows(columns, chain([rest], elements)), close=connection.close, warnings=warnings, is_push=is_push)
 
     def _lines(self, response: HTTPResponse) -> Iterator[list[bytes]]:
-        pending = b""
+        pending: list[bytes] = []
         with self._reporting():
             while chunk := response.read1(_READ_BYTES):
-                *lines, pending = (pending + chunk).split(b"\n")
+                *lines, rest = chunk.split(b"\n")
+                if lines:
+                    lines[0], pending = b"".join([*pending, lines[0]]), []
+                pending.append(rest)
                 yield [line for line in lines if line]
             # `read1` raises for a truncated chunked body, but not for a body that ends before its Content-Length.
             if response.length:
-                raise IncompleteRead(pending, response.length)
-        if pending:
-            yield [pending]
+                raise IncompleteRead(b"".join(pending), response.length)
+        if last := b"".join(pending):
+            yield [last]
 
-    def _rows(self, columns: list[Column], first: list[bytes], lines: Iterator[list[bytes]], warnings: list[str]) -> Iterator[list[Row]]:
-        convert, batch = row_from_json(columns), first
-        while True:
-            rows: list[Row] = []
-            for line in batch:
-                element = _element(line)
-                if (row := element.get("row")) is not None:
-                    rows.append(convert(Tombstone(row["columns"]) if row.get("tombstone") else row["columns"]))
-                elif "errorMessage" in element:
-                    yield rows
+    def _elements(self, lines: Iterator[list[bytes]], warnings: list[str]) -> Iterator[list[Any]]:
+        """Handle errors, warnings and progress, and yield the other elements."""
+        for batch in lines:
+            others: list[Any] = []
+            for element in map(_element, batch):
+                if "errorMessage" in element:
+                    yield others
                     raise _error(element["errorMessage"])
-                elif "warning" in element:
+                if "warning" in element:
                     warnings.append(element["warning"])
-                elif "progress" in element and self.on_progress is not None:
+                elif "progress" not in element:
+                    others.append(element)
+                elif self.on_progress is not None:
                     self.on_progress(element["progress"])
-            yield rows
-            if (following := next(lines, None)) is None:
-                return
-            batch = following
+            yield others
+
+
+def _rows(columns: list[Column], elements: Iterator[list[Any]]) -> Iterator[list[Row]]:
+    convert = row_from_json(columns)
+    for batch in elements:
+        yield [convert(Tombstone(row["columns"]) if row.get("tombstone") else row["columns"]) for one in batch if (row := one.get("row"))]
+
+
+def _arrow_result(columns: list[Column], elements: Iterator[Any], close: Callable[[], None], warnings: list[str]) -> Result:
+    # Arrow is slow to import, and other statements do not need it.
+    import pyarrow as pa
+
+    from odradek.sql.duck.storage import rows_of
+
+    is_arrow, types = False, [column.type for column in columns]
+
+    def use_arrow() -> None:
+        nonlocal is_arrow
+        is_arrow = True
+
+    def batches() -> Iterator[list[Row]]:
+        for data in filter(None, (one.get("arrow") for one in elements)):
+            table = pa.ipc.open_stream(base64.b64decode(data)).read_all()
+            table.validate(full=True)
+            yield [table] if is_arrow else rows_of(table, types)
+
+    return Result(columns, batches(), close=close, warnings=warnings, use_arrow=use_arrow)
 
 
 def _element(line: bytes) -> Any:

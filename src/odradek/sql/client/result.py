@@ -81,13 +81,13 @@ class Result:
         with import_hint("to_arrow", "tables"):
             import pyarrow as pa
 
-            from odradek.sql.duck.arrow_results import result_schema
+            from odradek.sql.duck.arrow_results import from_storage, result_schema
 
         schema = result_schema(self.columns)
         tables = [schema.empty_table()]
         if self._use_arrow is not None:
             self._use_arrow()
-            return pa.concat_tables([*tables, *(table for (table,) in self.raw_batches())])
+            return pa.concat_tables([*tables, *(from_storage(one, self.columns) for batch in self.raw_batches() for one in batch)])
         for batch in self.raw_batches():
             if rows := [row for row in batch if type(row) is not Tombstone]:
                 arrays = [pa.array(values, field.type) for values, field in zip(zip(*rows, strict=True), schema, strict=True)]

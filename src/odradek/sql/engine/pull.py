@@ -11,6 +11,7 @@ from typing import Any, Final, final
 from odradek.sql.catalog.catalog import Catalog
 from odradek.sql.catalog.model import Source
 from odradek.sql.codegen.compiler import compile_predicate, compile_row, constant_value
+from odradek.sql.engine.key_ranges import key_range
 from odradek.sql.engine.settings import RANGE_SCANS, TABLE_SCANS, SqlSettings
 from odradek.sql.engine.tables import Tables
 from odradek.sql.errors import SqlError, nearest
@@ -106,12 +107,13 @@ class TablePulls:
                 "WHERE clause missing key column for disjunct." if where else "Missing WHERE clause.",
                 hint=f"Pull queries require a WHERE clause that includes a key equality expression, unless {TABLE_SCANS.name}=true.",
             )
-        return Rows(projection.columns, self._scan(source.name, project, query.limit, settings), query_id)
+        return Rows(projection.columns, self._scan(query, source, project, settings), query_id)
 
     async def _scan(
-        self, table: str, project: Callable[[Row], Row | None], limit: int | None, settings: SqlSettings
+        self, query: Select, source: Source, project: Callable[[Row], Row | None], settings: SqlSettings
     ) -> AsyncGenerator[list[Row], None]:
-        async for stored in self._tables.scan(table, settings):
+        limit, keys = query.limit, source.schema.keys
+        async for stored in self._tables.scan(source.name, settings, key_range(query.where, keys[0]) if len(keys) == 1 else None):
             rows = [row for row in map(project, stored) if row is not None][:limit]
             yield rows
             if limit is not None and (limit := limit - len(rows)) == 0:

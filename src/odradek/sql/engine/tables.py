@@ -14,6 +14,7 @@ from functools import partial
 from typing import Any, Final, TypeVar, final
 
 from odradek.sql.engine.errors import Unavailable
+from odradek.sql.engine.key_ranges import ALL_KEYS, ByteRange, KeyRange
 from odradek.sql.engine.peers import Peers, TableRead
 from odradek.sql.engine.persistent import PersistentQueries
 from odradek.sql.engine.runner import QueryRunner, Running
@@ -107,24 +108,29 @@ class Tables:
                 return _rows(running, entries)
         return []
 
-    async def scan(self, table: str, settings: SqlSettings) -> AsyncIterator[list[Row]]:
-        """Yield all rows. The pages are read at different times, so the result is not a snapshot."""
+    async def scan(self, table: str, settings: SqlSettings, keys: KeyRange | None = None) -> AsyncIterator[list[Row]]:
+        """Yield at least the rows with these keys. The pages are read at different times, so the result is not a snapshot."""
         runner = self._runner(table)
 
-        async def next_page(cursor: bytes | None, running: Running) -> tuple[list[Row], bytes | None]:
+        async def byte_ranges(running: Running) -> list[ByteRange]:
+            return [ALL_KEYS] if keys is None or running.codec is None else keys.byte_ranges(running.codec.encode_key)
+
+        async def next_page(part: ByteRange, cursor: bytes | None, running: Running) -> tuple[list[Row], bytes | None]:
             if self._runner(table) is not runner:
                 raise Unavailable(f"The table {table} was replaced during the query, so the result is incomplete.")
             assert running.query.table is not None
             query = Query(store=running.query.table.store, after=cursor, limit=_PAGE_ENTRIES, allows_stale=settings[STANDBY_READS])
+            query = replace(query, key_from=part[0], key_before=part[1])
             page = await self._read(query, await running.router.partitions(query), running)
             return _rows(running, page.entries), page.cursor
 
-        cursor = None
-        while True:
-            rows, cursor = await self._retrying(table, settings, partial(next_page, cursor))
-            yield rows
-            if cursor is None:
-                return
+        for part in await self._retrying(table, settings, byte_ranges):
+            cursor = None
+            while True:
+                rows, cursor = await self._retrying(table, settings, partial(next_page, part, cursor))
+                yield rows
+                if cursor is None:
+                    break
 
     async def _read(self, query: Query, partitions: frozenset[int], running: Running) -> Page:
         peers, application_id = self._peers, running.instance.settings.application_id

@@ -30,6 +30,7 @@ _ALWAYS_TRUE: Final = (
 _ALWAYS_NULL: Final = (
     *("pg_get_expr", "pg_get_constraintdef", "pg_get_indexdef", "pg_get_serial_sequence", "pg_get_viewdef", "pg_get_partkeydef"),
     *("pg_table_size", "pg_relation_size", "pg_total_relation_size", "pg_size_pretty", "shobj_description", "pg_advisory_unlock_all"),
+    "pg_database_size",
 )
 _TYPE_NAMES: Final = {one.oid: one.sql_name for one in TYPES} | {one.array_oid: f"{one.sql_name}[]" for one in TYPES}
 

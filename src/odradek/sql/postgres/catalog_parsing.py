@@ -70,6 +70,8 @@ def _simplified(text: str) -> str:
             piece, count = "".join(keys[: keys.index(")")]), keys.index(")") + 3
         elif name == "oid" and before.key in ("::", "AS") and after.key == "[":
             piece = "bigint"
+        elif name == "select" and before.key == "AS":
+            piece = '"select"'
         elif name == "e" and after.kind == "string":
             piece, count = string_literal(unescaped(after.unquoted)), 2
         elif name in _OWN_NAMES and before.key not in (".", "AS") and (after.key == "(" or name in _WITHOUT_PARENTHESES):

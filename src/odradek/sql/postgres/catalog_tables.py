@@ -83,7 +83,14 @@ EMPTY_TABLES: Final = {
     "pg_publication": "oid=#",
     "pg_rewrite": "oid=#",
     "pg_statistic_ext": "oid=#",
-    "pg_trigger": "oid=#",
+    "pg_trigger": "oid=# tgfoid=#",
+    "pg_aggregate": "aggfnoid=#",
+    "pg_available_extensions": "name default_version installed_version comment",
+    "pg_foreign_data_wrapper": "oid=# fdwname fdwhandler=#",
+    "pg_policies": "schemaname tablename policyname",
+    **dict.fromkeys(("pg_conversion", "pg_default_acl", "pg_event_trigger", "pg_foreign_server", "pg_language"), "oid=#"),
+    "information_schema.routine_privileges": "grantor grantee routine_catalog routine_schema routine_name privilege_type",
+    "information_schema.table_privileges": "grantor grantee table_catalog table_schema table_name privilege_type",
     "information_schema.key_column_usage": "constraint_catalog constraint_schema constraint_name table_catalog table_schema table_name "
     "column_name ordinal_position=#",
     "information_schema.table_constraints": "constraint_catalog constraint_schema constraint_name table_catalog table_schema "

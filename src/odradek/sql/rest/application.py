@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import time
 from collections.abc import Awaitable, Callable
-from contextlib import suppress
+from contextlib import AsyncExitStack, suppress
 from functools import partial
 from importlib.metadata import PackageNotFoundError, version
 from typing import Any, Final, final
@@ -26,8 +26,9 @@ from odradek.sql.rest.access import Access
 from odradek.sql.rest.exchange import DELIMITED, JSON, KSQL_JSON, PROTOBUF, Disconnected, Exchange, decoded
 from odradek.sql.rest.http_errors import BAD_REQUEST, COMMAND_TIMEOUT, QUERY_ENDPOINT, error_json, refusal
 from odradek.sql.rest.inserts import insert_stream
+from odradek.sql.rest.progress import Progress
 from odradek.sql.rest.row_streams import row_object, stream_rows
-from odradek.sql.results import Answer, Rows
+from odradek.sql.results import ARROW_BATCHES, EARLY_PROGRESS, FEATURES_HEADER, Answer, Rows
 from odradek.sql.syntax.statements import Print, QueryStatement
 from odradek.sql.syntax.tokens import split_statements
 from odradek.web.refusal import HttpRefusal
@@ -195,26 +196,26 @@ class Application:
         media_type = KSQL_JSON if is_old and media_type == JSON else media_type
         request = await exchange.body(_Request)
         session, text = await self._session(exchange, request), request.sql or request.ksql or ""
-        progress: list[str] | None = None
-        if OWN_CLIENT_HEADER in exchange.headers:
-            progress = latest = list[str]()
-            session.on_progress = lambda line: latest.__setitem__(slice(None), [line])
         # An ad hoc query can run for a long time before its columns are known.
-        await exchange.while_connected(self._send_rows(exchange, session, text, media_type, progress, is_old=is_old))
+        await exchange.while_connected(self._send_rows(exchange, session, text, media_type, is_old=is_old))
 
-    async def _send_rows(
-        self, exchange: Exchange, session: EngineSession, text: str, media_type: str, progress: list[str] | None, *, is_old: bool
-    ) -> None:
-        try:
-            rows = await self._rows(session, text)
-        except SqlError as error:
-            await _respond_with_error(exchange, error, text)
-            return
-        if rows.is_text and not is_old and media_type != DELIMITED:
-            await rows.close()
-            raise HttpRefusal(406, f"HTTP 406 Not Acceptable: PRINT responds with {DELIMITED}")
-        async with rows:
-            await stream_rows(exchange, rows, media_type, progress)
+    async def _send_rows(self, exchange: Exchange, session: EngineSession, text: str, media_type: str, *, is_old: bool) -> None:
+        progress, is_own = Progress(exchange), OWN_CLIENT_HEADER in exchange.headers and media_type in (KSQL_JSON, PROTOBUF)
+        features = exchange.headers.get(FEATURES_HEADER, "").split() if is_own and media_type == KSQL_JSON else []
+        session.on_progress = progress.report if is_own else None
+        async with AsyncExitStack() as stack:
+            try:
+                async with progress.waiting(is_enabled=EARLY_PROGRESS in features):
+                    rows = await stack.enter_async_context(await self._rows(session, text))
+            except Exception as error:
+                if exchange.has_started:
+                    await exchange.write(encode({"errorMessage": error_json(error, text)}) + b"]", is_last=True)
+                else:
+                    await _respond_with_error(exchange, error, text)
+                return
+            if rows.is_text and not is_old and media_type != DELIMITED:
+                raise HttpRefusal(406, f"HTTP 406 Not Acceptable: PRINT responds with {DELIMITED}")
+            await stream_rows(exchange, rows, media_type, progress if is_own else None, accepts_arrow=ARROW_BATCHES in features)
 
     async def _websocket(self, exchange: Exchange) -> None:
         await exchange.receive()

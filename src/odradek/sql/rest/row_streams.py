@@ -4,15 +4,18 @@ from __future__ import annotations
 
 import base64
 from collections.abc import Sequence
+from contextlib import nullcontext
 from typing import Any, final
 
+from odradek.sql.duck.worker import packed
 from odradek.sql.formats.codecs import Formats
 from odradek.sql.formats.generated_schemas import generated_schema
 from odradek.sql.formats.spec import format_spec
 from odradek.sql.json_values import encode, row_to_json
 from odradek.sql.rest.exchange import DELIMITED, KSQL_JSON, PROTOBUF, Exchange
 from odradek.sql.rest.http_errors import error_json
-from odradek.sql.results import Rows, Tombstone
+from odradek.sql.rest.progress import Progress
+from odradek.sql.results import ARROW_BATCHES, Rows, Tombstone
 from odradek.sql.types.schema import Schema
 from odradek.sql.types.sql_types import Field, Row, StructType
 
@@ -92,9 +95,23 @@ class ProtobufRowStream(RowStream):
         return {"row": {"protobufBytes": base64.b64encode(self._write(row) or b"").decode(), **deletion}}
 
 
-async def stream_rows(exchange: Exchange, rows: Rows, media_type: str, progress: list[str] | None) -> None:
+@final
+class ArrowStream(RowStream):
+    """The array of /query, with an Arrow IPC stream in place of each batch of rows."""
+
+    def _header(self) -> dict[str, Any]:
+        return super()._header() | {"encoding": ARROW_BATCHES}
+
+    def _row(self, row: Row) -> dict[str, Any]:
+        return {"arrow": base64.b64encode(packed(row)).decode()}
+
+
+async def stream_rows(exchange: Exchange, rows: Rows, media_type: str, progress: Progress | None, *, accepts_arrow: bool) -> None:
     """Send a result. With `progress`, the client is Odradek's own, which also understands warnings and progress lines."""
     stream, has_notes = ProtobufRowStream(rows) if media_type == PROTOBUF else RowStream(rows, media_type), progress is not None
+    if accepts_arrow and rows.use_arrow is not None:
+        rows.use_arrow()
+        stream = ArrowStream(rows, media_type)
     if rows.complete is not None:
         await exchange.respond(stream.head() + stream.batch(rows.complete) + stream.tail(None, with_warnings=has_notes), 200, media_type)
         return
@@ -106,20 +123,21 @@ async def stream_rows(exchange: Exchange, rows: Rows, media_type: str, progress:
     def framed(data: bytes) -> bytes:
         return data.removeprefix(b",\n") + b",\n" if is_eager and data else data
 
-    await exchange.start(media_type)
-    await exchange.write(framed(stream.head()))
+    if not (is_open := exchange.has_started):
+        await exchange.start(media_type)
+    # A progress line has opened the array already.
+    await exchange.write(framed(stream.head().removeprefix(b"[" * is_open)))
     error = None
     while True:
         try:
-            batch = await anext(rows)
+            async with nullcontext() if progress is None else progress.waiting(is_enabled=is_eager):
+                batch = await anext(rows)
             data = stream.batch(batch)
         except StopAsyncIteration:
             break
         except Exception as raised:
             error = raised
             break
-        if progress:
-            data += stream.notes("progress", [progress.pop()])
         await exchange.write(framed(data) or (b"\n" if rows.is_push and not batch and media_type == KSQL_JSON else b""))
     tail = stream.tail(error, with_warnings=has_notes)
     await exchange.write(tail.removeprefix(b",\n") if is_eager else tail, is_last=True)

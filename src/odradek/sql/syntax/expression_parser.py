@@ -139,7 +139,7 @@ class ExpressionParser:
         left = self._signed()
         while _PRECEDENCE.get(cursor.peek().key, 0) >= lowest:
             operator = cursor.take()
-            left = ast.Arithmetic(operator.key, left, self._value(_PRECEDENCE[operator.key] + 1), position=operator.position)
+            left = _arithmetic(operator.key, left, self._value(_PRECEDENCE[operator.key] + 1), operator.position)
         return left
 
     def _signed(self) -> Expression:
@@ -227,9 +227,10 @@ class ExpressionParser:
         if word == "INTERVAL" and cursor.peek(1).kind == "integer":
             cursor.take()
             return self._interval(cursor.take().text)
-        if cursor.peek(1).kind != "string" or word not in ("DATE", "TIME", "TIMESTAMP", "DECIMAL", "INTERVAL"):
-            return None
-        cursor.take()
+        if not any(cursor.accept("TIMESTAMP", one, "TIME", "ZONE") for one in ("WITH", "WITHOUT") if word == "TIMESTAMP"):
+            if cursor.peek(1).kind != "string" or word not in ("DATE", "TIME", "TIMESTAMP", "DECIMAL", "INTERVAL"):
+                return None
+            cursor.take()
         text = cursor.string()
         if word == "INTERVAL":
             return self._interval(text)
@@ -238,7 +239,8 @@ class ExpressionParser:
                 raise SqlError(f"Invalid numeric literal: {text[:80]}", position)
             decimal = Decimal(format(Decimal(text), "f"))
             return ast.Literal(decimal, sql_types.decimal_type_of(decimal), position=position)
-        text = text.replace(" ", "T", 1) if word == "TIMESTAMP" else text
+        if word == "TIMESTAMP":
+            text = "1970-01-01" if text == "epoch" else text.replace(" ", "T", 1)
         return ast.Cast(ast.Literal(text, sql_types.STRING, position=position), sql_types.PRIMITIVES[word], position=position)
 
     def _interval(self, text: str) -> ast.Interval:
@@ -346,6 +348,17 @@ class ExpressionParser:
         query = self._query()
         self._cursor.expect(")")
         return query
+
+
+def _arithmetic(operator: str, left: Expression, right: Expression, position: Position) -> Expression:
+    """An interval is not a value, so `time + interval * number` becomes a call that adds milliseconds."""
+    match operator, right:
+        case "+" | "-", ast.Arithmetic("*", ast.Interval(ms, 0), factor) | ast.Arithmetic("*", factor, ast.Interval(ms, 0)):
+            product = ast.Arithmetic("*", factor, ast.Cast(ast.Literal(str(ms), sql_types.STRING), sql_types.BIGINT), position=position)
+            start = ast.FunctionCall("UNIX_TIMESTAMP", (ast.Cast(left, sql_types.TIMESTAMP, position=position),), position=position)
+            shift = ast.Cast(ast.FunctionCall("ROUND", (product,), position=position), sql_types.BIGINT)
+            return ast.FunctionCall("FROM_UNIXTIME", (ast.Arithmetic(operator, start, shift, position=position),), position=position)
+    return ast.Arithmetic(operator, left, right, position=position)
 
 
 def _equals_any(item: Expression, array: Expression, position: Position) -> Expression:
