@@ -50,6 +50,8 @@ help:
 	@echo 'make simulate         simulate SEEDS=200 of each scenario for SECONDS=20 (FIRST= sets the first seed); keeps failing seeds'
 	@echo 'make seeds            simulate all scenarios for MINUTES=60, and add the counts to COUNTS=$(VENV)/seeds.txt'
 	@echo 'make plain-loop       compare generated Streams applications with plain loops (twenty minutes)'
+	@echo 'make sql-tables       compare the tables of 2,000 generated persistent queries with DuckDB (five minutes)'
+	@echo 'make sql-release      compare 800 generated ad hoc queries with the release in RELEASE_PYTHON=path/to/python'
 	@echo 'make planted-bugs     check that the simulator finds every planted bug (ten minutes)'
 	@echo 'make type-matrix      compare every reader and writer of records with confluent-kafka'
 	@echo 'make faults           fail each storage operation in turn, and crash between any two (a few minutes)'
@@ -112,6 +114,13 @@ seeds: $(VENV)/.development $(VENV)/.compiled
 
 plain-loop: $(VENV)/.development $(VENV)/.compiled
 	$(BIN)/python -m tests.streams.plain_loop --seeds $(or $(SEEDS),0:1000)
+
+.PHONY: sql-tables sql-release
+sql-tables: $(VENV)/.development $(VENV)/.compiled
+	$(BIN)/python -m tests.sql.planner.batch_comparison 2000 $(SEED)
+
+sql-release: $(VENV)/.development $(VENV)/.compiled
+	$(BIN)/python -m tests.sql.adhoc.release_comparison $(or $(RELEASE_PYTHON),$(error set RELEASE_PYTHON)) 800 $(SEED)
 
 planted-bugs: $(VENV)/.development $(VENV)/.compiled
 	ODRADEK_PLANTED=all $(BIN)/pytest $(PYTEST_ARGUMENTS) -k bug tests/system/simulation/test_planted_bugs.py tests/raft

@@ -1,8 +1,6 @@
 """The CPU time of ad hoc queries over JSON and Avro topics, beside that of DuckDB on a file with the same records.
 
-    python -m benchmarks.sql_adhoc [RECORDS [AVRO_RECORDS]]
-
-A query's time includes sampling, fetching and the start of its DuckDB process, but not the broker. DuckDB has one thread on both sides.
+python -m benchmarks.sql_adhoc [RECORDS]
 """
 
 from __future__ import annotations
@@ -35,6 +33,7 @@ QUERIES: Final = {
     "Distinct": "SELECT COUNT(DISTINCT id) FROM {0}",
     "Self-join": "SELECT COUNT(*), SUM(b.price) FROM {0} a JOIN {0} b ON a.customer = b.id",
 }
+ROUNDS: Final = 3
 
 
 def cpu_s() -> float:
@@ -43,7 +42,7 @@ def cpu_s() -> float:
     return sum(os.times()[:4])
 
 
-def fill(address: str, path: Path, engine: MemoryEngine, count: int, avro_count: int) -> None:
+def fill(address: str, path: Path, engine: MemoryEngine, count: int) -> None:
     engine.run(f"CREATE STREAM s ({COLUMNS}) WITH (KAFKA_TOPIC = 'avro', VALUE_FORMAT = 'AVRO')")
     source, rng = engine.catalog.sources["S"], random.Random(1)
     write_avro = engine.formats.writer(source.value_format, source.schema.values, "avro", False)
@@ -58,8 +57,7 @@ def fill(address: str, path: Path, engine: MemoryEngine, count: int, avro_count:
             values = [msgspec.json.encode(order(*row)) for row in rows]
             producer.send_many("json", values)
             file.write(b"\n".join([*values, b""]))
-            if first < avro_count:
-                producer.send_many("avro", list(map(write_avro, rows[: avro_count - first])))
+            producer.send_many("avro", list(map(write_avro, rows)))
 
 
 async def rows_of(address: str, engine: MemoryEngine, text: str) -> list[tuple[object, ...]]:
@@ -69,33 +67,46 @@ async def rows_of(address: str, engine: MemoryEngine, text: str) -> list[tuple[o
             return [row async for batch in rows for row in batch]
 
 
-def measure(address: str, path: Path, count: int, avro_count: int) -> None:
-    engine = MemoryEngine()
-    fill(address, path, engine, count, avro_count)
-    asyncio.run(rows_of(address, engine, "SELECT * FROM json LIMIT 1"))
-    print("| Query | JSON topic, CPU s | DuckDB on a file, CPU s | Ratio | Avro ÷ JSON, per record |\n|---|--:|--:|--:|--:|")
-    for name, text in QUERIES.items():
-        start_s = cpu_s()
-        found = asyncio.run(rows_of(address, engine, text.format("json")))
-        json_s = cpu_s() - start_s
+def timed(address: str, engine: MemoryEngine, text: str, source: str) -> tuple[float, object]:
+    """Run a query over a topic, or with plain DuckDB over a file, and return its CPU time and its rows."""
+    start_s = cpu_s()
+    if source in ("json", "avro"):
+        rows = asyncio.run(rows_of(address, engine, text.format(source)))
+    else:
         with duckdb.connect(config={"threads": 1}) as database:
-            if found != database.execute(text.format(f"read_json('{path}')")).fetchall():
-                raise NotMeasurable(f"{name}: the result differs from DuckDB's")
-        file_s = cpu_s() - start_s - json_s
-        asyncio.run(rows_of(address, engine, text.format("avro")))
-        avro_s = (cpu_s() - start_s - json_s - file_s) * count / avro_count
-        print(f"| {name} | {json_s:.1f} | {file_s:.1f} | {json_s / file_s:.1f}× | {avro_s / json_s:.1f}× |", flush=True)
+            rows = database.execute(text.format(f"read_json('{source}')")).fetchall()
+    return cpu_s() - start_s, rows
 
 
-def main(count: int = 2_000_000, avro_count: int | None = None) -> None:
+def measure(address: str, path: Path, engine: MemoryEngine) -> float:
+    """Print the table, and return the CPU time of a query that reads one record."""
+    start_s = min(timed(address, engine, "SELECT * FROM {0} LIMIT 1", "json")[0] for _ in range(ROUNDS))
+    print("| Query | JSON topic, CPU s | DuckDB on a file, CPU s | Ratio | Avro topic, CPU s | Avro ÷ JSON |\n|---|--:|--:|--:|--:|--:|")
+    for name, text in QUERIES.items():
+        rounds = [[timed(address, engine, text, source) for source in ("json", str(path), "avro")] for _ in range(ROUNDS)]
+        if len({repr(rows) for one in rounds for _, rows in one}) > 1:
+            raise NotMeasurable(f"{name}: the result differs from DuckDB's")
+        json_s, file_s, avro_s = (min(seconds for seconds, _ in runs) for runs in zip(*rounds, strict=True))
+        print(f"| {name} | {json_s:.2f} | {file_s:.2f} | {json_s / file_s:.1f}× | {avro_s:.2f} | {avro_s / json_s:.1f}× |", flush=True)
+    return start_s
+
+
+def main(count: int = 2_000_000) -> None:
     with tempfile.TemporaryDirectory(prefix="odradek-benchmark-") as directory:
         node = OdradekCandidate([sys.executable, "-m", "odradek.cli.main"], variables={"PYTHONPATH": str(CHECKOUT / "src")})
         session = Session(node, Path(directory), Effort(is_quick=True))
         try:
-            measure(session.cold_broker().address, Path(directory, "orders.ndjson"), count, avro_count or count)
+            address, path, engine = session.cold_broker().address, Path(directory, "orders.ndjson"), MemoryEngine()
+            fill(address, path, engine, count)
+            start_s = measure(address, path, engine)
         finally:
             session.close()
-    print(f"\n{machine.description()}; {machine.today()}.")
+    print(
+        f"\n{count:,} records with 8 fields; the best of {ROUNDS} rounds; DuckDB {duckdb.__version__} with one thread on both sides. "
+        f"A topic's time includes fetching but not the broker. About {start_s:.2f} s of it is sampling and the start of the DuckDB "
+        "process, which a server reuses."
+    )
+    print(f"{machine.description()}; {machine.today()}.")
 
 
 if __name__ == "__main__":

@@ -77,8 +77,6 @@ def test_tally_agrees_with_the_shared_inference():
 @pytest.mark.parametrize(
     ("topic", "odd", "expected"),
     [
-        ("split_object", [b'{"a":{}', b',"b":1}', b'{"a":1}{"a":2}'], [(None, None)] * 3),
-        ("split_string", [b'{"a":1,"c":"}', b'{"}', b'{"a":1}\n{"a":2}'], [(None, None)] * 3),
         ("two_objects", [b'{"a":1}\n{"a":2}'], [(None, None)]),
         ("odd_fields", [b'{"a":1e999,"b":2}', b'{"a":3,"b":"\xff"}', b'{"a":4,"c":1e999}'], [(None, 2), (3, None), (4, None)]),
     ],

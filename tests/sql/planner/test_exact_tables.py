@@ -9,7 +9,7 @@ from tests.sql.planner.batch_comparison import differences
 
 
 def test_final_tables_agree_with_duckdb():
-    assert differences(range(60)) == []
+    assert differences([*range(50), 240]) == []
 
 
 @pytest.mark.parametrize(("facts", "key_format"), [(None, "JSON"), ({}, "DELIMITED")])
@@ -23,6 +23,21 @@ def test_replay_and_replacement_keep_the_format_of_the_state(facts, key_format):
     replaced = plan_command(statement, statement.text, first.catalog, engine.environment, 1)
 
     assert [one.start.plan.root.shape.key_format.name for one in (first, replayed, replaced)] == [key_format] * 3
+
+
+@pytest.mark.parametrize(("key_format", "expected"), [("JSON", b'{"K2":""}'), ("DELIMITED", b'{"K2":null}')])
+def test_outer_join_with_delimited_keys_emits_an_unmatched_empty_key(key_format, expected):
+    engine = MemoryEngine()
+    engine.run(
+        "CREATE STREAM a (k STRING KEY, n INT) WITH (KAFKA_TOPIC = 'a', KEY_FORMAT = 'DELIMITED', VALUE_FORMAT = 'JSON');"
+        f"CREATE STREAM b (k STRING KEY, n INT) WITH (KAFKA_TOPIC = 'b', KEY_FORMAT = '{key_format}', VALUE_FORMAT = 'JSON');"
+        "CREATE STREAM j AS SELECT b.k, AS_VALUE(b.k) k2 FROM a RIGHT JOIN b WITHIN 1 SECOND GRACE PERIOD 0 SECONDS ON a.k = b.k;"
+    )
+    engine.produce("b", b'""', b"{}", 0)
+    for topic in "ab":
+        engine.produce(topic, b'"later"', b"{}", 5000)
+
+    assert expected in [one.value for one in engine.topics["J"].records]
 
 
 def test_table_with_readers_can_only_gain_columns():

@@ -12,9 +12,9 @@ from collections.abc import Sequence
 from functools import partial
 from typing import Final
 
+from odradek.base.allocator_tuning import keep_freed_memory
 from odradek.base.errors import InvalidInput
 from odradek.base.identifiers import TopicPartition
-from odradek.cli.common.allocator_tuning import keep_freed_memory
 from odradek.cli.common.assignments import parse_assignments
 from odradek.cli.common.chosen_cluster import add_bootstrap_arguments, settings_for
 from odradek.cli.common.cluster_registry import add_registry_argument

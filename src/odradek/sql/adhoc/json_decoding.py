@@ -7,16 +7,13 @@ from contextlib import suppress
 from typing import Any, Final, final
 
 import msgspec
-import numpy as np
 import pyarrow as pa
-import pyarrow.compute as pc
 
-from odradek.sql.adhoc.raw_records import byte_strings, value_bounds
 from odradek.sql.duck.storage import Storage
 
 DECODE_ERRORS: Final = (msgspec.MsgspecError, ValueError, RecursionError)
 # The objects of this many records stay in the CPU cache while they are copied to columns.
-_CHUNK_ROWS: Final = 1024
+_CHUNK_ROWS: Final = 2048
 _split: Final = msgspec.json.Decoder(dict[str, msgspec.Raw] | None).decode
 
 
@@ -40,27 +37,22 @@ class FieldParser:
             struct = msgspec.defstruct("Value", members, rename=names, gc=False, forbid_unknown_fields=finds_new_keys)
             self._decoder = msgspec.json.Decoder(struct)
 
-    def parse_usual(self, values: pa.Array, storages: Sequence[Storage]) -> list[pa.Array] | None:
+    def parse_usual(self, values: Sequence[Any], storages: Sequence[Storage]) -> list[pa.Array] | None:
         """Return one array per field, or None unless all records are as expected."""
-        buffer, starts, ends = value_bounds(values)
-        data = np.frombuffer(buffer, np.uint8)
-        if self._decoder is None or (starts == ends).any() or (data[starts] != ord("{")).any() or (data[ends - 1] != ord("}")).any():
+        if self._decoder is None:
             return None
-        chunks = pa.ListArray.from_arrays([*range(0, len(values), _CHUNK_ROWS), len(values)], values)
         parts = []
-        for lines in pc.binary_join(chunks, pa.scalar(b"\n")):
+        for start in range(0, len(values), _CHUNK_ROWS):
             try:
-                parts.append(list(map(Storage.array, storages, self._columns(self._decoder.decode_lines(lines.as_buffer())))))
-            except DECODE_ERRORS:
+                columns = self._columns(list(map(self._decoder.decode, values[start : start + _CHUNK_ROWS])))
+            except (*DECODE_ERRORS, TypeError):
                 return None
-        arrays = list(map(pa.concat_arrays, zip(*parts, strict=True)))
-        # No JSON document contains "}\n{", so each record has yielded at least one row.
-        return arrays if len(arrays[0]) == len(values) else None
+            parts.append(list(map(Storage.array, storages, columns)))
+        return list(map(pa.concat_arrays, zip(*parts, strict=True)))
 
-    def parse_any(self, values: pa.Array, misfits: dict[int, str], on_new_key: Callable[[str], None]) -> list[list[Any]]:
+    def parse_any(self, records: Sequence[Any], misfits: dict[int, str], on_new_key: Callable[[str], None]) -> list[list[Any]]:
         """Return values of any type. What cannot be parsed is None, and `misfits` receives the reason by row number."""
         rows: list[Any] = []
-        records: list[Any] = byte_strings(values)
         remaining = iter(records)
         while len(rows) < len(records):
             if self._decoder is not None:

@@ -18,7 +18,6 @@ import pyarrow as pa
 from odradek.sql.adhoc.json_columns import COLUMNS_MAX, JsonField, Misfit, fields_of
 from odradek.sql.adhoc.json_decoding import DECODE_ERRORS, FieldParser
 from odradek.sql.adhoc.json_tally import Tally
-from odradek.sql.adhoc.raw_records import byte_strings, value_bounds
 from odradek.sql.adhoc.run import Run
 from odradek.sql.duck.storage import Storage, storage_of
 from odradek.sql.errors import LimitExceeded, SqlError
@@ -51,7 +50,7 @@ class JsonTopic:
         self,
         topic: str,
         sample: list[dict[str, Any]],
-        scan: Callable[[], Iterable[pa.Array]] | None,
+        scan: Callable[[], Iterable[Sequence[bytes | None]]] | None,
         reserved: Sequence[str],
         run: Run,
         on_misfit: Callable[[str], None],
@@ -108,28 +107,28 @@ class JsonTopic:
         # A name with other characters has several spellings in JSON.
         marks = [f'"{name}"'.upper().encode() if name.isascii() and name.isidentifier() else b"" for name in names]
         for values in self._scan() if names else ():
-            text = value_bounds(values)[0].to_pybytes().upper()
+            text = b"".join(filter(None, values)).upper()
             if any(mark in text for mark in marks):
-                self._add(values_by_key(json_objects(byte_strings(values))))
+                self._add(values_by_key(json_objects(values)))
                 if self._adopt():
                     return True
         return False
 
-    def decoder(self, indexes: Sequence[int]) -> Callable[[pa.RecordBatch], list[pa.Array]]:
+    def decoder(self, indexes: Sequence[int]) -> Callable[[Sequence[bytes | None]], list[pa.Array]]:
         """The function raises ColumnsChanged, or SqlError if a type is too narrow and the query cannot start again."""
         fields = [self.fields[index] for index in indexes]
         parser = FieldParser({one.key: one.shape.annotation for one in fields}, finds_new_keys=len(fields) == len(self.fields))
         storages, are_plain = [storage_of(one.shape.type) for one in fields], all(one.shape.is_plain for one in fields)
 
-        def decode(records: pa.RecordBatch) -> list[pa.Array]:
-            values, misfits, keys, may_restart = records["value"], dict[int, str](), list[str](), self._run.may_restart
+        def decode(values: Sequence[bytes | None]) -> list[pa.Array]:
+            misfits, keys, may_restart = dict[int, str](), list[str](), self._run.may_restart
             if are_plain and (arrays := parser.parse_usual(values, storages)):
                 return arrays
             self._nested_keys.clear()
             parsed = parser.parse_any(values, misfits, keys.append)
             columns = [_converted(field, column, misfits) for field, column in zip(fields, parsed, strict=True)]
             if may_restart and keys:
-                self._add(values_by_key(json_objects(byte_strings(values))))
+                self._add(values_by_key(json_objects(values)))
             if misfits or None in self._nested_keys or (may_restart and (keys or self._nested_keys)):
                 self._add({field.key: column for field, column in zip(fields, parsed, strict=True)})
                 self._widen(indexes, has_new_keys=bool(keys))

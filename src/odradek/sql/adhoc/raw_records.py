@@ -1,4 +1,4 @@
-"""Turns a fetch into record objects, or into Arrow batches of undecoded records."""
+"""Turns a fetch into record objects, values, or Arrow batches of undecoded records."""
 
 from __future__ import annotations
 
@@ -33,6 +33,16 @@ def records_of(read: ReadBatches, first_offset: int = 0) -> Iterator[list[Consum
             records = [record for record in records if record.offset < until]
         if records:
             yield records
+
+
+def values_of(read: ReadBatches) -> Iterator[list[bytes | None]]:
+    if read.fetched.next_offset > read.wanted.until:
+        yield from ([record.value for record in records] for records in records_of(read))
+        return
+    part = _part(read, read.wanted.first)
+    while not part.is_empty:
+        values = part.take_values()
+        yield from (values[start : start + _RAW_ROWS_MAX] for start in range(0, len(values), _RAW_ROWS_MAX))
 
 
 def raw_batches(read: ReadBatches) -> Iterator[pa.RecordBatch]:

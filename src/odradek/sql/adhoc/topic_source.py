@@ -14,7 +14,7 @@ import pyarrow as pa
 
 from odradek.client.consumer.core.fetched_part import ConsumerRecord
 from odradek.serde.frame import find_frame
-from odradek.sql.adhoc.conditions import Bounds, Span
+from odradek.sql.adhoc.conditions import Bounds
 from odradek.sql.adhoc.json_topic import JsonTopic, json_objects
 from odradek.sql.adhoc.names import unique_names
 from odradek.sql.adhoc.raw_records import byte_strings
@@ -73,8 +73,8 @@ class TopicSource:
             self._json = JsonTopic(topic, objects, self._values if self.is_provisional else None, _RESERVED, run, self._on_misfit)
         self.update_columns()
 
-    def _values(self) -> Iterator[pa.Array]:
-        return (records["value"] for records in self._topics.batches(self._topics.ranges(self._topic, Bounds()), Span()))
+    def _values(self) -> Iterator[list[bytes | None]]:
+        return self._topics.values(self._topics.ranges(self._topic, Bounds()))
 
     def search(self, name: str | None, used: Iterable[int]) -> bool:
         """Scan for a field with this name, or else for the true types of the used columns. Return whether columns changed."""
@@ -85,7 +85,9 @@ class TopicSource:
 
     def update_columns(self) -> None:
         if self._json is not None and self._json.fields:
-            self._value = _Part("JSON", [Column(field.name, field.shape.type) for field in self._json.fields], self._json.decoder)
+            self._value = _Part(
+                "JSON", [Column(field.name, field.shape.type) for field in self._json.fields], partial(_json_decoder, self._json)
+            )
         value_columns = () if self._value is None else self._value.columns
         names = unique_names([*_RESERVED, *(column.name for column in (*value_columns, *self._key.columns))])[len(_RESERVED) :]
         names = names[len(value_columns) :] + names[: len(value_columns)]
@@ -96,6 +98,11 @@ class TopicSource:
 
     def scan(self, used: Sequence[int], bounds: Bounds) -> Scan:
         ranges = self._topics.ranges(self._topic, bounds)
+        label = f"scan topic {self._topic} as {(self._value or self._raw_value).format}: {self._topics.describe(self._topic, ranges)}"
+        fields = [index - len(self._key.columns) for index in used]
+        if self._json is not None and fields and all(0 <= index < len(self._json.fields) for index in fields):
+            parse = self._json.decoder(fields)
+            return Scan(label, lambda: (ColumnBatch(len(values), parse(values)) for values in self._topics.values(ranges)))
         decoders: list[Decoder] = []
         start = 0
         for part in filter(None, (self._key, self._value, self._raw_value)):
@@ -108,7 +115,6 @@ class TopicSource:
             for records in self._topics.batches(ranges, bounds.timestamps):
                 yield ColumnBatch(len(records), [array for decode in decoders for array in decode(records)])
 
-        label = f"scan topic {self._topic} as {(self._value or self._raw_value).format}: {self._topics.describe(self._topic, ranges)}"
         return Scan(label, produce)
 
     def _on_misfit(self, detail: str) -> None:
@@ -156,6 +162,11 @@ class TopicSource:
                 return [pa.array(map(text, byte_strings(records[part])), pa.string())]
 
         return _Part("text", [Column(name, STRING)], lambda _: decode)
+
+
+def _json_decoder(topic: JsonTopic, indexes: Sequence[int]) -> Decoder:
+    parse = topic.decoder(indexes)
+    return lambda records: parse(byte_strings(records["value"]))
 
 
 def _is_text(data: bytes) -> bool:

@@ -12,6 +12,7 @@ from typing import Final, TypeAlias, final
 
 import pyarrow as pa
 
+from odradek.base.allocator_tuning import keep_freed_memory
 from odradek.base.error_codes import ErrorCode
 from odradek.base.identifiers import EARLIEST_TIMESTAMP, TopicPartition
 from odradek.client.admin.admin_client import AdminClient
@@ -22,7 +23,7 @@ from odradek.client.consumer.core.reading_plan import OffsetRange, ReadingPlan
 from odradek.client.consumer.partition_reader import PartitionReader, ReadBatches
 from odradek.sql.adhoc.conditions import Bounds, Span
 from odradek.sql.adhoc.loop_bridge import LoopBridge
-from odradek.sql.adhoc.raw_records import raw_batches, records_of
+from odradek.sql.adhoc.raw_records import raw_batches, records_of, values_of
 from odradek.sql.adhoc.run import Run
 from odradek.sql.errors import SqlError
 
@@ -126,6 +127,13 @@ class Topics:
                 self._run.check()
                 yield records if timestamps == Span() else [record for record in records if record.timestamp_ms in timestamps]
 
+    def values(self, ranges: Ranges) -> Iterator[list[bytes | None]]:
+        """Like `records`, but faster, because it creates no record objects."""
+        for read in self._fetches(ranges):
+            for values in values_of(read):
+                self._run.check()
+                yield values
+
     def batches(self, ranges: Ranges, timestamps: Span) -> Iterator[pa.RecordBatch]:
         """Like `records`, but yield Arrow batches, none of which is empty."""
         for read in self._fetches(ranges):
@@ -135,6 +143,7 @@ class Topics:
                     yield wanted
 
     def _fetches(self, ranges: Ranges) -> Iterator[ReadBatches]:
+        keep_freed_memory()
         run, plan = self._run, ReadingPlan(ranges)
         run.offsets_total += offset_count(ranges)
         reader = PartitionReader(self._admin.requester, TIMEOUT_S, fetch_bytes_max=FETCH_BYTES)

@@ -181,10 +181,10 @@ class JoinPlanner:
             formats = [each.step.shape.key_format for each in self._clause.inputs[: index + 2]]
             key_format = self._preferred_format(index) or next((spec for spec in formats if spec.name != "NONE"), formats[0])
             key = Column(format_expression(self._clause.internal(join.left_expression)), level.key_type, "key")
+            is_read_as_is = level.is_left_keyed and self._is_key(join.right_expression, join.right)
+            is_read_as_is &= all(spec.name == key_format.name for spec in formats)
             # A windowed source cannot be repartitioned.
-            is_computed = (
-                not (level.is_left_keyed and self._is_key(join.right_expression, join.right)) and join.right.step.shape.window is None
-            )
+            is_computed = not is_read_as_is and join.right.step.shape.window is None
             key_format = internal_key_format(key_format, [key], self._facts, is_computed=is_computed)
         if index == 0:
             left, is_raw = join.left.step, True

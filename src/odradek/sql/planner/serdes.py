@@ -49,6 +49,9 @@ class FormatSerde(Serde[Any]):
     def decoder(self, use: SerdeUse) -> Callable[[bytes], Row | None]:
         context, is_ignored = use.context, use.is_key and not self.columns
         read = _ignore if is_ignored else self.formats.reader(self.spec, self.columns, use.topic, use.is_key, self.used)
+        if context is None and use.is_key and self.spec.name == "DELIMITED" and len(self.columns) == 1:
+            # The key `""` is read as a null column, which a store holds as no bytes.
+            return lambda data: read(data) if data else (None,)
         if context is None or not (self.spec.uses_registry or is_ignored):
             return read
 

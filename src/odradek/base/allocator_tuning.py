@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+from functools import cache
 from typing import Final
 
 # Just below the maximum of glibc's dynamic mmap threshold.
 USUAL_BYTES: Final = (32 << 20) - (64 << 10)
 
 
+@cache
 def keep_freed_memory() -> None:
     """Raise glibc's mmap threshold by allocating and freeing one large object.
 
