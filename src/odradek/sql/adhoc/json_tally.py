@@ -30,7 +30,7 @@ class Tally:
 
     def add(self, values: Sequence[Any]) -> None:
         for kind in set(map(type, values)) - {type(None)}:
-            found = [one for one in values if type(one) is kind]
+            found: list[Any] = [one for one in values if type(one) is kind]
             self._counts[float if kind is int else kind] += len(found)
             self._has_fraction |= kind is float
             if kind is int:

@@ -181,7 +181,7 @@ def _recursive_union(cte: CommonTable) -> tuple[Union, tuple[str, ...]]:
     """Return the union of the first rows and the recursive part, and the column aliases."""
     query, aliases = cte.query, tuple[str, ...]()
     if isinstance(query, Select) and isinstance(query.source, Subquery) and query == Select((AllColumns(),), query.source):
-        query, aliases = query.source.query, query.source.columns
+        aliases, query = query.source.columns, query.source.query
     if isinstance(query, Union) and query == Union(query.parts, query.distinct):
         first = query.parts[0] if len(query.parts) == 2 else replace(query, parts=query.parts[:-1])
         if not _reads(first, cte.name):

@@ -46,7 +46,8 @@ class KeyRange(NamedTuple):
 def key_range(condition: Expression | None, key: Column) -> KeyRange:
     match condition:
         case Logical(operator, left, right):
-            _, lows, highs = zip(key_range(left, key), key_range(right, key), strict=True)
+            one, other = key_range(left, key), key_range(right, key)
+            lows, highs = (one.low, other.low), (one.high, other.high)
             if operator == "AND":
                 return KeyRange(key.type, _bound(max, *lows), _bound(min, *highs))
             return KeyRange(key.type, None if None in lows else min(lows), None if None in highs else max(highs))
