@@ -26,6 +26,7 @@ from tests.simulator.durability.simulation import simulate_durability
 from tests.simulator.elasticity.simulation import simulate_elasticity
 from tests.simulator.record_simulation import SECONDS_DEFAULT, Outcome, SimulationPlan, simulate
 from tests.simulator.share_simulation import simulate_share_group
+from tests.simulator.streams_group_simulation import simulate_streams_group
 from tests.simulator.streams_simulation import simulate_streams
 
 SEEDS_DEFAULT = 200
@@ -51,6 +52,7 @@ SCENARIOS: Mapping[str, Callable[[int, int, int | None], Outcome]] = {
     "elasticity": lambda seed, _, lines_max: simulate_elasticity(seed, lines_max=lines_max),
     "client": lambda seed, seconds, lines_max: simulate_client(seed, plan_of(seed, seconds), lines_max=lines_max),
     "share": lambda seed, seconds, lines_max: simulate_share_group(seed, seconds, lines_max=lines_max),
+    "streams-group": lambda seed, seconds, lines_max: simulate_streams_group(seed, seconds, lines_max=lines_max),
     "streams": lambda seed, seconds, lines_max: simulate_streams(seed, plan_of(seed, seconds), lines_max=lines_max),
     "application": lambda seed, seconds, lines_max: simulate_application(seed, plan_of(seed, seconds), lines_max=lines_max),
 }

@@ -85,6 +85,11 @@ SHARES: Mapping[str, tuple[int, Callable[[int], str | None]]] = {
     "client": (2, _of_simulator("client", SECONDS)),
     "tiered": (2, _of_simulator("tiered", CLUSTER_SECONDS)),
     "tiered-coordinators": (1, _of_simulator("tiered-coordinators", CLUSTER_SECONDS)),
+    "share": (3, _of_simulator("share", CLUSTER_SECONDS)),
+    "streams-group": (3, _of_simulator("streams-group", CLUSTER_SECONDS)),
+    "streams": (1, _of_simulator("streams", CLUSTER_SECONDS)),
+    "application": (1, _of_simulator("application", SECONDS)),
+    "elasticity": (1, _of_simulator("elasticity", SECONDS)),
 }
 
 # Those of one cluster run one after the other, as one simulation that has the first one's name.
@@ -133,9 +138,10 @@ def run_round(
     """`shares_count` shares of each of `scenarios`, all at once; of every scenario there is where none is named."""
     begun = [
         (scenario, executor.submit(run_share, scenario, FIRST_SEED + tallies[scenario].seeds_count + index * share, until_s))
+        # The scenarios alternate, so that a run that ends within a round has still covered all of them.
+        for index in range(shares_count)
         for scenario, (share, _) in SHARES.items()
         if not scenarios or scenario in scenarios
-        for index in range(shares_count)
     ]
     interrupted: set[str] = set()
     for scenario, ending in begun:

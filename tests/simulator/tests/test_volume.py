@@ -33,6 +33,10 @@ def test_next_call_goes_on_behind_the_last_seed(
     assert volume.read_counts(counts) == {"quorum": volume.Tally(6, [volume.FIRST_SEED + 3])}
 
 
+def test_every_scenario_is_covered() -> None:
+    assert volume.SCENARIOS.keys() - volume.SHARES.keys() == set()
+
+
 def test_seeds_behind_an_interrupted_share_run_again(monkeypatch: pytest.MonkeyPatch) -> None:
     seconds = iter(range(100))
     monkeypatch.setattr(volume, "time", SimpleNamespace(monotonic=lambda: next(seconds)))

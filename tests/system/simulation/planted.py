@@ -35,6 +35,7 @@ from tests.system.simulation.planted_moments import (
     connections_with_room_send_before_the_turn_ends,
 )
 from tests.system.simulation.planted_share_bugs import PLANTED_SHARE_BUGS
+from tests.system.simulation.planted_streams_group_bugs import PLANTED_STREAMS_GROUP_BUGS
 from tests.system.simulation.planted_tiering_bugs import PLANTED_TIERING_BUGS
 
 SECONDS_MAX: Final = 240
@@ -64,6 +65,7 @@ SCENARIO_OF: Final[Mapping[Plant, Scenario]] = {
     **PLANTED_CLUSTER_BUGS,
     **PLANTED_CLIENT_BUGS,
     **PLANTED_TIERING_BUGS,
+    **PLANTED_STREAMS_GROUP_BUGS,
     **PLANTED_SHARE_BUGS,
 }
 
