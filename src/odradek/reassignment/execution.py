@@ -7,8 +7,8 @@ operation waits for them and removes the throttle.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Sequence
-from contextlib import closing, suppress
+from collections.abc import AsyncIterator, Callable, Sequence
+from contextlib import asynccontextmanager, closing, suppress
 from dataclasses import dataclass, field
 from typing import Final, final
 
@@ -22,7 +22,7 @@ from odradek.client.admin.replica_mover import PAUSE_S_MAX, PAUSE_S_MIN, move_re
 from odradek.client.errors import ClientError
 from odradek.reassignment.errors import OperationFailed
 from odradek.reassignment.operations import Operation
-from odradek.reassignment.throttle import Throttle
+from odradek.reassignment.throttle import Throttle, live_brokers
 
 CONCURRENCY_DEFAULT: Final = AT_ONCE_MAX
 # If there is still something to move after this many plans, new partitions keep arriving or brokers keep failing.
@@ -134,17 +134,9 @@ async def _run(
     admin: AdminClient, plan: Plan, limits: Limits, throttle: Throttle, on_progress: Callable[[MoveProgress], None], outcome: Outcome
 ) -> dict[TopicPartition, ClientError]:
     """Run one plan. Disk moves come first, because they free the space that other moves may need."""
-    if limits.throttle_bytes_per_s is not None:
-        live = [broker_id for broker_id, broker in (await admin.describe_cluster()).brokers.items() if not broker.is_fenced]
-        try:
-            await throttle.apply(plan.moves, plan.disk_moves, live, limits.throttle_bytes_per_s)
-        except ClientError:
-            # No move of this plan has started, but some of the settings may have changed.
-            with suppress(ClientError):
-                await throttle.remove()
-            raise
-    failed_on_disk = await move_between_disks(admin, plan.disk_moves, limits.concurrency, on_progress)
-    failed = await move_replicas(admin, plan.moves, plan.sizes, on_progress, concurrency=limits.concurrency) if plan.moves else {}
+    async with _throttled(admin, plan, throttle, limits.throttle_bytes_per_s):
+        failed_on_disk = await move_between_disks(admin, plan.disk_moves, limits.concurrency, on_progress)
+        failed = await move_replicas(admin, plan.moves, plan.sizes, on_progress, concurrency=limits.concurrency) if plan.moves else {}
     for move in plan.moves:
         if move.partition not in failed:
             outcome.moves.append(move)
@@ -152,6 +144,29 @@ async def _run(
     outcome.disk_moves += [move for move in plan.disk_moves if move not in failed_on_disk]
     outcome.sizes |= {move.partition: plan.sizes[move.partition] for move in plan.moves if move.partition in plan.sizes}
     return {move.partition: error for move, error in failed_on_disk.items()} | failed
+
+
+@asynccontextmanager
+async def _throttled(admin: AdminClient, plan: Plan, throttle: Throttle, bytes_per_s: int | None) -> AsyncIterator[None]:
+    if bytes_per_s is None:
+        yield
+        return
+    try:
+        await throttle.apply(plan.moves, plan.disk_moves, await live_brokers(admin), bytes_per_s)
+    except ClientError:
+        # No move of this plan has started, but some of the settings may have changed.
+        with suppress(ClientError):
+            await throttle.remove()
+        raise
+    stop = asyncio.Event()
+    keeping = asyncio.create_task(throttle.keep(plan.moves, plan.disk_moves, bytes_per_s, stop))
+    try:
+        yield
+        # Cancelling could leave a change in flight, which would arrive after the throttle has been removed.
+        stop.set()
+        await keeping
+    finally:
+        keeping.cancel()
 
 
 async def move_between_disks(

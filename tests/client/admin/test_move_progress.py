@@ -7,9 +7,11 @@ from odradek.base.error_codes import ErrorCode
 from odradek.base.identifiers import TopicPartition
 from odradek.client.admin.core.move_progress import AT_ONCE_MAX, LOOKS_UNTIL_TAKEN_BACK, MoveProgress, MovesUnderWay
 from odradek.client.admin.core.replica_calls import Replica
-from odradek.client.admin.core.replication_throttle import RATE_NAMES, REPLICAS_NAMES, ThrottleChanges, limited_replicas
+from odradek.client.admin.core.replication_throttle import RATE_NAMES, REPLICAS_NAMES, ThrottleChanges, limited_replicas, restored_rates
+from odradek.client.admin.core.topic_calls import ListChange
 from odradek.client.connection.core.cluster import Cluster, PartitionDescription, TopicDescription
 from odradek.client.errors import Refused
+from odradek.config.resource_type import AlterOperation
 
 FIRST = TopicPartition("orders", 0)
 MIB = 1 << 20
@@ -110,14 +112,19 @@ def test_throttle_adds_to_the_replicas_of_the_operator_and_removes_only_its_own(
 
     added = changes.add_replicas({"orders": {LEADER_REPLICAS: "0:1,7:1", FOLLOWER_REPLICAS: "*"}}, [move()])
 
-    assert added == {"orders": {LEADER_REPLICAS: "0:1,7:1,0:2"}}
-    assert changes.restored_replicas({"orders": {LEADER_REPLICAS: "0:1,7:1,0:2,8:1"}}) == {"orders": {LEADER_REPLICAS: "0:1,7:1,8:1"}}
+    assert added == {"orders": {LEADER_REPLICAS: ListChange(AlterOperation.APPEND, ["0:2"])}}
+    assert changes.restored_replicas({"orders": {LEADER_REPLICAS: "0:1,7:1,0:2,8:1"}}) == {
+        "orders": {LEADER_REPLICAS: ListChange(AlterOperation.SUBTRACT, ["0:2"])}
+    }
 
 
 def test_throttle_restores_the_rates_of_the_operator_even_after_a_second_command():
-    changes = ThrottleChanges()
-    first = changes.set_rates({"1": {LEADER_RATE: "500", FOLLOWER_RATE: None}}, 10)
-    second = changes.set_rates(first, 20)
+    history = [ThrottleChanges(), ThrottleChanges()]
+    own = {"1": {LEADER_RATE: "500", FOLLOWER_RATE: None}}
+    first = history[0].set_rates(own, 10, [])
+    second = history[1].set_rates(first, 20, history[:1])
 
-    assert changes.restored_rates(second) == {"1": {LEADER_RATE: "500", FOLLOWER_RATE: None}}
-    assert changes.restored_rates({"1": {LEADER_RATE: "777", FOLLOWER_RATE: "20"}}) == {"1": {FOLLOWER_RATE: None}}
+    assert restored_rates(history, second) == own
+    assert restored_rates(history, first) == own, "the second command was interrupted before it changed the rates"
+    assert restored_rates(history[1:], second) == own, "the first command has deleted its record"
+    assert restored_rates(history, {"1": {LEADER_RATE: "777", FOLLOWER_RATE: "20"}}) == {"1": {FOLLOWER_RATE: None}}

@@ -24,6 +24,7 @@ from odradek.client.admin.replica_layout import replica_layout
 from odradek.client.producer.producer import Producer
 from odradek.config.resource_type import ResourceType
 from odradek.reassignment import cluster_load
+from odradek.reassignment.throttle_records import read_records
 from tests.cli.admin.test_drain import Operator
 from tests.support.odradek_node import free_port
 from tests.support.reference_kafka import missing_reason
@@ -188,7 +189,7 @@ def test_cordon_replace_and_drain(cluster, run):
 
 
 @pytest.mark.parametrize("then", ["repeat", "cancel"])
-def test_interrupted_drain(cluster, run, then):
+def test_interrupted_drain(cluster, run, then, tmp_path, monkeypatch):
     cluster.fill([1], [1], mebibytes=6)
     with cluster.command("broker", "drain", "1", "--throttle", SLOW) as process:
         until(lambda: len(run("cluster", "moves", "list")[0]) == 2)
@@ -197,7 +198,9 @@ def test_interrupted_drain(cluster, run, then):
     assert process.returncode == ExitCode.INTERRUPTED
     assert [(one["state"], one["size_bytes"] // MIB) for one in run("cluster", "moves", "list")[0]] == [("copying", 6)] * 2
     assert len(cluster.throttles()) == 4
+    assert cluster(read_records)
 
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path / "another machine"))
     if then == "repeat":
         run("broker", "drain", "1", "--throttle", "100MB")
         assert not any(1 in one for one in cluster.replicas("orders"))

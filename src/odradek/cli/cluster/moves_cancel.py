@@ -35,7 +35,8 @@ def run(options: argparse.Namespace) -> int:
             with as_command_failure():
                 throttle = Throttle(admin, (await admin.describe_cluster()).cluster_id, report.notes.append)
             errors = await cancel_moves(admin, partitions)
-            report.notes += await throttle.remove()
+            with as_command_failure():
+                report.notes += await throttle.remove()
         report.failures = [failed(f"cannot cancel the move of {partition}", error) for partition, error in errors.items()]
         moves = [one for one in moves if one.move.partition not in errors]
         state = "would be cancelled" if options.dry_run else "cancelled"

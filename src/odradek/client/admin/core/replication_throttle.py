@@ -5,14 +5,16 @@ An operator may have set the same settings. `ThrottleChanges` therefore records 
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import groupby
 from typing import Final, final
 
 from odradek.balancer.moves import Move
 from odradek.base.identifiers import TopicPartition
+from odradek.client.admin.core.topic_calls import ListChange
 from odradek.config.broker.dynamic import FOLLOWER_REPLICATION_THROTTLED_RATE, LEADER_REPLICATION_THROTTLED_RATE
+from odradek.config.resource_type import AlterOperation
 from odradek.config.topic.settings import FOLLOWER_REPLICATION_THROTTLED_REPLICAS, LEADER_REPLICATION_THROTTLED_REPLICAS
 
 RATE_NAMES: Final = (LEADER_REPLICATION_THROTTLED_RATE.name, FOLLOWER_REPLICATION_THROTTLED_RATE.name)
@@ -35,6 +37,7 @@ def limited_replicas(moves: Iterable[Move]) -> dict[str, dict[str, str]]:
 
 # By broker id or topic name, then by setting name. A setting that is not set on the resource itself is absent or None.
 SettingsByName = Mapping[str, Mapping[str, str | None]]
+ChangesByName = Mapping[str, Mapping[str, str | ListChange | None]]
 
 
 @final
@@ -50,61 +53,88 @@ class ThrottleChanges:
     def is_empty(self) -> bool:
         return not self.written_rates and not self.added_replicas
 
-    def set_rates(self, current: SettingsByName, bytes_per_s: int) -> SettingsByName:
-        """Record and return the changes that set the rates in `current` to `bytes_per_s`."""
+    def set_rates(self, current: SettingsByName, bytes_per_s: int, earlier: Sequence[ThrottleChanges]) -> SettingsByName:
+        """Record and return the changes that set the rates in `current` to `bytes_per_s`. `earlier` is as in `restored_rates`."""
+        # A rate that another command wrote is not the operator's.
+        restored = restored_rates(earlier, current)
         for broker, rates in current.items():
-            previous, written = self.previous_rates.setdefault(broker, {}), self.written_rates.setdefault(broker, {})
-            for name, value in rates.items():
-                # A rate that an interrupted command wrote is not the operator's.
-                if name not in written or written[name] != value:
-                    previous[name] = value
-                written[name] = str(bytes_per_s)
-        return {broker: dict.fromkeys(rates, str(bytes_per_s)) for broker, rates in current.items() if rates}
+            if rates:
+                self.previous_rates[broker] = {**rates, **restored.get(broker, {})}
+                self.written_rates[broker] = dict.fromkeys(rates, str(bytes_per_s))
+        return self.written_rates
 
-    def add_replicas(self, current: SettingsByName, moves: Iterable[Move]) -> SettingsByName:
+    def add_replicas(self, current: SettingsByName, moves: Iterable[Move]) -> ChangesByName:
         """Record and return the changes that add the replicas of `moves` to the throttled replicas in `current`."""
-        changes: dict[str, dict[str, str | None]] = {}
+        changes: dict[str, dict[str, ListChange]] = {}
         for topic, settings in limited_replicas(moves).items():
             for name, wanted in settings.items():
                 existing = _entries(current.get(topic, {}).get(name))
                 added = [entry for entry in _entries(wanted) if entry not in existing]
                 if added and _ALL not in existing:
                     self.added_replicas.setdefault(topic, {}).setdefault(name, []).extend(added)
-                    changes.setdefault(topic, {})[name] = ",".join([*existing, *added])
+                    changes.setdefault(topic, {})[name] = ListChange(AlterOperation.APPEND, added)
         return changes
+
+    def merge(self, later: ThrottleChanges) -> None:
+        for broker, written in later.written_rates.items():
+            self.previous_rates.setdefault(broker, {}).update(later.previous_rates[broker])
+            self.written_rates.setdefault(broker, {}).update(written)
+        for topic, settings in later.added_replicas.items():
+            for name, added in settings.items():
+                self.added_replicas.setdefault(topic, {}).setdefault(name, []).extend(added)
+
+    def limited_to(self, brokers: Collection[str], topics: Collection[str]) -> ThrottleChanges:
+        return ThrottleChanges(
+            {broker: rates for broker, rates in self.previous_rates.items() if broker in brokers},
+            {broker: rates for broker, rates in self.written_rates.items() if broker in brokers},
+            {topic: added for topic, added in self.added_replicas.items() if topic in topics},
+        )
 
     def covers(self, partition: TopicPartition) -> bool:
         """Whether replicas of `partition` were added to the throttle."""
         prefix = f"{partition.partition}:"
         return any(entry.startswith(prefix) for added in self.added_replicas.get(partition.topic, {}).values() for entry in added)
 
-    def restored_rates(self, current: SettingsByName) -> SettingsByName:
-        """The changes that restore the previous rates. A rate that the operator has changed in the meantime stays."""
-        changes = {
-            broker: {name: self.previous_rates[broker][name] for name, value in written.items() if current[broker].get(name) == value}
-            for broker, written in self.written_rates.items()
-            if broker in current
-        }
-        return {broker: rates for broker, rates in changes.items() if rates}
-
-    def restored_replicas(self, current: SettingsByName) -> SettingsByName:
+    def restored_replicas(self, current: SettingsByName) -> ChangesByName:
         """The changes that remove the added replicas from `current` and keep all others."""
-        changes: dict[str, dict[str, str | None]] = {}
+        changes: dict[str, dict[str, ListChange]] = {}
         for topic, settings in self.added_replicas.items():
             for name, added in settings.items():
-                value = current.get(topic, {}).get(name)
                 # An addition that was denied needs no undoing, which would be denied too.
-                if not _entries(value).keys().isdisjoint(added):
-                    changes.setdefault(topic, {})[name] = _without(value, added)
+                if present := _entries(current.get(topic, {}).get(name)).keys() & added:
+                    changes.setdefault(topic, {})[name] = ListChange(AlterOperation.SUBTRACT, sorted(present))
         return changes
+
+    def emptied_lists(self, current: SettingsByName) -> SettingsByName:
+        """The changes that delete the empty overrides that SUBTRACT leaves."""
+        return {
+            topic: dict.fromkeys(names)
+            for topic, settings in self.added_replicas.items()
+            if (names := [name for name in settings if current.get(topic, {}).get(name) == ""])
+        }
+
+
+def restored_rates(history: Sequence[ThrottleChanges], current: SettingsByName) -> SettingsByName:
+    """The changes that undo `history`, which starts with the oldest. A rate that the operator has changed in the meantime stays."""
+    changes: dict[str, dict[str, str | None]] = {}
+    for broker, rates in current.items():
+        for name, value in rates.items():
+            restored = value
+            for one in reversed(history):
+                if restored is not None and one.written_rates.get(broker, {}).get(name) == restored:
+                    restored = one.previous_rates[broker][name]
+            if restored != value:
+                changes.setdefault(broker, {})[name] = restored
+    return changes
+
+
+def is_applied(change: str | ListChange | None, value: str | None) -> bool:
+    """Whether a setting's value reflects `change`."""
+    if not isinstance(change, ListChange):
+        return value == change
+    present = _entries(value).keys()
+    return present >= set(change.entries) if change.operation is AlterOperation.APPEND else present.isdisjoint(change.entries)
 
 
 def _entries(value: str | None) -> dict[str, None]:
     return dict.fromkeys(entry.strip() for entry in (value or "").split(",") if entry.strip())
-
-
-def _without(value: str | None, removed: Iterable[str]) -> str | None:
-    entries = _entries(value)
-    for entry in removed:
-        entries.pop(entry, None)
-    return ",".join(entries) or None

@@ -190,14 +190,26 @@ class AlterTopicSettings:
         return api_result
 
 
+@final
+@dataclass(frozen=True, slots=True)
+class ListChange:
+    """An APPEND to a list setting or a SUBTRACT from it, which the controller applies atomically."""
+
+    operation: AlterOperation
+    entries: Sequence[str]
+
+
 def altered(changes: Mapping[str, object]) -> list[AlterableConfig]:
     """Convert changes to their request form. None removes the resource's own value."""
-    return [
-        AlterableConfig(name, AlterOperation.DELETE, None)
-        if value is None
-        else AlterableConfig(name, AlterOperation.SET, given_text(name, value))
-        for name, value in changes.items()
-    ]
+    return [_alterable(name, value) for name, value in changes.items()]
+
+
+def _alterable(name: str, value: object) -> AlterableConfig:
+    if value is None:
+        return AlterableConfig(name, AlterOperation.DELETE, None)
+    if isinstance(value, ListChange):
+        return AlterableConfig(name, value.operation, ",".join(value.entries))
+    return AlterableConfig(name, AlterOperation.SET, given_text(name, value))
 
 
 @final
