@@ -8,6 +8,7 @@ from typing import TypeVar
 import pytest
 
 from odradek.base.error_codes import ErrorCode
+from odradek.broker.transactions.remote_coordinators import RemoteCoordinators
 from odradek.protocol.message import Message
 from odradek.protocol.messages.add_partitions_to_txn import AddPartitionsToTxnRequest, AddPartitionsToTxnResponse, AddPartitionsToTxnTopic
 from odradek.protocol.messages.end_txn import EndTxnRequest, EndTxnResponse
@@ -198,3 +199,29 @@ def test_partition_that_was_never_announced_is_refused_by_every_broker() -> None
     world.run(scenario())
 
     assert world.mistakes == []
+
+
+@pytest.mark.parametrize("versions", [OLD, NEW], ids=["announced", "implicit"])
+@pytest.mark.parametrize(("failures", "expected"), [(3, ErrorCode.NONE), (1_000, ErrorCode.NOT_ENOUGH_REPLICAS)])
+def test_write_waits_briefly_for_a_moving_coordinator(versions, failures, expected, monkeypatch) -> None:
+    world = World(seed=3)
+    cluster = Cluster(world)
+    request, errors = RemoteCoordinators._request, [ErrorCode.COORDINATOR_LOAD_IN_PROGRESS, ErrorCode.NOT_COORDINATOR] * failures
+
+    async def moving(self, *arguments, **options):
+        return dict.fromkeys(arguments[-1], errors.pop()) if errors else await request(self, *arguments, **options)
+
+    async def scenario() -> None:
+        await cluster.start()
+        producer = Producer(cluster, versions)
+        await producer.begin()
+        leader = 2 if await producer.coordinator(COPIER, TRANSACTION) is cluster.node(1) else 1
+        await cluster.create("orders", leader=leader)
+        if versions is OLD:
+            await producer.announce("orders")
+        client = world.client("producer", cluster.node(leader))
+        response = await client.request(producer.produce_request("orders", 0), ProduceResponse, producer.produce_version)
+        assert response.responses[0].partition_responses[0].error_code == expected
+
+    monkeypatch.setattr(RemoteCoordinators, "_request", moving)
+    world.run(scenario())

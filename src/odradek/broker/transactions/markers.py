@@ -35,7 +35,9 @@ if TYPE_CHECKING:
     # A node without groups never imports this module.
     from odradek.coordinator.group.shard import GroupShard
 
-RETRY_S: Final = 0.1
+# The first retries follow a leader change before the next transaction fails with CONCURRENT_TRANSACTIONS.
+RETRY_S_MIN: Final = 0.01
+RETRY_S_MAX: Final = 0.1
 COMMIT_WAIT_MS: Final = 30_000
 
 # These results are not retried: the marker was written, or another coordinator has taken over.
@@ -77,10 +79,10 @@ class TransactionMarkers:
             return
         ending = _Ending(len(partitions), then)
         for name in partitions:
-            self._write_until_done(due, name, coordinator_epoch, is_due, ending)
+            self._write_until_done(due, name, coordinator_epoch, is_due, ending, RETRY_S_MIN)
 
     def _write_until_done(
-        self, due: MarkersDue, name: tuple[str, int], coordinator_epoch: int, is_due: Callable[[], bool], ending: _Ending
+        self, due: MarkersDue, name: tuple[str, int], coordinator_epoch: int, is_due: Callable[[], bool], ending: _Ending, retry_s: float
     ) -> None:
         if not is_due():
             return
@@ -89,7 +91,8 @@ class TransactionMarkers:
             if code in _FINAL:
                 ending.take(code)
             else:
-                self._retry_later(RETRY_S, lambda: self._write_until_done(due, name, coordinator_epoch, is_due, ending))
+                next_s = min(2 * retry_s, RETRY_S_MAX)
+                self._retry_later(retry_s, lambda: self._write_until_done(due, name, coordinator_epoch, is_due, ending, next_s))
 
         registration = self._parts.metadata.image.topics.partition(*name)
         if registration is None and self._parts.partitions.get(*name) is None:

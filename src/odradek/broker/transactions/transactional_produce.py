@@ -4,8 +4,8 @@ From Produce version 12, the broker adds the partitions to the transaction. For 
 on another broker.
 
 Usually the coordinator is local and accepts, so the partitions are added and the batches written in the turn in which they arrived. If the
-previous transaction is still completing, the broker retries briefly. Nothing else runs between checking the coordinator's state and staging
-the batch, so no marker can intervene.
+previous transaction is still completing or the coordinator is moving, the broker retries briefly. Nothing else runs between checking the
+coordinator's state and staging the batch, so no marker can intervene.
 
 mypyc compiles this module.
 """
@@ -13,8 +13,6 @@ mypyc compiles this module.
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Coroutine
-from functools import partial
 from typing import TYPE_CHECKING, Final, final
 
 from odradek.base.clock import Clock
@@ -44,6 +42,11 @@ SENTENCES: Final = {
     ErrorCode.INVALID_TXN_STATE: "The partition was not added to the transaction.",
     ErrorCode.NOT_ENOUGH_REPLICAS: "The partition's membership in the transaction cannot be verified now.",
 }
+
+# Clients back off far longer than a coordinator takes to move: franz-go waits for its next metadata update, up to 5 seconds.
+COORDINATOR_MOVE_MS_MAX: Final = 1_000
+COORDINATOR_MOVE_PAUSE_S: Final = 0.02
+_MOVING: Final = frozenset({int(ErrorCode.NOT_COORDINATOR), int(ErrorCode.COORDINATOR_LOAD_IN_PROGRESS)})
 
 Missing = list[tuple[Partition, tuple[int, int]]]
 
@@ -79,9 +82,7 @@ class TransactionalProduce(TransactionGate):
             return False
         connection.is_blocked = True
         if elsewhere is not None:
-            self._transactions.spawn(
-                self._decide_after(partial(self._ask_elsewhere, elsewhere, frame, data), connection, frame, data, produce)
-            )
+            self._transactions.spawn(self._decide_after(connection, frame, data, produce))
             return True
         transactional_id = frame.transactional_id or ""
         producer = _producer_of(missing)
@@ -89,8 +90,8 @@ class TransactionalProduce(TransactionGate):
 
         def go_on(response: Response) -> None:
             code = code_of(response)
-            if code is ErrorCode.CONCURRENT_TRANSACTIONS:
-                self._transactions.spawn(self._decide_after(partial(self._add, frame, data), connection, frame, data, produce))
+            if code is ErrorCode.CONCURRENT_TRANSACTIONS or int(code) in _MOVING:
+                self._transactions.spawn(self._decide_after(connection, frame, data, produce))
             else:
                 _decide(connection, frame, data, produce, code)
 
@@ -99,7 +100,7 @@ class TransactionalProduce(TransactionGate):
             lambda shard, ticket, now: shard.add_partitions(ticket, transactional_id, producer, names, CLIENT_VERSION, now),
             go_on,
         ):
-            self._transactions.spawn(self._decide_after(partial(self._add, frame, data), connection, frame, data, produce))
+            self._transactions.spawn(self._decide_after(connection, frame, data, produce))
         return True
 
     def refusal(self, frame: ProduceFrame, partition: Partition, header: BatchHeader, part: ProducedPart) -> int:
@@ -109,22 +110,32 @@ class TransactionalProduce(TransactionGate):
             part.error_message = SENTENCES.get(code)
         return code
 
-    async def _decide_after(
-        self,
-        ask: Callable[[], Coroutine[object, None, ErrorCode]],
-        connection: FrameConnection,
-        frame: ProduceFrame,
-        data: bytes,
-        produce: ProduceStages,
-    ) -> None:
-        """Continue the request once the coordinator has responded. `ask` returns the error for the whole request, or NONE."""
+    async def _decide_after(self, connection: FrameConnection, frame: ProduceFrame, data: bytes, produce: ProduceStages) -> None:
+        """Continue the request once the coordinator has responded."""
         try:
-            code = await ask()
+            code = await self._follow_coordinator(frame, data)
         except Exception as error:  # a bug: close only this connection
             connection.close(f"a transactional produce request could not be processed: {error!r}")
             connection.unblock()
         else:
             _decide(connection, frame, data, produce, code)
+
+    async def _follow_coordinator(self, frame: ProduceFrame, data: bytes) -> ErrorCode:
+        """Query the current coordinator, and retry while it moves. Returns the error for the whole request, or NONE."""
+        deadline_ms = self._clock.monotonic_ms() + COORDINATOR_MOVE_MS_MAX
+        while True:
+            code = NO_ERROR
+            elsewhere = self._transactions.elsewhere.broker_of(frame.transactional_id or "")
+            if elsewhere is not None:
+                code = await self._ask_elsewhere(elsewhere, frame, data)
+            elif frame.version >= IMPLICIT_JOIN_VERSION_MIN:
+                code = await self._add(frame, data)
+            is_moving = int(code) in _MOVING or not _MOVING.isdisjoint(frame.verdicts.values())
+            if not is_moving or self._clock.monotonic_ms() >= deadline_ms:
+                return code
+            # A verdict is valid for one turn only.
+            frame.verdicts = {}
+            await asyncio.sleep(COORDINATOR_MOVE_PAUSE_S)
 
     async def _ask_elsewhere(self, broker_id: int, frame: ProduceFrame, data: bytes) -> ErrorCode:
         """Query the coordinator on another broker, and store its result for each partition in `frame`."""
