@@ -27,6 +27,7 @@ from odradek.broker.dispatch import Dispatcher
 from odradek.broker.foundation import Foundation, lay_foundation
 from odradek.broker.frame_paths import frame_paths, metered_paths
 from odradek.broker.groups.coordinator import GroupCoordinator
+from odradek.broker.handover import finish_deliveries, has_successor, redirect_clients
 from odradek.broker.late_imports import load_late
 from odradek.broker.logs.disk_pool import METADATA_THREADS, disk_pool
 from odradek.broker.logs.opener import ProgressListener
@@ -479,18 +480,34 @@ class NodeRun:
         return dispatcher if self._entrance is None else self._entrance.before(dispatcher)
 
     async def _leave(self, foundation: Foundation) -> None:
-        """Shut down in order: stop metrics and coordinators, stop accepting connections, hand over leaderships, stop the controller."""
+        """Hand over the leaderships, stop serving, and stop the controller. A broker without a successor stops serving first."""
+        node = foundation.node
         self._metrics.close()
-        foundation.node.groups.close()
-        foundation.node.transactions.close()
-        foundation.node.share_coordinator.close()
-        log.info("stopping", extra={"node": self._settings[setting.NODE_ID]})
-        await self._server.drain()
-        self._publisher.add(Farewell(self._settings[setting.NODE_ID], self._server.fall_silent))
+        log.info("stopping", extra={"node": node.node_id})
+        self._server.watch_activity()
+        keeps_serving = has_successor(self._publisher.image, node.node_id)
+        if not keeps_serving:
+            await self._stop_serving(node)
+        elif node.share_partitions is not None:
+            await finish_deliveries(node.share_partitions)
+        self._publisher.add(Farewell(node.node_id, self._server.fall_silent))
         # Controlled shutdown cannot complete without a majority of the controllers.
         await self._until(foundation.controller.raft.without_majority, foundation.lifecycle.leave())
+        if keeps_serving:
+            own = self._publisher.image.cluster.brokers.get(node.node_id)
+            if own is not None and (own.is_fenced or own.in_controlled_shutdown) and has_successor(self._publisher.image, node.node_id):
+                await redirect_clients(self._server.requests_count)
+                # The clients that have moved need no time to close their connections.
+                self._server.watch_activity()
+            await self._stop_serving(node)
         await self._server.say_goodbye()
         await self._leave_quorum(foundation)
+
+    async def _stop_serving(self, node: Node) -> None:
+        node.groups.close()
+        node.transactions.close()
+        node.share_coordinator.close()
+        await self._server.drain()
 
     async def _leave_quorum(self, foundation: Foundation) -> None:
         """Stop the controller, then close its listeners. They stay open until then because commits may depend on them."""

@@ -213,11 +213,20 @@ class Server:
         for transport in nsmallest(excess, candidates, key=lambda candidate: candidate.last_active_turn):
             transport.abort_over_limit(f"more connections are open than {MAX_CONNECTIONS.name}={limits.connections_max} allows")
 
+    def watch_activity(self) -> None:
+        """Make `say_goodbye` wait for the clients that send a request from now on."""
+        for listener in self._of(for_controllers=False):
+            listener.prepare_goodbye()
+
+    def requests_count(self) -> int:
+        """The requests that the open connections of the broker's listeners have sent."""
+        return sum(transport.connection.frames_count for listener in self._of(for_controllers=False) for transport in listener.transports)
+
     async def drain(self) -> None:
         """Stop accepting clients, and wait briefly for pending responses to be sent. The controller's listeners stay open."""
         listeners = self._of(for_controllers=False)
         for listener in listeners:
-            listener.prepare_goodbye()
+            listener.stop_accepting()
         for _ in range(DRAIN_STEPS_MAX):
             if not any(listener.has_output for listener in listeners):
                 return
@@ -226,6 +235,8 @@ class Server:
     def fall_silent(self, *, for_controllers: bool = False) -> None:
         """Stop reading requests on the broker's or the controller's listeners. Requests already read still get their responses."""
         for listener in self._of(for_controllers=for_controllers):
+            if not for_controllers:
+                listener.stop_accepting()
             listener.say_goodbye()
 
     async def say_goodbye(self, *, for_controllers: bool = False) -> None:

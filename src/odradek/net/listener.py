@@ -200,7 +200,6 @@ class Listener:
 
     def prepare_goodbye(self) -> None:
         """Start a graceful shutdown."""
-        self.stop_accepting()
         for transport in self._transports:
             transport.prepare_goodbye()
 

@@ -176,7 +176,7 @@ class BrokerLifecycle:
             return
 
     async def leave(self) -> bool:
-        """Perform a controlled shutdown, and return whether the controller approved it. Clients are not served afterwards."""
+        """Perform a controlled shutdown, and return whether the controller approved it."""
         self._is_leaving = True
         with suppress(TimeoutError):
             async with asyncio.timeout(LEAVING_S_MAX):

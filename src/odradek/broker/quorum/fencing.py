@@ -1,6 +1,6 @@
-"""Makes a stopping broker stop responding as soon as it is fenced, before it can serve another Metadata request.
+"""Makes a stopping broker stop responding as soon as it is fenced and has no successor, before it can serve another Metadata request.
 
-If it was the only broker, that response would list no brokers. librdkafka then drops the only broker it knows and never reconnects, even
+That response could list no brokers. librdkafka then drops the only broker it knows and never reconnects, even
 after the node restarts. A request that gets no response is retried instead.
 """
 
@@ -8,12 +8,13 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from odradek.broker.handover import has_successor
 from odradek.metadata.delta import MetadataDelta
 from odradek.metadata.image import MetadataImage
 
 
 class Farewell:
-    """A metadata subscriber that is added when shutdown starts, and calls `fall_silent` once the broker is fenced."""
+    """A metadata subscriber that is added when shutdown starts, and calls `fall_silent` once clients have no broker to move to."""
 
     def __init__(self, node_id: int, fall_silent: Callable[[], None]) -> None:
         self._node_id = node_id
@@ -21,5 +22,5 @@ class Farewell:
 
     def on_metadata_update(self, delta: MetadataDelta, image: MetadataImage) -> None:
         registration = image.cluster.brokers.get(self._node_id)
-        if registration is None or registration.is_fenced:
+        if (registration is None or registration.is_fenced) and not has_successor(image, self._node_id):
             self._fall_silent()

@@ -33,6 +33,8 @@ from odradek.security.acl import AclOperation, ResourceKind
 RECORD_LIMIT_MODE: Final = 1
 # A session keeps this many partitions that do not exist. Further ones get their error once, so that they cannot fill the memory.
 UNKNOWN_PARTITIONS_MAX: Final = 100
+# During a shutdown, a waiting fetch must not delay the acknowledgements that follow it.
+SHUTDOWN_WAIT_MS_MAX: Final = 20
 
 _MOVED: Final = (ErrorCode.NOT_LEADER_OR_FOLLOWER, ErrorCode.FENCED_LEADER_EPOCH)
 
@@ -154,7 +156,7 @@ class Exchange:
             bytes_range = (min(request.min_bytes, bytes_max), bytes_max)
             self._pending_count += 1
             self._fetch = WaitingFetch(self._parts, session, leaders, demand, bytes_range, self._fetched, self._finish_part)
-            self._fetch.begin(request.max_wait_ms)
+            self._fetch.begin(request.max_wait_ms if self._leaders.is_delivering else min(request.max_wait_ms, SHUTDOWN_WAIT_MS_MAX))
 
     def _readable_partitions(self) -> list[tuple[TopicIdPartition, str]]:
         """Return the session's partitions that the client may read, with their topics. The others get their errors."""

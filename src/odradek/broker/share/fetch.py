@@ -95,6 +95,8 @@ class WaitingFetch:
         leader = self._by_key[key]
         if self._is_trying:
             return False
+        if not leader.is_delivering:
+            return self._try(is_final=True)
         if leader.state is not None and leader.partition.is_leader:
             rules = self._parts.rules_of(self._session.group_id)
             offset = leader.state.fetch_offset(rules)

@@ -75,6 +75,8 @@ class SharePartitionLeader:
         self.state: SharePartition | None = None
         self.load_error = NO_ERROR
         self.is_closed = False
+        # False while the broker shuts down.
+        self.is_delivering = True
         self._parts = parts
         self._clock = parts.node.clock
         self._purgatory = parts.node.purgatory
@@ -95,6 +97,11 @@ class SharePartitionLeader:
     def is_busy(self) -> bool:
         """Whether a read or write of the state, or a write to the dead letter queue, is in progress."""
         return self._work_count > 0
+
+    @property
+    def has_open_deliveries(self) -> bool:
+        """Whether a consumer holds records, or their outcome is still being stored."""
+        return self.state is not None and (self.is_busy or any(run.state == ACQUIRED for run in self.state.records.runs))
 
     @property
     def is_reading(self) -> bool:
@@ -215,7 +222,7 @@ class SharePartitionLeader:
     def fetch_offset(self, rules: DeliveryRules) -> int:
         """Return the offset of the next record to deliver, or NO_OFFSET if nothing can be acquired now."""
         state = self.state
-        if state is None or self.is_checking_state:
+        if state is None or self.is_checking_state or not self.is_delivering:
             return NO_OFFSET
         offset = state.fetch_offset(rules)
         log_start_offset = self.partition.log.log_start_offset

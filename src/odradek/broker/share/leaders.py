@@ -52,6 +52,7 @@ class SharePartitionLeaders:
         self.sessions = ShareSessions(parts.node.settings[GROUP_SHARE_MAX_SHARE_SESSIONS])
         # Whether the feature `share.version` is on.
         self.is_enabled = False
+        self.is_delivering = True
         self._by_group: dict[str, dict[TopicIdPartition, SharePartitionLeader]] = {}
         self._kept_backoffs: dict[ShareKey, _KeptBackoffs] = {}
 
@@ -69,6 +70,13 @@ class SharePartitionLeaders:
                 leader.check_leadership()
             else:
                 leader.close()
+
+    def stop_delivering(self) -> None:
+        """Acquire no more records, and complete the waiting fetches, because a client sends its acknowledgements only after them."""
+        self.is_delivering = False
+        for leader in self:
+            leader.is_delivering = False
+            self.parts.node.purgatory.complete(leader)
 
     def get(self, group_id: str, partition: TopicIdPartition) -> SharePartitionLeader | None:
         """Return the share partition if it is in memory."""
@@ -96,6 +104,7 @@ class SharePartitionLeaders:
             kept.timer.cancel()
         leader = SharePartitionLeader(key, partition, self.parts, self._on_idle, [] if kept is None else kept.runs)
         self._by_group.setdefault(group_id, {})[name] = leader
+        leader.is_delivering = self.is_delivering
         leader.load()
         return leader
 
