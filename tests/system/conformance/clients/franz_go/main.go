@@ -317,6 +317,10 @@ func refusal(err error) map[string]any {
 }
 
 func main() {
+	if len(os.Args) == 4 && os.Args[2] == "restart" {
+		restartLoad(strings.Split(os.Args[1], ","), os.Args[3])
+		return
+	}
 	if len(os.Args) > 2 {
 		load(strings.Split(os.Args[1], ","), os.Args[2], os.Args[3], os.Args[4])
 		return
