@@ -27,7 +27,7 @@ from odradek.broker.dispatch import Dispatcher
 from odradek.broker.foundation import Foundation, lay_foundation
 from odradek.broker.frame_paths import frame_paths, metered_paths
 from odradek.broker.groups.coordinator import GroupCoordinator
-from odradek.broker.handover import finish_deliveries, has_successor, redirect_clients
+from odradek.broker.handover import finish_deliveries, redirect_clients
 from odradek.broker.late_imports import load_late
 from odradek.broker.logs.disk_pool import METADATA_THREADS, disk_pool
 from odradek.broker.logs.opener import ProgressListener
@@ -42,7 +42,7 @@ from odradek.broker.produce.append_turn import AppendTurn
 from odradek.broker.produce.conversions import Conversions, conversion_threads, pause
 from odradek.broker.quorum.assembly import Resources
 from odradek.broker.quorum.broker_peers import BrokerPeers
-from odradek.broker.quorum.fencing import Farewell
+from odradek.broker.quorum.fencing import Farewell, has_successor
 from odradek.broker.quorum.metadata_publisher import MetadataPublisher
 from odradek.broker.ready_report import ReadyReport
 from odradek.broker.replicas.large_writes import LARGE_WRITE_BYTES, LargeWrites, write_threads

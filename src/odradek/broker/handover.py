@@ -10,8 +10,6 @@ import asyncio
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 
-from odradek.metadata.image import MetadataImage
-
 if TYPE_CHECKING:
     from odradek.broker.share.leaders import SharePartitionLeaders
 
@@ -20,11 +18,6 @@ ACKNOWLEDGEMENTS_PAUSE_S: Final = 0.005
 # Longer than the default retry backoff of Java and librdkafka.
 QUIET_S: Final = 0.2
 QUIET_CHECKS_MAX: Final = 5
-
-
-def has_successor(image: MetadataImage, node_id: int) -> bool:
-    """Whether another broker is running and not shutting down."""
-    return any(one.node_id != node_id and not one.is_fenced and not one.in_controlled_shutdown for one in image.cluster.brokers.values())
 
 
 async def finish_deliveries(leaders: SharePartitionLeaders) -> None:

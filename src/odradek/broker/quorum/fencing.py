@@ -8,9 +8,13 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from odradek.broker.handover import has_successor
 from odradek.metadata.delta import MetadataDelta
 from odradek.metadata.image import MetadataImage
+
+
+def has_successor(image: MetadataImage, node_id: int) -> bool:
+    """Whether another broker is running and not shutting down."""
+    return any(one.node_id != node_id and not one.is_fenced and not one.in_controlled_shutdown for one in image.cluster.brokers.values())
 
 
 class Farewell:
