@@ -5,6 +5,7 @@ import asyncio
 import pytest
 
 from odradek.broker.share.acknowledgements import ACCEPT
+from odradek.broker.share_state import rpcs
 from odradek.broker.share_state.persister import StatePersister
 from tests.broker.share.test_share_fetch import Member, make  # noqa: F401
 from tests.broker.share_state.share_wire import until
@@ -90,3 +91,43 @@ def test_member_that_never_waits_gets_records_from_an_added_partition(make):  # 
     new.request(wait_ms=0, partitions=())
 
     assert until(lambda: new.poll(wait_ms=0)) == [(0, 0, 1)]
+
+
+def test_delayed_write_of_an_old_session_does_not_reach_the_recreated_group(make, monkeypatch):  # noqa: F811
+    """The write is retried, as while the coordinator moves, until after the new member has started to load the new state."""
+    queue = make()
+    queue.produce(b"0", b"1", b"2")
+    old = Member(queue, "first")
+    old.fetch()
+    old.poll((0, 1, ACCEPT), wait_ms=0)
+    call, is_moving, delayed = StatePersister._call, True, []
+
+    async def delay_writes(self, rpc, calls):
+        while is_moving and rpc is rpcs.WRITE:
+            delayed.append(calls)
+            await asyncio.sleep(0.01)
+        return await call(self, rpc, calls)
+
+    monkeypatch.setattr(StatePersister, "write", StatePersister._queue_write)
+    monkeypatch.setattr(StatePersister, "_call", delay_writes)
+    old.client.close()
+    until(lambda: delayed)
+    queue.wire.heartbeat("first", -1)
+    assert queue.wire.delete_group() == 0
+    queue.wire.join("second", 1)
+    new = Member(queue, "second")
+    assert new.poll() == new.poll() == new.poll() == []
+    is_moving = False
+
+    assert until(new.poll) == [(0, 2, 1)]
+    assert queue.wire.offsets()[0] == (0, 3)
+
+
+def test_partition_without_records_has_no_offsets_after_a_fetch(make):  # noqa: F811
+    queue = make()
+    assert Member(queue, "first").poll() == []
+    until(lambda: queue.wire.read() == (0, []))
+
+    assert queue.wire.offsets()[0] == (-1, -1)
+    queue.produce(b"0")
+    assert queue.wire.offsets()[0] == (0, 1)

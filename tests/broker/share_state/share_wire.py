@@ -90,7 +90,8 @@ class ShareWire:
 
     def summary(self, partition=0):
         it = self._to_state(summary.ReadShareGroupStateSummaryRequest, summary.ReadStateSummaryData, summary.PartitionData(partition))
-        return it.error_code or (it.state_epoch, it.leader_epoch, it.start_offset, it.delivery_complete_count)
+        # Until a leader reads new state, its leader epoch is 0 in Kafka and -1 in Odradek.
+        return it.error_code or (it.state_epoch, max(it.leader_epoch, 0), it.start_offset, it.delivery_complete_count)
 
     def delete_state(self):
         return self._to_state(delete.DeleteShareGroupStateRequest, delete.DeleteStateData, delete.PartitionData(0)).error_code

@@ -1,5 +1,6 @@
 """The share coordinator's snapshots and pruning: a reload from the pruned log always gives the same state."""
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -109,9 +110,17 @@ def test_topic_deleted_while_unloaded_loses_its_state():
     assert len(Coordinator(initialized().log, image=EMPTY_IMAGE).shard) == 0
 
 
-def test_recreated_state_accepts_no_write_until_a_leader_has_read_it():
+@pytest.mark.parametrize("history", ["reset", "deleted", "deleted, moved", "deleted, pruned, moved"])
+def test_replaced_state_accepts_no_write_until_a_leader_has_read_it(history):
     coordinator, key = initialized(), KEYS[0]
-    coordinator.apply(coordinator.shard.delete(1, key))
+    coordinator.apply(coordinator.shard.read(1, key, 0, coordinator.now))
+    if "deleted" in history:
+        coordinator.apply(coordinator.shard.delete(1, key))
+    if "pruned" in history:
+        for _ in range(3):
+            coordinator.pass_interval()
+    if "moved" in history:
+        coordinator = Coordinator(coordinator.log, coordinator.log_start)
     coordinator.apply(coordinator.shard.initialize(1, key, 1, -1, coordinator.now))
     reloaded = Coordinator(coordinator.log)
 

@@ -102,7 +102,11 @@ async def _fill_in(node: Node, group_id: str, topics: list[TopicResult]) -> None
         elif isinstance(end, Refusal):
             _fail(result, end.code)
         else:
-            result.start_offset, result.leader_epoch = state.start_offset, state.leader_epoch
+            result.leader_epoch = max(state.leader_epoch, 0)
+            # A leader stores its start offset when it loads the state. In a partition that never had a record, that is no progress.
+            if end == state.start_offset == 0 and state.leader_epoch != UNSET:
+                continue
+            result.start_offset = state.start_offset
             if end is not None:
                 result.lag = end - state.start_offset - state.delivery_complete_count
 

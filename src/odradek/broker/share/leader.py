@@ -181,8 +181,10 @@ class SharePartitionLeader:
                     break
         finally:
             self.is_checking_state = False
-        # Loading stores a start offset, so state without one has been replaced.
-        if not isinstance(stored, Refusal) and (stored.state_epoch != self._state_epoch or stored.start_offset == UNSET):
+        # Loading stores a leader epoch and a start offset, so state without them has been replaced.
+        if not isinstance(stored, Refusal) and (
+            stored.state_epoch != self._state_epoch or UNSET in (stored.leader_epoch, stored.start_offset)
+        ):
             self.close()
         else:
             self._wake()

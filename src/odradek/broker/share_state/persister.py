@@ -74,6 +74,9 @@ class StatePersister:
         Raises:
             RequestRefused: the coordinator's error, or COORDINATOR_NOT_AVAILABLE after the retries.
         """
+        # Queued writes come from an earlier load. The read ends the fencing of replaced state, so it must not overtake them.
+        while key in self._queued_writes:
+            await asyncio.sleep(BACKOFF_MS_MIN / 1000)
         result = (await self._call(rpcs.READ, {key: read_share_group_state.PartitionData(key.partition, leader_epoch)}))[key]
         if refusal := _refusal_of(result):
             raise RequestRefused(refusal.code, refusal.message)

@@ -3,8 +3,9 @@
 The group coordinator initializes and deletes the state of a share partition. The partition's leader reads it and writes updates. Two epochs
 fence stale writers: a read raises the leader epoch, and an initialization raises the state epoch.
 
-A recreated group repeats its state epochs, so they do not fence a leader that still holds the deleted state. Unlike in Apache Kafka, state
-that replaces deleted state therefore has no leader epoch, and accepts no write until a leader has read it.
+A recreated group repeats its state epochs, and so do two offset resets in a row, so they do not fence a leader that holds the old state.
+Unlike in Apache Kafka, initialized state therefore has no leader epoch, and accepts no write until a leader has read it. This applies to
+every initialization, because a pruned log does not show which state was deleted.
 
 The log is pruned up to the oldest snapshot that is still needed. Snapshots of idle share partitions are rewritten, so that they do not
 prevent pruning.
@@ -12,7 +13,6 @@ prevent pruning.
 
 from __future__ import annotations
 
-from collections import OrderedDict
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, field
 from itertools import islice
@@ -30,8 +30,6 @@ from odradek.protocol.internal_records import share as records
 
 # Limits the work of one timer step to a few milliseconds.
 SNAPSHOTS_PER_STEP_MAX: Final = 200
-# The number of recently deleted share partitions that a shard remembers.
-DELETED_KEYS_MAX: Final = 100_000
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -80,7 +78,6 @@ class ShareShard:
         self._settings = settings
         self._image = EMPTY_IMAGE
         self._stored: dict[ShareKey, _Stored] = {}
-        self._deleted: OrderedDict[ShareKey, None] = OrderedDict()
         self._deadlines: Deadlines[Callable[[Moment], Outcome]] = Deadlines()
         # The offset of the last record that changed any state. Rewritten snapshots do not count.
         self._last_change_offset = 0
@@ -98,8 +95,7 @@ class ShareShard:
             return Outcome.refusal(ticket, ErrorCode.FENCED_STATE_EPOCH)
         if refusal := self._check_partition(key):
             return Outcome.respond(ticket, refusal)
-        needs_read = key in self._deleted if stored is None else stored.leader_epoch == UNSET
-        state = SharePartitionState(state_epoch, start_offset, (), UNSET if start_offset == UNSET else 0, UNSET if needs_read else 0)
+        state = SharePartitionState(state_epoch, start_offset, (), UNSET if start_offset == UNSET else 0, leader_epoch=UNSET)
         snapshot_epoch = 0 if stored is None else stored.snapshot_epoch + 1
         record = share_records.snapshot(key, state, snapshot_epoch, created_ms=now.wall_ms, written_ms=now.wall_ms)
         return Outcome([record], [(ticket, ACCEPTED)])
@@ -195,14 +191,10 @@ class ShareShard:
             self._replay_update(key, value, offset)
         elif isinstance(record_key, records.ShareSnapshotKey):
             self._stored.pop(key, None)
-            self._deleted[key] = None
-            if len(self._deleted) > DELETED_KEYS_MAX:
-                self._deleted.popitem(last=False)
         self._last_change_offset = offset
 
     def _replay_snapshot(self, key: ShareKey, value: records.ShareSnapshotValue, offset: int) -> None:
         before = self._stored.get(key)
-        self._deleted.pop(key, None)
         self._stored[key] = _Stored(
             state_epoch=value.state_epoch,
             leader_epoch=value.leader_epoch,
