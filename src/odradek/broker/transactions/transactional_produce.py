@@ -24,6 +24,7 @@ from odradek.broker.produce.stages import ProduceStages
 from odradek.broker.produce.transaction_gate import IMPLICIT_JOIN_VERSION_MIN, TransactionGate
 from odradek.broker.replicas.partition import Partition
 from odradek.broker.replicas.registry import PartitionRegistry
+from odradek.broker.transactions.rejected_sequences import RejectedSequences
 from odradek.broker.transactions.verification import as_produce_says, partitions_to_join, refusal
 from odradek.config.broker.log_settings import TRANSACTION_PARTITION_VERIFICATION_ENABLE
 from odradek.config.broker.transaction_settings import ADD_PARTITIONS_TO_TXN_RETRY_BACKOFF_MAX_MS, ADD_PARTITIONS_TO_TXN_RETRY_BACKOFF_MS
@@ -55,7 +56,7 @@ Missing = list[tuple[Partition, tuple[int, int]]]
 class TransactionalProduce(TransactionGate):
     """The `TransactionGate` of one node."""
 
-    __slots__ = ("_clock", "_configuration", "_partitions", "_transactions")
+    __slots__ = ("_clock", "_configuration", "_partitions", "_rejected", "_transactions")
 
     def __init__(
         self, transactions: TransactionCoordinator, partitions: PartitionRegistry, configuration: DynamicConfiguration, clock: Clock
@@ -64,6 +65,7 @@ class TransactionalProduce(TransactionGate):
         self._partitions = partitions
         self._configuration = configuration
         self._clock = clock
+        self._rejected = RejectedSequences()
 
     def joins(self, connection: FrameConnection, frame: ProduceFrame, data: bytes, produce: ProduceStages) -> bool:
         """Add or verify any partitions that may not be in the transaction yet, and then continue the request.
@@ -106,8 +108,16 @@ class TransactionalProduce(TransactionGate):
     def refusal(self, frame: ProduceFrame, partition: Partition, header: BatchHeader, part: ProducedPart) -> int:
         """Return the error code for a transactional batch, or 0 if it may be written. May set an error message in `part`."""
         code = refusal(self._transactions, self._configuration, frame, partition, header)
+        if int(header.producer_id) not in partition.log.producers.entries:
+            writer = (partition.topic_id, partition.index, int(header.producer_id))
+            if code is not NO_ERROR:
+                self._rejected.add(writer, int(header.producer_epoch), int(header.base_sequence))
+            elif not self._rejected.admit(writer, int(header.producer_epoch), int(header.base_sequence)):
+                code = ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER
         if code is not NO_ERROR:
             part.error_message = SENTENCES.get(code)
+            if code is ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER:
+                part.log_start_offset = partition.log.log_start_offset
         return code
 
     async def _decide_after(self, connection: FrameConnection, frame: ProduceFrame, data: bytes, produce: ProduceStages) -> None:

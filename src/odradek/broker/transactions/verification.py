@@ -50,17 +50,17 @@ def refusal(
     entry = partition.log.producers.entries.get(int(header.producer_id))
     if entry is not None and entry.transaction_first_offset >= 0 and entry.epoch == header.producer_epoch:
         return NO_ERROR
-    if frame.version >= IMPLICIT_JOIN_VERSION_MIN and entry is None and header.base_sequence != 0:
-        # The partition has no state for this producer, so this may not be the first batch that it sent.
-        return ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER
     name = (partition.topic, partition.index)
     if name in frame.verdicts:
         code = ErrorCode(frame.verdicts[name])
     else:
         code = _verdict_here(transactions, frame.transactional_id or "", (int(header.producer_id), int(header.producer_epoch)), name)
-    if code is NO_ERROR or not configuration[TRANSACTION_PARTITION_VERIFICATION_ENABLE]:
-        return NO_ERROR
-    return as_produce_says(code, frame)
+    if code is not NO_ERROR and configuration[TRANSACTION_PARTITION_VERIFICATION_ENABLE]:
+        return as_produce_says(code, frame)
+    if frame.version >= IMPLICIT_JOIN_VERSION_MIN and entry is None and header.base_sequence != 0:
+        # The partition has no state for this producer, so this may not be the first batch that it sent.
+        return ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER
+    return NO_ERROR
 
 
 def _verdict_here(
