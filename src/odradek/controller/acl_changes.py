@@ -152,6 +152,8 @@ def _refusal(creation: AclCreation) -> Refusal | None:
         return _invalid(f"Invalid operation {_name(AclOperation, creation.operation)}")
     if creation.permission_type not in _PERMISSIONS:
         return _invalid(f"Invalid permissionType {_name(Permission, creation.permission_type)}")
+    if ":" not in creation.principal:
+        return _invalid(f"Could not parse principal from `{creation.principal[:100]}`. Write it as TYPE:NAME, such as User:alice.")
     return None
 
 

@@ -64,7 +64,7 @@ class FeatureUpdates:
             records = self._cluster_wide_min_insync_replicas() + records
         response = UpdateFeaturesResponse(error_message=None)
         if api_version <= UPDATE_FEATURES_RESULTS_UNTIL:
-            response.results = [UpdatableFeatureResult(feature=name, error_message=None) for name in proposed]
+            response.results = [UpdatableFeatureResult(feature=name, error_message=ErrorCode.NONE.name) for name in proposed]
         return Decision(records=[] if request.validate_only else records, response=response)
 
     def _update(self, name: str, level: int, upgrade_type: int, proposed: Mapping[str, int]) -> list[MetadataRecord] | Refusal:
@@ -104,7 +104,7 @@ class FeatureUpdates:
             return "Can't downgrade the version of this feature without setting the upgrade type to either safe or unsafe downgrade."
         if level > current and upgrade_type != UPGRADE:
             return "Can't downgrade to a newer version."
-        return None
+        return None if name in SUPPORTED_FEATURES or name == KRAFT_VERSION or current else f"Feature {name} not found."
 
     def _unsupported(self, name: str, level: int) -> str | None:
         complaint = _outside(f"Local controller {self.node_id}", level, SUPPORTED_FEATURES.get(name, UNSUPPORTED))

@@ -46,8 +46,9 @@ def decide_alter_client_quotas(
             outcome: Refusal | list[ClientQuotaRecord] = _invalid("Ignoring duplicate entity")
         else:
             outcome = _changes(entry, image.client_quotas.quotas.get(entity, {}))
+        parts = {part.entity_type: part.entity_name for part in entry.entity}
         result = results[entity] = AlterClientQuotasResponseEntryData(
-            error_message=None, entity=[AlterClientQuotasResponseEntityData(part.entity_type, part.entity_name) for part in entry.entity]
+            error_message=None, entity=[AlterClientQuotasResponseEntityData(*part) for part in parts.items()]
         )
         if isinstance(outcome, Refusal):
             result.error_code, result.error_message = outcome.code, outcome.message

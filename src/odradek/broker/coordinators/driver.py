@@ -150,9 +150,9 @@ class CoordinatorDriver(Generic[AnyShard]):
 
     def _runner_of(self, key: str) -> ShardRunner[AnyShard]:
         index = self.partition_index_of(key)
-        if index is None or self._is_closed:
+        if self._is_closed:
             raise RequestRefused(ErrorCode.COORDINATOR_NOT_AVAILABLE)
-        runner = self._runners.get(index)
+        runner = None if index is None else self._runners.get(index)
         if runner is None:
             raise RequestRefused(ErrorCode.NOT_COORDINATOR)
         return runner

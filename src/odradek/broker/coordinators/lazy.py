@@ -39,7 +39,7 @@ class LazyCoordinator(ABC, Generic[AnyShard]):
 
     def _present_driver(self) -> CoordinatorDriver[AnyShard]:
         if self._driver is None:
-            raise RequestRefused(ErrorCode.COORDINATOR_NOT_AVAILABLE)
+            raise RequestRefused(ErrorCode.NOT_COORDINATOR)
         return self._driver
 
     async def ask(self, key: str, question: Callable[[AnyShard, Ticket, Moment], Outcome]) -> Response:

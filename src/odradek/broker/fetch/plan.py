@@ -219,7 +219,9 @@ def find(
             continue
         topics = image.topics
         topic = topics.by_name.get(fetch.topic) if fetch.topic else topics.by_id.get(fetch.topic_id)
-        if topic is None and fetch.name_seen:
+        if topic is not None:
+            fetch.name_seen = topic.name
+        elif fetch.name_seen:
             topic = topics.by_name.get(fetch.name_seen)
         if topic is not None and fetch.index in topic.partitions:
             known.append(fetch)

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from odradek.base.error_codes import ErrorCode, error_entry
 from odradek.base.errors import RequestRefused
-from odradek.broker.handlers.share_group_steps import call_share_groups, complete_change, require_share_groups
+from odradek.broker.handlers.share_group_steps import complete_change, require_share_groups, start_change
 from odradek.broker.requests.context import RequestContext
 from odradek.coordinator.share.state import UNSET, ShareKey
 from odradek.protocol.messages.alter_share_group_offsets import (
@@ -26,7 +26,7 @@ async def handle(node: Node, request: AlterShareGroupOffsetsRequest, context: Re
     require_share_groups(node)
     group_id = request.group_id
     if not group_id:
-        raise RequestRefused(ErrorCode.INVALID_GROUP_ID)
+        raise RequestRefused(ErrorCode.INVALID_GROUP_ID, "The group id must not be empty.")
     response = AlterShareGroupOffsetsResponse()
     offsets: dict[ShareKey, int] = {}
     for requested in request.topics:
@@ -47,9 +47,7 @@ async def handle(node: Node, request: AlterShareGroupOffsetsRequest, context: Re
                 offsets[ShareKey(group_id, topic.id, index)] = partition.start_offset
                 result.partitions.append(AlterShareGroupOffsetsResponsePartition(index))
         response.responses.append(result)
-    change = await call_share_groups(
-        node, group_id, lambda groups, ticket, now: groups.changes.alter_offsets(ticket, group_id, offsets, now)
-    )
+    change = await start_change(node, group_id, lambda groups, ticket, now: groups.changes.alter_offsets(ticket, group_id, offsets, now))
     errors = await complete_change(node, change, context)
     for result in response.responses:
         for altered in result.partitions:

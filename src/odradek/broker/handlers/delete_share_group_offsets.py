@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from odradek.base.error_codes import ErrorCode, error_entry
 from odradek.base.errors import RequestRefused
 from odradek.base.identifiers import ZERO_UUID, Uuid
-from odradek.broker.handlers.share_group_steps import call_share_groups, complete_change, require_share_groups
+from odradek.broker.handlers.share_group_steps import complete_change, require_share_groups, start_change
 from odradek.broker.requests.context import RequestContext
 from odradek.coordinator.shard import Refusal
 from odradek.protocol.messages.delete_share_group_offsets import (
@@ -26,7 +26,7 @@ async def handle(node: Node, request: DeleteShareGroupOffsetsRequest, context: R
     require_share_groups(node)
     group_id = request.group_id
     if not group_id:
-        raise RequestRefused(ErrorCode.INVALID_GROUP_ID)
+        raise RequestRefused(ErrorCode.INVALID_GROUP_ID, "The group id must not be empty.")
     results: list[DeleteShareGroupOffsetsResponseTopic] = []
     names: dict[Uuid, str] = {}
     for name in dict.fromkeys(topic.topic_name for topic in request.topics):
@@ -37,7 +37,7 @@ async def handle(node: Node, request: DeleteShareGroupOffsetsRequest, context: R
         else:
             code = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION if is_allowed else ErrorCode.TOPIC_AUTHORIZATION_FAILED
             results.append(DeleteShareGroupOffsetsResponseTopic(name, ZERO_UUID, code, error_entry(code).sentence))
-    change = await call_share_groups(
+    change = await start_change(
         node, group_id, lambda groups, ticket, now: groups.changes.delete_offsets(ticket, group_id, names.keys(), now)
     )
     errors: dict[Uuid, Refusal | None] = {}

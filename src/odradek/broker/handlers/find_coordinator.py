@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Coroutine, Mapping
 from typing import TYPE_CHECKING, Final
 
-from odradek.base.error_codes import ErrorCode
+from odradek.base.error_codes import ErrorCode, error_entry
 from odradek.broker.handlers import unsupported as refusals
 from odradek.broker.requests.context import RequestContext
 from odradek.controller.topic_names import GROUP_METADATA_TOPIC, SHARE_GROUP_STATE_TOPIC, TRANSACTION_STATE_TOPIC
@@ -41,10 +41,11 @@ def handle(node: Node, request: FindCoordinatorRequest, context: RequestContext)
         return refusals.refusal(request, context, ErrorCode.INVALID_REQUEST, None)
     if request.key_type == SHARE and context.api_version < SHARE_VERSION_MIN:
         # As an error for each key rather than for the request, this has no message.
-        return refusals.refusal(request, context, ErrorCode.INVALID_REQUEST, "")
+        is_batched = context.api_version >= FIND_COORDINATOR_COORDINATOR_KEYS_SINCE
+        return refusals.refusal(request, context, ErrorCode.INVALID_REQUEST, "" if is_batched else "Share keys need version 6.")
     access = node.access
     if request.key_type == SHARE and access is not None and not access.may(context, AclOperation.CLUSTER_ACTION, ResourceKind.CLUSTER):
-        return refusals.refusal(request, context, ErrorCode.CLUSTER_AUTHORIZATION_FAILED, None)
+        return refusals.refusal(request, context, ErrorCode.CLUSTER_AUTHORIZATION_FAILED, "Only brokers may look up share coordinators.")
     topic = TOPIC_BY_KEY_TYPE[request.key_type]
     keys = request.coordinator_keys if context.api_version >= FIND_COORDINATOR_COORDINATOR_KEYS_SINCE else [request.key]
     rejected = _rejected(node, request.key_type, keys, context)
@@ -87,7 +88,7 @@ def _found(node: Node, topic: str, request: FindCoordinatorRequest, context: Req
         return FindCoordinatorResponse(coordinators=[found_for(key) for key in request.coordinator_keys])
     found = found_for(request.key)
     if found.error_code != ErrorCode.NONE:
-        return refusals.refusal(request, context, ErrorCode(found.error_code), None)
+        return refusals.refusal(request, context, ErrorCode(found.error_code), error_entry(found.error_code).sentence)
     return FindCoordinatorResponse(error_message=ErrorCode.NONE.name, node_id=found.node_id, host=found.host, port=found.port)
 
 

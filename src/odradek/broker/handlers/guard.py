@@ -13,8 +13,8 @@ from contextlib import suppress
 from inspect import isawaitable
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
-from odradek.base.error_codes import ErrorCode
-from odradek.base.errors import SettingError
+from odradek.base.error_codes import ErrorCode, error_entry
+from odradek.base.errors import RequestRefused, SettingError
 from odradek.broker.access.rules import RULES, RULES_ON_CONTROLLER, Need, Rule
 from odradek.broker.handlers import guarded_topics
 from odradek.broker.handlers import unsupported as refusals
@@ -89,11 +89,18 @@ async def _respond(
     access: Access, node: Node, request: Message, context: RequestContext, handler: Handler, rule: Rule, refused: list[Message]
 ) -> Message:
     """Run the handler on the authorized items, filter its response, and add the errors for the denied items."""
-    if refused and not _names_anything(rule, request):
+    # OffsetDelete reports an error of the group even if all its topics are denied.
+    if refused and not _names_anything(rule, request) and context.api_key != api_keys.OFFSET_DELETE:
         response = apis.response_type(context.api_key)()
     else:
-        outcome = handler(node, request, context)
-        response = await outcome if isawaitable(outcome) else outcome
+        try:
+            outcome = handler(node, request, context)
+            response = await outcome if isawaitable(outcome) else outcome
+        except RequestRefused as error:
+            # The denied items are no longer in the request, but the client expects their results too.
+            response = refusals.refusal(request, context, error.code, error.message)
+        if getattr(response, "error_code", ErrorCode.NONE):
+            return response
     if rule.shown is not None:
         _leave_out(access, rule.shown, response, context)
     if context.api_key == api_keys.CREATE_TOPICS:
@@ -147,8 +154,10 @@ def _take_out(access: Access, node: Node, need: Need, request: Message, context:
     responses = []
     for code, elements in refused.items():
         only_refused = copy.copy(request)
+        if context.api_key == api_keys.DELETE_GROUPS:
+            elements = list(dict.fromkeys(elements))
         setattr(only_refused, list_name, elements)
-        message = None if code is ErrorCode.UNKNOWN_TOPIC_OR_PARTITION else REFUSED
+        message = error_entry(code).sentence if code is ErrorCode.UNKNOWN_TOPIC_OR_PARTITION else REFUSED
         response = refusals.refusal_of_items(only_refused, context, code, message)
         if context.api_key == api_keys.DELETE_TOPICS:
             guarded_topics.name_known(access, node, response, context)

@@ -54,7 +54,7 @@ async def handle(node: Node, request: InitProducerIdRequest, context: RequestCon
 def _missing_right(access: Access, request: InitProducerIdRequest, context: RequestContext) -> ErrorCode:
     """Authorize the request. WRITE on any topic also permits idempotent writes (KIP-679)."""
     name = request.transactional_id
-    if name:
+    if name is not None:
         is_allowed = access.may(context, AclOperation.WRITE, ResourceKind.TRANSACTIONAL_ID, name) and (
             not request.enable2_pc or access.may(context, AclOperation.TWO_PHASE_COMMIT, ResourceKind.TRANSACTIONAL_ID, name)
         )

@@ -73,7 +73,7 @@ def handle(node: Node, request: MetadataRequest, context: RequestContext) -> Met
 
 def _refused_topics(node: Node, access: Access, asked: Iterable[MetadataRequestTopic], context: RequestContext) -> dict[str, ErrorCode]:
     """Return an error for each topic name that the client may not describe, whether or not the topic exists."""
-    names = {topic.name for topic in asked if topic.name} | {
+    names = {topic.name for topic in asked if topic.name or (topic.name == "" and topic.topic_id == ZERO_UUID)} | {
         known.name for topic in asked if (known := node.image.topics.by_id.get(topic.topic_id)) is not None
     }
     return {
@@ -222,12 +222,7 @@ class _TopicsBuilder:
     def _by_id(self, topic_id: Uuid) -> MetadataResponseTopic:
         topic = self._image.topics.by_id.get(topic_id)
         if topic is None:
-            return MetadataResponseTopic(
-                error_code=ErrorCode.UNKNOWN_TOPIC_ID,
-                name=None,
-                topic_id=topic_id,
-                topic_authorized_operations=self._view.authorized_operations,
-            )
+            return MetadataResponseTopic(error_code=ErrorCode.UNKNOWN_TOPIC_ID, name=None, topic_id=topic_id)
         if topic.name in self._errors:
             return MetadataResponseTopic(error_code=self._errors[topic.name], name=None, topic_id=topic_id)
         return self.known(topic)

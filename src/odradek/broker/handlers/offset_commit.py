@@ -9,9 +9,11 @@ individually; the coordinator handles the rest together.
 
 from __future__ import annotations
 
+from itertools import repeat
 from typing import TYPE_CHECKING, cast
 
 from odradek.base.error_codes import ErrorCode
+from odradek.base.errors import RequestRefused
 from odradek.base.identifiers import ZERO_UUID
 from odradek.broker.requests.context import RequestContext
 from odradek.controller.topic_names import GROUP_METADATA_TOPIC
@@ -41,8 +43,11 @@ async def handle(node: Node, request: OffsetCommitRequest, context: RequestConte
     request.topics = known
     await node.auto_topics.ensure(GROUP_METADATA_TOPIC, context)
     version = context.api_version
-    response = await node.groups.ask(request.group_id, lambda shard, ticket, now: shard.commit_offsets(ticket, request, version, now))
-    codes = iter(cast(NotedOffsets, response).codes)
+    try:
+        response = await node.groups.ask(request.group_id, lambda shard, ticket, now: shard.commit_offsets(ticket, request, version, now))
+        codes = iter(cast(NotedOffsets, response).codes)
+    except RequestRefused as error:
+        codes = repeat(error.code)
     noted = [
         OffsetCommitResponseTopic(
             topic.name, topic.topic_id, [OffsetCommitResponsePartition(it.partition_index, next(codes)) for it in topic.partitions]

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Final, cast
 
-from odradek.base.error_codes import ErrorCode
+from odradek.base.error_codes import ErrorCode, error_entry
 from odradek.base.errors import RequestRefused
 from odradek.broker.access.operations import operations_on
 from odradek.broker.handlers.share_group_steps import call_share_groups, require_share_groups
@@ -35,7 +35,7 @@ async def _describe(node: Node, group_id: str, context: RequestContext) -> Descr
     try:
         group = cast(DescribedGroup, await call_share_groups(node, group_id, lambda groups, ticket, now: groups.describe(ticket, group_id)))
     except RequestRefused as refused:
-        return DescribedGroup(group_id=group_id, error_code=refused.code)
+        return DescribedGroup(group_id=group_id, error_code=refused.code, error_message=error_entry(refused.code).sentence)
     topics = {assigned.topic_name for member in group.members for assigned in member.assignment.topic_partitions}
     if node.access is not None and not all(node.access.can(context, AclOperation.DESCRIBE, ResourceKind.TOPIC, name) for name in topics):
         return DescribedGroup(group_id=group_id, error_code=ErrorCode.TOPIC_AUTHORIZATION_FAILED, error_message=HIDDEN_TOPICS)

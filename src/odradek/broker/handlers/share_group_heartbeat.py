@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING, cast
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import RequestRefused
 from odradek.broker.handlers.group_asking import caller_of
+from odradek.broker.handlers.protocol_gates import require_offsets_topic
 from odradek.broker.handlers.share_group_steps import call_share_groups, complete_change, require_share_groups
 from odradek.broker.requests.context import RequestContext
-from odradek.controller.topic_names import GROUP_METADATA_TOPIC
 from odradek.coordinator.group.share.heartbeat import HeartbeatResult, check_request
 from odradek.coordinator.group.share.state_changes import StateChange
 from odradek.protocol.messages.share_group_heartbeat import ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse
@@ -25,7 +25,7 @@ log = logging.getLogger("odradek.broker.share_coordinator")
 
 async def handle(node: Node, request: ShareGroupHeartbeatRequest, context: RequestContext) -> ShareGroupHeartbeatResponse:
     """The response does not wait for new partitions to be initialized. A later heartbeat assigns them."""
-    require_share_groups(node)
+    require_share_groups(node, is_heartbeat=True)
     if (problem := check_request(request)) is not None:
         raise RequestRefused(ErrorCode.INVALID_REQUEST, problem)
     access = node.access
@@ -33,8 +33,8 @@ async def handle(node: Node, request: ShareGroupHeartbeatRequest, context: Reque
         access.may(context, AclOperation.DESCRIBE, ResourceKind.TOPIC, name) for name in request.subscribed_topic_names or ()
     ):
         return ShareGroupHeartbeatResponse(error_code=ErrorCode.TOPIC_AUTHORIZATION_FAILED)
+    await require_offsets_topic(node, context)
     caller = caller_of(context)
-    await node.auto_topics.ensure(GROUP_METADATA_TOPIC, context)
     result = await call_share_groups(
         node, request.group_id, lambda groups, ticket, now: groups.heartbeat.decide(ticket, request, caller, now)
     )

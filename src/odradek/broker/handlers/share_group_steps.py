@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, cast
 
-from odradek.base.error_codes import ErrorCode
+from odradek.base.error_codes import ErrorCode, error_entry
 from odradek.base.errors import RequestRefused
 from odradek.broker.requests.context import RequestContext
 from odradek.controller.topic_names import SHARE_GROUP_STATE_TOPIC
@@ -19,10 +19,11 @@ if TYPE_CHECKING:
     from odradek.broker.node import Node
 
 
-def require_share_groups(node: Node) -> None:
-    """Raises RequestRefused with UNSUPPORTED_VERSION if `share.version` is 0."""
+def require_share_groups(node: Node, *, is_heartbeat: bool = False) -> None:
+    """Raises RequestRefused with UNSUPPORTED_VERSION if `share.version` is 0. As in Kafka, a heartbeat gets no message."""
     if node.image.features.level(SHARE_VERSION) < 1:
-        raise RequestRefused(ErrorCode.UNSUPPORTED_VERSION, "Share groups are disabled. Upgrade the feature share.version to 1.")
+        message = "Share groups are disabled. Upgrade the feature share.version to 1."
+        raise RequestRefused(ErrorCode.UNSUPPORTED_VERSION, None if is_heartbeat else message)
 
 
 async def call_share_groups(node: Node, group_id: str, operation: Callable[[ShareGroups, Ticket, Moment], Outcome]) -> object:
@@ -33,6 +34,14 @@ async def call_share_groups(node: Node, group_id: str, operation: Callable[[Shar
     """
     response = await node.groups.ask(group_id, lambda shard, ticket, now: operation(shard.of_type(ShareGroups), ticket, now))
     return response.value if isinstance(response, Payload) else None
+
+
+async def start_change(node: Node, group_id: str, operation: Callable[[ShareGroups, Ticket, Moment], Outcome]) -> object:
+    """Like `call_share_groups`, for the admin requests whose errors always have a message."""
+    try:
+        return await call_share_groups(node, group_id, operation)
+    except RequestRefused as error:
+        raise RequestRefused(error.code, error.message or error_entry(error.code).sentence) from error
 
 
 async def complete_change(node: Node, started: object, context: RequestContext) -> Mapping[ShareKey, Refusal | None]:

@@ -7,10 +7,10 @@ from typing import TYPE_CHECKING, cast
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import RequestRefused
 from odradek.broker.handlers.group_asking import caller_of
-from odradek.broker.handlers.protocol_gates import require_protocol
+from odradek.broker.handlers.protocol_gates import require_offsets_topic, require_protocol
 from odradek.broker.handlers.streams_topics import create_internal_topics
 from odradek.broker.requests.context import RequestContext
-from odradek.controller.topic_names import GROUP_METADATA_TOPIC, abbreviated, is_internal_topic, topic_name_complaint
+from odradek.controller.topic_names import abbreviated, is_internal_topic, topic_name_complaint
 from odradek.coordinator.group.streams.streams_groups import StreamsGroups, TopicsMissing
 from odradek.coordinator.shard import Payload
 from odradek.protocol.messages.streams_group_heartbeat import StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse, Topology
@@ -22,11 +22,11 @@ if TYPE_CHECKING:
 
 async def handle(node: Node, request: StreamsGroupHeartbeatRequest, context: RequestContext) -> StreamsGroupHeartbeatResponse:
     """The response includes the member's tasks if they have changed."""
-    require_protocol(node, "streams")
+    require_protocol(node, "streams", is_heartbeat=True)
     if request.topology is not None:
         _check_topics(node, request.topology, context)
+    await require_offsets_topic(node, context)
     caller = caller_of(context)
-    await node.auto_topics.ensure(GROUP_METADATA_TOPIC, context)
     result = await node.groups.ask(
         request.group_id, lambda shard, ticket, now: shard.of_type(StreamsGroups).heartbeat(ticket, request, caller, now)
     )

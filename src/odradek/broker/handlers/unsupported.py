@@ -135,6 +135,8 @@ def _fill_in(response: Message, context: RequestContext) -> None:
                     partition.committed_offset = -1
                 else:
                     partition.low_watermark = -1
+    elif key == api_keys.DESCRIBE_CLIENT_QUOTAS:
+        filled.entries = None
     elif key == api_keys.PRODUCE:
         for topic in filled.responses:
             for partition in topic.partition_responses:

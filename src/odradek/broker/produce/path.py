@@ -239,6 +239,7 @@ class ProducePath(ProduceStages):
             return
         if frame.acks == -1 and not partition.has_enough_in_sync:
             part.error_code = NOT_ENOUGH_REPLICAS
+            part.log_start_offset = partition.log.log_start_offset
             return
         try:
             self._stage(frame, partition, data, part, now_ms)

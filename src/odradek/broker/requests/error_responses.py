@@ -193,6 +193,16 @@ ECHOES_BY_MODULE: Final[Mapping[str, tuple[Echo, ...]]] = {
             inner=Echo(source="partitions", target="partitions", item="ReassignablePartitionResponse", fields=("partition_index",)),
         ),
     ),
+    "list_partition_reassignments": (
+        Echo(
+            source="topics",
+            target="topics",
+            item="OngoingTopicReassignment",
+            fields=("name",),
+            inner=Echo(source="partition_indexes", target="partitions", item="OngoingPartitionReassignment", fields=("partition_index",)),
+        ),
+    ),
+    "describe_user_scram_credentials": (Echo(source="users", target="results", item="DescribeUserScramCredentialsResult"),),
     "initialize_share_group_state": (_share_state("InitializeStateResult"),),
     "read_share_group_state": (_share_state("ReadStateResult"),),
     "write_share_group_state": (_share_state("WriteStateResult"),),

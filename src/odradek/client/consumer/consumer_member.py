@@ -22,6 +22,7 @@ from odradek.client.consumer.core.subscription import Rebalancing
 from odradek.client.consumer.group_coordinator import ELSEWHERE, GroupCoordinator
 from odradek.client.consumer.group_member import STALLED, GroupMember, MemberSettings
 from odradek.client.errors import ClientError, ConnectionLost, DeadlinePassed, Refused
+from odradek.client.heartbeat_errors import heartbeat_error
 from odradek.client.runtime.signals import Signal, first_of
 from odradek.protocol.messages.consumer_group_heartbeat import (
     ConsumerGroupHeartbeatRequest,
@@ -195,7 +196,8 @@ class ConsumerMember(GroupMember):
             if now_s - self._unreleased_since_s >= UNRELEASED_S_MAX:
                 raise Refused(response.error_code, "another running consumer has the same group.instance.id")
         elif not error_entry(response.error_code).retriable:
-            error = Refused(response.error_code, response.error_message)
+            requirement = "the feature group.version=1, and consumer in group.coordinator.rebalance.protocols"
+            error = heartbeat_error(response.error_code, response.error_message, requirement)
             if response.error_code == ErrorCode.FENCED_INSTANCE_ID:
                 self._forget_membership("another consumer has the same group.instance.id")
             raise error

@@ -15,7 +15,8 @@ from odradek.base.error_codes import ErrorCode, error_entry
 from odradek.base.identifiers import Uuid, random_uuid, uuid_to_text
 from odradek.client.connection.core.backoff import retry_backoff_ms
 from odradek.client.consumer.group_coordinator import ELSEWHERE, GroupCoordinator
-from odradek.client.errors import BrokerError, ClientError, ConnectionLost, OperationTimedOut
+from odradek.client.errors import ClientError, ConnectionLost, OperationTimedOut
+from odradek.client.heartbeat_errors import heartbeat_error
 from odradek.client.runtime.signals import Signal, first_of
 from odradek.client.share.inbox import Inbox
 from odradek.protocol.messages.share_group_heartbeat import ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse
@@ -93,7 +94,7 @@ class ShareMember:
         elif code in _FENCED and self._epoch != JOIN_EPOCH:
             self._epoch, self.assignment = JOIN_EPOCH, frozenset()
         elif not error_entry(code).retriable:
-            raise BrokerError(code, response.error_message)
+            raise heartbeat_error(code, response.error_message, "the feature share.version=1")
         return None
 
     async def leave(self) -> None:

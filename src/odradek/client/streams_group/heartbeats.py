@@ -18,7 +18,8 @@ from odradek.base.error_codes import ErrorCode, error_entry
 from odradek.client.consumer.core.group_membership import GroupMembership
 from odradek.client.consumer.group_coordinator import ELSEWHERE, GroupCoordinator
 from odradek.client.consumer.group_member import STALLED
-from odradek.client.errors import BrokerError, ClientError, ConnectionLost, OperationTimedOut
+from odradek.client.errors import ClientError, ConnectionLost, OperationTimedOut
+from odradek.client.heartbeat_errors import heartbeat_error
 from odradek.client.runtime.signals import Signal, first_of
 from odradek.client.streams_group.messages import StreamsAssignment, StreamsStatus, StreamsTask, partitions_by_endpoint, task_ids
 from odradek.protocol.messages.streams_group_describe import StreamsGroupDescribeRequest, StreamsGroupDescribeResponse, TaskIds
@@ -162,7 +163,8 @@ class StreamsHeartbeats:
         elif code in _FENCED or (code == ErrorCode.GROUP_ID_NOT_FOUND and request.member_epoch != JOINING):
             self._fence(error_entry(code).name)
         elif not error_entry(code).retriable and not 0 < self._server_errors_count < SERVER_ERRORS_MAX:
-            raise BrokerError(code, response.error_message)
+            requirement = "the feature streams.version=1, and streams in group.coordinator.rebalance.protocols"
+            raise heartbeat_error(code, response.error_message, requirement)
         return False
 
     def _request(self, epoch: int) -> StreamsGroupHeartbeatRequest:

@@ -213,7 +213,8 @@ class GroupShard:
 
     def list_groups(self, states: Sequence[str], types: Sequence[str]) -> list[ListedGroup]:
         """Return the groups that match `states` and `types`, ignoring case. An empty filter matches all groups."""
-        wanted_states = {state.strip().lower() for state in states}
+        # Kafka's filter spells the state NotReady of streams groups as not_ready.
+        wanted_states = {state.strip().lower().replace("not_ready", "notready") for state in states}
         wanted_types = {group_type.strip().lower() for group_type in types}
         return [
             ListedGroup(

@@ -118,8 +118,21 @@ def test_member_that_does_not_revoke_is_fenced(is_reloaded):
 def test_assignment_is_resent_after_a_lost_response():
     scenario = StreamsScenario()
     scenario.join("a")
-    assert tasks_text(scenario.beat("a", "").active_tasks) == "0_0 0_1 0_2 0_3"
-    assert scenario.beat("a", "0_0 0_1 0_2 0_3").active_tasks is None
+    epoch = scenario.join("b").member_epoch
+    kept = tasks_text(scenario.beat("a", "0_0 0_1 0_2 0_3").active_tasks)
+    assert tasks_text(scenario.beat("a", "0_0 0_1 0_2 0_3").active_tasks) == kept
+    scenario.beat("a", kept)
+    lost = scenario.beat("b", "")
+    assert (lost.member_epoch, tasks_text(lost.active_tasks)) == (epoch, "0_2 0_3")
+    assert tasks_text(scenario.beat("b", "").active_tasks) == "0_2 0_3"
+    assert scenario.beat("b", "0_2 0_3").active_tasks is None
+
+
+def test_assignment_is_not_resent_to_a_member_that_knows_the_epoch_that_came_with_it():
+    """After a change of the standby replicas, a member would take the old tasks for the new assignment."""
+    scenario = StreamsScenario()
+    scenario.join("a")
+    assert scenario.beat("a", "").standby_tasks is None
 
 
 def test_limits_reject_new_members_and_groups():

@@ -16,6 +16,7 @@ from typing import Final, final
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import ProtocolViolation
 from odradek.base.identifiers import Uuid
+from odradek.base.java_hashes import in_hash_map_order
 from odradek.coordinator.group import records
 from odradek.coordinator.group.classic import consumer_metadata as consumer_embedding
 from odradek.coordinator.group.offsets.committed_offset import CommittedOffset
@@ -335,10 +336,10 @@ class ClassicGroup:
         return True
 
     def select_protocol(self) -> str:
-        """Return the protocol with the most votes among those that all members support."""
+        """Return the protocol with the most votes among those that all members support. A tie is broken as in Kafka."""
         candidates = {name for name, count in self.supporters.items() if count == len(self.members)}
         votes = Counter(member.vote(candidates) for member in self.members.values())
-        return votes.most_common(1)[0][0]
+        return max(in_hash_map_order(votes), key=votes.__getitem__)
 
     def begin_next_generation(self, now_ms: int) -> None:
         """Start the next generation with the current members."""

@@ -148,7 +148,7 @@ class ConsumerHeartbeat:
             records=records,
             may_describe=caller.may_describe,
             replaced=replaced,
-            is_rebalance_due=converted is not None and converted.state is not ClassicState.STABLE,
+            is_rebalance_due=converted is not None and converted.state not in (ClassicState.STABLE, ClassicState.EMPTY),
         )
         return work, converted
 

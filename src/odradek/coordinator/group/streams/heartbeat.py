@@ -158,11 +158,14 @@ class Heartbeat:
         return response
 
     def _has_missed_assignment(self) -> bool:
-        """Whether the member reports other tasks than it was sent, as it does after a lost response.
+        """Whether the member reports other tasks than it was sent, and the response that carried them may have been lost.
 
         Apache Kafka does not resend the assignment, so such a member idles until the next rebalance or misses its rebalance timeout.
         """
-        return self._owned is not None and self._owned != self.member.assigned
+        if self._owned is None or self._owned == self.member.assigned:
+            return False
+        # A member that knows its epoch has received the tasks that came with it. Tasks that were added or revoked later keep the epoch.
+        return self._request.member_epoch == self.before.previous_epoch or bool(self._owned - self.member.assigned)
 
     def _report(self, code: StatusCode, detail: str) -> None:
         self._statuses.append(Status(int(code), detail))
