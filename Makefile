@@ -66,6 +66,7 @@ help:
 	@echo 'make large-cluster    simulate 100 brokers through a registration storm, a lost rack and a rolling restart (two minutes)'
 	@echo 'make integrations     run the Spark, Flink, ClickHouse, data frame and Pub/Sub recipes (RECIPE=spark selects one)'
 	@echo 'make differential     compare the CDC sources with Debezium, and the sinks with their source'
+	@echo 'make generated-requests  compare the responses to generated requests with Apache Kafka, on one and three brokers (SEEDS=0:4)'
 	@echo 'make benchmark        rewrite docs/performance.md (about half an hour); ROWS=produce-16k,start only prints those rows'
 	@echo 'make clean            remove build output; keeps data and $(VENV)'
 
@@ -166,6 +167,12 @@ differential: $(VENV)/.development $(VENV)/.compiled
 	set -e; for program in records takeover; do for database in postgres mysql; do $(BIN)/python -m tests.connect.differential.$$program $$database; done; done
 	$(BIN)/python -m tests.connect.differential.transformations
 	$(BIN)/python -m tests.connect.differential.histories
+
+.PHONY: generated-requests
+generated-requests: $(VENV)/.development $(VENV)/.compiled
+	set -e; for brokers in 1 3; do for authorizer in '' --no-authorizer; do \
+	  $(BIN)/python -m tests.system.generated_requests --seeds $(or $(SEEDS),0:4) --brokers $$brokers $$authorizer --shrink; \
+	done; done
 
 check: $(CHECKS)
 

@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import argparse
 import sys
+import tomllib
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -20,6 +21,7 @@ from odradek.protocol.apis import API_BY_KEY, TELEMETRY_KEYS, ApiEntry
 
 ROOT = Path(__file__).parent.parent
 FACTS = Path(__file__).parent / "compatibility.txt"
+DIFFERENCES = Path(__file__).parent / "request_differences.toml"
 TARGET = ROOT / "COMPATIBILITY.md"
 HANDLERS = Path("src/odradek/broker/handlers")
 
@@ -32,7 +34,15 @@ compare every version of every message with two independent implementations.
 
 The test suite runs these clients unmodified: Apache Kafka's Java client, Streams and tools, librdkafka (confluent-kafka and kcat),
 franz-go, Sarama, KafkaJS, kafka-python and aiokafka.
-[FINDINGS.md](tests/system/conformance/FINDINGS.md) lists the known differences from Kafka's responses.
+"""
+
+DIFFERENCES_INTRODUCTION = """\
+## Differences from Apache Kafka
+
+`make generated-requests` sends the same generated requests to Odradek and Apache Kafka 4.3.1, on one and on three brokers. Between
+requests it stops and kills brokers, and changes configs and features. It compares every response field except generated ids, clock times,
+disk sizes, automatic placement and the wording of messages, and accepts only the differences below.
+[FINDINGS.md](tests/system/conformance/FINDINGS.md) lists those that scripted tests cover, such as malformed requests and timeouts.
 """
 
 
@@ -116,6 +126,12 @@ def _row(entry: ApiEntry, facts: Facts, root: Path) -> str:
     return f"| {entry.key} | {entry.name} | {_versions(entry)} | {_listeners(entry)} | {note} |"
 
 
+def _difference_table() -> list[str]:
+    entries = tomllib.loads(DIFFERENCES.read_text())["difference"]
+    rows = [f"| {entry['situation']} | {entry['kafka']} | {entry['odradek']} |" for entry in entries]
+    return ["| situation | Kafka | Odradek |", "|---|---|---|", *rows]
+
+
 def compatibility_text(facts: Facts, root: Path) -> str:
     """The whole document.
 
@@ -126,7 +142,8 @@ def compatibility_text(facts: Facts, root: Path) -> str:
     served = sum(serving_path(entry, facts, root) is not None for entry in API_BY_KEY.values())
     heading = ["| key | API | versions | listener | notes |", "|--:|---|---|---|---|"]
     rights = ["| API | ACL |", "|---|---|", *(f"| {entry.name} | {right_text(RULES[entry.key])} |" for entry in API_BY_KEY.values())]
-    lines = [INTRODUCTION, f"{served} of {len(rows)} APIs are served.", "", *heading, *rows, "", RIGHTS_INTRODUCTION, *rights]
+    lines = [INTRODUCTION, f"{served} of {len(rows)} APIs are served.", "", *heading, *rows, ""]
+    lines += [DIFFERENCES_INTRODUCTION, *_difference_table(), "", RIGHTS_INTRODUCTION, *rights]
     return "\n".join(lines) + "\n"
 
 

@@ -1,0 +1,136 @@
+"""Two members that compete for the records of one share partition.
+
+A session has one partition, because Kafka responds as soon as the first of several has loaded its state.
+"""
+
+from tests.system.generated_requests.messages import errors_in
+from tests.system.generated_requests.sequence import Generator, step
+from tests.system.generated_requests.steps.configs import GROUP, set_config
+from tests.system.generated_requests.steps.share_groups import wait_for_share_state
+
+OPEN, CLOSE = 0, -1
+GAP, ACCEPT, RELEASE, REJECT, RENEW = range(5)
+
+
+def _partitions(response):
+    return [partition for topic in response.responses or () for partition in topic.partitions]
+
+
+def _acquired(response):
+    return [acquired for partition in _partitions(response) for acquired in partition.acquired_records or ()]
+
+
+def _delivery_counts(response):
+    return [(offset, it.delivery_count) for it in _acquired(response) for offset in range(it.first_offset, it.last_offset + 1)]
+
+
+class ShareFetches(Generator):
+    def __init__(self, sequence):
+        super().__init__(sequence)
+        sequence.situations.add("share members")
+
+    async def set_up(self):
+        self._name = self.sequence.topic_names[0]
+        self._target = None
+        # By member id: the next epoch of its session, and the offset ranges that it holds.
+        self._epochs, self._held = {}, {"a": [], "b": []}
+        await set_config(self.sequence, GROUP, self.sequence.group, "share.auto.offset.reset", "earliest")
+        await set_config(self.sequence, GROUP, self.sequence.group, "share.delivery.count.limit", self.pick("2", "5"))
+
+    async def check_state(self):
+        """Also closes the sessions. Whether a broker that stops still stores their released records depends on timing."""
+        await self._close_sessions()
+        await self.describe_offsets()
+
+    async def _close_sessions(self):
+        for member_id in list(self._epochs):
+            await self._acknowledge(member_id, CLOSE)
+        self._target = None
+
+    async def _follow_partition(self):
+        """Subscribe, and start new sessions if the topic was recreated or its leader has moved."""
+        target = (self.sequence.topic_id(self._name), *self.sequence.leader(self._name, 0))
+        if target != self._target:
+            await self._close_sessions()
+            self._target = target
+            request = {"group_id": self.sequence.group, "member_id": "a", "subscribed_topic_names": [self._name]}
+            if not (await self.send("ShareGroupHeartbeat", request, await self.sequence.coordinator())).error_code:
+                await wait_for_share_state(self.sequence, self.sequence.group)
+
+    def _request(self, member_id, epoch, batches):
+        topics = [{"topic_id": self._target[0], "partitions": [{"acknowledgement_batches": batches}]}]
+        return {"group_id": self.sequence.group, "member_id": member_id, "share_session_epoch": epoch, "topics": topics}
+
+    def _batches(self, member_id, types):
+        held = self._held[member_id]
+        if not held:
+            return self.mostly([], [{"first_offset": 0, "last_offset": 1, "acknowledge_types": [ACCEPT]}])
+        first, last = held.pop(self.sequence.random.randrange(len(held)))
+        if first < last and self.chance(0.3):
+            held.append((first + 1, last))
+            last = first
+        chosen = [self.pick(*types) for _ in range(self.pick(1, last - first + 1))]
+        batch = {"first_offset": first, "last_offset": last, "acknowledge_types": chosen}
+        return [batch | self.mostly({}, {"acknowledge_types": []}, {"acknowledge_types": [9]}, {"last_offset": first - 1})]
+
+    def _advance(self, member_id, epoch, response):
+        if epoch == CLOSE or response.error_code == "SHARE_SESSION_NOT_FOUND":
+            self._epochs.pop(member_id, None)
+            self._held[member_id].clear()
+        elif not response.error_code:
+            self._epochs[member_id] = epoch + 1
+
+    @step(6)
+    async def fetch(self):
+        await self._follow_partition()
+        member_id, version, node = self.pick("a", "b"), self.version("ShareFetch"), self._target[1]
+        epoch = self.mostly(self._epochs.get(member_id, OPEN), 99)
+        # Kafka fetches while it stores the acknowledgements, so a record that the same request releases may or may not be delivered.
+        batches = self._batches(member_id, (ACCEPT, REJECT)) if epoch != OPEN and self.chance(0.5) else []
+        limits = {"max_wait_ms": 50, "min_bytes": 1, "max_records": self.pick(1, 3, 500), "batch_size": self.pick(2, 500)}
+        limits["share_acquire_mode"] = self.pick(0, 1)
+        request = self._request(member_id, epoch, batches) | limits
+        responses = await self.sequence.on_both(lambda client: client.call("ShareFetch", request, node, version))
+        if sum(bool(_acquired(response)) for response in responses) == 1 and not any(it.error_code for it in responses):
+            epoch += 1
+            await self._fetch_late_records(self._request(member_id, epoch, []), limits, version, responses)
+        for response in responses:
+            # Whether a partition without any result is listed depends on whether its state was loaded in time.
+            if not batches and not _acquired(response) and not errors_in(response):
+                response["responses"] = []
+        is_same = _delivery_counts(responses[0]) == _delivery_counts(responses[1])
+        self.sequence.record("ShareFetch", version, node, request, responses, ["same records acquired"] * is_same)
+        self._advance(member_id, epoch, responses[0])
+        self._held[member_id] += [(it.first_offset, it.last_offset) for it in _acquired(responses[0])]
+
+    async def _fetch_late_records(self, request, limits, version, responses):
+        """Give the cluster that returned no records more time. An empty request keeps the other's session epoch in step."""
+        for client, response in zip(self.sequence.clients, responses, strict=True):
+            if _acquired(response):
+                await client.call("ShareAcknowledge", request | {"topics": []}, self._target[1])
+                continue
+            late = await client.call("ShareFetch", request | limits | {"max_wait_ms": 5000}, self._target[1], version)
+            if not errors_in(late) and _acquired(late):
+                for partition in _partitions(response):
+                    partition.update(records=_partitions(late)[0].records, acquired_records=_acquired(late))
+                response["responses"] = response.responses or late.responses
+
+    @step(5)
+    async def acknowledge(self):
+        await self._follow_partition()
+        member_id = self.pick(*self._epochs or "a")
+        await self._acknowledge(member_id, self.mostly(self._epochs.get(member_id, 1), OPEN, CLOSE, CLOSE, 99))
+
+    async def _acknowledge(self, member_id, epoch):
+        is_renewal = self.chance(0.1)
+        batches = self._batches(member_id, (RENEW, ACCEPT) if is_renewal else (ACCEPT, RELEASE, RELEASE, REJECT))
+        request = self._request(member_id, epoch, batches) | {"is_renew_ack": is_renewal}
+        self._advance(member_id, epoch, await self.send("ShareAcknowledge", request, self._target[1]))
+
+    @step(2)
+    async def describe_offsets(self):
+        request = {"groups": [{"group_id": self.sequence.group, "topics": None}]}
+        latest = {"replica_id": -1, "topics": [{"name": self._name, "partitions": [{"timestamp": -1}]}]}
+        end = await self.query("ListOffsets", latest, self.sequence.leader(self._name, 0)[0])
+        situations = ["fetched partition has had records"] * (end.topics[0].partitions[0].offset > 0)
+        await self.query("DescribeShareGroupOffsets", request, await self.sequence.coordinator(), situations=situations)

@@ -1,0 +1,89 @@
+"""Streams groups (KIP-1071) with three members in two processes, whose assignments are compared exactly."""
+
+from tests.system.generated_requests.clusters import LONG_MS
+from tests.system.generated_requests.sequence import step
+from tests.system.generated_requests.steps.configs import GROUP, set_config
+from tests.system.generated_requests.steps.heartbeats import HeartbeatGroups
+from tests.system.generated_requests.steps.topics import without_placement
+
+MISSING_INTERNAL_TOPICS = 3
+# Kafka's assignor breaks ties in hash order. These ids have the same Java hash, which leaves them in the order of their members.
+PROCESS_IDS = {"a": "Aa", "b": "BB", "c": "BB"}
+NO_TASKS = {"active_tasks": [], "standby_tasks": [], "warmup_tasks": []}
+
+
+class StreamsGroups(HeartbeatGroups):
+    KIND = "Streams"
+
+    async def set_up(self):
+        sources, name = self.some(self.sequence.topic_names), self.sequence.name
+        first = {"subtopology_id": "0", "source_topics": sources}
+        self._subtopologies, self._internal = [first], []
+        if self.chance(0.8):
+            configs = [{"key": "cleanup.policy", "value": "compact"}]
+            first["state_changelog_topics"] = [{"name": f"{name}-changelog", "topic_configs": configs}]
+            self._internal.append({"name": f"{name}-changelog"})
+        if self.chance(0.2):
+            first["copartition_groups"] = [{"source_topics": list(range(len(sources)))}]
+        if self.chance(0.4):
+            first["repartition_sink_topics"] = [f"{name}-repartition"]
+            repartition = {"name": f"{name}-repartition", "partitions": self.pick(0, 2)}
+            self._subtopologies.append({"subtopology_id": "1", "repartition_source_topics": [repartition]})
+            self._internal.append({"name": f"{name}-repartition"})
+        self._has_kept_epoch = {}
+        self._has_endpoints = self.chance(0.3)
+        if self._has_endpoints:
+            self.sequence.situations.add("user endpoints")
+
+    def join_fields(self, member_id):
+        return NO_TASKS | {
+            "rebalance_timeout_ms": LONG_MS,
+            "topology": {"epoch": self.mostly(1, 0, 2) if self.epochs else 1, "subtopologies": self._subtopologies},
+            "process_id": PROCESS_IDS[member_id],
+            "user_endpoint": {"host": member_id, "port": 80}
+            if self._has_endpoints and self.owned.get("a", {}).get("active_tasks")
+            else None,
+        }
+
+    def changed_fields(self):
+        tags = {"client_tags": [{"key": "zone", "value": self.pick("1", "2")}]}
+        return self.mostly(self.pick(tags, {"rack_id": "r"}, {"endpoint_information_epoch": 1}, NO_TASKS), {"shutdown_application": True})
+
+    def invalid_fields(self):
+        sources = ({"source_topics": ["__consumer_offsets"]}, {"source_topics": ["a b"]}, {"source_topic_regex": ["a.*"]})
+        return (
+            {"member_id": ""},
+            {"instance_id": "i"},
+            {"rebalance_timeout_ms": -1},
+            {"topology": None},
+            {"standby_tasks": None},
+            {"active_tasks": [{"subtopology_id": "0", "partitions": [0]}]},
+            {"task_offsets": []},
+            {"topology": {"subtopologies": [{"subtopology_id": "0"} | self.pick(*sources)]}},
+        )
+
+    async def call(self, request, situations=()):
+        member_id = request["member_id"]
+        epoch = self.epochs.get(member_id)
+        has_other_tasks = "active_tasks" in request and request | self.owned.get(member_id, {}) != request
+        # The current epoch proves that the member has its tasks, unless they can have changed within that epoch.
+        if has_other_tasks and (request["member_epoch"] != epoch or self._has_kept_epoch.get(member_id)):
+            situations = [*situations, "response possibly lost"]
+        if request["member_epoch"] > 0 and "active_tasks" in request and not has_other_tasks:
+            situations = [*situations, "valid tasks reported"]
+        response = await super().call(request, situations=situations)
+        if not response.error_code:
+            self._has_kept_epoch[member_id] = response.member_epoch == epoch
+
+        async def has_internal_topics(client):
+            return not any(topic.error_code for topic in (await client.call("Metadata", {"topics": self._internal})).topics)
+
+        if any(status.status_code == MISSING_INTERNAL_TOPICS for status in response.status or ()):
+            await self.sequence.wait_until(has_internal_topics, "the internal topics exist")
+            await self.sequence.wait_for_metadata()
+            await self.query("Metadata", {"topics": self._internal}, view=without_placement)
+        return response
+
+    @step(1)
+    async def change_standby_replicas(self):
+        await set_config(self.sequence, GROUP, self.sequence.group, "streams.num.standby.replicas", self.pick("0", "1", "1", "2"))
