@@ -24,6 +24,7 @@ from odradek.protocol.messages.create_topics import (
     CreateTopicsRequest,
 )
 from odradek.protocol.messages.elect_leaders import ElectLeadersRequest, ElectLeadersResponse, TopicPartitions
+from odradek.protocol.messages.incremental_alter_configs import AlterableConfig, AlterConfigsResource, IncrementalAlterConfigsRequest
 from tests.controller.a_cluster import Cluster
 
 WITHOUT_ELR = {ELIGIBLE_LEADER_REPLICAS_VERSION: 0}
@@ -202,3 +203,17 @@ def test_replica_after_an_unclean_stop_is_not_eligible() -> None:
 
     assert partition(cluster).leader == NO_LEADER
     assert 2 not in partition(cluster).eligible_leader_replicas
+
+
+@pytest.mark.parametrize(("resource_type", "name"), [(ResourceType.TOPIC, "orders"), (ResourceType.BROKER, "")])
+def test_only_replica_is_elected_although_min_insync_replicas_changed_while_it_was_down(resource_type, name) -> None:
+    cluster = Cluster(1, 2)
+    create(cluster, "orders", [2])
+    crash(cluster, 2)
+    resource = AlterConfigsResource(resource_type, name, [AlterableConfig(name="min.insync.replicas", value="2")])
+    assert cluster.decide(IncrementalAlterConfigsRequest([resource]))[0].responses[0].error_code == ErrorCode.NONE
+    assert partition(cluster).leader == NO_LEADER
+
+    cluster.serve(2, incarnation=2)
+
+    assert partition(cluster).leader == 2

@@ -25,7 +25,7 @@ from odradek.controller.refusal import RECORDS_PER_REQUEST_MAX, Refusal, too_man
 from odradek.metadata.configs import ConfigResource
 from odradek.metadata.image import MetadataImage
 from odradek.metadata.record_codec import MetadataRecord
-from odradek.protocol.internal_records.metadata import ClearElrRecord, ConfigRecord
+from odradek.protocol.internal_records.metadata import ClearElrRecord, ConfigRecord, PartitionChangeRecord
 from odradek.protocol.messages.alter_configs import AlterConfigsRequest, AlterConfigsResponse
 from odradek.protocol.messages.alter_configs import AlterConfigsResourceResponse as LegacyResult
 from odradek.protocol.messages.incremental_alter_configs import (
@@ -190,13 +190,33 @@ class _Change:
             raise too_many_records()
         if is_validation:
             return []
-        cleared: list[MetadataRecord] = []
+        cleared: list[ClearElrRecord] = []
         if self._is_elr_enabled:
             for record in self._records:
                 if record.name == MIN_INSYNC_REPLICAS.name:
                     is_topic = record.resource_type == ResourceType.TOPIC
                     cleared.append(ClearElrRecord(topic_name=record.resource_name) if is_topic else ClearElrRecord())
-        return [*self._records, *cleared]
+        return [*self._records, *cleared, *_restore_only_replicas(self._image, {record.topic_name for record in cleared})]
+
+
+def _restore_only_replicas(image: MetadataImage, cleared_topics: set[str]) -> list[PartitionChangeRecord]:
+    """Keep the only replica of an offline partition electable after its ELR is cleared. An empty name stands for all topics.
+
+    Such a replica is complete for any `min.insync.replicas`. Unclean recovery covers only partitions with several replicas.
+    """
+    by_name = image.topics.by_name
+    topics = by_name.values() if "" in cleared_topics else [by_name[name] for name in sorted(cleared_topics) if name in by_name]
+    return [
+        PartitionChangeRecord(
+            topic_id=topic.id,
+            partition_id=index,
+            eligible_leader_replicas=list(partition.eligible_leader_replicas),
+            last_known_elr=list(partition.last_known_elr),
+        )
+        for topic in topics
+        for index, partition in topic.partitions.items()
+        if len(partition.replicas) == 1 and (partition.eligible_leader_replicas or partition.last_known_elr)
+    ]
 
 
 def _value_after(resource: ConfigResource, operation: Operation, before: str | None) -> str | Refusal | None:
