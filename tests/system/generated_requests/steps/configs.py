@@ -64,6 +64,8 @@ class Configs(Generator):
         is_query = kind == BROKER or self.chance(0.4)
         # Kafka's controller accepts a padded number, and can then fail on it when a broker registers.
         is_query |= any(config["value"] == " 7 " for config in configs)
+        # If min.insync.replicas changes, Kafka never elects a leader for an offline partition again.
+        is_query |= any(it.leader_id < 0 for it in self.sequence.partitions_of(resource["resource_name"]))
         await self.send(api, {"resources": resources, "validate_only": is_query}, is_query=is_query)
         if not is_query:
             await self._describe(resource, [config["name"] for config in configs])

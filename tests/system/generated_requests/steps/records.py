@@ -105,10 +105,13 @@ class Writes(PartitionRequests):
 
     @step(1)
     async def configure(self):
-        name = self.pick(*TOPIC_CONFIGS)
+        name, topic = self.pick(*TOPIC_CONFIGS), self.sequence.topic()
+        # Kafka would never elect a leader for an offline partition again.
+        if name == "min.insync.replicas" and any(it.leader_id < 0 for it in self.sequence.partitions_of(topic)):
+            return
         if name == "message.timestamp.type":
             self.sequence.situations.add("log append time")
-        await set_config(self.sequence, TOPIC, self.sequence.topic(), name, self.pick(*TOPIC_CONFIGS[name]))
+        await set_config(self.sequence, TOPIC, topic, name, self.pick(*TOPIC_CONFIGS[name]))
 
 
 class Reads(PartitionRequests):
