@@ -43,6 +43,6 @@ def lost_scenarios(listed: Iterable[str], collected: Iterable[str], folder: Path
 
     def is_lost(name: str) -> bool:
         subject = name.partition("/")[0]
-        return name not in present and (subject in subjects or not (folder / f"test_{subject}.py").exists())
+        return name not in present and (subject in subjects or not any(folder.rglob(f"test_{subject}.py")))
 
     return sorted(filter(is_lost, listed))
