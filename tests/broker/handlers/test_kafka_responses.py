@@ -1,11 +1,13 @@
 """Responses that differed from Apache Kafka's in tests/system/generated_requests. The expected values are those of Kafka 4.3.1."""
 
+import asyncio
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 
 import pytest
 
 from odradek.base.error_codes import ErrorCode
+from odradek.broker.handlers import forwarding, streams_topics
 from odradek.client.heartbeat_errors import heartbeat_error
 from odradek.config.topic.log_configuration import LogConfiguration
 from odradek.protocol.apis import response_type
@@ -155,6 +157,29 @@ def test_not_enough_replicas_reports_the_log_start():
         assert [(it.error_code, it.log_start_offset) for it in bench.responses(connection)] == [(ErrorCode.NOT_ENOUGH_REPLICAS, 0)]
 
     bench.run(scenario)
+
+
+def test_internal_topics_are_created_although_the_heartbeat_stops_waiting_for_the_controller(broker, monkeypatch):
+    forward, is_busy = forwarding.handle, True
+
+    async def forward_later(*arguments):
+        while is_busy:
+            await asyncio.sleep(0.01)
+        return await forward(*arguments)
+
+    monkeypatch.setattr(forwarding, "handle", forward_later)
+    monkeypatch.setattr(streams_topics, "WAIT_MS_MAX", 1)
+    topology = {"subtopologies": [{"subtopology_id": "0", "source_topics": ["orders"], "state_changelog_topics": [{"name": "log"}]}]}
+    broker.call("StreamsGroupHeartbeat", **FIRST_HEARTBEATS["StreamsGroupHeartbeat"] | {"group_id": "slow", "topology": topology})
+    broker.call("StreamsGroupHeartbeat", group_id="slow", member_id="a", member_epoch=-1)
+    is_busy = False
+
+    until(lambda: not errors_in(broker.call("Metadata", topics=[{"name": "log"}], allow_auto_topic_creation=False)))
+
+
+def test_share_heartbeat_is_authorized_before_it_is_validated(broker):
+    response = broker.call("ShareGroupHeartbeat", group_id="a", member_id="a", member_epoch=-3, subscribed_topic_names=["secret"])
+    assert response.error_code == "TOPIC_AUTHORIZATION_FAILED"
 
 
 def test_acl_needs_a_principal_with_a_type(broker):

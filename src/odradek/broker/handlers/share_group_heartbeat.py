@@ -26,13 +26,13 @@ log = logging.getLogger("odradek.broker.share_coordinator")
 async def handle(node: Node, request: ShareGroupHeartbeatRequest, context: RequestContext) -> ShareGroupHeartbeatResponse:
     """The response does not wait for new partitions to be initialized. A later heartbeat assigns them."""
     require_share_groups(node, is_heartbeat=True)
-    if (problem := check_request(request)) is not None:
-        raise RequestRefused(ErrorCode.INVALID_REQUEST, problem)
     access = node.access
     if access is not None and not all(
         access.may(context, AclOperation.DESCRIBE, ResourceKind.TOPIC, name) for name in request.subscribed_topic_names or ()
     ):
         return ShareGroupHeartbeatResponse(error_code=ErrorCode.TOPIC_AUTHORIZATION_FAILED)
+    if (problem := check_request(request)) is not None:
+        raise RequestRefused(ErrorCode.INVALID_REQUEST, problem)
     await require_offsets_topic(node, context)
     caller = caller_of(context)
     result = await call_share_groups(

@@ -76,7 +76,8 @@ async def _create(node: Node, topics: Sequence[InternalTopic], wait_ms: int, con
     ]
     try:
         async with asyncio.timeout(wait_ms / 1000):
-            response = await forwarding.handle(node, CreateTopicsRequest(topics=creatable), _as_create_topics(context))
+            # Cancelling would withdraw the request, so a controller that stays busy would never create the topics.
+            response = await asyncio.shield(forwarding.handle(node, CreateTopicsRequest(topics=creatable), _as_create_topics(context)))
     except TimeoutError:
         # The controller may still create the topics. If it does not, the next attempt does.
         return {}

@@ -4,6 +4,8 @@ After each change, the members heartbeat in each cluster until the group is stab
 the balance are compared, but not which member has what.
 """
 
+from collections import Counter
+
 from tests.system.generated_requests.clusters import LONG_MS
 from tests.system.generated_requests.messages import Fields
 from tests.system.generated_requests.sequence import Generator, step
@@ -72,7 +74,8 @@ def _summary(members, errors):
             [(entry.topic_id or entry.subtopology_id, index) for entry in owned.get(role, ()) for index in entry.partitions]
             for _, owned in members.values()
         ]
-        summary[role] = sorted(partition for partitions in held for partition in partitions)
+        owners = Counter(partition for partitions in held for partition in partitions)
+        summary[role], summary[f"{role}_owners"] = sorted(owners), sorted(owners.values())
         if role != "standby_tasks":
             summary[f"{role}_per_member"] = sorted(map(len, held))
     return summary

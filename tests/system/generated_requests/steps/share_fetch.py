@@ -98,8 +98,12 @@ class ShareFetches(Generator):
             # Whether a partition without any result is listed depends on whether its state was loaded in time.
             if not batches and not _acquired(response) and not errors_in(response):
                 response["responses"] = []
-        is_same = _delivery_counts(responses[0]) == _delivery_counts(responses[1])
-        self.sequence.record("ShareFetch", version, node, request, responses, ["same records acquired"] * is_same)
+        kafka, ours = map(_delivery_counts, responses)
+        situations = ["same records acquired"] * (kafka == ours)
+        is_soft_limit_reached = len(kafka) >= limits["max_records"] and (version < 2 or not limits["share_acquire_mode"])
+        if is_soft_limit_reached and len(ours) > len(kafka) and ours[: len(kafka)] == kafka and ours[-1][1] > 1:
+            situations.append("longer redelivery")
+        self.sequence.record("ShareFetch", version, node, request, responses, situations)
         self._advance(member_id, epoch, responses[0])
         self._held[member_id] += [(it.first_offset, it.last_offset) for it in _acquired(responses[0])]
 

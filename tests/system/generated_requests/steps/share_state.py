@@ -4,6 +4,11 @@ from tests.system.generated_requests.messages import errors_in
 from tests.system.generated_requests.sequence import Generator, step
 
 
+def _record_states(response):
+    batches = [it for topic in response.results or () for partition in topic.partitions for it in partition.state_batches or ()]
+    return [(offset, it.delivery_state, it.delivery_count) for it in batches for offset in range(it.first_offset, it.last_offset + 1)]
+
+
 class ShareState(Generator):
     async def set_up(self):
         self._state_epoch = self._leader_epoch = self._start_offset = 0
@@ -27,7 +32,9 @@ class ShareState(Generator):
                     break
             return response
 
-        self.sequence.record(api, version, "any", request, await self.sequence.on_both(call))
+        responses = await self.sequence.on_both(call)
+        is_same = _record_states(responses[0]) == _record_states(responses[1])
+        self.sequence.record(api, version, "any", request, responses, ["same record states"] * is_same)
 
     @step(1)
     async def initialize(self):

@@ -71,6 +71,8 @@ class StreamsGroups(HeartbeatGroups):
             situations = [*situations, "response possibly lost"]
         if request["member_epoch"] > 0 and "active_tasks" in request and not has_other_tasks:
             situations = [*situations, "valid tasks reported"]
+        if len({len(self.sequence.partitions_of(name)) for name in self._subtopologies[0]["source_topics"]}) > 1:
+            situations = [*situations, "unequal source topics"]
         response = await super().call(request, situations=situations)
         if not response.error_code:
             self._has_kept_epoch[member_id] = response.member_epoch == epoch
