@@ -3,6 +3,7 @@
 import random
 from typing import NamedTuple
 
+from odradek.client import partition_of_key
 from odradek.sql.testing.engine import MemoryEngine
 
 PARTITIONS = 3
@@ -10,8 +11,8 @@ VALUE_FORMATS = ("JSON", "AVRO", "PROTOBUF", "DELIMITED", "JSON_SR")
 KINDS = {"S": "STREAM", "R": "STREAM", "T": "TABLE", "U": "TABLE"}
 RECORDS = 12
 START_MS = 1_600_000_000_000
-# These records pass every filter and join, and are late enough to close the windows of all others.
-LAST_ROW, LAST_TIMES = ("end", "end", 1), (START_MS + 1_000_000, START_MS + 2_000_000)
+# The records with these times pass every filter and join, and close the windows of all others.
+LAST_TIMES = (START_MS + 1_000_000, START_MS + 2_000_000)
 # Records are up to two seconds out of order.
 GRACE = "GRACE PERIOD 3 SECONDS"
 
@@ -93,6 +94,15 @@ def storable(values, format_name):
     return [one for one in values if (format_name, one) not in (("DELIMITED", ""), ("PROTOBUF", None))]
 
 
+def closing_keys(engine):
+    """Return a key for each partition of each source, because a query without a repartition has a separate time in each."""
+    keys = set()
+    for source in engine.catalog.sources.values():
+        write = engine.formats.writer(source.key_format, source.schema.keys, source.topic, True)
+        keys.update({partition_of_key(write((f"end{n}",)), PARTITIONS): f"end{n}" for n in range(20)}.values())
+    return sorted(keys)
+
+
 def generate(seed, *, has_watermarks):
     """Without watermarks, an idle partition closes no window, so EMIT FINAL and outer joins of streams are not generated."""
     rng, engine = random.Random(seed), MemoryEngine()
@@ -106,15 +116,19 @@ def generate(seed, *, has_watermarks):
             f"CREATE {KINDS[name]} {name} (k STRING {'PRIMARY' * is_table} KEY, g STRING, n INT) "
             f"WITH (KAFKA_TOPIC = '{name}', KEY_FORMAT = '{key_format}', VALUE_FORMAT = '{value_format}', PARTITIONS = {PARTITIONS})"
         )
-        source, rows = engine.catalog.sources[name], {}
+    last = [(time, key) for key in (closing_keys(engine) if has_watermarks else ["end"]) for time in LAST_TIMES]
+    for name in names:
+        source, rows, is_table = engine.catalog.sources[name], {}, KINDS[name] == "TABLE"
+        key_format, value_format = source.key_format.name, source.value_format.name
         write_key = engine.formats.writer(source.key_format, source.schema.keys, name, True)
         write_value = engine.formats.writer(source.value_format, source.schema.values, name, False)
-        for number, due in enumerate([*sorted(START_MS + 1000 * rng.randrange(20) for _ in range(RECORDS)), *LAST_TIMES]):
+        times = sorted(START_MS + 1000 * rng.randrange(20) for _ in range(RECORDS))
+        for number, (due, last_key) in enumerate([*((one, None) for one in times), *last]):
             key = rng.choice(storable(["x", "y", "ü,z", ""], key_format) + [None] * (not is_table))
             value = tuple(rng.choice(storable(one, value_format)) for one in (["x", "ü,z", "w", "", None], [0, 1, -3, None]))
             value, time = None if rng.random() < 0.15 else value, due - rng.choice([0, 0, 1, 2000])
-            if due in LAST_TIMES:
-                key, value, time = LAST_ROW[0], LAST_ROW[1:], due
+            if last_key:
+                key, value, time = last_key, (last_key, 1), due
             # A stream joins the table as it is at that time, so the table must be complete first.
             if names == "ST" and is_table:
                 due = time = START_MS - 60_000

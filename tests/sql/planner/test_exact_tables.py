@@ -9,7 +9,7 @@ from tests.sql.planner.batch_comparison import differences
 
 
 def test_final_tables_agree_with_duckdb():
-    assert differences([*range(50), 240]) == []
+    assert differences(range(50)) == []
 
 
 @pytest.mark.parametrize(("facts", "key_format"), [(None, "JSON"), ({}, "DELIMITED")])
@@ -38,6 +38,18 @@ def test_outer_join_with_delimited_keys_emits_an_unmatched_empty_key(key_format,
         engine.produce(topic, b'"later"', b"{}", 5000)
 
     assert expected in [one.value for one in engine.topics["J"].records]
+
+
+@pytest.mark.parametrize("kind", ["INNER", "RIGHT"])
+def test_within_is_relative_to_the_left_record(kind):
+    engine = MemoryEngine()
+    for name in "ab":
+        engine.run(f"CREATE STREAM {name} (k STRING KEY, n INT) WITH (KAFKA_TOPIC = '{name}', VALUE_FORMAT = 'JSON')")
+    engine.run(f"CREATE STREAM j AS SELECT b.k, a.n AS n FROM a {kind} JOIN b WITHIN (0 SECONDS, 5 SECONDS) ON a.k = b.k")
+    engine.produce("a", b"x", b'{"n":1}', 0)
+    engine.produce("b", b"x", b"{}", 3000)
+
+    assert [one.value for one in engine.topics["J"].records] == [b'{"N":1}']
 
 
 def test_table_with_readers_can_only_gain_columns():

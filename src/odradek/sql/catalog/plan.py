@@ -154,6 +154,8 @@ class Join(Step):
     has_synthetic_key: bool
     # True if the stored rows use MessagePack instead of the formats of their sources.
     stores_exactly: bool = False
+    # A RIGHT join swaps its sides. Plans of earlier releases do not swap the bounds of WITHIN with them, and neither does ksqlDB.
+    swaps_within: bool = False
 
     @property
     def inputs(self) -> tuple[Step, ...]:

@@ -59,6 +59,8 @@ def join(assembly: Assembly, step: Join, left: Flow, right: Flow, needed: Collec
         if step.kind == "RIGHT":
             stream, other = other, stream
             options["value"], options["other_value"] = options["other_value"], options["value"]
+        if step.swaps_within:
+            options |= {"before": after.ms, "after": before.ms}
     flow = StreamFlow(_method(stream, step)(other, joiner, **options), _layout(step, left, right))
     flow.chain.add(assembly.counting(step))
     return flow

@@ -203,7 +203,11 @@ class JoinPlanner:
         is_synthetic = chosen is None and index == len(self._levels) - 1
         columns = left.shape.columns + right.shape.columns + ((Column(key_name, level.key_type),) if is_synthetic else ())
         shape = Shape(columns, (Column(key_name, level.key_type, "key"),), key_format, left.shape.window, level.is_table)
-        return Join(f"{name}Join", shape, left, right, join.kind, join.comparison, join.within, None, is_synthetic, self._stores_exactly())
+        within = join.within
+        swaps = join.kind == "RIGHT" and within is not None and within.before.ms != within.after.ms and self._facts.plans_exactly()
+        return Join(
+            f"{name}Join", shape, left, right, join.kind, join.comparison, within, None, is_synthetic, self._stores_exactly(), swaps
+        )
 
     def _stores_exactly(self) -> bool:
         """A stored row also has the key and header columns, which its source's value format may not hold without loss."""
