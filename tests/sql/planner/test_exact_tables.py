@@ -52,6 +52,18 @@ def test_within_is_relative_to_the_left_record(kind):
     assert [one.value for one in engine.topics["J"].records] == [b'{"N":1}']
 
 
+def test_full_join_holds_unmatched_rows_of_two_registry_formats():
+    engine = MemoryEngine()
+    engine.run(
+        "CREATE STREAM a (k STRING KEY, n INT) WITH (KAFKA_TOPIC = 'a', VALUE_FORMAT = 'AVRO');"
+        "CREATE STREAM b (k STRING KEY, n INT) WITH (KAFKA_TOPIC = 'b', VALUE_FORMAT = 'JSON_SR');"
+        "CREATE STREAM j AS SELECT * FROM a FULL JOIN b WITHIN 1 SECOND GRACE PERIOD 0 SECONDS ON a.k = b.k;"
+        "INSERT INTO a VALUES ('x', 1); INSERT INTO b VALUES ('y', 2), ('x', 3);"
+    )
+
+    assert [one.key for one in engine.topics["J"].records] == [b"x"]
+
+
 def test_table_with_readers_can_only_gain_columns():
     engine = MemoryEngine()
     engine.run(

@@ -212,7 +212,10 @@ class JoinPlanner:
     def _stores_exactly(self) -> bool:
         """A stored row also has the key and header columns, which its source's value format may not hold without loss."""
         sources = [first_source(each.step) for each in self._clause.inputs]
-        return any(map(_loses_columns, sources)) and self._facts.plans_exactly()
+        # The unmatched rows of both sides of a FULL join share a store, and its subject cannot have two unrelated schemas.
+        shares_store = any(one.kind == "FULL" and one.within and one.within.grace for one in (level.condition for level in self._levels))
+        shares_subject = shares_store and sum(one.value_format.uses_registry for one in sources) > 1
+        return (shares_subject or any(map(_loses_columns, sources))) and self._facts.plans_exactly()
 
     def _foreign_key_join(self, join: JoinCondition, name: str) -> Step:
         left, right = join.left.step, join.right.step
