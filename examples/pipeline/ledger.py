@@ -23,6 +23,8 @@ class Book(Processor):
     """Reverses what was booked for an order, and books its new state. A change that CDC repeats cannot count twice."""
 
     def process(self, record):
+        if record.key is None:
+            raise ValueError("a change without a key, such as a TRUNCATE, cannot be booked")
         booked = self.context.store(BOOKED)
         order = record.value["after"] if record.value else None
         old = booked.get(record.key)
@@ -40,6 +42,7 @@ app = Streams(
     "ledger",
     settings={
         "bootstrap.servers": "127.0.0.1:9092",
+        "state.dir": "data/streams",
         "processing.guarantee": "exactly_once_v2",
         "deserialization.exception.handler": "continue",
         "errors.dead.letter.queue.topic.name": "ledger-dlq",

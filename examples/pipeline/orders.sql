@@ -1,3 +1,5 @@
+\set ON_ERROR_STOP on
+
 CREATE TABLE orders (
   id     serial PRIMARY KEY,
   shop   text NOT NULL,

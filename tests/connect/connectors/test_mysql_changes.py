@@ -156,6 +156,15 @@ def test_rows_have_the_columns_of_their_time_and_ddl_is_published(shop):
     assert (ddl.topic, ddl.key, ddl.value["ddl"]) == ("db", {"databaseName": shop.name}, alter)
 
 
+def test_skipped_truncate_is_logged(shop, caplog):
+    shop.sql("CREATE TABLE t (id INT PRIMARY KEY)")
+    shop.read(1)
+    shop.sql("TRUNCATE t", "INSERT INTO t VALUES (1)")
+    shop.read(2)
+
+    assert [one.source for one in caplog.records if "TRUNCATE was skipped" in one.message] == [f"{shop.name}.t"]
+
+
 def test_a_purged_binlog_fails_the_task_or_causes_a_snapshot(shop):
     shop.sql("CREATE TABLE t (id INT PRIMARY KEY)")
     shop.read(1)

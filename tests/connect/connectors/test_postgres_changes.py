@@ -312,6 +312,15 @@ def test_value_that_its_schema_cannot_hold_fails_the_task_unless_null_is_allowed
     assert rows_of(changes(server, "nan", 1, event_converting_failure_handling_mode="warn")) == [{"id": 1, "n": None}]
 
 
+def test_skipped_truncate_is_logged(server, database, caplog):
+    run(database, "CREATE TABLE emptied (id INT PRIMARY KEY)")
+    changes(server, "emptied", 0, snapshot_mode="never")
+    run(database, "TRUNCATE emptied", "INSERT INTO emptied VALUES (1)")
+
+    assert rows_of(changes(server, "emptied", 1, snapshot_mode="never")) == [{"id": 1}]
+    assert [one.source for one in caplog.records if "TRUNCATE was skipped" in one.message] == ["public.emptied"]
+
+
 def test_filtered_publication_gains_tables_and_operations_are_skipped(server, database) -> None:
     run(database, "CREATE TABLE early (id INT PRIMARY KEY)", "CREATE TABLE late (id INT PRIMARY KEY)")
     settings = {"publication_name": "growing", "publication_autocreate_mode": "filtered", "skipped_operations": "d", "slot_name": "late"}

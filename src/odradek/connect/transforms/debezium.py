@@ -13,6 +13,7 @@ from typing import Any, ClassVar, Final, final
 from odradek.base.errors import SettingError
 from odradek.connect.data.record import ConnectHeader, ConnectRecord
 from odradek.connect.data.schema import OPTIONAL_STRING, STRING, Field, Schema, replace_schema
+from odradek.connect.data.truncations import warn_of_skipped_truncate
 from odradek.connect.plugin.settings import setting
 from odradek.connect.transforms.part import BySchema
 from odradek.connect.transforms.routing import RegexRouter, RegexRouterSettings
@@ -73,6 +74,8 @@ class ExtractNewRecordState:
         if not isinstance(value, dict) or not value.keys() >= _PARTS:
             return record
         record = self._with_headers(record, value)
+        if value["op"] == "t":
+            warn_of_skipped_truncate(record.topic)
         if value["op"] in ("t", "m"):
             return None  # a truncation or a logical decoding message has no row
         is_deleted = value["op"] == "d" or value["after"] is None

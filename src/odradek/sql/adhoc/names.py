@@ -154,6 +154,8 @@ class Namespace:
         visible = [column.name for source in sources for column in source.columns if column.name not in source.hidden]
         if hint is None and visible:
             hint = f"The columns are {', '.join(visible[:_LISTED_MAX])}{', ...' if len(visible) > _LISTED_MAX else '.'}"
+            if visible == ["ROWVALUE"]:
+                hint += " The topic is empty, or its values have no fields."
         name = reference.name if reference.source is None else f"{reference.source}.{reference.name}"
         return UnknownColumn(reference.name, f"Column '{name}' cannot be resolved.", reference.position, hint)
 

@@ -18,6 +18,7 @@ from odradek.connect.connectors.tls import TlsSettings
 from odradek.connect.data.errors import DataError
 from odradek.connect.data.record import ConnectHeader, ConnectRecord
 from odradek.connect.data.schema import replace_schema
+from odradek.connect.data.truncations import warn_of_skipped_truncate
 from odradek.connect.plugin.compatibility import Unsupported, each
 from odradek.connect.plugin.connector import SinkConnector
 from odradek.connect.plugin.settings import Password, setting
@@ -130,6 +131,8 @@ class DebeziumJdbcSink(SinkConnector[DebeziumSinkSettings]):
         if is_event and value.keys() >= {"databaseName", "ddl"}:
             return None
         if isinstance(value, dict) and value.keys() >= {"before", "after", "op"} and (is_event or _has_row_images(value)):
+            if value["op"] == "t":
+                warn_of_skipped_truncate(record.topic)
             if value["op"] in ("t", "m"):
                 return None
             names |= {f"source.{name}": str(one) for name, one in (value.get("source") or {}).items()}

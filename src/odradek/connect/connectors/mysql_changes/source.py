@@ -33,6 +33,7 @@ from odradek.connect.connectors.mysql_changes.server import Server, pymysql
 from odradek.connect.connectors.mysql_changes.settings import IGNORED, UNSUPPORTED, MySqlSettings
 from odradek.connect.connectors.mysql_changes.statements import ddl_of, names_in_dml
 from odradek.connect.data.record import ConnectRecord
+from odradek.connect.data.truncations import warn_of_skipped_truncate
 from odradek.connect.plugin.compatibility import Unsupported
 from odradek.connect.plugin.errors import ConnectError
 
@@ -358,6 +359,8 @@ class MySqlChanges(CdcSource[MySqlSettings]):
             records.append(self._records.schema_change(statement.sql, source, _now_ms()))
         if table is not None and ddl.is_truncate and "t" not in self.settings.skipped_operations:
             records.append(self._records.of_table(table, self._server.definition(table)).record("t", None, None, source, _now_ms()))
+        elif table is not None and ddl.is_truncate:
+            warn_of_skipped_truncate(table)
         return records
 
     def _check_statement(self, statement: Statement, binlog: Binlog) -> None:

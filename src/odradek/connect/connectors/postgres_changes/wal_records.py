@@ -17,6 +17,7 @@ from odradek.connect.connectors.postgres_changes.offsets import Position, resume
 from odradek.connect.connectors.postgres_changes.pgoutput import Begin, Change, Commit, Message, Origin, Relation, Truncate
 from odradek.connect.connectors.postgres_changes.settings import ChangesSettings
 from odradek.connect.data.record import ConnectRecord
+from odradek.connect.data.truncations import warn_of_skipped_truncate
 from odradek.connect.plugin.connector import SourceOffset
 
 log = logging.getLogger("odradek.connect")
@@ -124,7 +125,7 @@ class WalRecords:
     def _records(self, lsn: int, event: Change | Truncate) -> list[ConnectRecord]:
         now_ms = time.time_ns() // 1_000_000
         if isinstance(event, Truncate):
-            return [] if "t" in self._settings.skipped_operations else self._truncations(lsn, event, now_ms)
+            return self._truncations(lsn, event, now_ms)
         operation, relation_id, before, after, is_partial = event.operation, event.relation_id, event.before, event.after, event.is_partial
         table = self._builders.get(relation_id)
         if table is None:
@@ -146,8 +147,12 @@ class WalRecords:
     def _truncations(self, lsn: int, event: Truncate, now_ms: int) -> list[ConnectRecord]:
         records = []
         for relation_id in event.relation_ids:
+            if (table := self._builders.get(relation_id)) is None:
+                continue
             # Truncating a partition does not empty the table whose topic receives its rows.
-            if (table := self._builders.get(relation_id)) and table.table.id == relation_id:
+            if "t" in self._settings.skipped_operations or table.table.id != relation_id:
+                warn_of_skipped_truncate(table.table)
+            else:
                 made = [table.record("t", None, None, self._source(table, lsn), now_ms)]
                 records += made if self._metadata is None else self._metadata.add(table.table, made, self._id_at(lsn))
         return records
