@@ -41,6 +41,13 @@ class ConsumerGroups(HeartbeatGroups):
             {"member_epoch": LEAVE_TEMPORARILY},
         )
 
+    async def call(self, request, **options):
+        response = await super().call(request, **options)
+        if request.get("subscribed_topic_names") == [] and not response.error_code:
+            describe, node = {"group_ids": [self.sequence.group]}, await self.sequence.coordinator()
+            await self.query("ConsumerGroupDescribe", describe, node, 1, situations=["member without topics"])
+        return response
+
     @step(1)
     async def leave_temporarily(self):
         await self.call({"member_id": self.pick("c", "d"), "member_epoch": LEAVE_TEMPORARILY, "instance_id": "i-a"})

@@ -100,9 +100,10 @@ class ShareFetches(Generator):
                 response["responses"] = []
         kafka, ours = map(_delivery_counts, responses)
         situations = ["same records acquired"] * (kafka == ours)
-        is_soft_limit_reached = len(kafka) >= limits["max_records"] and (version < 2 or not limits["share_acquire_mode"])
-        if is_soft_limit_reached and len(ours) > len(kafka) and ours[: len(kafka)] == kafka and ours[-1][1] > 1:
-            situations.append("longer redelivery")
+        fewer, more = sorted((kafka, ours), key=len)
+        is_soft_limit_reached = len(fewer) >= limits["max_records"] and (version < 2 or not limits["share_acquire_mode"])
+        if is_soft_limit_reached and fewer != more and more[: len(fewer)] == fewer and more[-1][1] > 1:
+            situations.append("redelivery beyond the soft limit")
         self.sequence.record("ShareFetch", version, node, request, responses, situations)
         self._advance(member_id, epoch, responses[0])
         self._held[member_id] += [(it.first_offset, it.last_offset) for it in _acquired(responses[0])]
