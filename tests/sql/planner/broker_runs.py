@@ -34,8 +34,6 @@ class _Run:
         settings = FIXED | {name: self.rng.choice(values) for name, values in CHOICES.items()}
         servers = [f"{host}:{port}" for host, port in scene.view.addresses.values()]
         settings |= {"bootstrap.servers": servers, "replication.factor": 1, "auto.offset.reset": "earliest"}
-        # The records are years old, so the broker would otherwise delete the changelogs of open windows.
-        settings["windowstore.changelog.additional.retention.ms"] = scene.now_ms
         app = build(
             case.engine.catalog.materializing("RESULT").plan, APPLICATION, settings, case.engine.environment, log=lambda _: None
         ).app

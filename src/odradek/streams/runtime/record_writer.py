@@ -33,6 +33,7 @@ from odradek.streams.errors import FatalError, fail
 from odradek.streams.records import OutputRecord
 from odradek.streams.runtime.clients import Clients
 from odradek.streams.runtime.error_handling import ErrorHandlers, ProductionError
+from odradek.streams.runtime.retention_markers import RetentionMarkers
 from odradek.streams.runtime.status import WorkerCounters
 from odradek.streams.stores.store import StoreSpec
 
@@ -68,6 +69,7 @@ class RecordWriter:
         self._block = BlockDelivery()
         self._last_changes: dict[TopicPartition, Delivery] = {}
         self._held_changes: dict[TopicPartition, list[OutputRecord]] = {}
+        self._markers = RetentionMarkers(clients.environment.now_ms)
         self._watched: deque[_Watched] = deque()
         # Whether anything was sent since the last commit.
         self.has_written = False
@@ -128,6 +130,8 @@ class RecordWriter:
 
     async def _send_changes(self, changelog: TopicPartition, records: Sequence[OutputRecord]) -> None:
         """The offset of the last record becomes the store's position."""
+        if self._changelog_topics[changelog.topic].has_expiring_changelog:
+            await self._send_all(changelog.topic, self._markers.before(changelog, records))
         await self._send_all(changelog.topic, records[:-1])
         previous = self._last_changes.get(changelog)
         self._last_changes[changelog] = await self._send_one(records[-1])
@@ -227,6 +231,7 @@ class RecordWriter:
         self._block, self._last_changes, self._handlers.dead_letters = BlockDelivery(), {}, []
         self._watched.clear()
         self._held_changes.clear()
+        self._markers.reset()
         if self.has_written and not await self._abort():
             await self.close()
         self.has_written = False

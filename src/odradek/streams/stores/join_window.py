@@ -31,6 +31,7 @@ class JoinWindowSpec(StoreSpec):
     kind = "join-window"
 
     has_retention = True
+    has_expiring_changelog = True
 
     retention_ms: int
     # Added to the retention unless Java's rule applies, so that a record at the very end of the grace period finds its entries.

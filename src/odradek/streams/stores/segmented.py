@@ -30,6 +30,7 @@ _INDEX_PREFIX = b"\xfe"
 @dataclass(kw_only=True, eq=False)
 class SegmentedSpec(StoreSpec):
     has_retention = True
+    has_expiring_changelog = True
 
     retention_ms: int
     # Added to the retention unless Java's rule applies, so that a record at the very end of the grace period finds its entries.

@@ -93,6 +93,8 @@ class StoreSpec(ABC):
 
     kind: ClassVar[str]
     has_retention: ClassVar[bool] = False
+    # Whether the broker deletes the changelog by record time.
+    has_expiring_changelog: ClassVar[bool] = False
     # False for a store whose data is lost with the store object.
     uses_backend: ClassVar[bool] = True
     # True for a store that deletes a result when it is emitted.
