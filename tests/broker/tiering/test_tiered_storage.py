@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from dataclasses import replace
 
 import pytest
 
@@ -43,6 +44,26 @@ def test_closed_segments_are_copied_and_the_active_one_is_not(tiering: SmallTier
     assert names(tiering) == [
         f"{offset}.{suffix}" for offset in (0, 2) for suffix in ("index", "leader-epochs", "log", "snapshot", "timeindex")
     ]
+
+
+def test_copy_is_abandoned_when_the_former_leaders_copy_has_released_the_local_segment(tiering):
+    """A retry would upload empty indexes, and read_committed consumers would then receive aborted records."""
+    held = tiering.node.partition(TOPIC).log
+    tiering.bucket.refusal = "403"
+    tiering.add_segment(b"a")
+    tiering.add_segment(b"b")
+    tiering.run_for(2 * INTERVAL_MS)
+    (started,) = tiering.remote.segments()
+    bring_to(tiering.remote, replace(started, segment_id=bytes(range(16))), SegmentState.COPY_FINISHED)
+    held.highest_remote_offset = 0
+    held.remove_segments([held.segments.first])
+
+    tiering.bucket.refusal = None
+    tiering.run_for(60_000)
+
+    finished = [one for one in tiering.remote.segments() if one.state is SegmentState.COPY_FINISHED]
+    assert [one.start_offset for one in finished] == [0, 1]
+    assert tiering.tiered.parts.counts.copied_bytes[TOPIC] == finished[1].size
 
 
 def test_local_segments_are_not_released_while_the_store_refuses(tiering: SmallTiering) -> None:

@@ -90,6 +90,9 @@ class SegmentCopier:
             try:
                 async with self._slots.take():
                     await self._wait_for_quota(segment.size)
+                    if held.segments.floor(candidate.segment.base_offset) is not candidate.segment:
+                        # A former leader's copy has finished, and local retention has deleted the files. Their indexes would read as empty.
+                        break
                     self._parts.counts.copies[topic] += 1
                     custom_metadata = await self._copy_once(segment, open_sources(held, candidate))
             except (StoreError, OSError) as error:

@@ -102,8 +102,8 @@ def open_sources(log: Log, candidate: Candidate) -> SegmentSources:
     for index, entries in ((IndexType.OFFSET, segment.offset_index.entries), (IndexType.TIMESTAMP, segment.time_index.entries)):
         indexes[index] = entries.handle.file(create=True), entries.count() * entries.entry_size
     if segment.transaction_index.entries():
-        handle = segment.transaction_index.handle
-        indexes[IndexType.TRANSACTION] = handle.file(), handle.size()
+        file = segment.transaction_index.handle.file()
+        indexes[IndexType.TRANSACTION] = file, file.size()
     has_snapshot = log.producers.has_snapshot_at(end_offset)
     return SegmentSources(
         log=segment.log.file(),
