@@ -120,7 +120,8 @@ def test_rejected_and_exhausted_records_reach_the_dead_letter_topic(make):
     a.fetch()
 
     assert a.fetch((0, 0, ACCEPT), (1, 2, REJECT), (3, 3, RELEASE)) == [(3, 3, 2)]
-    until(lambda: queue.records_of("dlq.jobs"))
+    # Advancing the clock during a DLQ write would time it out, and its retry would write duplicates.
+    until(lambda: queue.wire.offsets()[0][0] == 3)
     queue.kafka.advance(seconds=31)
 
     bad, large, poison = until(lambda: len(records := queue.records_of("dlq.jobs")) == 3 and records)
