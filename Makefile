@@ -67,7 +67,7 @@ help:
 	@echo 'make integrations     run the Spark, Flink, ClickHouse, data frame and Pub/Sub recipes (RECIPE=spark selects one)'
 	@echo 'make differential     compare the CDC sources with Debezium, and the sinks with their source'
 	@echo 'make generated-requests  compare the responses to generated requests with Apache Kafka, on one and three brokers (SEEDS=0:4)'
-	@echo 'make benchmark        rewrite docs/performance.md (about half an hour); ROWS=produce-16k,start only prints those rows'
+	@echo 'make benchmark        rewrite the broker and client figures (40 minutes); ROWS=produce-16k,start only prints those rows'
 	@echo 'make clean            remove build output; keeps data and $(VENV)'
 
 # The start never waits for the compiler. Without the shared library, outdated compiled modules are ignored until they are rebuilt.

@@ -1,4 +1,4 @@
-"""Measures every table of docs/performance.md in one run, and writes the page and the README's headlines.
+"""Measures the broker and client tables of docs/performance.md in one run, and writes the page and the README's headlines.
 
     make benchmark
 
@@ -13,7 +13,7 @@ import sys
 import time
 from typing import Final
 
-from benchmarks import clients, command
+from benchmarks import clients, command, large_transfers
 from benchmarks.brokers.odradek_install import CHECKOUT, NotMeasurable
 from benchmarks.brokers.session import Effort
 from benchmarks.clusters import CLUSTERS
@@ -24,8 +24,7 @@ from benchmarks.rows import cluster
 from benchmarks.rows.table import chosen_rows
 
 NODE_ROWS: Final = (
-    "killed-partitions-10000,start,idle,produce-16k,produce-single,interpreted,fetch-1m,librdkafka-transactions,librdkafka-produce,"
-    "create-topics"
+    "killed-partitions-10000,start,idle,produce-16k,produce-single,interpreted,librdkafka-transactions,librdkafka-produce,create-topics"
 )
 CLUSTER_ROWS: Final = "cluster-produce-16k,cluster-failover"
 CLIENT_VALUE_BYTES: Final = 100
@@ -41,6 +40,7 @@ def main() -> int:
     works = [work for work in clients.WORKS if work.value_bytes == CLIENT_VALUE_BYTES]
     try:
         node = command.report_of(chosen_rows(NODE_ROWS), options, must_finish=True)
+        transfers = command.report_of(large_transfers.ROWS, options, must_finish=True)
         three = command.report_of(chosen_rows(CLUSTER_ROWS, cluster.ROWS), options, CLUSTERS, must_finish=True)
         client_table = clients.table(clients.measure_all(works, Effort(is_quick=options.quick), options.runs))
     except NotMeasurable as reason:
@@ -51,6 +51,7 @@ def main() -> int:
     sections = {
         "run": f"Commit {commit}, {node.date}, {node.runs} runs per row, {minutes:.0f} minutes in all.\n{node.machine}; {versions}.",
         "node": markdown_table(node, node.against[0]),
+        "transfers": f"{transfers.date}, {transfers.runs} runs per row.\n\n{markdown_table(transfers, transfers.against[0])}",
         "cluster": markdown_table(three, three.against[0]),
         "clients": client_table,
     }
@@ -60,7 +61,7 @@ def main() -> int:
         return 0
     for path, replaced in (
         (CHECKOUT / "docs" / "performance.md", sections),
-        (CHECKOUT / "README.md", {"headlines": headlines([node, three])}),
+        (CHECKOUT / "README.md", {"headlines": headlines([node, transfers, three])}),
     ):
         path.write_text(with_sections(path.read_text(encoding="utf-8"), replaced), encoding="utf-8")
     return 0

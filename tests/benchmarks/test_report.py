@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from benchmarks import publish
+from benchmarks import large_transfers, publish
 from benchmarks.brokers.odradek_install import NotMeasurable
 from benchmarks.report.comparison import Report, RowResult, less, more
 from benchmarks.report.page import HEADLINES, with_sections
@@ -93,7 +93,7 @@ def test_only_the_marked_section_of_a_page_is_replaced() -> None:
 
 
 def test_published_rows_exist_and_cover_the_headlines() -> None:
-    rows = [*chosen_rows(publish.NODE_ROWS), *chosen_rows(publish.CLUSTER_ROWS, CLUSTER_ROWS)]
+    rows = [*large_transfers.ROWS, *chosen_rows(publish.NODE_ROWS), *chosen_rows(publish.CLUSTER_ROWS, CLUSTER_ROWS)]
 
     assert {(row, metric) for _, row, metric in HEADLINES} <= {(row.name, metric.name) for row in rows for metric in row.metrics}
 
