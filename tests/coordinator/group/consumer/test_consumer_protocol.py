@@ -329,6 +329,14 @@ def test_assignments_are_not_made_more_often_than_the_interval_says() -> None:
     assert [len(it.holds["orders"]) for it in (one, two, three)] == [2, 2, 2]
 
 
+def test_assignment_is_not_postponed_when_the_clock_is_behind_the_last_one():
+    scenario = scenario_of(consumer_assignment_interval_ms=1_000)
+    Consumer(scenario, "one").join()
+    assigned_ms = scenario.group.target_timestamp_ms
+
+    assert [scenario.group.is_assigned_too_recently(1_000, assigned_ms + ms) for ms in (-3_600_000, 0, 1_000)] == [False, True, False]
+
+
 def test_assignor_that_most_members_ask_for_is_taken() -> None:
     scenario = ConsumerScenario({"orders": 4, "bills": 4})
     consumers = [Consumer(scenario, name, ["orders", "bills"], assignor="range") for name in ("one", "two")]

@@ -142,8 +142,8 @@ class ConsumerGroup:
         return (topic, partition) in self._owners
 
     def is_assigned_too_recently(self, interval_ms: int, now_ms: int) -> bool:
-        """Whether the assignment interval has not elapsed yet."""
-        return bool(self.target_timestamp_ms and interval_ms) and now_ms < self.target_timestamp_ms + interval_ms
+        """Whether the assignment interval has not elapsed yet. A clock that was set back must not postpone the next assignment."""
+        return bool(self.target_timestamp_ms and interval_ms) and 0 <= now_ms - self.target_timestamp_ms < interval_ms
 
     def is_waiting_for_release(self, member: ConsumerMember) -> bool:
         """Whether the member is waiting for another member to revoke a partition."""

@@ -106,7 +106,7 @@ class StreamsGroup:
 
     def is_assigned_within(self, interval_ms: int, now_ms: int) -> bool:
         """Whether the target assignment was computed less than `interval_ms` ago."""
-        return bool(self.target_timestamp_ms and interval_ms) and now_ms < self.target_timestamp_ms + interval_ms
+        return bool(self.target_timestamp_ms and interval_ms) and 0 <= now_ms - self.target_timestamp_ms < interval_ms
 
     # Offsets and deletion
 
