@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import shutil
-import socket
 import subprocess
 import tempfile
 from pathlib import Path
 from typing import Final, Self
 
+from tests.support.odradek_node import free_port
 from tests.support.setup_retries import should_retry_start
 
 START_ATTEMPTS_MAX: Final = 3
@@ -31,9 +31,7 @@ class RedisServer:
     def __enter__(self) -> Self:
         self._directory = Path(tempfile.mkdtemp(prefix="odradek-redis-"))
         for _ in range(START_ATTEMPTS_MAX):
-            with socket.socket() as free:
-                free.bind(("127.0.0.1", 0))
-                self.port = free.getsockname()[1]
+            self.port = free_port()
             # Another process may take the port before the server does.
             if self.start():
                 return self

@@ -71,4 +71,4 @@ def eventually(read, expected, timeout_s=40):
     deadline = time.monotonic() + timeout_s
     while (found := read()) != expected and time.monotonic() < deadline:
         time.sleep(0.05)
-    assert found == expected
+    assert found == expected, f"{found!r} is not {expected!r} after {timeout_s} s"

@@ -19,6 +19,7 @@ from odradek.connect.data.record import ConnectRecord
 from odradek.connect.plugin.errors import ConnectError, RetriableError
 from odradek.connect.plugin.harness import SinkRun, SourceRun, try_sink, try_source
 from odradek.connect.plugin.settings import settings_from
+from tests.support.odradek_node import free_port
 from tests.support.redis_server import RedisServer, missing_reason
 
 pytestmark = [pytest.mark.skipif(missing_reason() is not None, reason=str(missing_reason()))]
@@ -108,7 +109,8 @@ def test_a_server_that_is_away_or_lacks_replicas_is_asked_again(server: RedisSer
 def test_a_cluster_takes_keys_of_all_slots() -> None:
     from redis import Redis
 
-    with RedisServer("--cluster-enabled", "yes") as server, Redis.from_url(server.url, decode_responses=True) as client:
+    options = "--cluster-enabled", "yes", "--cluster-port", str(free_port())
+    with RedisServer(*options) as server, Redis.from_url(server.url, decode_responses=True) as client:
         client.execute_command("CLUSTER", "ADDSLOTSRANGE", "0", "16383")
         while "cluster_state:ok" not in str(client.execute_command("CLUSTER", "INFO")):
             time.sleep(0.05)
