@@ -224,7 +224,7 @@ class Throttle:
     async def _read(self, kind: ResourceType, names: Collection[str]) -> SettingsByName:
         """The throttle settings that are set on the resources themselves. One whose value the broker hides is omitted and never changed."""
         wanted = (*RATE_NAMES, _DISK_RATE_NAME) if kind is ResourceType.BROKER else REPLICAS_NAMES
-        described = _of_existing(await self._admin.settings.describe([Resource(kind, name) for name in names], wanted))
+        described = _of_existing(await self._admin.settings.describe([Resource(kind, name) for name in names], wanted, is_monotonic=True))
         found: dict[str, dict[str, str | None]] = {}
         for resource, settings in described.items():
             own = {name: one.value for name, one in settings.items() if one.source in _OWN_SOURCES}

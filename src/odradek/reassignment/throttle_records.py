@@ -56,8 +56,8 @@ async def read_records(admin: AdminClient) -> dict[str, ThrottleChanges]:
         OperationFailed: a record is not valid.
         ClientError: a request failed; see `is_unavailable`.
     """
-    listed = [resource for resource in await admin.settings.list(_KIND) if _NAME.fullmatch(resource.name)]
-    described = (await admin.settings.describe(listed, [METRICS.name])).all()
+    listed = [resource for resource in await admin.settings.list(_KIND, is_monotonic=True) if _NAME.fullmatch(resource.name)]
+    described = (await admin.settings.describe(listed, [METRICS.name], is_monotonic=True)).all()
     return {one.name: _decode(one.name, text) for one, found in described.items() if (text := found[METRICS.name].value)}
 
 

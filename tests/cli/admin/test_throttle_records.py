@@ -8,7 +8,7 @@ import pytest
 from odradek.base.error_codes import ErrorCode
 from odradek.cli.main import main
 from odradek.cli.problems import ExitCode
-from odradek.client.admin.core.config_calls import AlterSettings, Resource
+from odradek.client.admin.core.config_calls import AlterSettings, DescribeSettings, ListResources, Resource
 from odradek.client.admin.core.replication_throttle import RATE_NAMES, REPLICAS_NAMES, ThrottleChanges
 from odradek.client.errors import ClientError, UnsupportedByBroker
 from odradek.config.resource_type import ResourceType
@@ -86,6 +86,26 @@ def test_another_machine_restores_the_settings_after_an_interrupted_drain(operat
     use_machine("second")
 
     assert main([*command.split(), "--yes", "-b", operator.bootstrap]) == ExitCode.DONE
+    assert_restored(operator)
+
+
+def test_settings_are_restored_although_other_brokers_have_stale_metadata(operator):
+    def freeze(patch, call):
+        read, first = call.read, {}
+
+        def read_stale(self, node_id, ask, response):
+            if call is ListResources or ask.request.resources[0].resource_type != ResourceType.BROKER:
+                oldest = first.setdefault(repr(ask.request), response)
+                response = response if node_id == 1 else oldest
+            return read(self, node_id, ask, response)
+
+        patch.setattr(call, "read", read_stale)
+
+    with pytest.MonkeyPatch.context() as patch:
+        freeze(patch, DescribeSettings)
+        freeze(patch, ListResources)
+        interrupt_drain(operator)
+        assert operator.drain() == ExitCode.DONE
     assert_restored(operator)
 
 

@@ -24,23 +24,26 @@ class ClusterSettings:
     def __init__(self, questions: Questions) -> None:
         self._questions = questions
 
-    async def list(self, *kinds: ResourceType) -> Sequence[Resource]:
-        """List the configured resources of these types.
+    async def list(self, *kinds: ResourceType, is_monotonic: bool = False) -> Sequence[Resource]:
+        """List the configured resources of these types. `is_monotonic` is as in `describe`.
 
         >>> resources = await admin.settings.list(ResourceType.TOPIC)
         """
-        return await self._questions.one(ListResources(kinds), WHOLE_CLUSTER)
+        return await self._questions.one(ListResources(kinds, is_monotonic=is_monotonic), WHOLE_CLUSTER)
 
     async def describe(
-        self, resources: Collection[Resource], names: Sequence[str] | None = None
+        self, resources: Collection[Resource], names: Sequence[str] | None = None, *, is_monotonic: bool = False
     ) -> Outcomes[Resource, Mapping[str, SettingValue]]:
         """The effective settings of each resource.
+
+        Brokers learn of a change at different times, so a call can return older values than the call before it. With `is_monotonic`,
+        every call asks the live broker with the lowest id.
 
         >>> orders = Resource(ResourceType.TOPIC, "orders")
         >>> (await admin.settings.describe([orders], ["cleanup.policy"])).all()[orders]["cleanup.policy"].value
         'delete'
         """
-        return await self._questions.each(DescribeSettings(names), resources)
+        return await self._questions.each(DescribeSettings(names, is_monotonic=is_monotonic), resources)
 
     async def alter(self, changes: Mapping[Resource, Mapping[str, object]], *, is_dry_run: bool = False) -> Outcomes[Resource, None]:
         """Change settings incrementally. None removes a resource's own value.

@@ -50,8 +50,8 @@ class SettingValue:
 class _ResourceLookup:
     """Routes a broker's resources to that broker, and all others to the controller."""
 
-    def __init__(self) -> None:
-        self._others: ControllerLookup[Resource] = ControllerLookup()
+    def __init__(self, *, is_monotonic: bool = False) -> None:
+        self._others: ControllerLookup[Resource] = ControllerLookup(is_monotonic=is_monotonic)
 
     def fixed(self, key: Resource) -> int | None:
         is_one_broker = key.kind in _ITS_OWN and key.name != CLUSTER_DEFAULT
@@ -68,8 +68,8 @@ class _ResourceLookup:
 class DescribeSettings:
     """Describes the effective settings of resources."""
 
-    def __init__(self, names: Sequence[str] | None) -> None:
-        self.lookup = _ResourceLookup()
+    def __init__(self, names: Sequence[str] | None, *, is_monotonic: bool = False) -> None:
+        self.lookup = _ResourceLookup(is_monotonic=is_monotonic)
         self._names = None if names is None else list(names)
 
     def asks(self, keys: Collection[Resource]) -> Iterator[Ask[Resource]]:
@@ -120,8 +120,8 @@ class AlterSettings:
 class ListResources:
     """Lists the configured resources of these types (KIP-1142). Before Kafka 4.1, only client metrics can be listed."""
 
-    def __init__(self, kinds: Collection[ResourceType]) -> None:
-        self.lookup: ControllerLookup[str] = ControllerLookup()
+    def __init__(self, kinds: Collection[ResourceType], *, is_monotonic: bool = False) -> None:
+        self.lookup: ControllerLookup[str] = ControllerLookup(is_monotonic=is_monotonic)
         self._kinds = kinds
 
     def asks(self, keys: Collection[str]) -> Iterator[Ask[str]]:

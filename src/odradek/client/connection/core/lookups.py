@@ -127,7 +127,14 @@ class LeaderLookup:
 
 @final
 class ControllerLookup(Generic[K]):
-    """Finds the controller that Metadata reports. With KRaft this is an arbitrary broker, which forwards requests to the controller."""
+    """Finds the controller that Metadata reports. With KRaft this is an arbitrary broker, which forwards requests to the controller.
+
+    That broker answers queries from its own metadata, which can be older than the previous broker's. With `is_monotonic`, the live broker
+    with the lowest id is used instead.
+    """
+
+    def __init__(self, *, is_monotonic: bool = False) -> None:
+        self._is_monotonic = is_monotonic
 
     def fixed(self, key: K) -> int | None:
         return None
@@ -140,7 +147,7 @@ class ControllerLookup(Generic[K]):
         brokers = cluster_of(response).brokers
         findings: Findings[K] = Findings(brokers=list(brokers.values()))
         if response.controller_id in brokers:
-            findings.node_by_key = dict.fromkeys(ask.keys, response.controller_id)
+            findings.node_by_key = dict.fromkeys(ask.keys, min(brokers) if self._is_monotonic else response.controller_id)
         else:
             findings.pending = dict.fromkeys(ask.keys, ErrorCode.NOT_CONTROLLER)
         return findings
