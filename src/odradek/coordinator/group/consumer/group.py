@@ -16,6 +16,7 @@ from typing import Final, final
 
 from odradek.base.error_codes import ErrorCode
 from odradek.base.identifiers import Uuid
+from odradek.coordinator.group.assignment_interval import is_within_interval
 from odradek.coordinator.group.assignors.assignor import NO_PARTITIONS, Partitions
 from odradek.coordinator.group.consumer import records as consumer_records
 from odradek.coordinator.group.consumer.member import ConsumerMember
@@ -142,8 +143,8 @@ class ConsumerGroup:
         return (topic, partition) in self._owners
 
     def is_assigned_too_recently(self, interval_ms: int, now_ms: int) -> bool:
-        """Whether the assignment interval has not elapsed yet. A clock that was set back must not postpone the next assignment."""
-        return bool(self.target_timestamp_ms and interval_ms) and 0 <= now_ms - self.target_timestamp_ms < interval_ms
+        """Whether the assignment interval has not elapsed yet."""
+        return is_within_interval(self.target_timestamp_ms, interval_ms, now_ms)
 
     def is_waiting_for_release(self, member: ConsumerMember) -> bool:
         """Whether the member is waiting for another member to revoke a partition."""

@@ -14,6 +14,7 @@ from typing import Final, NamedTuple, final
 from odradek.base.error_codes import ErrorCode
 from odradek.config.broker.share_group_settings import GROUP_SHARE_MAX_SIZE
 from odradek.config.group.settings import SHARE_ASSIGNMENT_INTERVAL_MS, SHARE_HEARTBEAT_INTERVAL_MS, SHARE_SESSION_TIMEOUT_MS
+from odradek.coordinator.group.assignment_interval import is_within_interval
 from odradek.coordinator.group.caller import Caller
 from odradek.coordinator.group.consumer.subscription_hash import subscribed_ids, subscription_hash
 from odradek.coordinator.group.shard_parts import ShardParts
@@ -173,7 +174,7 @@ class ShareHeartbeat:
     def _may_assign(self, group: ShareGroup, now: Moment) -> bool:
         """Apply `share.assignment.interval.ms`, unless no member has a partition or the clock was set back."""
         interval_ms = self._parts.configs_of(group.group_id)[SHARE_ASSIGNMENT_INTERVAL_MS]
-        return not any(group.targets.values()) or not 0 <= now.wall_ms - group.target_timestamp_ms < interval_ms
+        return not any(group.targets.values()) or not is_within_interval(group.target_timestamp_ms, interval_ms, now.wall_ms)
 
     def _interval_ms(self, step: _Step, now: Moment) -> int:
         interval_ms = self._parts.configs_of(step.group.group_id)[SHARE_HEARTBEAT_INTERVAL_MS]

@@ -15,6 +15,7 @@ from typing import Final, final
 
 from odradek.base.error_codes import ErrorCode
 from odradek.base.identifiers import Uuid
+from odradek.coordinator.group.assignment_interval import is_within_interval
 from odradek.coordinator.group.consumer.group import EPOCH_IN_COMMIT_SINCE_VERSION, INITIAL_EPOCH, NO_EPOCH
 from odradek.coordinator.group.offsets.committed_offset import CommittedOffset
 from odradek.coordinator.group.streams import records as streams_records
@@ -106,7 +107,7 @@ class StreamsGroup:
 
     def is_assigned_within(self, interval_ms: int, now_ms: int) -> bool:
         """Whether the target assignment was computed less than `interval_ms` ago."""
-        return bool(self.target_timestamp_ms and interval_ms) and 0 <= now_ms - self.target_timestamp_ms < interval_ms
+        return is_within_interval(self.target_timestamp_ms, interval_ms, now_ms)
 
     # Offsets and deletion
 
