@@ -24,6 +24,7 @@ class Comparison:
     def __init__(self, directory, program, size, report, *, has_authorizer):
         self._clusters = [Cluster(directory, it, size, has_authorizer=has_authorizer) for it in (None, program)]
         self._brokers = self._clusters[0].brokers
+        self._directory = directory
         self._report = report
         self._operator = Sequence(self._clusters, report, "operator", {}, "operator")
         self._attempts = count()
@@ -35,6 +36,8 @@ class Comparison:
             for seed in seeds:
                 print(f"seed {seed} on {len(self._brokers)} brokers: {EVENTS[seed % len(EVENTS)]}", flush=True)
                 await self._run_seed(seed, indexes)
+                print(f"  so far: {dict(self._report.outcomes)}", flush=True)
+                self._report.write_examples(self._directory)
             if shrinks:
                 await asyncio.gather(*(self._shrink(cause) for cause in self._report.examples))
         finally:

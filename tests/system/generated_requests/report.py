@@ -64,8 +64,8 @@ class Report:
 
     def write_examples(self, directory):
         """Write the requests that led to each unlisted difference, with Kafka's response and Odradek's if it differs."""
-        for number, (_, example) in enumerate(sorted(self.examples.items())):
-            lines = [str(example.difference)]
+        for number, example in enumerate(self.examples.values()):
+            lines = [f"{example.sequence.name}: {example.difference}"]
             for title, request, kafka, odradek in example.history:
                 lines += [f"{title} {request}", f"  Kafka   {kafka}", *([f"  Odradek {odradek}"] if kafka != odradek else [])]
-            (directory / f"difference-{number}-{example.sequence.name}.txt").write_text("\n".join(lines) + "\n")
+            (directory / f"difference-{number}.txt").write_text("\n".join(lines) + "\n")
