@@ -18,8 +18,15 @@ from odradek.connect.plugin.errors import ConnectError
 from odradek.connect.plugin.settings import Password, setting
 from odradek.testing import Kafka
 from tests.connect.worker_server import WorkerServer
+from tests.support.sql_server import eventually
 
 SECRET = "correct horse"
+
+
+@pytest.fixture
+def broker():
+    with Kafka({"group.initial.rebalance.delay.ms": "0"}) as kafka:
+        yield kafka
 
 
 def test_references_lead_to_files_directories_and_the_environment(tmp_path: Path) -> None:
@@ -99,3 +106,30 @@ def test_a_secret_reaches_the_connector_and_nothing_else(broker: Kafka, tmp_path
     assert f"logged in with {reference}" in text
     assert SECRET not in text + caplog.text + "".join(stored)
     assert any(reference in one for one in stored)
+
+
+class Rejecting(SinkConnector[LeakySettings]):
+    async def write(self, records):
+        for record in records:
+            await self.context.report(record, ValueError(f"no row for {str.__str__(self.settings.leaky_password)}"))
+
+
+@pytest.mark.parametrize(("is_provided", "isolation"), [(False, "thread"), (True, "process")])
+def test_password_is_not_written_to_the_status_topic_or_the_dlq(broker, tmp_path, is_provided, isolation):
+    (tmp_path / "secrets").write_text(f"leaky={SECRET}")
+    password = f"${{file:{tmp_path}/secrets:leaky}}" if is_provided else SECRET
+    config = {"topics": "t", "leaky.password": password, "restart.delay.ms": "0", "tasks.isolation": isolation}
+    dlq = {"errors.tolerance": "all", "errors.deadletterqueue.topic.name": "dlq", "errors.deadletterqueue.context.headers.enable": "true"}
+    broker.create_topic("t").send("1")
+    rejected = broker.create_topic("dlq")
+    with WorkerServer(broker.bootstrap, {"config.providers": "file"}, connectors=[Leaky, Rejecting]) as worker:
+        assert worker("PUT /connectors/fails/config", {**config, "connector.class": "Leaky"})[0] == 201
+        assert worker("PUT /connectors/rejects/config", {**config, **dlq, "connector.class": "Rejecting"})[0] == 201
+        worker.wait_for("fails", "RUNNING", "FAILED")
+        eventually(lambda: len(rejected.records()), 1)
+
+    stored = str([(one.value, one.headers) for one in (*rejected.records(), *broker.topic("connect-status").records())])
+    shown = password if is_provided else "[hidden]"
+    assert f"no row for {shown}" in stored
+    assert f"does not know {shown}" in stored
+    assert SECRET not in stored

@@ -8,12 +8,12 @@ from odradek.base.errors import StartRefused
 from odradek.client import TopicPartition
 from odradek.client.admin.core.group_description import GroupDescription, MemberDescription
 from odradek.client.consumer.core.reading_plan import OffsetRange
+from odradek.config.redaction import redacted_config
 from odradek.console.cluster.rebalances import rebalance_waits
 from odradek.console.errors import Failure
 from odradek.console.records.files import parse_records
 from odradek.console.records.scan import Scan
 from odradek.console.records.values import Row, Shown
-from odradek.console.redaction import redacted_config
 from odradek.console.settings import ClusterSettings, ConsoleSettings
 from odradek.web.serving import ServerAddress
 

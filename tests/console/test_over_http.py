@@ -11,12 +11,12 @@ import pytest
 
 from odradek.client import Header, TopicPartition
 from odradek.client.blocking import Consumer, Producer
+from odradek.config.redaction import redacted_config, redacted_text, secrets_of
 from odradek.console.cluster.access import OAUTH, Access, Credentials
 from odradek.console.errors import Failure
 from odradek.console.http.fields import Fields
 from odradek.console.pages import connect, groups
 from odradek.console.pages.schemas import _indented
-from odradek.console.redaction import redacted_config, redacted_text, secrets_of
 from odradek.console.settings import ClusterSettings
 from odradek.testing import Kafka
 from tests.connect.worker_server import WorkerServer

@@ -11,6 +11,7 @@ import time
 from collections.abc import AsyncIterator, Mapping
 from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager, suppress
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 from socket import gethostname
 from typing import Final, final
@@ -27,6 +28,7 @@ from odradek.connect.config_providers import ConfigProviders
 from odradek.connect.core.configs import session_key_record
 from odradek.connect.core.group_messages import Claim
 from odradek.connect.core.worker_settings import WorkerSettings
+from odradek.connect.error_redaction import redacted_trace
 from odradek.connect.plugin.catalog import Catalog
 from odradek.connect.plugin.settings import settings_from
 from odradek.connect.routes.connectors import ConnectorRoutes
@@ -130,7 +132,7 @@ async def serving_worker(plan: WorkerPlan, catalog: Catalog) -> AsyncIterator[Se
             store = await stack.enter_async_context(TopicStore(_topics(settings, config), client, state))
             access = await stack.enter_async_context(_group_access(settings, client, url))
             membership = GroupMember(settings, state.configs, access, store.catch_up)
-        statuses = StatusWriter(store, url.partition("://")[2], providers.hidden)
+        statuses = StatusWriter(store, url.partition("://")[2], partial(redacted_trace, catalog, providers))
         connectors = Connectors(catalog, store, membership, statuses, lambda name, task: worker.restart_task(name, task), config, providers)
         fencing = Fencing(connectors, settings, client)
         worker = Worker(settings, config, providers, catalog, store, membership, statuses, Publisher(connectors).publish, fencing.fence)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import random
 import traceback
+from collections.abc import Callable
 from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final, final
@@ -88,8 +89,8 @@ class Failure:
             )
         return f"Error encountered in task {self.task}. Executing stage '{self.stage}' with class '{self.class_name}'{record}."
 
-    def headers(self) -> list[tuple[str, bytes | None]]:
-        """The error context headers of a dead letter queue (DLQ) record (KIP-298)."""
+    def headers(self, redact: Callable[[str], str]) -> list[tuple[str, bytes | None]]:
+        """The error context headers of a dead letter queue (DLQ) record (KIP-298). `redact` hides secrets."""
         trace = "".join(traceback.format_exception(self.error))
         texts = {
             "topic": None if self.place is None else self.place.topic,
@@ -100,8 +101,8 @@ class Failure:
             "stage": str(self.stage),
             "class.name": self.class_name,
             "exception.class.name": f"{type(self.error).__module__}.{type(self.error).__qualname__}",
-            "exception.message": str(self.error),
-            "exception.stacktrace": trace,
+            "exception.message": redact(str(self.error)),
+            "exception.stacktrace": redact(trace),
         }
         return [(HEADER_PREFIX + name, None if text is None else text.encode(errors="replace")) for name, text in texts.items()]
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+from collections.abc import Callable
 from typing import final
 
 from odradek.base.error_codes import ErrorCode
@@ -23,11 +24,12 @@ log = logging.getLogger("odradek.connect")
 class DeadLetters:
     """Connects when the first record is sent. The caller must `close` it."""
 
-    def __init__(self, settings: SinkSettings, client: ClientSettings) -> None:
+    def __init__(self, settings: SinkSettings, client: ClientSettings, redact: Callable[[str], str]) -> None:
         self._topic = settings.letters_topic
         self._replicas = settings.letters_replicas
         self._has_context = settings.letters_have_context
         self._client = client
+        self._redact = redact
         self._producer: Producer | None = None
 
     async def send(self, record: ConsumerRecord, failure: Failure) -> None:
@@ -38,7 +40,7 @@ class DeadLetters:
         """
         if not self._topic:
             return
-        headers = [*record.headers, *(failure.headers() if self._has_context else ())]
+        headers = [*record.headers, *(failure.headers(self._redact) if self._has_context else ())]
         try:
             if self._producer is None:
                 await self._create_topic()

@@ -10,6 +10,7 @@ from typing import Any
 from odradek.connect.core.connector_settings import SinkSettings, SourceSettings
 from odradek.connect.core.error_handling import ErrorRules
 from odradek.connect.core.setting_findings import findings_of
+from odradek.connect.error_redaction import error_redactor
 from odradek.connect.plugin.connector import SinkConnector, SourceConnector
 from odradek.connect.plugin.settings import settings_from
 from odradek.connect.store.own_offsets import OwnOffsets
@@ -36,7 +37,7 @@ async def run_task(plan: TaskPlan, host: Host, signals: Signals, rng: random.Ran
     if issubclass(connector, SinkConnector):
         own: Any = settings_from(connector.settings_class, plan.config)
         settings = settings_from(SinkSettings, plan.config)
-        letters = DeadLetters(settings, plan.client)
+        letters = DeadLetters(settings, plan.client, error_redactor(connector, plan.config, plan.providers))
         try:
             errors = RecordErrors(ErrorRules.of(settings), letters, rng, signals.pause_s, host.on_dropped)
             task = SinkTask(plan, settings, intake_of(plan.config, plan.defaults), errors, host, signals)

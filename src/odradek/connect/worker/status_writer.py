@@ -8,7 +8,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Final, final
 
-from odradek.connect.core.configs import CONNECTOR, TaskId, Written
+from odradek.connect.core.configs import CONNECTOR, Config, TaskId, Written
 from odradek.connect.core.error_handling import trace_of
 from odradek.connect.core.statuses import State, Status, status_record, topic_record
 from odradek.connect.store.errors import StoreFailed
@@ -27,8 +27,8 @@ LAST_WORDS_S: Final = 5.0
 class StatusWriter:
     """`run` runs as an asyncio task for the worker's lifetime. The synchronous methods only queue records."""
 
-    def __init__(self, store: Store, worker: str, hidden: Callable[[str], str]) -> None:
-        """`hidden` masks secrets in error messages."""
+    def __init__(self, store: Store, worker: str, hidden: Callable[[Config, str], str]) -> None:
+        """`hidden` masks the secrets of a configuration in an error message."""
         self._store = store
         self._worker = worker
         self._hidden = hidden
@@ -38,11 +38,11 @@ class StatusWriter:
 
     def say(self, task: TaskId, state: State, error: BaseException | None = None, *, version: str | None = None) -> None:
         """Queue the new state of a connector or task."""
-        trace = None if error is None else self._hidden(trace_of(error))
-        status = Status(state=state, worker=self._worker, generation=self.generation, trace=trace, version=version)
         configs = self._store.state.configs
         if task.connector not in configs.connectors:
             return
+        trace = None if error is None else self._hidden(configs.connectors[task.connector], trace_of(error))
+        status = Status(state=state, worker=self._worker, generation=self.generation, trace=trace, version=version)
         if task.task != CONNECTOR and task not in configs.tasks_of(task.connector):
             # The task no longer exists, because the task count has decreased.
             self._put(status_record(task, None))

@@ -11,8 +11,8 @@ from urllib.parse import quote, unquote, urlsplit
 
 import httpx
 
+from odradek.config.redaction import redacted_text
 from odradek.console.errors import Failure
-from odradek.console.redaction import redacted_text
 from odradek.console.settings import is_loopback
 
 READ_TIMEOUT_S: Final = 5.0

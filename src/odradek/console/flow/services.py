@@ -12,10 +12,10 @@ from dataclasses import replace
 from http import HTTPStatus
 from typing import Any, Final, TypeVar
 
+from odradek.config.redaction import redacted_text
 from odradek.console.cluster.services import Metric, Service
 from odradek.console.errors import Failure
 from odradek.console.flow.model import DLQ, EXPRESSION_ERROR, LATE_RECORDS, PROCESSING_LOG, Drop, Kind, Step
-from odradek.console.redaction import redacted_text
 from odradek.console.view.formats import counted
 
 CONCURRENT_REQUESTS_MAX: Final = 8

@@ -12,12 +12,13 @@ from typing import Any, Final
 
 from starlette.responses import Response
 
+from odradek.config.redaction import HIDDEN, redacted_config, redacted_text, secrets_of
 from odradek.console.cluster.connector_secrets import password_settings
 from odradek.console.cluster.services import Service
 from odradek.console.errors import Failure
 from odradek.console.http.page import Change, Page, Routes, command_line
 from odradek.console.records.config_topics import reject_config_topics
-from odradek.console.redaction import HIDDEN, hiding, redacted_config, redacted_text, redacted_value, secrets_of
+from odradek.console.redaction import hiding, redacted_value
 from odradek.console.view.formats import as_text
 
 routes: Final = Routes()

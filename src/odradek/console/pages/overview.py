@@ -9,13 +9,13 @@ from typing import Final
 from starlette.responses import Response
 
 from odradek.client.admin.core.config_calls import Resource
+from odradek.config.redaction import HIDDEN, redacted_text
 from odradek.config.resource_type import ConfigSource, ResourceType
 from odradek.console.cluster.problems import down_broker_ids, find_problems
 from odradek.console.cluster.sample import Sample
 from odradek.console.errors import Failure
 from odradek.console.flow.reading import read_flow
 from odradek.console.http.page import Page, Routes
-from odradek.console.redaction import HIDDEN, redacted_text
 from odradek.console.view.charts import line_chart
 
 routes: Final = Routes()

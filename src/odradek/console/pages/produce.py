@@ -16,6 +16,7 @@ from odradek.base.errors import OdradekError
 from odradek.client import BufferFull, ClientError, ConsumerRecord, Delivery, Header, RecordMetadata
 from odradek.client.display.record_json import printed_bytes, text_of
 from odradek.client.display.shown_data import Decoded, compact_json
+from odradek.config.redaction import HIDDEN
 from odradek.console.errors import Failure
 from odradek.console.http.page import Change, Page, Routes, option
 from odradek.console.pages.records import registry_option, selected_record
@@ -23,7 +24,7 @@ from odradek.console.pages.topics import described_topic
 from odradek.console.records.encoding import encoder_of, registered_parts
 from odradek.console.records.files import IMPORT_FORMATS, NewRecord, parse_records
 from odradek.console.records.reading import TopicReader
-from odradek.console.redaction import HIDDEN, is_redacted
+from odradek.console.redaction import is_redacted
 from odradek.console.view.formats import counted
 from odradek.serde import RegistryError, SerdeError
 from odradek.serde.frame import without_schema_header

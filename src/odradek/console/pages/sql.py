@@ -16,12 +16,13 @@ from typing import Any, Final
 from starlette.responses import Response
 
 from odradek.base import long_numbers
+from odradek.config.redaction import redacted_text
 from odradek.console.cluster.services import Service
 from odradek.console.errors import Failure
 from odradek.console.http.page import Change, Page, Routes, command_line
 from odradek.console.http.streaming import Event
 from odradek.console.pages.sql_secrets import check_sources, connector_secrets
-from odradek.console.redaction import hiding, redacted_json, redacted_text
+from odradek.console.redaction import hiding, redacted_json
 from odradek.console.view.formats import counted
 from odradek.sql.syntax import statements as syntax
 from odradek.sql.syntax.parser import parse

@@ -6,12 +6,12 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from dataclasses import fields, is_dataclass
 
+from odradek.config.redaction import secrets_of
 from odradek.console.cluster.access import Access
 from odradek.console.cluster.connector_secrets import password_settings
 from odradek.console.cluster.services import Service
 from odradek.console.errors import Failure
 from odradek.console.records.config_topics import reject_config_topics
-from odradek.console.redaction import secrets_of
 from odradek.sql.syntax import statements as syntax
 from odradek.sql.syntax.queries import SourceRef
 
