@@ -43,7 +43,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--tls-key", type=Path, metavar="FILE", help="its private key, if in a separate file")
     parser.add_argument("--tls-ca", type=Path, metavar="FILE", help="the CAs of the other registries (PEM); default: the system's")
     parser.add_argument("--users", type=Path, metavar="FILE", help="require Basic or Bearer authentication")
-    parser.add_argument("--advertised-host", metavar="HOST", help="the URL at which other registry instances reach this one")
+    parser.add_argument("--advertised-host", metavar="HOST", help="the host name at which other registry instances reach this one")
     parser.add_argument("--requests-per-second", type=_rate, metavar="N", help="request rate limit per IP address; default: no limit")
     add_log_arguments(parser, level_default="WARN")
 
