@@ -1,9 +1,11 @@
 """The commands that move replicas or remove brokers, while broker 3 is down and reassignments wait for it."""
 
+from contextlib import closing
 from dataclasses import replace
 
 import pytest
 
+from odradek.balancer.moves import Move
 from odradek.base.identifiers import TopicPartition
 from odradek.cli.broker import remove
 from odradek.cli.cluster import replica_moves
@@ -11,7 +13,8 @@ from odradek.cli.main import main
 from odradek.cli.problems import ExitCode
 from odradek.client.admin import replica_mover
 from odradek.client.admin.admin_client import AdminClient
-from odradek.client.admin.core.replication_throttle import ThrottleChanges
+from odradek.client.admin.core.replication_throttle import RATE_NAMES, REPLICAS_NAMES, ThrottleChanges
+from odradek.config.resource_type import ResourceType
 from odradek.reassignment import throttle
 from odradek.testing.kafka import KafkaCluster
 from tests.cli.admin.test_drain import Operator
@@ -130,3 +133,26 @@ def test_throttle_of_a_down_broker_is_remembered_although_kafka_before_4_0_does_
     operator(lambda admin: throttle.Throttle(admin, "cluster", pytest.fail).remove())
 
     assert throttle._load(path) == ThrottleChanges({"3": {name: "900"}}, {"3": {name: "5"}})
+
+
+@pytest.mark.parametrize("listed", ["*", "0:1,0:3"])
+def test_rate_stays_while_a_partition_that_the_operator_had_listed_is_moving(cluster, operator, monkeypatch, listed):
+    monkeypatch.setattr(throttle, "PAUSE_S", 0.1)
+    own = dict.fromkeys(REPLICAS_NAMES, listed)
+    operator.create("orders", [1], settings=own)
+    operator(lambda admin: admin.reassign_replicas({ORDERS: [1, 3]})).all()
+    wait_for(cluster, [{1, 3}])
+
+    async def interrupt(admin):
+        with closing(throttle.Throttle(admin, "cluster", pytest.fail)) as interrupted:
+            await interrupted.apply([Move(ORDERS, (1,), (1, 3))], [], [1], 5)
+
+    operator(interrupt)
+    notes = operator(lambda admin: throttle.Throttle(admin, "cluster", pytest.fail).remove())
+
+    assert operator.own_settings(ResourceType.BROKER, "1") == dict.fromkeys(RATE_NAMES, "5")
+    assert "still moving" in notes[0]
+
+    assert main(["cluster", "moves", "cancel", "--yes", "-b", operator.bootstrap]) == ExitCode.DONE
+    assert operator.own_settings(ResourceType.BROKER, "1") == {}
+    assert operator.own_settings(ResourceType.TOPIC, "orders") == own

@@ -21,6 +21,9 @@ RATE_NAMES: Final = (LEADER_REPLICATION_THROTTLED_RATE.name, FOLLOWER_REPLICATIO
 REPLICAS_NAMES: Final = (LEADER_REPLICATION_THROTTLED_REPLICAS.name, FOLLOWER_REPLICATION_THROTTLED_REPLICAS.name)
 # Throttles every replica of a topic.
 _ALL: Final = "*"
+# A key in `added_replicas` for moving replicas that were already listed: they need the rates, but there is no entry to remove.
+# It is not a separate field, because earlier releases reject a state file with an unknown field.
+_ALREADY_LISTED: Final = "already.listed"
 
 
 def limited_replicas(moves: Iterable[Move]) -> dict[str, dict[str, str]]:
@@ -69,6 +72,8 @@ class ThrottleChanges:
         for topic, settings in limited_replicas(moves).items():
             for name, wanted in settings.items():
                 existing = _entries(current.get(topic, {}).get(name))
+                if listed := [entry for entry in _entries(wanted) if entry in existing or _ALL in existing]:
+                    self.added_replicas.setdefault(topic, {}).setdefault(_ALREADY_LISTED, []).extend(listed)
                 added = [entry for entry in _entries(wanted) if entry not in existing]
                 if added and _ALL not in existing:
                     self.added_replicas.setdefault(topic, {}).setdefault(name, []).extend(added)
@@ -91,7 +96,7 @@ class ThrottleChanges:
         )
 
     def covers(self, partition: TopicPartition) -> bool:
-        """Whether replicas of `partition` were added to the throttle."""
+        """Whether the throttle was set for a move of `partition`."""
         prefix = f"{partition.partition}:"
         return any(entry.startswith(prefix) for added in self.added_replicas.get(partition.topic, {}).values() for entry in added)
 
