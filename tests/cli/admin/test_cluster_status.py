@@ -2,6 +2,12 @@
 
 from __future__ import annotations
 
+import re
+import subprocess
+from pathlib import Path
+
+import pytest
+
 from odradek.base.identifiers import ZERO_UUID, TopicPartition
 from odradek.cli.cluster.status import PARTITIONS_SHOWN_MAX, ClusterStatus, status_data, status_lines
 from odradek.cli.problems import ExitCode
@@ -83,3 +89,16 @@ def test_cluster_without_a_quorum_has_no_controllers() -> None:
     lines = status_lines(ClusterStatus(LISTING, None, 0, []))
 
     assert not any("quorum" in line or "controller" in line for line in lines)
+
+
+@pytest.mark.parametrize(("is_fenced", "is_in_sync"), [(False, True), (True, True), (False, False)])
+def test_documented_rolling_restart_also_waits_for_a_node_without_replicas(*, is_fenced: bool, is_in_sync: bool) -> None:
+    page = (Path(__file__).parents[3] / "docs" / "operations.md").read_text()
+    check = re.findall(r"until odradek cluster status .*? \| (.*?); do", page)[0]
+    listing = ClusterListing("some-cluster", {**LISTING.brokers, 3: broker(3, is_fenced=is_fenced)})
+    incomplete = [] if is_in_sync else [(TopicPartition("orders", 0), partition(1, 1, 2))]
+    output = "\n".join(status_lines(ClusterStatus(listing, QUORUM, 9, incomplete)))
+
+    result = subprocess.run(["sh", "-c", check], input=output, text=True, check=False)
+
+    assert (result.returncode == 0) == (is_in_sync and not is_fenced)
