@@ -175,7 +175,7 @@ class Throttle:
         for earlier in history:
             changes.merge(earlier)
         for _ in range(CHECKS_MAX):
-            if not any(map(changes.covers, await self._admin.reassignments())):
+            if not await self._is_moving(changes):
                 break
             await asyncio.sleep(PAUSE_S)
         else:
@@ -198,6 +198,17 @@ class Throttle:
             *(f"broker {broker} is down and keeps the throttle rate; the next drain or balance restores it" for broker in down),
             *(f"topic {topic} keeps its throttled replicas, because this user may not change its settings" for topic in denied),
         ]
+
+    async def _is_moving(self, changes: ThrottleChanges) -> bool:
+        """Whether a reassignment or a move between disks still needs the throttle."""
+        if any(map(changes.covers, await self._admin.reassignments())):
+            return True
+        copying = {int(broker) for broker, rates in changes.written_rates.items() if _DISK_RATE_NAME in rates}
+        if not copying:
+            return False
+        described = await self._admin.log_directories.describe(copying.intersection(await live_brokers(self._admin)))
+        directories = [one for of_broker in described.done.values() for one in of_broker.values()]
+        return any(files.is_moving_here for one in directories for files in one.replicas.values())
 
     async def _restore_topics(self, changes: ThrottleChanges, topics: list[str]) -> list[str]:
         """Remove the added replicas. Returns the topics that this user may not change, which another user has throttled."""

@@ -2,13 +2,17 @@
 
 import asyncio
 import json
+from contextlib import closing
 
 import pytest
 
+from odradek.balancer.moves import DiskMove
 from odradek.base.error_codes import ErrorCode
+from odradek.base.identifiers import TopicPartition
 from odradek.cli.main import main
 from odradek.cli.problems import ExitCode
 from odradek.client.admin.core.config_calls import AlterSettings, DescribeSettings, ListResources, Resource
+from odradek.client.admin.core.log_dir_calls import DescribeLogDirectories
 from odradek.client.admin.core.replication_throttle import RATE_NAMES, REPLICAS_NAMES, ThrottleChanges
 from odradek.client.errors import ClientError, UnsupportedByBroker
 from odradek.config.resource_type import ResourceType
@@ -202,4 +206,28 @@ def test_large_throttle_of_deleted_topics_is_stored_and_removed(operator):
 
     assert stored == changes
     assert operator.drain() == ExitCode.DONE
+    assert_restored(operator)
+
+
+def test_disk_rate_stays_while_a_replica_moves_between_disks(operator, monkeypatch):
+    rate, read = "replica.alter.log.dirs.io.max.bytes.per.second", DescribeLogDirectories.read
+
+    def read_as_moving(self, node_id, ask, response):
+        for topic in response.results[0].topics:
+            topic.partitions[0].is_future_key = True
+        return read(self, node_id, ask, response)
+
+    async def interrupt(admin):
+        with closing(Throttle(admin, "cluster", pytest.fail)) as interrupted:
+            await interrupted.apply([], [DiskMove(TopicPartition("orders", 0), 1, "/old", "/new", 100)], [1, 2], 5)
+
+    cancel = ["cluster", "moves", "cancel", "--yes", "-b", operator.bootstrap]
+    operator(interrupt)
+    with monkeypatch.context() as patch:
+        patch.setattr(throttle, "PAUSE_S", 0)
+        patch.setattr(DescribeLogDirectories, "read", read_as_moving)
+        assert main(cancel) == ExitCode.DONE
+    assert operator.own_settings(ResourceType.BROKER, "1").get(rate) == "5"
+
+    assert main(cancel) == ExitCode.DONE
     assert_restored(operator)
