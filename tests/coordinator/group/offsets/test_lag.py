@@ -47,3 +47,9 @@ def test_offsets_of_an_open_transaction_do_not_count_until_it_is_committed() -> 
     store.end_transaction(7, is_committed=True)
 
     assert [one.lag for one in group_lag(group, store.of_group("readers"), log_end_offset_of).partitions] == [5]
+
+
+def test_offset_of_minus_one_means_no_commit():
+    lag = group_lag(ClassicGroup("readers", 0), {"orders": {0: committed(-1), 10: committed(0)}}, log_end_offset_of)
+
+    assert lag.partitions == (CommittedPartition("orders", 10, 0, 7),)

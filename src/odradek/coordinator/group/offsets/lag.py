@@ -2,7 +2,7 @@
 
 Lag is the log end offset (for a consumer, the high watermark) minus the committed offset. Like Kafka's tool, it does not use the last
 stable offset. Only the leader knows the log end offset, so lag is unknown if another node leads the partition or the topic is deleted.
-Partitions without a committed offset are omitted, because the group's start position is unknown.
+Partitions without a committed offset are omitted, because the group's start position is unknown. Consumers treat a negative offset as none.
 """
 
 from __future__ import annotations
@@ -51,4 +51,5 @@ def group_lag(group: Group, offsets: OffsetsByTopic, log_end_offset_of: LogEndOf
 def _partitions(offsets: OffsetsByTopic, log_end_offset_of: LogEndOffsetOf) -> Iterator[CommittedPartition]:
     for topic in sorted(offsets):
         for index, committed in sorted(offsets[topic].items()):
-            yield CommittedPartition(topic, index, committed.offset, log_end_offset_of(topic, index))
+            if committed.offset >= 0:
+                yield CommittedPartition(topic, index, committed.offset, log_end_offset_of(topic, index))
