@@ -213,6 +213,10 @@ def replayed_one_by_one(log: Log, first_offset: int) -> GroupShard:
         for delta, (key, value) in enumerate(part.entries):
             if part.producer_id >= 0 or latest.get(key) == offset + delta:
                 replay(into, offset + delta, key, value, part.producer_id)
+    # A simple group is loaded only if it has offsets.
+    for group in list(into.groups):
+        if not (group.protocol_type or into.offsets.of_group(group.group_id) or into.offsets.has_pending(group.group_id)):
+            into.groups.remove(group.group_id)
     return into
 
 

@@ -71,7 +71,18 @@ class GroupLoading:
             if entries_count == ENTRIES_OF_A_PART_MAX or commits_count >= COMMITS_OF_A_PART_MAX:
                 yield commits_count
                 entries_count = commits_count = 0
+        self._remove_unused(groups, offsets)
         yield commits_count
+
+    def _remove_unused(self, groups: Groups, offsets: OffsetStore) -> None:
+        """Remove the simple groups whose commits were all aborted or deleted.
+
+        Of a deleted consumer or streams group, only the tombstones and the transactional commits are replayed. Those tombstones do not
+        remove the simple group that the commits create.
+        """
+        for group_id, made in self._made_by_commit.items():
+            if groups.get(group_id) is made.group and not offsets.of_group(group_id) and not offsets.has_pending(group_id):
+                groups.remove(group_id)
 
     def _make_group(self, entry: CommittedEntry, groups: Groups) -> None:
         group_id = entry.group_id

@@ -15,7 +15,13 @@ from odradek.coordinator.group.records import RECORD_TYPES, group_metadata, grou
 from odradek.coordinator.group.settings import GroupSettings
 from odradek.coordinator.group.shard import GroupShard
 from odradek.coordinator.record import CoordinatorRecord, MessageRecord, decode_record
-from odradek.protocol.internal_records.group import GroupMetadataValue, OffsetCommitKey, OffsetCommitValue
+from odradek.protocol.internal_records.group import (
+    ConsumerGroupMetadataKey,
+    GroupMetadataValue,
+    OffsetCommitKey,
+    OffsetCommitValue,
+    StreamsGroupMetadataKey,
+)
 from odradek.records.builder import encode_batch
 from odradek.records.header import HEADER_SIZE
 from odradek.records.key_values import KeyValue, NotPlain
@@ -172,3 +178,25 @@ def test_keys_of_other_kinds_are_left_alone() -> None:
 
     assert list(gatherer.entries) == []
     assert [key for _, key, _ in gatherer.others()] == list(keys)
+
+
+@pytest.mark.parametrize("key", [ConsumerGroupMetadataKey("g"), StreamsGroupMetadataKey("g")])
+@pytest.mark.parametrize("is_committed", [False, True])
+def test_transactional_commit_does_not_revive_a_deleted_group(key, is_committed):
+    loaded = shard()
+    loaded.replay(commit(0), offset=1, producer_id=7)
+    loaded.replay_end_of_transaction(7, is_committed=is_committed)
+    take_as_a_batch(loaded.gatherer(), encoded([offset_tombstone("g", "t", 0)] * is_committed + [MessageRecord(key, None)]))
+
+    replay_gathered(loaded)
+
+    assert state_of(loaded) == ({}, {})
+
+
+def test_group_with_only_pending_offsets_is_loaded():
+    loaded = shard()
+    loaded.replay(commit(0), offset=1, producer_id=7)
+
+    replay_gathered(loaded)
+
+    assert [group.group_id for group in loaded.groups] == ["g"]
