@@ -41,6 +41,9 @@ class Generator:
     async def set_up(self):
         """Runs before the first step."""
 
+    async def after_event(self):
+        """Runs after each cluster event, before any `check_state`."""
+
     async def check_state(self):
         """Compares the visible state, before and after each cluster event and at the end."""
 
@@ -77,6 +80,8 @@ class Sequence:
         if self.has_diverged:
             return
         try:
+            for generator in self.generators.values() if self.steps else ():
+                await generator.after_event()
             for generator in self.generators.values():
                 await (generator.check_state() if self.steps else generator.set_up())
             for number in steps:
@@ -108,7 +113,10 @@ class Sequence:
         return await asyncio.gather(*(action(client) for client in self.clients))
 
     async def send(self, api, request, node=None, version=None, *, view=None, situations=(), is_query=False):
-        """Compare the responses to a request, and return Kafka's. `view` removes placement or other sequences' resources from each."""
+        """Compare the responses to a request, and return Kafka's. `view` removes placement or other sequences' resources from each.
+
+        `situations` can be a function of the two responses.
+        """
         node = node or self.pick(*self.cluster.live)
         version = self.version(api) if version is None else version
         for pause in (*(QUERY_PAUSES_S if is_query else ()), None):
@@ -116,11 +124,12 @@ class Sequence:
             if view:
                 for response in responses:
                     view(response)
-            differences = self._differences(api, version, responses, situations)
+            facts = situations(*responses) if callable(situations) else situations
+            differences = self._differences(api, version, responses, facts)
             if pause is None or all(it.listing or it.cause in self._report.unlisted for it in differences):
                 break
             await asyncio.sleep(pause)
-        self.record(api, version, node, request, responses, situations, is_query=is_query)
+        self.record(api, version, node, request, responses, facts, is_query=is_query)
         if APIS[api].is_forwarded and not is_query:
             await self.wait_for_metadata()
         return responses[0]

@@ -64,7 +64,13 @@ class Assignors(Generator):
             if self._kind == "Share" and errors[0] == {None}:
                 await wait_for_share_state(self.sequence, self.sequence.group)
         summaries = [_summary(members, found) for members, found in zip(self._members.values(), errors, strict=True)]
-        self.sequence.record(f"{self._kind}Assignment", 0, "any", {member_id: fields}, summaries, ["valid tasks reported"])
+        situations = ["valid tasks reported"] + ["partitions shared by all members"] * _shares_partitions(summaries[1])
+        self.sequence.record(f"{self._kind}Assignment", 0, "any", {member_id: fields}, summaries, situations)
+
+
+def _shares_partitions(summary):
+    counts = summary.topic_partitions_per_member
+    return len(counts) > len(summary.topic_partitions) and set(counts) <= {1, 2}
 
 
 def _summary(members, errors):

@@ -113,7 +113,12 @@ class ClassicGroups(GroupRequests):
     @step(1)
     async def join_invalid(self):
         fault = self.pick({"group_id": ""}, {"session_timeout_ms": 1}, {"session_timeout_ms": LONG_MS + 1}, {"protocols": []}, {})
-        await self.send("JoinGroup", self._join_request("unknown", self.pick(None, "i-x")) | fault, await self.node())
+        if not fault and self._members and "consumer members" in self.sequence.situations:
+            # A consumer group would accept the unknown id as a second classic member; see `join`.
+            return
+        request = self._join_request("unknown", self.pick(None, "i-x")) | fault
+        if not (await self.send("JoinGroup", request, await self.node())).error_code:
+            self._members["unknown"] = None
 
     def _identity(self):
         fields = zip(("member_id", "generation_id", "group_instance_id"), random_member(self.sequence), strict=True)

@@ -71,10 +71,23 @@ class Groups(GroupRequests):
         await self.send("DeleteGroups", {"groups_names": [self.group_id()] * self.mostly(1, 2)}, await self.node())
 
 
+def _is_simple_group(kafka, _):
+    return ["simple group without offsets"] * (kafka.groups[0].protocol_type == "")
+
+
 class Offsets(GroupRequests):
+    async def after_event(self):
+        for group_id in (self.sequence.group, f"{self.sequence.name}-other"):
+            if not (await self._fetch_all(group_id, 7)).topics:
+                node = await self.sequence.coordinator(group_id)
+                await self.query("DescribeGroups", {"groups": [group_id]}, node, 5, situations=_is_simple_group)
+
     async def check_state(self):
-        group = {"group_id": self.sequence.group, "topics": None}
-        await self.query("OffsetFetch", group | {"groups": [group]}, await self.sequence.coordinator(), self.version("OffsetFetch", 2))
+        await self._fetch_all(self.sequence.group, self.version("OffsetFetch", 2))
+
+    async def _fetch_all(self, group_id, version):
+        group = {"group_id": group_id, "topics": None}
+        return await self.query("OffsetFetch", group | {"groups": [group]}, await self.sequence.coordinator(group_id), version)
 
     def _names(self):
         return sorted({self.sequence.topic() for _ in range(2)})

@@ -2,6 +2,7 @@
 
 from odradek.security.acl import AclOperation
 from tests.system.generated_requests.connections import USER
+from tests.system.generated_requests.messages import errors_in
 from tests.system.generated_requests.sequence import Generator, step
 
 ANY = 1
@@ -90,11 +91,26 @@ class Permissions(Generator):
 class Quotas(Generator):
     """Manages the quotas and credentials of users that never connect."""
 
+    async def set_up(self):
+        # The (user, mechanism) of each acknowledged credential.
+        self._credentials = set()
+
+    async def after_event(self):
+        def situations(_, odradek):
+            found = {(user.user, it.mechanism) for user in odradek.results for it in user.credential_infos}
+            return ["exactly the acknowledged credentials"] * (found == self._credentials)
+
+        for node in self.sequence.cluster.live:
+            await self.query("DescribeUserScramCredentials", {"users": [{"name": it} for it in self._names()]}, node, situations=situations)
+
     async def check_state(self):
         await self.query("DescribeClientQuotas", {}, view=self.sequence.only_own("entries", "entity"))
 
+    def _names(self):
+        return [f"{self.sequence.name}-{it}" for it in ("a", "é /*")]
+
     def _name(self):
-        return f"{self.sequence.name}-{self.pick('a', 'é /*')}"
+        return self.pick(*self._names())
 
     @step(4)
     async def alter_quotas(self):
@@ -126,7 +142,9 @@ class Quotas(Generator):
         credential = {"name": self.mostly(self._name(), ""), "mechanism": self.mostly(self.pick(1, 2), 0, 3)}
         upsertion = credential | {"iterations": self.mostly(4096, 4095, 16384, 16385), "salt": b"salt", "salted_password": bytes(32)}
         upsert, delete = {"upsertions": [upsertion]}, {"deletions": [credential]}
-        await self.send("AlterUserScramCredentials", self.mostly(self.pick(upsert, upsert, delete), upsert | delete))
+        request = self.mostly(self.pick(upsert, upsert, delete), upsert | delete)
+        if not errors_in(await self.send("AlterUserScramCredentials", request)):
+            (self._credentials.add if request is upsert else self._credentials.discard)(tuple(credential.values()))
 
     @step(1)
     async def describe_credentials(self):

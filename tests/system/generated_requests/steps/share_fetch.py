@@ -10,6 +10,8 @@ from tests.system.generated_requests.steps.share_groups import wait_for_share_st
 
 OPEN, CLOSE = 0, -1
 GAP, ACCEPT, RELEASE, REJECT, RENEW = range(5)
+# With a delivery limit of 5, a record that was delivered this often is redelivered in smaller groups.
+ISOLATING_COUNT = 3
 
 
 def _partitions(response):
@@ -24,6 +26,10 @@ def _delivery_counts(response):
     return [(offset, it.delivery_count) for it in _acquired(response) for offset in range(it.first_offset, it.last_offset + 1)]
 
 
+def _record_state_errors(_, odradek):
+    return ["record not held"] * ("INVALID_RECORD_STATE" in errors_in(odradek))
+
+
 class ShareFetches(Generator):
     def __init__(self, sequence):
         super().__init__(sequence)
@@ -32,6 +38,7 @@ class ShareFetches(Generator):
     async def set_up(self):
         self._name = self.sequence.topic_names[0]
         self._target = None
+        self._delivery_count_max = 0
         # By member id: the next epoch of its session, and the offset ranges that it holds.
         self._epochs, self._held = {}, {"a": [], "b": []}
         await set_config(self.sequence, GROUP, self.sequence.group, "share.auto.offset.reset", "earliest")
@@ -102,8 +109,11 @@ class ShareFetches(Generator):
         situations = ["same records acquired"] * (kafka == ours)
         fewer, more = sorted((kafka, ours), key=len)
         is_soft_limit_reached = len(fewer) >= limits["max_records"] and (version < 2 or not limits["share_acquire_mode"])
-        if is_soft_limit_reached and fewer != more and more[: len(fewer)] == fewer and more[-1][1] > 1:
-            situations.append("redelivery beyond the soft limit")
+        if fewer and fewer != more and more[: len(fewer)] == fewer:
+            situations += ["redelivery beyond the soft limit"] * (is_soft_limit_reached and more[-1][1] > 1)
+            situations += ["shorter isolated redelivery"] * (self._delivery_count_max >= ISOLATING_COUNT)
+        self._delivery_count_max = max([self._delivery_count_max, *(count for _, count in kafka)])
+        situations += _record_state_errors(*responses)
         self.sequence.record("ShareFetch", version, node, request, responses, situations)
         self._advance(member_id, epoch, responses[0])
         self._held[member_id] += [(it.first_offset, it.last_offset) for it in _acquired(responses[0])]
@@ -130,7 +140,7 @@ class ShareFetches(Generator):
         is_renewal = self.chance(0.1)
         batches = self._batches(member_id, (RENEW, ACCEPT) if is_renewal else (ACCEPT, RELEASE, RELEASE, REJECT))
         request = self._request(member_id, epoch, batches) | {"is_renew_ack": is_renewal}
-        self._advance(member_id, epoch, await self.send("ShareAcknowledge", request, self._target[1]))
+        self._advance(member_id, epoch, await self.send("ShareAcknowledge", request, self._target[1], situations=_record_state_errors))
 
     @step(2)
     async def describe_offsets(self):

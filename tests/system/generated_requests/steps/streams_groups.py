@@ -73,6 +73,8 @@ class StreamsGroups(HeartbeatGroups):
             situations = [*situations, "valid tasks reported"]
         if len({len(self.sequence.partitions_of(name)) for name in self._subtopologies[0]["source_topics"]}) > 1:
             situations = [*situations, "unequal source topics"]
+        if not self.epochs:
+            situations = [*situations, "first member"]
         if {"b", "c"} <= {member_id, *self.epochs}:
             self.sequence.situations.add("two members in one process")
         response = await super().call(request, situations=situations)
