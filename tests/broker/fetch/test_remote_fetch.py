@@ -10,6 +10,7 @@ from odradek.base.error_codes import ErrorCode
 from odradek.base.identifiers import Uuid
 from odradek.broker.fetch.plan import READ_COMMITTED
 from odradek.broker.fetch.remote_fetch import RemoteFetch
+from odradek.broker.metrics.tiering import FAILED_FETCHES, FETCHED_BYTES, FETCHES, remote_read_families
 from odradek.config.topic.log_configuration import LogConfiguration
 from odradek.records.builder import encode_batch
 from odradek.records.control import ControlType
@@ -440,5 +441,24 @@ def test_deleted_duplicate_does_not_reset_a_consumer_while_the_leader_epochs_are
         node.advance(500)
 
         assert reader.partition.error_code == ErrorCode.NONE
+
+    with_loop(scenario)
+
+
+def test_metrics_count_remote_reads_their_bytes_and_their_errors():
+    async def scenario():
+        node = node_with_records()
+        reader, reads = Reader(node), node.remote_reads
+        for before_read in (refuse, node.store.before_read):
+            node.store.before_read = before_read
+            # The last segment that is only in the store, so nothing is read ahead.
+            reader.fetch(by_id(node.partition(TOPIC).topic_id, at(4)))
+            await settle()
+            partition = reader.partition
+        assert first_bytes(values_of(partition)) == [b"4", b"5"]
+
+        families = remote_read_families(reads.reads_by_topic, reads.bytes_by_topic, reads.errors_by_topic)
+        found = {metric: dict(values)[TOPIC,] for metric, values in families}
+        assert found == {FETCHES: 2, FETCHED_BYTES: len(partition.records), FAILED_FETCHES: 1}
 
     with_loop(scenario)

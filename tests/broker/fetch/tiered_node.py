@@ -45,7 +45,7 @@ class TieredNode(SmallNode):
         indexes.begin_empty()
         reader = RemoteReader(SegmentPieces(self.store, remote_threads.read_later, piece_bytes=PIECE_BYTES), indexes, filesystem)
         rate = RateLimit(bytes_per_second_max, windows_max=11, window_ms=1_000)
-        reads = RemoteReads(self, reader, remote_threads, rate, self.clock)
+        self.remote_reads = reads = RemoteReads(self, reader, remote_threads, rate, self.clock)
         self.remote_fetches = RemoteFetches(reads, self.clock, lambda: self.settings[REMOTE_FETCH_MAX_WAIT_MS])
         self.remote_times = RemoteTimes(self, reader, remote_threads)
 
