@@ -176,6 +176,8 @@ class Sequence:
         self.topics = {topic.name: topic for topic in metadata.topics if not topic.error_code}
         if any(len({len(it.replica_nodes) for it in topic.partitions}) > 1 for topic in self.topics.values()):
             self.situations.add("mixed replication factors")
+        if any(it.leader_id < 0 and len(it.replica_nodes) > 1 for topic in self.topics.values() for it in topic.partitions):
+            self.situations.add("replicated partition offline")
         self.topic_ids |= {name: topic.topic_id for name, topic in self.topics.items()}
 
     async def coordinator(self, key=None, key_type=GROUP):

@@ -78,6 +78,8 @@ class ClassicGroups(GroupRequests):
                 return
             request = request | {"member_id": response.member_id}
         await self._rebalance(request, version, node)
+        if member_id and member_id not in self._members:
+            await self._check_after_join()
         if self.chance(0.8):
             await self.sync()
 
@@ -117,8 +119,16 @@ class ClassicGroups(GroupRequests):
             # A consumer group would accept the unknown id as a second classic member; see `join`.
             return
         request = self._join_request("unknown", self.pick(None, "i-x")) | fault
-        if not (await self.send("JoinGroup", request, await self.node())).error_code:
+        error = (await self.send("JoinGroup", request, await self.node())).error_code
+        if not error:
             self._members["unknown"] = None
+        elif error == "UNKNOWN_MEMBER_ID":
+            await self._check_after_join()
+
+    async def _check_after_join(self):
+        """Check that the group still exists. Kafka's queries would not show a change that it made only in memory."""
+        node = await self.sequence.coordinator()
+        await self.send("OffsetDelete", {"group_id": self.sequence.group}, node, 0, situations=["after an unknown member joined"])
 
     def _identity(self):
         fields = zip(("member_id", "generation_id", "group_instance_id"), random_member(self.sequence), strict=True)

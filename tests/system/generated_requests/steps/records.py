@@ -102,6 +102,8 @@ class Writes(PartitionRequests):
         self.sequence.situations.add("records deleted")
         partitions = [{"partition_index": index, "offset": self.mostly(self.pick(0, 1, 3, 6), -1, -2, 999)} for index in indexes]
         await self.send("DeleteRecords", {"topics": [{"name": name, "partitions": partitions}], "timeout_ms": 30_000}, node)
+        if "transactions" in self.sequence.situations:
+            await self.sequence.generators[Reads].check_state()
 
     @step(1)
     async def configure(self):
@@ -127,13 +129,15 @@ class Reads(PartitionRequests):
         topics = [{"topic": name, "topic_id": self.sequence.topic_id(name), "partitions": partitions}]
         request = {"max_bytes": max_bytes, "isolation_level": self.pick(0, 1), "topics": topics}
         is_limited = min(max_bytes, *(partition["partition_max_bytes"] for partition in partitions)) < LARGE
-        await self.query(
-            "Fetch",
-            request,
-            node,
-            view=_mark_later_transactions,
-            situations=["read_committed with size limit"] * (is_limited and request["isolation_level"]),
-        )
+
+        def situations(kafka, _):
+            # Version 4 does not report the log start.
+            is_below = any(
+                it.last_stable_offset < (it.log_start_offset or -1) for topic in kafka.responses or () for it in topic.partitions
+            )
+            return ["read_committed with size limit"] * (is_limited and request["isolation_level"]) + ["below the log start"] * is_below
+
+        await self.query("Fetch", request, node, view=_mark_later_transactions, situations=situations)
 
     @step(5)
     async def fetch(self):
