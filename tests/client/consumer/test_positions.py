@@ -154,6 +154,21 @@ def test_new_owner_waits_for_offsets_of_an_open_transaction(node):
     run(scenario())
 
 
+def test_lag_is_known_again_after_a_quiet_partition_is_reassigned(node):
+    group = Group(node, 3)
+
+    async def scenario():
+        async with group.consumer({"auto.offset.reset": "latest"}) as consumer, asyncio.timeout(30):
+            for _ in range(2):
+                await consumer.assign([group.first])
+                while not consumer.lag():
+                    await consumer.get(timeout_s=0.05)
+                assert consumer.lag() == {group.first: 0}
+                await consumer.unsubscribe()
+
+    run(scenario())
+
+
 def test_lag_of_read_committed_ends_at_the_last_stable_offset(node):
     group = Group(node, 3)
 

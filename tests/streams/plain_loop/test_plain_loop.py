@@ -9,7 +9,7 @@ from tests.streams.plain_loop.runs import run
 from tests.streams.plain_loop.shrinking import needed
 
 
-@pytest.mark.parametrize("seed", [0, 2, 62, 1015, 800371])
+@pytest.mark.parametrize("seed", [0, 2, 62, 1015, 70070, 800371])
 def test_the_runtime_gives_the_results_of_a_plain_loop(seed):
     outcome = run(seed)
     assert outcome.failure is None, outcome.scenario()

@@ -7,7 +7,7 @@ recreated topic is never read at the offsets of its predecessor.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from itertools import groupby
 from typing import Final, final
 
@@ -112,6 +112,12 @@ class FetchSession:
             self._session_id = response.session_id
             self._epoch = 1 if self._epoch == _EPOCH_MAX else self._epoch + 1
         return True
+
+    def require_reports(self, partitions: Iterable[TopicPartition]) -> None:
+        """Make the next response list these partitions. The broker omits an unchanged partition that is already in the session."""
+        if not self._known.keys().isdisjoint(partitions):
+            # With the old id, this full request replaces the session on the broker.
+            self._epoch, self._known = FIRST_EPOCH, {}
 
     def lose(self) -> None:
         """Start a new session, because the state of the old one on the broker is unknown."""
