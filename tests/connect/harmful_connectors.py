@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import mmap
 import os
 from collections.abc import Sequence
 from itertools import count
@@ -18,12 +19,26 @@ MEMORY_STEP = 16 << 20
 class Steady(SourceConnector[NoSettings]):
     """Harms nobody: it says where it works, again and again."""
 
+    topic = "steady"
+
     async def open(self) -> None:
         self._numbers = count()
 
     async def poll(self) -> Sequence[ConnectRecord]:
         await asyncio.sleep(0.05)
-        return [ConnectRecord("steady", os.getpid(), source_partition={}, source_offset={"n": next(self._numbers)})]
+        return [ConnectRecord(self.topic, os.getpid(), source_partition={}, source_offset={"n": next(self._numbers)})]
+
+
+class Reserving(Steady):
+    """Reserves more address space than the default limit, as Arrow's allocator does, and uses little of it."""
+
+    topic = "reserving"
+
+    async def open(self) -> None:
+        import pyarrow as pa
+
+        await super().open()
+        self._reserved = pa.array(range(100_000)), mmap.mmap(-1, 2 << 30, flags=mmap.MAP_PRIVATE)
 
 
 class Ending(SourceConnector[NoSettings]):
@@ -34,12 +49,13 @@ class Ending(SourceConnector[NoSettings]):
 
 
 class Eating(SourceConnector[NoSettings]):
-    """Never gives memory back."""
+    """Takes 512 MiB and then hangs."""
 
     async def poll(self) -> Sequence[ConnectRecord]:
-        eaten = []
-        while True:
-            eaten.append(bytearray(MEMORY_STEP))
+        eaten = [b"x" * MEMORY_STEP for _ in range(32)]
+        while eaten:
+            pass
+        return []
 
 
 class Hanging(SourceConnector[NoSettings]):

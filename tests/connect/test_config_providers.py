@@ -114,11 +114,11 @@ class Rejecting(SinkConnector[LeakySettings]):
             await self.context.report(record, ValueError(f"no row for {str.__str__(self.settings.leaky_password)}"))
 
 
-@pytest.mark.parametrize("is_provided", [False, True])
-def test_password_is_not_written_to_the_status_topic_or_the_dlq(broker, tmp_path, is_provided):
+@pytest.mark.parametrize(("is_provided", "isolation"), [(False, "thread"), (True, "process")])
+def test_password_is_not_written_to_the_status_topic_or_the_dlq(broker, tmp_path, is_provided, isolation):
     (tmp_path / "secrets").write_text(f"leaky={SECRET}")
     password = f"${{file:{tmp_path}/secrets:leaky}}" if is_provided else SECRET
-    config = {"topics": "t", "leaky.password": password, "restart.delay.ms": "0", "tasks.isolation": "thread"}
+    config = {"topics": "t", "leaky.password": password, "restart.delay.ms": "0", "tasks.isolation": isolation}
     dlq = {"errors.tolerance": "all", "errors.deadletterqueue.topic.name": "dlq", "errors.deadletterqueue.context.headers.enable": "true"}
     broker.create_topic("t").send("1")
     rejected = broker.create_topic("dlq")

@@ -14,7 +14,7 @@ from odradek.connect.core.worker_settings import WorkerSettings
 from odradek.connect.plugin.catalog import ConnectorClass
 from odradek.connect.tasks.host import TaskPlan
 from odradek.testing import Kafka
-from tests.connect.harmful_connectors import Eating, Ending, Hanging, Steady
+from tests.connect.harmful_connectors import Eating, Ending, Hanging, Reserving, Steady
 from tests.connect.worker_server import WorkerServer, until
 
 
@@ -46,6 +46,14 @@ def test_tasks_go_on_when_others_crash_leak_and_hang(broker: Kafka, tmp_path: Pa
             (record,) = consumer.get_many(1)
         assert int(record.value or b"") not in (os.getpid(), process)
         assert worker.states("steady") == ["RUNNING", "RUNNING"]
+
+
+def test_reserved_address_space_does_not_count_against_the_memory_limit(broker):
+    topic = broker.create_topic("reserving")
+    with WorkerServer(broker.bootstrap, connectors=[Reserving]) as worker:
+        worker("PUT /connectors/reserving/config", {"connector.class": "Reserving", "tasks.isolation": "process", "restart.delay.ms": "0"})
+        until(lambda: len(topic.records()) >= 10 or "FAILED" in worker.states("reserving"))
+        assert worker.states("reserving") == ["RUNNING", "RUNNING"]
 
 
 @pytest.mark.parametrize(

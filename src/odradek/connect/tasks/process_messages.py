@@ -35,6 +35,12 @@ class Line(NamedTuple):
     record: logging.LogRecord
 
 
+class MemoryLimit(NamedTuple):
+    """Task to worker: the limit to enforce. The task sends it because a config provider may supply the value."""
+
+    bytes_max: int
+
+
 class End(NamedTuple):
     """Task to worker: the final message. `trace` is the failure as the task's status shows it, or None after a clean stop."""
 

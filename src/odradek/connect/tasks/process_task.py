@@ -28,7 +28,7 @@ from odradek.connect.core.source_offsets import Fields
 from odradek.connect.plugin.errors import ConnectError
 from odradek.connect.plugin.settings import settings_from
 from odradek.connect.tasks.host import Signals, TaskPlan
-from odradek.connect.tasks.process_messages import Answer, Call, End, Line, Told
+from odradek.connect.tasks.process_messages import Answer, Call, End, Line, MemoryLimit, Told
 from odradek.connect.tasks.task_run import run_task
 
 
@@ -56,25 +56,11 @@ async def _run(plan: TaskPlan, host: _WorkerHost) -> None:
     signals = Signals()
     host.listen(signals)
     plan = plan.resolved()
-    bytes_max = settings_from(ConnectorSettings, plan.config).tasks_memory_max_bytes
-    if sys.platform != "linux" and "tasks.memory.max.bytes" in plan.config:
+    if sys.platform == "linux":
+        host.send(MemoryLimit(settings_from(ConnectorSettings, plan.config).tasks_memory_max_bytes))
+    elif "tasks.memory.max.bytes" in plan.config:
         raise ConnectError("tasks.memory.max.bytes can be enforced only on Linux; remove it from the connector's configuration")
-    _limit_memory(bytes_max)
-    try:
-        await run_task(plan, host, signals, random.Random())
-    except MemoryError as error:
-        raise ConnectError(f"the task needs more memory than tasks.memory.max.bytes={bytes_max}") from error
-
-
-def _limit_memory(bytes_max: int) -> None:
-    # macOS rejects a limit of this size, and Windows has none.
-    if sys.platform != "linux":
-        return
-    import resource
-
-    _, hard = resource.getrlimit(resource.RLIMIT_DATA)
-    limit = bytes_max if hard == resource.RLIM_INFINITY else min(bytes_max, hard)
-    resource.setrlimit(resource.RLIMIT_DATA, (limit, hard))
+    await run_task(plan, host, signals, random.Random())
 
 
 @final
@@ -87,7 +73,7 @@ class _WorkerHost:
         self._numbers = count()
         self._waiting: dict[int, asyncio.Future[Any]] = {}
 
-    def send(self, message: Call | Line | End) -> None:
+    def send(self, message: Call | Line | MemoryLimit | End) -> None:
         with self._lock:
             self._connection.send(message)
 

@@ -7,22 +7,25 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import re
 import signal
 import threading
+from collections.abc import Coroutine
 from contextlib import suppress
 from dataclasses import replace
 from multiprocessing import get_context
-from typing import TYPE_CHECKING, Final, final
+from multiprocessing.connection import Connection, wait
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Final, final
 
 from odradek.connect.config_providers import ConfigProviders
 from odradek.connect.core.error_handling import FailedElsewhere
 from odradek.connect.plugin.errors import ConnectError
 from odradek.connect.tasks.host import Host, Signals, TaskPlan
-from odradek.connect.tasks.process_messages import Answer, Call, End, Line, Told
+from odradek.connect.tasks.process_messages import Answer, Call, End, Line, MemoryLimit, Told
 from odradek.connect.tasks.process_task import run_alone
 
 if TYPE_CHECKING:
-    from multiprocessing.connection import Connection
     from multiprocessing.context import ForkServerProcess
 
 log = logging.getLogger("odradek.connect")
@@ -31,6 +34,7 @@ log = logging.getLogger("odradek.connect")
 STOP_SHARE: Final = 0.8
 # How long a process may take to exit after its final message.
 EXIT_S: Final = 5.0
+MEMORY_CHECK_S: Final = 0.1
 # `multiprocessing` polls all child processes whenever it starts one, and is not thread-safe.
 _PROCESSES: Final = threading.Lock()
 
@@ -40,7 +44,7 @@ async def run_in_process(plan: TaskPlan, host: Host, signals: Signals) -> None:
 
     Raises:
         FailedElsewhere: the task failed.
-        ConnectError: the process exited unexpectedly.
+        ConnectError: the process exited unexpectedly, or exceeded its memory limit.
     """
     context = get_context("forkserver")
     own, other = context.Pipe()
@@ -74,7 +78,7 @@ class _Conversation:
         self._connection = connection
         self._process = process
         self._end: asyncio.Future[End | None] = asyncio.get_running_loop().create_future()
-        self._answers: set[asyncio.Task[None]] = set()
+        self._background: set[asyncio.Task[None]] = set()
 
     async def end(self) -> End | None:
         """Return the task's final message, or None if the process died without sending one."""
@@ -85,7 +89,7 @@ class _Conversation:
             return await self._end
         finally:
             loop.remove_reader(self._connection.fileno())
-            for one in (telling, *self._answers):
+            for one in (telling, *self._background):
                 one.cancel()
 
     def _read(self) -> None:
@@ -102,11 +106,32 @@ class _Conversation:
             case Call(method, arguments, None):
                 getattr(self._host, method)(*arguments)
             case Call():
-                answering = asyncio.create_task(self._answer(message))
-                self._answers.add(answering)
-                answering.add_done_callback(self._answers.discard)
+                self._start(self._answer(message))
+            case MemoryLimit(bytes_max):
+                self._start(self._limit_memory(bytes_max))
             case End():
                 self._finish(message)
+
+    def _start(self, work: Coroutine[Any, Any, None]) -> None:
+        task = asyncio.create_task(work)
+        self._background.add(task)
+        task.add_done_callback(self._background.discard)
+
+    async def _limit_memory(self, bytes_max: int) -> None:
+        """Kill the process if it uses too much memory. RLIMIT_DATA would count address space, of which Arrow alone reserves over 1 GiB."""
+        assert self._process.pid is not None, "the process has started"
+        try:
+            while _used_bytes(self._process.pid) <= bytes_max:
+                await asyncio.sleep(MEMORY_CHECK_S)
+            reason = f"the task needs more memory than tasks.memory.max.bytes={bytes_max}"
+        except OSError as error:
+            if await asyncio.to_thread(wait, [self._process.sentinel], EXIT_S):
+                # The process has exited, which `_read` reports.
+                return
+            reason = f"tasks.memory.max.bytes cannot be enforced, because the task's memory use cannot be read: {error}"
+        if not self._end.done():
+            self._process.kill()
+            self._end.set_exception(ConnectError(reason))
 
     def _finish(self, end: End | None) -> None:
         if not self._end.done():
@@ -143,6 +168,14 @@ class _Conversation:
         await asyncio.sleep(grace_s)
         log.error("a task did not stop in time, and its process was killed", extra={"task": str(self._plan.id), "grace_s": grace_s})
         self._process.kill()
+
+
+def _used_bytes(process_id: int) -> int:
+    """The resident and swapped memory of a process, without mapped files, which the kernel can drop."""
+    status = Path(f"/proc/{process_id}/status").read_bytes()
+    # Sandboxes such as gVisor report only the total.
+    fields = rb"RssAnon|RssShmem|VmSwap" if b"\nRssAnon:" in status else rb"VmRSS"
+    return sum(map(int, re.findall(rb"\n(?:%b):\s+(\d+) kB" % fields, status))) * 1_024
 
 
 def _levels() -> dict[str, int]:
