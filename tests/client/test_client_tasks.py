@@ -9,8 +9,10 @@ from typing import Any
 
 import pytest
 
+from odradek.base.identifiers import TopicPartition
 from odradek.client.connection.core.address import Address
 from odradek.client.connection.core.cluster import Broker, Cluster
+from odradek.client.consumer.consumer import Consumer
 from odradek.client.producer.core.accumulator import Accumulator, Identity
 from odradek.client.producer.limits import limits_of
 from odradek.client.producer.producer import Producer
@@ -55,6 +57,40 @@ def test_record_fails_at_once_when_its_producer_has_a_mistake(monkeypatch: pytes
                 producer.send("orders", b"y")
 
     with Kafka() as kafka:
+        asyncio.run(asyncio.wait_for(scenario(kafka.bootstrap), 20))
+
+
+def out_of_memory(*_, **__):
+    raise MemoryError
+
+
+def test_unexpected_error_in_an_offset_lookup_reaches_the_poll(monkeypatch):
+    monkeypatch.setattr("odradek.client.consumer.position_finder.ListOffsets", out_of_memory)
+
+    async def scenario(address):
+        async with Consumer(address, {"auto.offset.reset": "earliest"}) as consumer:
+            await consumer.assign([TopicPartition("orders", 0)])
+            with pytest.raises(ClientBroken, match="MemoryError"):
+                await consumer.get()
+
+    with Kafka() as kafka:
+        kafka.create_topic("orders").send("1")
+        asyncio.run(asyncio.wait_for(scenario(kafka.bootstrap), 20))
+
+
+def test_unexpected_error_while_adding_partitions_fails_the_transaction(monkeypatch):
+    monkeypatch.setattr("odradek.client.producer.transactions.AnnouncePartitions", out_of_memory)
+
+    async def scenario(address):
+        async with Producer(address, {"transactional.id": "t"}) as producer:
+            # Only transaction version 1 adds partitions with a separate request.
+            producer._identity._is_newer = False
+            with pytest.raises(ClientBroken, match="MemoryError"):
+                async with producer.transaction():
+                    await producer.send("orders", b"x")
+
+    with Kafka() as kafka:
+        kafka.create_topic("orders")
         asyncio.run(asyncio.wait_for(scenario(kafka.bootstrap), 20))
 
 

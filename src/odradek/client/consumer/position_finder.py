@@ -22,6 +22,7 @@ from odradek.client.consumer.core.truncation import Truncation
 from odradek.client.consumer.errors import NoOffset as NoOffset
 from odradek.client.consumer.errors import RecordsLost as RecordsLost
 from odradek.client.errors import ClientError, Refused
+from odradek.client.runtime.client_tasks import report_failure
 from odradek.config.group.offset_reset import duration_ms
 from odradek.protocol.message import Message
 
@@ -169,6 +170,10 @@ class PositionFinder:
             except ClientError:
                 # The cluster is unreachable. The next poll starts another lookup.
                 pass
+            except Exception as error:
+                failure = report_failure("positions", error)
+                for state in self._pending(states, lookup):
+                    state.error = failure
             if self._pending(states, lookup):
                 await asyncio.sleep(RETRY_S)
         finally:

@@ -26,6 +26,7 @@ from odradek.client.producer.core.producer_calls import (
     InitTransactionalProducer,
 )
 from odradek.client.producer.sender import Sender
+from odradek.client.runtime.client_tasks import report_failure
 from odradek.client.runtime.loop_time import monotonic_ms
 
 Result = TypeVar("Result")
@@ -291,6 +292,10 @@ class ProducerIdentity:
             self._announced |= partitions
         except ClientError as error:
             self._accumulator.drop_waiting(self._request_failed(error))
+        except Exception as error:
+            # The request may have been sent.
+            self._accumulator.needs_new_epoch = True
+            self._accumulator.drop_waiting(self._request_failed(report_failure("partitions of the transaction", error)))
         finally:
             self._announcing = None
             self._sender.wake()

@@ -19,6 +19,14 @@ class ClientBroken(ClientError):
     """A bug in the client has stopped it. `__cause__` is the original error."""
 
 
+def report_failure(task_name: str, error: BaseException) -> ClientBroken:
+    """Log the unexpected error of a background task, and return the error for the application."""
+    log.error("the client has failed", exc_info=error, extra={"task": task_name})
+    failure = ClientBroken(f"the client has failed: its task {task_name!r} raised {type(error).__name__}: {error}")
+    failure.__cause__ = error
+    return failure
+
+
 @final
 class ClientTasks:
     """`on_failure` passes the error to waiting callers. `check` raises it for later ones."""
@@ -55,7 +63,5 @@ class ClientTasks:
         error = None if task.cancelled() else task.exception()
         if error is None or self.failure is not None:
             return
-        self.failure = ClientBroken(f"the client has failed: its task {task.get_name()!r} raised {type(error).__name__}: {error}")
-        self.failure.__cause__ = error
-        log.error("the client has failed", exc_info=error, extra={"task": task.get_name()})
+        self.failure = report_failure(task.get_name(), error)
         self._on_failure(self.failure)
