@@ -207,7 +207,7 @@ class Throttle:
         if not copying:
             return False
         described = await self._admin.log_directories.describe(copying.intersection(await live_brokers(self._admin)))
-        directories = [one for of_broker in described.done.values() for one in of_broker.values()]
+        directories = [one for of_broker in described.all().values() for one in of_broker.values()]
         return any(files.is_moving_here for one in directories for files in one.replicas.values())
 
     async def _restore_topics(self, changes: ThrottleChanges, topics: list[str]) -> list[str]:

@@ -209,10 +209,12 @@ def test_large_throttle_of_deleted_topics_is_stored_and_removed(operator):
     assert_restored(operator)
 
 
-def test_disk_rate_stays_while_a_replica_moves_between_disks(operator, monkeypatch):
+@pytest.mark.parametrize("error", [ErrorCode.NONE, ErrorCode.UNKNOWN_SERVER_ERROR])
+def test_disk_rate_stays_while_a_replica_may_be_moving_between_disks(operator, monkeypatch, error):
     rate, read = "replica.alter.log.dirs.io.max.bytes.per.second", DescribeLogDirectories.read
 
     def read_as_moving(self, node_id, ask, response):
+        response.error_code = error
         for topic in response.results[0].topics:
             topic.partitions[0].is_future_key = True
         return read(self, node_id, ask, response)
@@ -226,7 +228,7 @@ def test_disk_rate_stays_while_a_replica_moves_between_disks(operator, monkeypat
     with monkeypatch.context() as patch:
         patch.setattr(throttle, "PAUSE_S", 0)
         patch.setattr(DescribeLogDirectories, "read", read_as_moving)
-        assert main(cancel) == ExitCode.DONE
+        assert (main(cancel) == ExitCode.DONE) == (error == ErrorCode.NONE)
     assert operator.own_settings(ResourceType.BROKER, "1").get(rate) == "5"
 
     assert main(cancel) == ExitCode.DONE
