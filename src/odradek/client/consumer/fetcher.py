@@ -206,7 +206,7 @@ class Fetcher:
         """Return False if the next request should wait: a partition failed, and no other one brought records."""
         session = self._sessions.setdefault(node_id, FetchSession(self._settings))
         # A partition that was revoked and assigned again between two requests has no end offset, and so no lag.
-        session.require_reports(one for one, state in self._positions.items() if state.high_watermark is None and one in offsets)
+        session.require_reports(one for one in offsets if (state := self._positions.get(one)) is not None and state.high_watermark is None)
         clock = asyncio.get_running_loop().time
         began_s = clock()
         self.counters.requests += 1
