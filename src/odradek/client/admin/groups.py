@@ -20,7 +20,7 @@ from odradek.client.admin.group_lags import group_lags
 from odradek.client.admin.offsets import OffsetOperations
 from odradek.client.admin.requests import Questions
 from odradek.client.connection.core.keyed_call import Outcomes
-from odradek.client.errors import Refused
+from odradek.client.errors import BrokerError
 
 
 class GroupOperations(OffsetOperations):
@@ -88,7 +88,7 @@ class GroupOperations(OffsetOperations):
 
     async def remove_members(
         self, group_id: str, members: Sequence[MemberDescription], *, reason: str = "removed by an administrator"
-    ) -> Mapping[str, Refused | None]:
+    ) -> Mapping[str, BrokerError | None]:
         """Remove members from a classic group. Returns each member's error, by instance id or else by member id.
 
         >>> group = (await admin.describe_groups(["reports"])).all()["reports"]

@@ -17,7 +17,7 @@ from odradek.client.admin.core.share_group_calls import (
 from odradek.client.admin.core.streams_group_calls import DescribeStreamsGroups, StreamsGroupDescription
 from odradek.client.admin.requesting import Asking
 from odradek.client.connection.core.keyed_call import Outcomes
-from odradek.client.errors import Refused
+from odradek.client.errors import BrokerError
 
 
 @final
@@ -47,14 +47,14 @@ class ShareGroups:
         """
         return await self._questions.each(FetchShareStarts(include_unstarted=include_unstarted, require_all=require_all), group_ids)
 
-    async def set_starts(self, group_id: str, offsets: Mapping[TopicPartition, int]) -> Mapping[TopicPartition, Refused | None]:
+    async def set_starts(self, group_id: str, offsets: Mapping[TopicPartition, int]) -> Mapping[TopicPartition, BrokerError | None]:
         """Set the start offsets of an empty group. Returns each partition's error, or None.
 
         >>> errors = await admin.share_groups.set_starts("workers", {TopicPartition("orders", 0): 2})
         """
         return await self._questions.one(AlterShareStarts(offsets), group_id)
 
-    async def forget_topics(self, group_id: str, topics: Collection[str]) -> Mapping[str, Refused | None]:
+    async def forget_topics(self, group_id: str, topics: Collection[str]) -> Mapping[str, BrokerError | None]:
         """Delete an empty group's offsets for these topics. Returns each topic's error, or None.
 
         >>> errors = await admin.share_groups.forget_topics("workers", ["orders"])

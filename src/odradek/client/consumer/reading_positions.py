@@ -18,7 +18,7 @@ from odradek.client.consumer.errors import CommitFailed
 from odradek.client.consumer.fetcher import Fetcher
 from odradek.client.consumer.position_finder import RETRY_S, PositionFinder
 from odradek.client.consumer.record_delivery import RecordDelivery
-from odradek.client.errors import DeadlinePassed, Refused
+from odradek.client.errors import BrokerError, DeadlinePassed
 from odradek.config.group.offset_reset import OffsetResetStrategy
 
 Result = TypeVar("Result")
@@ -150,7 +150,7 @@ class ReadingPositions(ABC):
         """The number of partitions of a topic.
 
         Raises:
-            Refused: there is no such topic.
+            BrokerError: there is no such topic.
 
         >>> await consumer.partition_count("orders")
         1
@@ -158,7 +158,7 @@ class ReadingPositions(ABC):
         cluster = await self._request(self._requester.cluster([topic], Deadline.after(self._timeout_s)))
         described = cluster.topics.get(topic)
         if described is None or described.error_code != ErrorCode.NONE:
-            raise Refused(
+            raise BrokerError(
                 ErrorCode.UNKNOWN_TOPIC_OR_PARTITION if described is None else described.error_code, f"topic {topic} does not exist"
             )
         return len(described.partitions)

@@ -85,7 +85,7 @@ class RecordStream(ABC):
         Raises:
             NoOffset: a partition has no valid position, and `auto.offset.reset` is none.
             RecordsLost: a new leader lacks records that were delivered, and `auto.offset.reset` is none; `seek` to continue.
-            Refused: the cluster denies access, or the group rejects this member.
+            BrokerError: the cluster denies access, or the group rejects this member.
             CorruptRecords: a batch is damaged; `seek` past it to continue.
             UnreadableRecord: a deserializer failed; `seek` past the record to continue.
             ConsumerClosed: the consumer was closed, possibly during the call.
