@@ -15,6 +15,7 @@ from odradek.client import Header
 from odradek.streams.context import TaskContext, logger
 from odradek.streams.errors import ErrorHandler, FatalError, ProcessingError, RecordError, TopologyError, fail
 from odradek.streams.processors.copies import separate_copy
+from odradek.streams.processors.join_misses import JoinMisses
 from odradek.streams.processors.punctuation import PunctuationQueue
 from odradek.streams.processors.stream_time import OperatorTime
 from odradek.streams.records import RawRecord
@@ -70,6 +71,8 @@ class NodeContext:
     topic_name: Callable[[str], str]
     # Only an operator with a `Timing` uses its time.
     time: OperatorTime
+    # By store name, and shared by the task's operators.
+    join_misses: Mapping[str, JoinMisses]
     # An operator may set these. `on_start` runs after restoration. `on_drain` forwards buffered records: it runs after each batch of
     # input, after punctuation and during a flush.
     on_start: Callable[[], object] | None = None

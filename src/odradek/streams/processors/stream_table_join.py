@@ -6,6 +6,7 @@ from typing import Any
 
 from odradek.streams.errors import fail
 from odradek.streams.processors.functions import UserFunction
+from odradek.streams.processors.join_misses import MISSES_MAX
 from odradek.streams.processors.node import NodeContext, Process
 from odradek.streams.processors.tables import Lookup
 from odradek.streams.stores.cache import CacheReader
@@ -17,8 +18,10 @@ def table_join(lookup: Lookup, joiner: UserFunction, is_left: bool, node: NodeCo
     context, forward, read = node.context, node.forward, lookup.open(node)
     join, function, omits_key = joiner.with_key(context), joiner.function, joiner.omits_key
     reader = read if isinstance(read, CacheReader) else None
+    miss_count = 0
 
     def process(key: Any, value: Any) -> None:
+        nonlocal miss_count
         if value is None:
             node.drop("null-value")
             return
@@ -28,6 +31,10 @@ def table_join(lookup: Lookup, joiner: UserFunction, is_left: bool, node: NodeCo
                 other = reader.value(key)
             elif (row := read(key, context.timestamp)) is not None:
                 other = row[0]
+            if other is None and miss_count < MISSES_MAX:
+                miss_count += 1
+                for name in lookup.stores:
+                    node.join_misses[name].add(key, node.warn_once)
         if other is not None:
             forward(key, function(value, other) if omits_key else join(key, value, other))
         elif is_left:

@@ -70,11 +70,16 @@ class TableOperator(ABC):
         """Return a function that updates the store and forwards the change, either immediately or when the cache flushes."""
         store: TableStore = self.open_store(node)
         context, forward, write, sends_old = node.context, node.forward, store.write, self.sends_old
+        misses = node.join_misses[self.open_store(node).name]
 
         def write_cached(key: Any, new: Any, old: Any, timestamp: int) -> None:
+            if misses.pending and new is not None:
+                misses.before_write(key, store.read)
             write(key, new, timestamp)
 
         def write_and_forward(key: Any, new: Any, old: Any, timestamp: int) -> None:
+            if misses.pending and new is not None:
+                misses.before_write(key, store.read)
             is_latest = write(key, new, timestamp)
             if is_latest is not None:
                 input_timestamp, context.timestamp = context.timestamp, timestamp

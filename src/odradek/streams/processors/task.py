@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Callable, Iterable
 from contextlib import ExitStack
 from functools import partial
@@ -10,6 +11,7 @@ from typing import Any
 
 from odradek.streams.context import TaskContext
 from odradek.streams.errors import ProcessingError, StreamsError, fail
+from odradek.streams.processors.join_misses import JoinMisses
 from odradek.streams.processors.node import NodeContext, Process, TaskEnvironment, fan_out
 from odradek.streams.processors.punctuation import PunctuationQueue
 from odradek.streams.processors.record_loop import guarded, process_records
@@ -96,6 +98,7 @@ class Task:
                 child_names[parent].append(spec.name)
         self.times = {}
         times = {spec.name: self._operator_time(spec) for spec in specs}
+        join_misses = defaultdict[str, JoinMisses](JoinMisses)
         built: dict[str, Process] = {}
         nodes: list[NodeContext] = []
         for spec in reversed(specs):
@@ -111,6 +114,7 @@ class Task:
                 self._wall_clock_punctuations,
                 self.topology.topic_name,
                 times[spec.name],
+                join_misses,
             )
             nodes.append(node)
             if isinstance(spec, SinkNode):
