@@ -78,3 +78,14 @@ def test_commands_print_warnings_and_reject_unsupported_settings(broker, tmp_pat
         assert main(["connect", "create", str(tmp_path / "unsupported.json"), "--url", worker.url]) == 1
         assert "timestamp.fields.list is not supported" in capsys.readouterr().err
         assert "warnings" not in worker("PUT /connector-plugins/JdbcSink/config/validate", sink)[1]
+
+
+def test_create_reports_its_outcome_and_warns_about_the_memory_limit_of_a_thread(broker, tmp_path, capsys):
+    sink = {"connector.class": "FileSink", "topics": "t", "file": str(tmp_path / "out"), "tasks.memory.max.bytes": str(1 << 30)}
+    with WorkerServer(broker.bootstrap) as worker:
+        for isolation, outcome in (("thread", "created"), ("thread", "unchanged"), ("process", "changed")):
+            (tmp_path / "sink.json").write_text(json.dumps({**sink, "tasks.isolation": isolation}))
+            assert main(["connect", "create", str(tmp_path / "sink.json"), "--url", worker.url]) == 0
+            out, err = capsys.readouterr()
+            assert out == f"{outcome} sink\n"
+            assert ("tasks.memory.max.bytes has no effect" in err) == (isolation == "thread")

@@ -25,7 +25,9 @@ def run(options: argparse.Namespace) -> int:
             file = read_connector_file(path)
             config = {**file.config, "name": file.name}
             report.notes += [f"{path}: {line}" for line in warning_lines(client.validate(file.connector_class, config))]
-            is_new = file.name not in client.ask("GET", "connectors")
+            outcome = "created"
+            if file.name in client.ask("GET", "connectors"):
+                outcome = "unchanged" if client.ask("GET", "connectors", file.name, "config") == config else "changed"
             client.ask("PUT", "connectors", file.name, "config", body=config)
         except CommandFailed as failure:
             report.failures.append(
@@ -33,5 +35,5 @@ def run(options: argparse.Namespace) -> int:
             )
             continue
         report.done_count += 1
-        report.lines.append(f"{'created' if is_new else 'changed'} {file.name}")
+        report.lines.append(f"{outcome} {file.name}")
     return report.show()

@@ -172,5 +172,6 @@ class Catalog:
             raise UnknownConnector(f"More than one connector matches alias {name}. Please use full class name. Classes found: {places}")
         near = get_close_matches(name, sorted({one for known in names.values() for one in known}), n=3, cutoff=0.5) or sorted(names)
         raise UnknownConnector(
-            f"Failed to find any class that implements Connector and which name matches {name}; similar names: {', '.join(near)}"
+            f"Failed to find any class that implements Connector and which name matches {name}; similar names: {', '.join(near)}. "
+            "A running worker finds a newly installed connector only after a restart"
         )

@@ -10,6 +10,7 @@ from typing import Any, Protocol, final
 from odradek.connect.client_settings import ClientSettings
 from odradek.connect.config_providers import ConfigProviders
 from odradek.connect.core.configs import Config, TaskId
+from odradek.connect.core.isolation import runs_in_process
 from odradek.connect.core.source_offsets import Fields
 from odradek.connect.core.worker_settings import WorkerSettings
 from odradek.connect.plugin.catalog import ConnectorClass
@@ -37,9 +38,7 @@ class TaskPlan:
 
     @property
     def has_own_process(self) -> bool:
-        """Follows `tasks.isolation` of the connector, then of the worker. By default, only third-party connectors get a process."""
-        chosen = self.config.get("tasks.isolation") or self.worker.tasks_isolation
-        return chosen.lower() == "process" if chosen else not self.connector.__module__.startswith("odradek.")
+        return runs_in_process(self.connector, self.config, self.worker.tasks_isolation)
 
     @property
     def client(self) -> ClientSettings:

@@ -17,6 +17,7 @@ from odradek.connect.converters.choice import converter_for, converter_warnings,
 from odradek.connect.core.config_infos import config_infos
 from odradek.connect.core.configs import Config
 from odradek.connect.core.connector_settings import SinkSettings, SourceSettings, problems_in
+from odradek.connect.core.isolation import isolation_warnings
 from odradek.connect.core.setting_findings import findings_of
 from odradek.connect.plugin.catalog import Catalog, ConnectorClass, UnknownConnector
 from odradek.connect.plugin.connector import SinkConnector, SourceConnector
@@ -68,7 +69,7 @@ async def validated(catalog: Catalog, config: Config, worker: Config, providers:
         problems = await _problems(connector, resolved, worker, findings.errors)
     except UnresolvedSetting as error:
         problems = {error.setting: [str(error)]}
-    warnings = findings.warnings | converter_warnings(config, worker)
+    warnings = findings.warnings | converter_warnings(config, worker) | isolation_warnings(connector, config, worker)
     return Validated(connector, {name: [providers.hidden(one) for one in several] for name, several in problems.items()}, warnings)
 
 
