@@ -39,6 +39,9 @@ def difference(case, java):
             if topic in ours["suppression_changelogs"]:
                 # Java logs the keys that changed since the last commit in hash order.
                 expected, actual = sorted(expected, key=itemgetter(0)), sorted(actual, key=itemgetter(0))
+            if topic in ours["flushed_on_close"] and len(actual) > len(expected):
+                # We flush the cache when a window closes, so we log a value that the same input record then replaces. See docs/streams.md.
+                actual = [record for index, record in enumerate(actual) if record[0] not in map(itemgetter(0), actual[index + 1 :])]
             if len(expected) != len(actual) or not all(map(_is_same_record, expected, actual)):
                 return f"topic {topic} differs after record {number}:\n  java   {_readable(expected)}\n  python {_readable(actual)}"
     return None

@@ -43,6 +43,11 @@ def run(case):
             result["history"] = {
                 topology.changelog_topic(name): spec.history_ms for name, spec in topology.stores.items() if spec.kind == "versioned"
             }
+            result["flushed_on_close"] = [
+                topology.changelog_topic(name)
+                for name, spec in topology.stores.items()
+                if spec.caching and getattr(spec, "is_time_indexed", False)
+            ]
             result["suppression_changelogs"] = [
                 topology.changelog_topic(name) for name, spec in topology.stores.items() if "suppress" in spec.kind
             ]
