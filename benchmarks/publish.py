@@ -23,9 +23,7 @@ from benchmarks.report.table import markdown_table
 from benchmarks.rows import cluster
 from benchmarks.rows.table import chosen_rows
 
-NODE_ROWS: Final = (
-    "killed-partitions-10000,start,idle,produce-16k,produce-single,interpreted,librdkafka-transactions,librdkafka-produce,create-topics"
-)
+NODE_ROWS: Final = "killed-partitions-10000,start,idle,produce-16k,produce-single,interpreted,librdkafka-transactions,librdkafka-produce"
 CLUSTER_ROWS: Final = "cluster-produce-16k,cluster-failover"
 CLIENT_VALUE_BYTES: Final = 100
 
