@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import os
+import sys
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
@@ -54,6 +56,17 @@ def test_reserved_address_space_does_not_count_against_the_memory_limit(broker):
         worker("PUT /connectors/reserving/config", {"connector.class": "Reserving", "tasks.isolation": "process", "restart.delay.ms": "0"})
         until(lambda: len(topic.records()) >= 10 or "FAILED" in worker.states("reserving"))
         assert worker.states("reserving") == ["RUNNING", "RUNNING"]
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux has the memory limit")
+def test_task_fails_if_its_memory_use_cannot_be_read(broker, monkeypatch, tmp_path):
+    monkeypatch.setattr("odradek.connect.tasks.task_process._used_bytes", Mock(side_effect=PermissionError))
+    monkeypatch.setattr("odradek.connect.tasks.task_process.EXIT_S", 0.1)
+    config = {"connector.class": "Hanging", "tasks.isolation": "process", "restart.delay.ms": "0", "said.in": str(tmp_path / "process")}
+    with WorkerServer(broker.bootstrap, connectors=[Hanging]) as worker:
+        worker("PUT /connectors/hidden/config", config)
+        worker.wait_for("hidden", "RUNNING", "FAILED")
+        assert "cannot be enforced" in worker("GET /connectors/hidden/status")[1]["tasks"][0]["trace"]
 
 
 @pytest.mark.parametrize(

@@ -45,9 +45,20 @@ def test_features_that_need_posix_recommend_wsl_on_windows(program, tmp_path):
 
 
 def test_connector_process_sets_no_memory_limit_on_macos():
-    done = python("macos", "-c", "from odradek.connect.tasks.process_task import _limit_memory; _limit_memory(1 << 30)")
+    program = """
+import asyncio, sys
+from unittest.mock import AsyncMock, Mock
+from odradek.connect.tasks import process_task
+process_task.run_task, plan, host = AsyncMock(), Mock(), Mock()
+plan.resolved().config = {"name": "n", "connector.class": "C", **dict.fromkeys(sys.argv[1:], "100000000")}
+asyncio.run(process_task._run(plan, host))
+host.send.assert_not_called()
+process_task.run_task.assert_awaited_once()
+"""
+    done = python("macos", "-c", program)
 
     assert (done.returncode, done.stderr) == (0, "")
+    assert "can be enforced only on Linux" in python("macos", "-c", program, "tasks.memory.max.bytes").stderr
 
 
 def test_fixture_raises_the_open_file_limit_on_macos():
