@@ -8,7 +8,6 @@ It exits with 1 if the 95th percentile of a topic's neighborhood exceeds the tar
 from __future__ import annotations
 
 import os
-import socket
 import statistics
 import subprocess
 import sys
@@ -26,6 +25,7 @@ from benchmarks.brokers.odradek_install import CHECKOUT, NotMeasurable
 from benchmarks.report import machine
 from odradek.client import NewTopic, TopicPartition
 from odradek.client.blocking import Admin
+from tests.support.odradek_node import free_port
 
 TARGET_MS: Final = 300
 REQUESTS: Final = 60
@@ -73,13 +73,8 @@ def measure(http: httpx.Client, title: str, url: str) -> float:
     return p95_ms
 
 
-def free_ports(*names: str) -> dict[str, int]:
-    with ExitStack() as stack:
-        return {name: stack.enter_context(socket.create_server(("127.0.0.1", 0))).getsockname()[1] for name in names}
-
-
 def main(count: int = 1_000) -> int:
-    ports = free_ports("broker", "connect", "sql", "console")
+    ports = {name: free_port() for name in ("broker", "connect", "sql", "console")}
     broker_port = ports.pop("broker")
     urls = {name: f"http://127.0.0.1:{port}" for name, port in ports.items()}
     with ExitStack() as stack:

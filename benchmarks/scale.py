@@ -45,6 +45,7 @@ from odradek.protocol.messages.api_versions import ApiVersionsRequest, ApiVersio
 from odradek.protocol.messages.broker_heartbeat import BrokerHeartbeatRequest, BrokerHeartbeatResponse
 from odradek.protocol.messages.create_topics import CreatableTopic, CreateTopicsRequest, CreateTopicsResponse
 from odradek.raft.snapshot_files import SnapshotId, encode_snapshot, snapshot_name
+from tests.support.odradek_node import free_port
 from tests.support.wire_client import WireClient
 
 PARTITIONS_PER_TOPIC: Final = 10
@@ -168,7 +169,7 @@ def _controllers(session: Session, size: Size, count: int) -> Iterator[list[Clus
         values = encode_metadata_records(snapshot_records(size, brokers.getsockname()[1]), METADATA_VERSION_LATEST)
         now_ms = int(time.time() * 1000)
         snapshot = b"".join(encode_snapshot(values, epoch=SNAPSHOT_ID.epoch, last_contained_log_timestamp_ms=now_ms, now_ms=now_ms))
-        ports = dict(enumerate(processes.free_ports(count), start=1))
+        ports = {node_id: free_port() for node_id in range(1, count + 1)}
         voters = ",".join(f"{node_id}@127.0.0.1:{port}" for node_id, port in ports.items())
         try:
             for node_id, port in ports.items():

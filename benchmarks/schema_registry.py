@@ -40,6 +40,7 @@ from odradek.base.interpreted import hot_modules, is_compiled
 from odradek.client.producer.producer import Producer
 from odradek.registry.core.schema_version import Content, SchemaVersion
 from odradek.registry.core.topic_records import schema_record
+from tests.support.odradek_node import free_port
 
 OWN: Final = (sys.executable, "-m", "odradek.cli.main")
 VERSIONS_OF_A_SUBJECT: Final = 5
@@ -181,7 +182,7 @@ def _fill(broker: Broker, topic: str, count: int) -> None:
 
 @contextmanager
 def _registry(broker: Broker, topic: str) -> Iterator[tuple[subprocess.Popen[str], int]]:
-    port = processes.free_port()
+    port = free_port()
     command = [
         "nice",
         "-n",
@@ -211,7 +212,7 @@ def _registry(broker: Broker, topic: str) -> Iterator[tuple[subprocess.Popen[str
 
 @contextmanager
 def _constant_server() -> Iterator[int]:
-    port = processes.free_port()
+    port = free_port()
     command = pinned([sys.executable, "-m", "benchmarks.load.constant_server", str(port)], REGISTRY_PROCESSOR)
     process = subprocess.Popen(command, cwd=CHECKOUT, stdout=subprocess.PIPE, text=True)
     assert process.stdout is not None
@@ -226,7 +227,7 @@ def _constant_server() -> Iterator[int]:
 
 @contextmanager
 def _karapace(broker: Broker, topic: str, command: Sequence[str]) -> Iterator[int]:
-    port = processes.free_port()
+    port = free_port()
     settings = {
         "BOOTSTRAP_URI": f"{broker.host}:{broker.port}",
         "HOST": "127.0.0.1",

@@ -20,6 +20,7 @@ from typing import Final, Protocol
 from benchmarks.brokers import processes
 from benchmarks.brokers.odradek_install import NotMeasurable, clean_environment
 from odradek.protocol.messages.api_versions import ApiVersionsRequest, ApiVersionsResponse
+from tests.support.odradek_node import free_port
 from tests.support.reference_kafka import ReferenceNode
 from tests.support.wire_client import WireClient
 
@@ -28,6 +29,7 @@ START_SECONDS_MAX: Final = 300
 # Ten thousand partitions take Apache Kafka a while to close.
 STOP_SECONDS_MAX: Final = 180
 TRY_INTERVAL_S: Final = 0.002
+LOG_CHARACTERS_SHOWN: Final = 3_000
 
 # What bin/kafka-server-start.sh of the distribution passes to Java, with its heap.
 KAFKA_JAVA_OPTIONS: Final = (
@@ -74,6 +76,7 @@ class Broker:
     process: subprocess.Popen[bytes] | None = None
     replicas: Sequence[int] = ()
     encrypted: EncryptedListener | None = None
+    log: Path | None = None
 
     @property
     def address(self) -> str:
@@ -113,7 +116,12 @@ class Broker:
                 finally:
                     client.close()
             time.sleep(TRY_INTERVAL_S)
-        raise NotMeasurable(f"no broker responds at {self.address}")
+        message = f"no broker responds at {self.address}"
+        if self.process is not None and self.has_ended:
+            message += f": it exited with code {self.process.returncode}"
+        if self.log is not None:
+            message += f". Its log ends with:\n{self.log.read_text(errors='replace')[-LOG_CHARACTERS_SHOWN:]}"
+        raise NotMeasurable(message)
 
     def stop(self) -> None:
         """End it cleanly, if this process started it."""
@@ -168,7 +176,7 @@ class OdradekCandidate:
 
     def start(self, directory: Path) -> Broker:
         self.prepare(directory)
-        port = processes.free_port()
+        port = free_port()
         command = [*self.command, "up", "--data", str(directory / "data"), "--port", str(port)]
         for name, setting in self.settings.items():
             command += ["--set", f"{name}={setting}"]
@@ -234,6 +242,7 @@ def pinned(command: Sequence[str], processor: int | None) -> list[str]:
 
 
 def _launched(command: Sequence[str], port: int, directory: Path, environment: Mapping[str, str]) -> Broker:
-    with (directory / "broker.log").open("ab") as log:
+    path = directory / "broker.log"
+    with path.open("ab") as log:
         process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=environment)
-    return Broker(host="127.0.0.1", port=port, process_id=process.pid, data_directory=directory / "data", process=process)
+    return Broker(host="127.0.0.1", port=port, process_id=process.pid, data_directory=directory / "data", process=process, log=path)

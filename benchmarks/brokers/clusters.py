@@ -17,6 +17,7 @@ from typing import Final
 from benchmarks.brokers import processes
 from benchmarks.brokers.candidates import KAFKA_JAVA_OPTIONS, KAFKA_NAME, Broker, Candidate, OdradekCandidate, end_process, pinned
 from benchmarks.brokers.odradek_install import NotMeasurable, clean_environment
+from tests.support.odradek_node import free_port
 from tests.support.reference_kafka import java_command
 
 NODE_IDS: Final = (1, 2, 3)
@@ -61,7 +62,9 @@ class ClusterNode:
 
     def as_broker(self, replicas: Sequence[int] = ()) -> Broker:
         """This node alone, for whoever asks it something."""
-        return Broker(host="127.0.0.1", port=self.port, process_id=None, data_directory=None, process=self.process, replicas=replicas)
+        return Broker(
+            host="127.0.0.1", port=self.port, process_id=None, data_directory=None, process=self.process, replicas=replicas, log=self.log
+        )
 
 
 @dataclass(slots=True, kw_only=True)
@@ -117,7 +120,7 @@ class ClusterCandidate:
         if (directory / "ports").exists():
             return
         directory.mkdir(parents=True, exist_ok=True)
-        ports = processes.free_ports(2 * len(self.node_ids))
+        ports = [free_port() for _ in range(2 * len(self.node_ids))]
         clients, controllers = ports[: len(self.node_ids)], ports[len(self.node_ids) :]
         voters = ",".join(f"{node_id}@127.0.0.1:{port}" for node_id, port in zip(self.node_ids, controllers, strict=True))
         for node_id, port, controller_port in zip(self.node_ids, clients, controllers, strict=True):
@@ -159,6 +162,7 @@ class ClusterCandidate:
             process=first.process,
             replicas=self.node_ids[: self.copies],
             nodes=nodes,
+            log=first.log,
         )
 
 

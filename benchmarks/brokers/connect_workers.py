@@ -20,6 +20,7 @@ from typing import Any, Final, Self
 from benchmarks.brokers import processes
 from benchmarks.brokers.odradek_install import CHECKOUT, NotMeasurable
 from tests.support import reference_kafka
+from tests.support.odradek_node import free_port
 
 OWN, JAVA = "Odradek", "Apache Kafka"
 READY_S_MAX: Final = 90.0
@@ -90,7 +91,7 @@ class Worker(_Process):
     """One on its own, with REST."""
 
     def __init__(self, product: str, bootstrap: str, directory: Path, settings: Mapping[str, str]) -> None:
-        port = processes.free_port()
+        port = free_port()
         self._url = f"http://127.0.0.1:{port}"
         given = {
             "bootstrap.servers": bootstrap, "listeners": self._url, "offset.flush.interval.ms": "1000",

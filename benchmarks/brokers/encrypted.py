@@ -5,9 +5,9 @@ from __future__ import annotations
 from dataclasses import dataclass, replace
 from pathlib import Path
 
-from benchmarks.brokers import processes
 from benchmarks.brokers.candidates import Broker, EncryptedListener, KafkaCandidate, OdradekCandidate
 from tests.support.certificates import Authority
+from tests.support.odradek_node import free_port
 
 
 @dataclass(slots=True)
@@ -28,7 +28,7 @@ class EncryptedCandidate:
         directory.mkdir(parents=True, exist_ok=True)
         authority = Authority()
         keystore = authority.issue().write(directory / "node.pem")
-        plain, encrypted, controller = processes.free_ports(3)
+        plain, encrypted, controller = free_port(), free_port(), free_port()
         listeners = f"PLAINTEXT://127.0.0.1:{plain},SSL://127.0.0.1:{encrypted}"
         settings = {
             "listeners": f"{listeners},CONTROLLER://127.0.0.1:{controller}",

@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 import os
-import socket
 import time
-from contextlib import ExitStack, suppress
+from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
@@ -64,20 +63,6 @@ def _holds_one_of(directory: Path, inodes: set[str]) -> bool:
                 if os.readlink(entry) in inodes:
                     return True
     return False
-
-
-def free_port() -> int:
-    """A port of the loopback address that nobody had a moment ago."""
-    return free_ports(1)[0]
-
-
-def free_ports(count: int) -> list[int]:
-    """As `free_port`, several that differ."""
-    with ExitStack() as stack:
-        probes = [stack.enter_context(socket.socket()) for _ in range(count)]
-        for probe in probes:
-            probe.bind(("127.0.0.1", 0))
-        return [int(probe.getsockname()[1]) for probe in probes]
 
 
 def dirty_bytes() -> int:

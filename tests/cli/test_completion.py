@@ -16,6 +16,7 @@ from odradek.cli.completion.words import FILES, candidates
 from odradek.cli.main import main
 from tests.support.cluster_work import ClusterWork
 from tests.support.node_in_process import NodeInProcess
+from tests.support.odradek_node import free_port
 
 TOPICS = ["orders", "orders.late", "payments"]
 
@@ -70,16 +71,10 @@ def test_values_are_offered_by_what_the_place_takes() -> None:
 
 def test_nothing_is_offered_and_nothing_said_without_a_cluster(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
-    main(["context", "add", "gone", "-b", f"127.0.0.1:{unused_port()}"])
+    main(["context", "add", "gone", "-b", f"127.0.0.1:{free_port()}"])
 
     assert offered("topic describe ") == []
     assert offered("topic describe --context nowhere ") == []
-
-
-def unused_port() -> int:
-    """A port of this test's own, at which nobody listens."""
-    with NodeInProcess() as node:
-        return node.port
 
 
 @pytest.fixture

@@ -44,6 +44,7 @@ from odradek.protocol.messages.offset_fetch import OffsetFetchRequest, OffsetFet
 from odradek.protocol.messages.sasl_handshake import SaslHandshakeRequest
 from tests.client.scripted_broker import HangUp, ScriptedBroker
 from tests.support.certificates import Authority
+from tests.support.odradek_node import free_port
 
 TIMEOUT_S = 20.0
 # For what never responds.
@@ -128,12 +129,6 @@ def of_cluster(cluster: Cluster, timeout_s: float = TIMEOUT_S) -> list[Finding]:
             return [finding async for finding in findings([broker.address], timeout_s)]
 
     return asyncio.run(run())
-
-
-def free_port() -> int:
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        return int(probe.getsockname()[1])
 
 
 def test_healthy_cluster_has_nothing_to_complain_of() -> None:

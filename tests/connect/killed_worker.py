@@ -12,10 +12,10 @@ from typing import Any, Final
 
 import httpx
 
-from odradek.cli.node.local_cluster import free_ports
 from odradek.client.blocking import Consumer
 from odradek.testing import Kafka
 from tests.connect.worker_server import until
+from tests.support.odradek_node import free_port
 
 EXACT: Final = {"exactly.once.source.support": "enabled", "heartbeat.interval.ms": "200", "config.storage.replication.factor": "1"}
 COMMITTED: Final = {"isolation.level": "read_committed", "auto.offset.reset": "earliest", "group.id": "reader"}
@@ -41,7 +41,7 @@ def values_after_a_kill(
     """
     settings = directory / "worker.properties"
     settings.write_text("".join(f"{name}={value}\n" for name, value in {**EXACT, **topics(directory.name)}.items()))
-    port = free_ports(1)
+    port = free_port()
     command = [sys.executable, "-m", "odradek", "connect", "run", "-b", broker.bootstrap, "--port", str(port), "--config", str(settings)]
     read: dict[str, list[Any]] = {topic: [] for topic in topics_of.values()}
     for topic in read:

@@ -18,8 +18,8 @@ from typing import Any, Final
 import httpx
 import pytest
 
-from odradek.cli.node.local_cluster import free_ports
 from tests.connect.worker_server import until
+from tests.support.odradek_node import free_port
 from tests.support.redis_server import RedisServer, missing_reason
 
 LINES: Final = 800
@@ -60,7 +60,7 @@ def scenario(seed: int, kills: int, directory: Path) -> None:
     (directory / "in.txt").write_text("".join(f"{line}\n" for line in lines))
     settings = {"exactly.once.source.support": "enabled", "offset.flush.interval.ms": "200", "heartbeat.interval.ms": "200"}
     (directory / "worker.properties").write_text("".join(f"{name}={value}\n" for name, value in settings.items()))
-    broker_port, worker_port = free_ports(1), free_ports(1)
+    broker_port, worker_port = free_port(), free_port()
     bootstrap = f"127.0.0.1:{broker_port}"
     broker = Killable(["up", "--port", str(broker_port), "--data", str(directory / "data")])
     worker = Killable(["connect", "run", "-b", bootstrap, "--port", str(worker_port), "--config", str(directory / "worker.properties")])

@@ -16,7 +16,6 @@ import httpx
 import pytest
 
 from odradek.base.errors import StartRefused
-from odradek.cli.node.local_cluster import free_ports
 from odradek.connect.plugin.catalog import Catalog
 from odradek.connect.serving import WorkerPlan, serving_worker
 from odradek.connect.worker.connectors import Connectors
@@ -25,6 +24,7 @@ from odradek.testing import Kafka
 from odradek.web.refusal import HttpRefusal
 from odradek.web.serving import ServerAddress
 from tests.connect.worker_server import WorkerServer, until
+from tests.support.odradek_node import free_port
 
 SETTINGS = {"scheduled.rebalance.max.delay.ms": "300"}
 
@@ -75,8 +75,8 @@ def test_work_is_shared_with_a_new_worker_and_comes_back_when_it_goes(first: Wor
 def test_worker_has_its_connectors_again_when_it_is_started_anew(broker: Kafka, tmp_path: Path) -> None:
     topics = {f"{kind}.storage.topic": f"own-{kind}" for kind in ("config", "offset", "status")}
     settings = {"group.id": "own", **topics, "scheduled.rebalance.max.delay.ms": "60000"}
-    with WorkerServer(broker.bootstrap, settings) as worker:
-        port = worker.port
+    port = free_port()
+    with WorkerServer(broker.bootstrap, settings, port=port) as worker:
         worker("PUT /connectors/c/config", config(tmp_path, "words"))
         until(lambda: len(workers_of(worker, "c")) == 4)
     with WorkerServer(broker.bootstrap, settings, port=port) as worker:
@@ -88,7 +88,7 @@ def test_killed_worker_goes_on_at_once_when_it_is_started_again(broker: Kafka, t
     topics = {f"{kind}.storage.topic": f"killed-{kind}" for kind in ("config", "offset", "status")}
     settings = {"group.id": "killed", **topics, "session.timeout.ms": "900000", "consumer.session.timeout.ms": "900000"}
     (tmp_path / "worker.properties").write_text("".join(f"{name}={value}\n" for name, value in settings.items()))
-    port, written, topic = free_ports(1), tmp_path / "out", broker.topic("killed-words")
+    port, written, topic = free_port(), tmp_path / "out", broker.topic("killed-words")
     command = [sys.executable, "-m", "odradek", "connect", "run", "-b", broker.bootstrap, "--port", str(port)]
     command += ["--config", str(tmp_path / "worker.properties")]
     topic.send(b"1")

@@ -18,7 +18,7 @@ from pathlib import Path
 
 import pytest
 
-from odradek.cli.node.local_cluster import free_ports
+from odradek.cli.node.free_ports import free_node_ports
 from odradek.client.admin.admin import Admin
 from odradek.client.errors import ClientError
 from odradek.config.properties_file import parse_properties_file
@@ -34,7 +34,7 @@ PORTS_OF_THE_PAGE = ("9092", "9192", "9292")
 
 def commands() -> list[str]:
     section = (PROJECT / "docs" / "security.md").read_text(encoding="utf-8").partition(HEADING)[2].partition("\n## ")[0]
-    first = free_ports(len(PORTS_OF_THE_PAGE))
+    first = free_node_ports(len(PORTS_OF_THE_PAGE))
     found = re.findall(r"^    \$ (.*)$", section, re.MULTILINE)
     # The first node takes the default port, which the page need not name.
     found = [f"{line} --port 9092" if line.startswith("odradek up") and "--port" not in line else line for line in found]

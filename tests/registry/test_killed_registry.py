@@ -17,6 +17,7 @@ from odradek.testing import Kafka
 from tests.registry.asking import Asking, record
 from tests.registry.registry_process import RegistryProcess
 from tests.registry.registry_server import WAIT_S, RegistryServer
+from tests.support.odradek_node import free_port
 
 CLIENTS = 10
 SCHEMAS_EACH = 4
@@ -32,7 +33,7 @@ def broker() -> Iterator[Kafka]:
 def test_killed_registry_takes_schemas_when_it_is_started_again(broker: Kafka) -> None:
     """Its old session would go on for longer than any request waits."""
     session_s = 300.0
-    with RegistryProcess(broker.bootstrap, "again", session_s=session_s) as first:
+    with RegistryProcess(broker.bootstrap, "again", session_s=session_s, port=free_port()) as first:
         known = Asking(first.url).register("a", record("A"))
         first.kill()
         with RegistryProcess(broker.bootstrap, "again", session_s=session_s, port=first.port) as second:
@@ -43,7 +44,7 @@ def test_killed_registry_takes_schemas_when_it_is_started_again(broker: Kafka) -
 def test_killed_registry_is_not_waited_for_when_another_one_has_come_before_it_is_started_again(broker: Kafka) -> None:
     """A group that is electing does not say at which address its members were."""
     session_s, topic = 300.0, "again-later"
-    with RegistryProcess(broker.bootstrap, topic, session_s=session_s) as first:
+    with RegistryProcess(broker.bootstrap, topic, session_s=session_s, port=free_port()) as first:
         known = Asking(first.url).register("a", record("A"))
         first.kill()
         with RegistryServer(broker.bootstrap, topic=topic, session_s=session_s) as other:

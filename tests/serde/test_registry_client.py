@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import random
-import socket
 import threading
 from collections.abc import Iterator
 
@@ -16,6 +15,7 @@ from odradek.serde.http_exchange import RegistryAddress, parse_registry_address
 from odradek.serde.registered_schema import Refusal, Schema, SchemaReference
 from odradek.serde.registry_client import RegistryClient
 from tests.serde.scripted_registry import ScriptedRegistry
+from tests.support.odradek_node import free_port
 
 ORDER = Schema('{"type": "record", "name": "Order", "fields": []}')
 BUSY = (503, {"error_code": 50004, "message": "leader unknown"})
@@ -30,12 +30,6 @@ def registry() -> Iterator[ScriptedRegistry]:
 def client(registry: ScriptedRegistry, *, pauses: list[float] | None = None, **settings: object) -> RegistryClient:
     given = {name.replace("_", "."): value for name, value in settings.items()}
     return RegistryClient(registry.url, given, rng=random.Random(1), sleep=(pauses if pauses is not None else []).append)
-
-
-def free_port() -> int:
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        return int(probe.getsockname()[1])
 
 
 def test_schema_that_was_registered_is_asked_for_once(registry: ScriptedRegistry) -> None:

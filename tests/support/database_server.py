@@ -10,7 +10,6 @@ import os
 import pwd
 import shutil
 import signal
-import socket
 import subprocess
 import tempfile
 import threading
@@ -18,6 +17,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final, Self
 
+from tests.support.odradek_node import free_port
 from tests.support.setup_retries import should_retry_start
 
 USER: Final = "tester"
@@ -120,9 +120,7 @@ class DatabaseServer:
 
     def _come_up(self) -> bool:
         """Start on a port that is free now; another process may take it before the server does."""
-        with socket.socket() as free:
-            free.bind(("127.0.0.1", 0))
-            self.port = free.getsockname()[1]
+        self.port = free_port()
         is_settled = threading.Event()
         process = subprocess.Popen(  # type: ignore[call-overload]
             self._command(), **self._as_user(), stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True

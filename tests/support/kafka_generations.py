@@ -20,7 +20,8 @@ from pathlib import Path
 from types import TracebackType
 from typing import Final, Self
 
-from tests.support.reference_kafka import ReferenceFailure, _free_ports
+from tests.support.odradek_node import free_port
+from tests.support.reference_kafka import ReferenceFailure
 
 START_SECONDS_MAX: Final = 120
 STOP_SECONDS_MAX: Final = 30
@@ -67,7 +68,7 @@ class OldKafka:
         """Raises ReferenceFailure with the end of the log when it does not come up."""
         libraries = fetched(self.release)
         self._directory.mkdir(parents=True, exist_ok=True)
-        port, other_port = _free_ports()
+        port, other_port = free_port(), free_port()
         self.bootstrap = f"127.0.0.1:{port}"
         settings = {
             "log.dirs": str(self._directory / "data"),

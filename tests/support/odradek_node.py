@@ -7,6 +7,7 @@ beside the data, whose end is in the message of a start that failed. `launch` do
 A node that is to come back under clients that are still there gets a `port` of its own (`free_port`).
 """
 
+import itertools
 import os
 import random
 import re
@@ -22,12 +23,14 @@ SOURCE: Final = Path(__file__).resolve().parents[2] / "src"
 START_SECONDS_MAX: Final = 30
 # Hundreds of logs are flushed to a disk that other tests keep busy.
 STOP_SECONDS_MAX: Final = 60
-# Below the ports that the kernel gives to outgoing connections: none of those can take it while the node is down. `odradek up` has the next
-# ones for further nodes, and those a thousand above for their controllers: every other thousand is left to them, and three of four ports.
-_LASTING_PORTS: Final = [port for port in range(10_000, 32_000, 4) if port // 1000 % 2 == 0]
+# Below the kernel's ephemeral ports and the ones that Odradek chooses, and above the last port that browsers block (10080).
+# `odradek up` also uses the next ports for further nodes, and those 1,000 higher for controllers, so these are left out.
+_LASTING_PORTS: Final = [port for port in range(10_100, 18_000, 4) if port // 1000 % 2 == 0]
 # Tests that run at the same time have ports of their own.
 _WORKERS_MAX: Final = 4
-_given_ports: set[int] = set()
+_WORKER: Final = int(os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw"))
+_OWN_PORTS: Final = _LASTING_PORTS[_WORKER % _WORKERS_MAX :: _WORKERS_MAX]
+_next_ports: Final = itertools.cycle(random.SystemRandom().sample(_OWN_PORTS, len(_OWN_PORTS)))
 
 _ADDRESS: Final = re.compile(r"\b(127\.0\.0\.1|localhost):(\d+)\b")
 
@@ -146,17 +149,13 @@ class OdradekNode:
 
 
 def free_port() -> int:
-    """A port that nobody has, and that nobody gets by accident while a node that had it is down. No other call gives it."""
-    worker = int(os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw"))
-    own = _LASTING_PORTS[worker % _WORKERS_MAX :: _WORKERS_MAX]
-    for port in random.sample(own, len(own)):
-        if port in _given_ports:
-            continue
-        with socket.socket() as probe:
+    """A free port whose controller port is free too. It is returned again only after all other ports of this test worker."""
+    for port in itertools.islice(_next_ports, len(_OWN_PORTS)):
+        with socket.socket() as probe, socket.socket() as controller_probe:
             try:
                 probe.bind(("127.0.0.1", port))
+                controller_probe.bind(("127.0.0.1", port + 1000))
             except OSError:
                 continue
-            _given_ports.add(port)
             return port
     raise OdradekFailure("no port is free")

@@ -14,7 +14,6 @@ import hashlib
 import os
 import re
 import shutil
-import socket
 import subprocess
 import tempfile
 import threading
@@ -26,6 +25,7 @@ from functools import cache
 from pathlib import Path
 from typing import Final
 
+from tests.support.odradek_node import free_port
 from tests.support.setup_retries import should_retry_start
 
 KAFKA_VERSION: Final = "4.3.1"
@@ -219,7 +219,7 @@ class ReferenceNode:
 
     def _write_properties(self) -> None:
         self._directory.mkdir(parents=True, exist_ok=True)
-        self._port, controller_port = _free_ports()
+        self._port, controller_port = free_port(), free_port()
         own = {
             "process.roles": "broker,controller",
             "node.id": "1",
@@ -378,13 +378,6 @@ def _java_version() -> int:
     done = subprocess.run(["java", "-version"], capture_output=True, text=True, check=False)
     found = re.search(r'version "(\d+)', done.stderr)
     return int(found.group(1)) if found else 0
-
-
-def _free_ports() -> tuple[int, int]:
-    with socket.socket() as first, socket.socket() as second:
-        first.bind(("127.0.0.1", 0))
-        second.bind(("127.0.0.1", 0))
-        return first.getsockname()[1], second.getsockname()[1]
 
 
 def _cache_directory() -> Path:

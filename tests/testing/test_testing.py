@@ -8,8 +8,8 @@ import logging
 import pytest
 from confluent_kafka import Consumer, KafkaException, Producer
 
-from odradek.cli.node.local_cluster import free_ports
 from odradek.testing import Kafka, KafkaCluster, KafkaContainer, Topic
+from tests.support.odradek_node import free_port
 
 pytest_plugins = ["odradek.testing.plugin"]
 
@@ -169,7 +169,7 @@ def test_drop_in_for_testcontainers_takes_the_settings_of_an_image() -> None:
 
 
 def test_drop_in_for_testcontainers_binds_a_port_and_returns_its_log() -> None:
-    port = free_ports(1)
+    port = free_port()
     with KafkaContainer().with_name("kafka").with_exposed_ports(9093).with_bind_ports(9093, port) as container:
         assert container.get_exposed_port(9093) == port
         logging.getLogger("odradek.client").warning("not from the broker")

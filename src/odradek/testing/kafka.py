@@ -15,7 +15,8 @@ from typing import Final, Self, final
 
 from odradek.base.identifiers import random_uuid, uuid_to_text
 from odradek.broker.formatting import FormatRequest, InitialQuorum, format_directories
-from odradek.cli.node.local_cluster import free_ports, replication_properties
+from odradek.cli.node.free_ports import free_node_ports
+from odradek.cli.node.local_cluster import replication_properties
 from odradek.cli.node.properties import SINGLE_NODE_PROPERTIES
 from odradek.config.broker.settings_file import load_broker_settings
 from odradek.config.value_text import given_text
@@ -124,7 +125,7 @@ class KafkaCluster:
         self._is_formatted = False
 
     def _properties(self, nodes: int, settings: Mapping[str, str]) -> Iterator[dict[str, str]]:
-        first = free_ports(3 * nodes)
+        first = free_node_ports(3 * nodes)
         clients, inner, controllers = ([f"{HOST}:{first + kind * nodes + index}" for index in range(nodes)] for kind in range(3))
         shared = {
             **SINGLE_NODE_PROPERTIES,

@@ -71,3 +71,10 @@ def test_open_server_is_rejected_next_to_a_node_with_acls(tmp_path, option, mess
     with pytest.raises(CommandFailed) as raised:
         plan(tmp_path / "data", option, assignments={"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer"})
     assert message in raised.value.what
+
+
+def test_chosen_ports_differ_and_are_below_the_ephemeral_range(tmp_path):
+    servers, _ = plan(tmp_path / "data", *(f"--{name}-port=0" for name in ("registry", "connect", "sql", "console", "postgres")))
+    ports = {int(value(one, "--port")) for one in servers.values()} | {int(value(servers["sql"], "--postgres-port"))}
+    assert len(ports) == 5
+    assert max(ports) < 32_768

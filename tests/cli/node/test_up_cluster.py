@@ -14,7 +14,7 @@ import pytest
 from odradek.base.structured_log import HumanFormatter, JsonFormatter, LogFormat
 from odradek.cli.main import main
 from odradek.cli.node.cluster_run import NodePlan
-from odradek.cli.node.local_cluster import free_ports
+from odradek.cli.node.free_ports import free_node_ports
 from odradek.cli.node.log_lines import NodeLineFormatter
 from odradek.cli.problems import ExitCode
 from odradek.config.broker.listeners import SecurityProtocol, listeners
@@ -22,7 +22,7 @@ from odradek.config.settings import Settings
 
 
 def test_port_in_use_is_refused_with_the_node_that_needs_it(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    first = free_ports(3)
+    first = free_node_ports(3)
     with socket.socket() as taken:
         taken.bind(("127.0.0.1", first + 1))
         taken.listen()

@@ -5,7 +5,6 @@ import json
 import re
 import shutil
 import signal
-import socket
 import subprocess
 import sys
 import time
@@ -19,6 +18,7 @@ from odradek.cli.streams import COMMAND
 from odradek.cli.streams.reset_plan import Evidence, plan_topics
 from odradek.client import Admin, TopicPartition
 from odradek.testing import Kafka
+from tests.support.odradek_node import free_port
 from tests.support.shell_line import run_line
 
 EXAMPLES = Path(__file__).resolve().parents[3] / "examples" / "streams"
@@ -39,8 +39,7 @@ def succeeds(line, given=b""):
 
 
 def test_the_help_examples_run_query_and_reset_an_application_with_worker_processes(tmp_path, monkeypatch):
-    with socket.create_server(("127.0.0.1", 0)) as probe:
-        port = probe.getsockname()[1]
+    port = free_port()
     monkeypatch.setenv("ODRADEK_STREAMS_URL", f"127.0.0.1:{port}")
     examples = {name: verb.examples for name, verb in COMMAND.verbs.items()}
     with Kafka() as kafka:
@@ -91,8 +90,7 @@ def test_the_help_examples_run_query_and_reset_an_application_with_worker_proces
 
 def test_the_first_application_of_the_manual_runs():
     page = (EXAMPLES.parents[1] / "docs" / "streams.md").read_text(encoding="utf-8")
-    with socket.create_server(("127.0.0.1", 0)) as probe:
-        port = probe.getsockname()[1]
+    port = free_port()
     create, run, produce, query = re.findall(r"^    (.*odradek \w+ .*)$", page, re.MULTILINE)
     with Kafka() as kafka:
         Path("revenue.py").write_text(page.partition("```python\n")[2].partition("```")[0].replace("127.0.0.1:9092", kafka.bootstrap))

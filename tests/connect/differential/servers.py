@@ -3,7 +3,6 @@
 import os
 import shutil
 import signal
-import socket
 import subprocess
 import sys
 import tempfile
@@ -17,6 +16,7 @@ import psycopg
 import pymysql
 
 from tests.support.database_server import DatabaseServer
+from tests.support.odradek_node import free_port
 
 KAFKA, DEBEZIUM = "4.3.1", "3.7.1.Final"
 JARS = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache", "odradek", "debezium", f"{DEBEZIUM}-{KAFKA}")
@@ -58,8 +58,7 @@ class Worker:
     """A distributed worker process. `kind` is `debezium` or `odradek`; both get the same settings."""
 
     def __init__(self, kind, bootstrap, directory, settings=None, java_options=("-Xmx1g", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC")):
-        with socket.create_server(("127.0.0.1", 0)) as free:
-            url = f"http://127.0.0.1:{free.getsockname()[1]}"
+        url = f"http://127.0.0.1:{free_port()}"
         config = {"bootstrap.servers": bootstrap, "group.id": "connect", "listeners": url, "offset.flush.interval.ms": 500}
         config |= {f"{part}.converter": "org.apache.kafka.connect.json.JsonConverter" for part in ("key", "value")}
         for store in ("config", "offset", "status"):

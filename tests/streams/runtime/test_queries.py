@@ -19,6 +19,7 @@ from odradek.streams import Materialized, Streams, Windowed, hours, session, tum
 from odradek.streams.query import InvalidQuery, LocalStore, StoreUnavailable, UnknownStore, model, server
 from odradek.streams.runtime.status import State
 from tests.streams.runtime.harness import in_loop, roles, until
+from tests.support.odradek_node import free_port
 
 WORDS = [f"w{number:02}" for number in range(20)]
 
@@ -32,8 +33,7 @@ class Http:
     """A client for the query server on a free port."""
 
     def __init__(self, tls=None, headers=None):
-        with socket.create_server(("127.0.0.1", 0)) as probe:
-            self.port = probe.getsockname()[1]
+        self.port = free_port()
         self.tls, self.headers = tls, headers or {}
         self.settings = {"query.listener": self.port}
 

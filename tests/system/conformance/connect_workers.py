@@ -17,7 +17,7 @@ from typing import Any, Final
 import httpx
 
 from benchmarks.brokers.connect_workers import java_classes
-from odradek.cli.node.local_cluster import free_ports
+from tests.support.odradek_node import free_port
 from tests.support.reference_kafka import java_command, short_run
 from tests.system.conformance.kafka_scripts.transcript import COMMAND, Step, read_steps
 
@@ -34,7 +34,7 @@ _CHOICE: Final = re.compile(r"(; similar names:|could not be found; choose from)
 @contextmanager
 def java_worker(bootstrap: str, directory: Path, settings: Mapping[str, str]) -> Iterator[str]:
     """The address of a distributed worker of Apache Kafka."""
-    url = f"http://127.0.0.1:{free_ports(1)}"
+    url = f"http://127.0.0.1:{free_port()}"
     converters = {f"{part}.converter": "org.apache.kafka.connect.storage.StringConverter" for part in ("key", "value")}
     topics = {
         f"{kind}.storage.topic": f"connect-{name}" for kind, name in (("config", "configs"), ("offset", "offsets"), ("status", "status"))

@@ -8,10 +8,8 @@ import asyncio
 import base64
 import json
 import shlex
-import socket
 import time
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
-from contextlib import ExitStack
 from dataclasses import replace
 from pathlib import Path
 from typing import Final
@@ -34,6 +32,7 @@ from odradek.client.producer.producer import Producer
 from odradek.config.resource_type import ConfigSource, ResourceType
 from odradek.security.acl import Acl, AclFilter, AclOperation, PatternType, Permission, ResourceKind
 from tests.support import reference_kafka
+from tests.support.odradek_node import free_port
 from tests.support.reference_kafka import ReferenceNode
 
 LISTENERS: Final = ("PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL", "CONTROLLER")
@@ -61,11 +60,7 @@ def node(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Mapping[str
         pytest.skip(reason)
     directory = tmp_path_factory.mktemp("secure")
     pem = str(certificate(directory))
-    with ExitStack() as probes:
-        sockets = [probes.enter_context(socket.socket()) for _ in LISTENERS]
-        for one in sockets:
-            one.bind(("127.0.0.1", 0))
-        addresses = {name: f"127.0.0.1:{one.getsockname()[1]}" for name, one in zip(LISTENERS, sockets, strict=True)}
+    addresses = {name: f"127.0.0.1:{free_port()}" for name in LISTENERS}
     listeners = ",".join(f"{name}://{address}" for name, address in addresses.items())
     settings = {
         "listeners": listeners,

@@ -4,12 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import os
-import random
 import signal
-import socket
 import subprocess
 from collections.abc import AsyncIterator, Iterator, Mapping
-from contextlib import ExitStack, asynccontextmanager, suppress
+from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final, final
@@ -17,14 +15,11 @@ from typing import Final, final
 from odradek.base.own_program import own_program
 from odradek.cli.node.client_listener import HOST_DEFAULT, PORT_DEFAULT
 from odradek.cli.node.companion_choice import CONSOLE, KINDS, ServerKind
+from odradek.cli.node.free_ports import free_node_ports, free_server_port
 from odradek.cli.problems import CommandFailed
-from odradek.net.port_overlap import reject_overlap
 
 STOP_S: Final = 30.0
 LOG_LINES_SHOWN: Final = 10
-# These are below the ephemeral range, where an outgoing connection could take a port before its server has started.
-SPARE_PORTS: Final = range(10_000, 20_000)
-PORT_ATTEMPTS: Final = 100
 
 
 @final
@@ -43,17 +38,10 @@ class Addresses:
 
 def choose_addresses(*, free_ports: bool) -> Addresses:
     """Choose each default port if it is available, and an arbitrary one otherwise."""
-    with ExitStack() as held:
-
-        def choose(default: int) -> int:
-            for port in [*([] if free_ports else [default]), *random.sample(SPARE_PORTS, PORT_ATTEMPTS)]:
-                with suppress(OSError):
-                    reject_overlap(HOST_DEFAULT, port)
-                    held.enter_context(socket.create_server((HOST_DEFAULT, port)))
-                    return port
-            raise CommandFailed(f"no free port was found on {HOST_DEFAULT}", help_line="check that programs may listen on loopback")
-
-        return Addresses(choose(PORT_DEFAULT), {kind: choose(kind.port_default) for kind in KINDS})
+    ports: dict[ServerKind, int] = {}
+    for kind in KINDS:
+        ports[kind] = free_server_port(HOST_DEFAULT, ports.values(), preferred=None if free_ports else kind.port_default)
+    return Addresses(free_node_ports(1, preferred=None if free_ports else PORT_DEFAULT), ports)
 
 
 @final

@@ -18,6 +18,7 @@ from odradek.broker.loopback import dialable, is_loopback
 from odradek.cli.node.client_listener import HOST_DEFAULT
 from odradek.cli.node.companion_choice import CONNECT, CONSOLE, REGISTRY, SQL, ServerKind, chosen_ports
 from odradek.cli.node.exposure import requires_authentication
+from odradek.cli.node.free_ports import free_server_port
 from odradek.cli.node.security_folder import USER, SecurityFolder, read_user_password
 from odradek.cli.problems import CommandFailed, ExitCode
 from odradek.config.broker.listeners import WILDCARD_HOSTS, broker_listeners
@@ -59,6 +60,7 @@ def plan_servers(options: argparse.Namespace, settings: Settings, logins: Securi
     users = options.users or (None if logins is None else logins.users)
     _check_access(ports, settings, login, has_users=users is not None)
     plans = []
+    taken = {*ports.values(), options.postgres_port, options.port}
     urls: dict[ServerKind, str] = {}
     for kind, port in ports.items():
         tls = None if kind is CONNECT else logins
@@ -66,7 +68,8 @@ def plan_servers(options: argparse.Namespace, settings: Settings, logins: Securi
         host = HOST_DEFAULT if takes_passwords and tls is None else options.host or HOST_DEFAULT
         if port == 0 and ports.keys() & {SQL, CONSOLE}:
             # Other servers need this one's URL before it starts, and the URL must survive a restart.
-            port = _free_port(host)
+            port = free_server_port(host, taken)
+            taken.add(port)
         words = ["--host", host, "--port", str(port), "--log-format", options.log_format]
         words += [word for level in options.log_level for word in ("--log-level", level)]
         if tls is not None:
@@ -78,7 +81,10 @@ def plan_servers(options: argparse.Namespace, settings: Settings, logins: Securi
         client_settings = dict(login)
         if kind is SQL:
             words += ["--state-dir", str(_state_directory(data, settings))]
-            words += [] if options.postgres_port is None else ["--postgres-port", str(options.postgres_port or _free_port(host))]
+            if options.postgres_port is not None:
+                postgres_port = options.postgres_port or free_server_port(host, taken)
+                taken.add(postgres_port)
+                words += ["--postgres-port", str(postgres_port)]
             client_settings |= {} if logins is None else _service_settings(logins, has_own_users=options.users is not None)
         elif kind is CONSOLE:
             words += _console_access(host, is_open=not takes_passwords)
@@ -126,8 +132,3 @@ def _state_directory(data: Path, settings: Settings) -> Path:
     """A directory next to the data. It is named after the cluster, so that a new cluster never restores the old one's state."""
     meta = read_meta_properties(RealFileSystem(), metadata_log_directory(settings))
     return data.with_name(data.name + SQL_STATE_SUFFIX) / ("" if meta is None else meta.cluster_id.replace("/", "_"))
-
-
-def _free_port(host: str) -> int:
-    with socket.create_server((host.strip("[]"), 0), family=socket.AF_INET6 if ":" in host else socket.AF_INET) as probe:
-        return int(probe.getsockname()[1])

@@ -7,17 +7,14 @@ controllers. Only this module chooses the per-node settings (`CHOSEN_SETTINGS`).
 
 from __future__ import annotations
 
-import random
-import socket
 from collections.abc import Mapping
-from contextlib import ExitStack
 from pathlib import Path
 from typing import Final
 
 from odradek.broker.loopback import dialable
 from odradek.cli.node.client_listener import HOST_DEFAULT, PORT_DEFAULT, bracketed
+from odradek.cli.node.free_ports import free_node_ports
 from odradek.cli.node.properties import (
-    CONTROLLER_HOST,
     CONTROLLER_LISTENER,
     PORT_MAX,
     SINGLE_NODE_PROPERTIES,
@@ -49,9 +46,6 @@ CHOSEN_SETTINGS: Final = frozenset(
 )
 # Votes are fast on one machine, so a second candidate can wait less than it would across a network.
 _ELECTION_TIMEOUT_MS: Final = 200
-# Below the kernel's ephemeral ports, so that no outgoing connection takes a port while its node is down.
-_FREE_PORTS: Final = range(20_000, 31_000)
-_ATTEMPTS_MAX: Final = 100
 
 
 def cluster_properties(
@@ -71,7 +65,7 @@ def cluster_properties(
             help_line="remove it, and use --host, --port and --data instead",
             code=ExitCode.WRONG_USAGE,
         )
-    first = PORT_DEFAULT if port is None else port or free_ports(node_count)
+    first = PORT_DEFAULT if port is None else port or free_node_ports(node_count)
     if first + node_count - 1 > PORT_MAX:
         raise CommandFailed(
             f"{node_count} nodes need consecutive ports from {first}, but the highest port is {PORT_MAX}", code=ExitCode.WRONG_USAGE
@@ -123,26 +117,6 @@ def _quorum_properties(controllers: Mapping[int, str], *, has_fixed_voters: bool
 def node_directory(node_id: int) -> str:
     """The name of a node's directory in the folder of its cluster."""
     return f"node-{node_id}"
-
-
-def free_ports(node_count: int) -> int:
-    """The first of `node_count` consecutive free ports whose controller ports are free too.
-
-    Raises:
-        CommandFailed: no such range was found.
-    """
-    rng = random.SystemRandom()
-    for _ in range(_ATTEMPTS_MAX):
-        first = rng.choice(_FREE_PORTS)
-        with ExitStack() as probes:
-            try:
-                for port in range(first, first + node_count):
-                    for one in (port, controller_port(port)):
-                        probes.enter_context(socket.socket()).bind((CONTROLLER_HOST, one))
-            except OSError:
-                continue
-        return first
-    raise CommandFailed(f"could not find {node_count} consecutive free ports", help_line="specify the first port with --port")
 
 
 def replication_properties(node_count: int) -> dict[str, str]:
