@@ -21,6 +21,12 @@ SETTINGS = {
     # So that a transaction can be begun that no coordinator knows of.
     "transaction.partition.verification.enable": "false",
 }
+# Share groups and streams groups get their assignments at once on a single node.
+GROUP_TYPE_SETTINGS = {
+    "group.streams.initial.rebalance.delay.ms": "0",
+    "group.share.assignment.interval.ms": "0",
+    **{f"share.coordinator.state.topic.{name}": "1" for name in ("num.partitions", "replication.factor", "min.isr")},
+}
 
 
 @dataclass(frozen=True, slots=True)

@@ -13,16 +13,14 @@ from odradek.client.errors import OperationTimedOut
 from odradek.coordinator.shard import Refusal
 from tests.broker.groups.test_streams_group_requests import heartbeat
 from tests.broker.share_state.share_wire import ShareWire
-from tests.cli.conftest import SETTINGS, CommandResult
+from tests.cli.conftest import GROUP_TYPE_SETTINGS, SETTINGS, CommandResult
 from tests.support.node_in_process import NodeInProcess
 from tests.support.streams_requests import streams_beat, streams_join, subtopology
 
 
 @pytest.fixture(scope="module")
 def node():
-    immediate = {"group.streams.initial.rebalance.delay.ms": "0", "group.share.assignment.interval.ms": "0"}
-    state_topic = {f"share.coordinator.state.topic.{name}": "1" for name in ("num.partitions", "replication.factor", "min.isr")}
-    with NodeInProcess(SETTINGS | immediate | state_topic) as node:
+    with NodeInProcess(SETTINGS | GROUP_TYPE_SETTINGS) as node:
         yield node
 
 

@@ -4,16 +4,28 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterator
+from contextlib import closing
 from pathlib import Path
 
 import pytest
 
 from odradek.cli.main import main
 from odradek.cli.problems import ExitCode
+from odradek.testing import Kafka
+from tests.broker.groups.test_streams_group_requests import heartbeat
+from tests.broker.share_state.share_wire import ShareWire
+from tests.cli.conftest import GROUP_TYPE_SETTINGS, SETTINGS
 from tests.cli.schema_files import ORDER, OTHER, WITH_NOTE, Registry, saved
 from tests.registry.registry_server import RegistryServer
 from tests.support.cluster_work import ClusterWork
 from tests.support.node_in_process import NodeInProcess
+from tests.support.streams_requests import streams_join, subtopology
+
+
+@pytest.fixture(scope="module")
+def node():
+    with NodeInProcess(SETTINGS | GROUP_TYPE_SETTINGS) as node:
+        yield node
 
 
 @pytest.fixture(scope="module")
@@ -82,3 +94,28 @@ def test_subject_without_a_topic_needs_one(
     assert registry("breaks", path, "--subject", "shop.Order", "--topic", "orders", *cluster) == ExitCode.DONE
     assert registry("breaks", path, "--subject", ":.staging:gone-value", *cluster) == ExitCode.REFUSED
     assert capsys.readouterr().err.startswith("error: topic gone does not exist   [UNKNOWN_TOPIC_OR_PARTITION 3]\n")
+
+
+def test_share_groups_and_streams_groups_count_as_readers(registry, node, work, tmp_path, capsys):
+    work.create_topic("jobs", 1)
+    ShareWire(f"127.0.0.1:{node.port}", "workers", "jobs").join("worker", 1)
+    heartbeat(node, streams_join("totals", "thread", [subtopology("0", ["jobs"])]))
+    registry.register("jobs-value", saved(tmp_path / "old.avsc", ORDER))
+    new = str(saved(tmp_path / "new.avsc", OTHER))
+
+    assert registry("breaks", new, "--subject", "jobs-value", "-o", "json", "-b", f"127.0.0.1:{node.port}") == ExitCode.REFUSED
+    assert {one["group"]: one["members"] for one in json.loads(capsys.readouterr().out)["groups"]} == {"totals": 1, "workers": 1}
+
+
+@pytest.mark.parametrize(
+    ("error", "code"), [("GROUP_AUTHORIZATION_FAILED", ExitCode.REFUSED), ("GROUP_ID_NOT_FOUND", ExitCode.DONE)], ids=["denied", "deleted"]
+)
+def test_only_a_deleted_group_is_skipped(registry, tmp_path, capsys, error, code):
+    new = str(saved(tmp_path / "new.avsc", OTHER))
+    with Kafka() as kafka, closing(ClusterWork("127.0.0.1", int(kafka.bootstrap.rpartition(":")[2]))) as work:
+        work.create_topic("bills", 1)
+        work.commit("billing", "bills", {0: 0})
+        kafka.faults.fail("ConsumerGroupDescribe", error)
+        kafka.faults.fail("DescribeGroups", error)
+        assert registry("breaks", new, "--subject", "bills-value", "-b", kafka.bootstrap) == code
+    assert (error in capsys.readouterr().err) == (code != ExitCode.DONE)

@@ -22,9 +22,9 @@ from odradek.cli.schema.differences import both_ways, difference_data, differenc
 from odradek.cli.schema.file import add_type_argument, read_schema_file
 from odradek.cli.topic.arguments import described_topics
 from odradek.client.admin.admin_client import AdminClient
-from odradek.client.admin.core.group_description import CONSUMER, CONSUMER_PROTOCOL_TYPE, GroupDescription
+from odradek.client.admin.any_type import describe_reading_groups, group_lags
+from odradek.client.admin.core.group_description import GroupDescription
 from odradek.client.admin.core.group_lag import PartitionLag, total_lag
-from odradek.client.admin.core.group_listing import CLASSIC
 from odradek.schema.compatibility import Incompatibility
 from odradek.schema.formats import under_policy
 from odradek.serde.subjects.versions import earlier_schemas, parsed, settings_of_subject
@@ -76,12 +76,9 @@ def _topic_of(subject: str) -> str:
 
 
 async def _groups_that_read(admin: AdminClient, topic: str) -> list[dict[str, object]]:
-    """Return the consumer groups that subscribe to the topic or have committed offsets for it."""
-    listed = await admin.list_groups(types=(CLASSIC, CONSUMER))
-    names = [group.group_id for group in listed if group.protocol_type in ("", CONSUMER_PROTOCOL_TYPE)]
-    # Groups that were deleted after the listing are skipped.
-    described = (await admin.describe_groups(names)).done.values()
-    lags = await admin.group_lags(described)
+    """Return the groups of any type that subscribe to the topic or have committed offsets for it."""
+    described = await describe_reading_groups(admin)
+    lags = await group_lags(admin, described)
     rows = [_group_row(group, [one for one in lags[group.group_id] if one.partition.topic == topic], topic) for group in described]
     return [row for row in rows if row is not None]
 

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 
 from odradek.base.error_codes import ErrorCode
 from odradek.base.identifiers import TopicPartition
-from odradek.client.admin.core.group_description import SHARE, STREAMS, GroupDescription, MemberDescription
+from odradek.client.admin.core.group_description import CONSUMER_PROTOCOL_TYPE, SHARE, STREAMS, GroupDescription, MemberDescription
 from odradek.client.errors import BrokerError, ClientError, UnsupportedByBroker
 
 if TYPE_CHECKING:
@@ -43,6 +43,21 @@ async def describe_groups(cluster: ClusterView | AdminClient, group_ids: Collect
             if isinstance(error, BrokerError) and error.code not in (ErrorCode.GROUP_ID_NOT_FOUND, ErrorCode.UNSUPPORTED_VERSION):
                 outcomes.refused[group_id] = error
     return outcomes
+
+
+async def describe_reading_groups(admin: AdminClient) -> list[GroupDescription]:
+    """Describe all consumer, share and streams groups, sorted by id. A group that is deleted meanwhile is skipped.
+
+    Raises:
+        ClientError: a group cannot be described, so the result would be incomplete.
+    """
+    listed = await admin.list_groups()
+    group_ids = [one.group_id for one in listed if one.type in (SHARE, STREAMS) or one.protocol_type in ("", CONSUMER_PROTOCOL_TYPE)]
+    outcomes = await describe_groups(admin, group_ids)
+    for error in outcomes.refused.values():
+        if not (isinstance(error, BrokerError) and error.code == ErrorCode.GROUP_ID_NOT_FOUND):
+            raise error
+    return [outcomes.done[group_id] for group_id in group_ids if group_id in outcomes.done]
 
 
 async def group_lags(cluster: ClusterView | AdminClient, groups: Collection[GroupDescription]) -> dict[str, list[PartitionLag]]:

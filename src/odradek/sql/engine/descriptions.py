@@ -6,6 +6,7 @@ import asyncio
 from collections import Counter
 from typing import Any, final
 
+from odradek.client.admin.any_type import describe_reading_groups
 from odradek.sql.adhoc.running import explain_query
 from odradek.sql.answers import Entity
 from odradek.sql.catalog.model import Source
@@ -180,7 +181,7 @@ class Descriptions:
         if not statement.extended:
             return {"@type": "kafka_topics", "topics": list(topics.values())}
         consumers, groups = Counter[str](), Counter[str]()
-        for group in (await admin.describe_groups([one.group_id for one in await admin.list_groups()])).done.values():
+        for group in await describe_reading_groups(admin):
             read = [topic for member in group.members for topic in {one.topic for one in member.assignment}]
             consumers.update(read)
             groups.update(set(read))
