@@ -76,8 +76,8 @@ groups:
       - alert: OdradekConsumerStalled
         # A transaction marker can leave a lag of 1.
         expr: >-
-          sum by (job, consumergroup, topic) (
-            kafka_consumergroup_lag > 1 and changes(kafka_consumergroup_current_offset[5m]) == 0)
+          sum by (job, consumergroup, topic) (max by (job, consumergroup, topic, partition) (
+            kafka_consumergroup_lag > 1 and changes(kafka_consumergroup_current_offset[5m]) == 0))
         for: 10m
         labels: {severity: warning}
         annotations:

@@ -141,3 +141,22 @@ def test_alerts_fire_on_their_conditions_and_every_panel_has_data(cluster, prome
         create("late", [[1]] * 6, {})
 
     assert {f"Odradek{name}" for name in prometheus.caused} == {rule["alert"] for rule in GROUP["rules"]}
+
+
+def test_group_is_counted_once_while_two_coordinators_report_it(tmp_path):
+    """After a failover, Prometheus still has the old coordinator's last sample."""
+    group, topic = 'consumergroup="g"', 'topic="t"'
+    labels = {"lag_sum": f"{group},{topic}", "members": group, "lag": f'{group},{topic},partition="0"'}
+    labels["current_offset"] = labels["lag"]
+    series = [
+        {"series": f'kafka_consumergroup_{name}{{job="kafka",instance="{node}",{own}}}', "values": "7 7"}
+        for name, own in labels.items()
+        for node in (1, 2)
+    ]
+    queries = [one for one in (*panel_queries(), *(rule["expr"] for rule in GROUP["rules"])) if "kafka_consumergroup" in one]
+    checks = [{"expr": f"sum({one})", "eval_time": "1m", "exp_samples": [{"labels": "{}", "value": 7}]} for one in queries]
+    (tmp_path / "test.yaml").write_text(yaml.safe_dump({"tests": [{"interval": "1m", "input_series": series, "promql_expr_test": checks}]}))
+
+    done = subprocess.run(["promtool", "test", "rules", tmp_path / "test.yaml"], capture_output=True, text=True, check=False)
+    assert queries
+    assert done.returncode == 0, done.stdout + done.stderr
