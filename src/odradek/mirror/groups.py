@@ -10,6 +10,7 @@ from odradek.base.identifiers import TopicPartition
 from odradek.client.admin.admin_client import AdminClient
 from odradek.client.admin.core.group_description import CONSUMER_PROTOCOL_TYPE, DEAD, EMPTY
 from odradek.client.admin.core.group_listing import GroupListing
+from odradek.client.admin.core.offset_calls import CommittedByPartition
 from odradek.mirror.announcing import Announcing
 from odradek.mirror.core.copied_offsets import CopiedOffsets
 from odradek.mirror.core.flow import Flow
@@ -18,7 +19,7 @@ from odradek.mirror.core.internal_records import checkpoint
 
 log = logging.getLogger("odradek.mirror")
 
-_WITH_COMMITTED_OFFSETS: Final = ("", "classic", "consumer")
+_WITH_COMMITTED_OFFSETS: Final = ("", "classic", "consumer", "streams")
 
 
 @final
@@ -31,6 +32,7 @@ class Groups:
         self._target = target
         self._announcing = announcing
         self._written: dict[tuple[str, TopicPartition], GroupPlace] = {}
+        self._unreadable: dict[str, set[str]] = {}
 
     async def step(self, offsets: Mapping[TopicPartition, CopiedOffsets]) -> None:
         """Write the offsets that have changed since the previous call.
@@ -40,12 +42,24 @@ class Groups:
         """
         listed = [group.group_id for group in await self._source.list_groups() if _commits(group)]
         names = [name for name in listed if self._flow.groups.takes(name)]
-        committed = (await self._source.committed_offsets(names)).done if names else {}
+        committed = await self._committed(self._source, "source", names)
         places = {name: found for name, one in committed.items() if (found := places_in_copy(self._flow, one, offsets))}
         for name, found in places.items():
             self._write_checkpoints(name, found)
         if self._flow.commits_groups and places:
             await self._commit(places)
+
+    async def _committed(self, admin: AdminClient, side: str, names: Sequence[str]) -> dict[str, CommittedByPartition]:
+        """Return the offsets that can be read, and warn when a group's become unreadable."""
+        if not names:
+            return {}
+        outcomes = await admin.committed_offsets(names)
+        for name, error in outcomes.refused.items():
+            if name not in self._unreadable.get(side, ()):
+                reason = f"its offsets cannot be read in the {side}: {error}"
+                log.warning("a group is not mirrored", extra={"flow": str(self._flow), "group": name, "reason": reason})
+        self._unreadable[side] = set(outcomes.refused)
+        return outcomes.done
 
     def _write_checkpoints(self, group: str, places: Sequence[GroupPlace]) -> None:
         for place in places:
@@ -58,7 +72,7 @@ class Groups:
         """Commit offsets for the groups that have no members in the target."""
         used = {group.group_id for group in await self._target.list_groups() if group.state not in (EMPTY, DEAD)}
         idle = [name for name in places if name not in used]
-        there = (await self._target.committed_offsets(idle)).done if idle else {}
+        there = await self._committed(self._target, "target", idle)
         for name, committed in there.items():
             offsets = ahead_of(places[name], committed)
             if not offsets:
@@ -72,4 +86,4 @@ class Groups:
 
 
 def _commits(group: GroupListing) -> bool:
-    return group.type.lower() in _WITH_COMMITTED_OFFSETS and group.protocol_type in (CONSUMER_PROTOCOL_TYPE, "")
+    return group.type.lower() in _WITH_COMMITTED_OFFSETS and group.protocol_type in (CONSUMER_PROTOCOL_TYPE, "streams", "")

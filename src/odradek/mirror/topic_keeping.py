@@ -10,7 +10,7 @@ from odradek.base.error_codes import ErrorCode
 from odradek.base.identifiers import TopicPartition
 from odradek.client.admin.admin_client import AdminClient
 from odradek.client.admin.core.topic_calls import NewTopic
-from odradek.client.errors import ClientError, Refused
+from odradek.client.errors import BrokerError, ClientError, Refused
 from odradek.mirror.core.flow import Flow
 from odradek.mirror.core.topic_changes import TopicState, topic_changes
 
@@ -25,7 +25,7 @@ class TopicKeeping:
         self._flow = flow
         self._source = source
         self._target = target
-        self._told: dict[str, str] = {}
+        self._told: set[tuple[str, str]] = set()
 
     async def refresh(self) -> list[TopicPartition]:
         """Sync the topics, and return the source partitions whose copies exist.
@@ -65,6 +65,10 @@ class TopicKeeping:
         if not counts:
             return {}
         settings = await admin.topic_settings(list(counts))
+        for name, error in settings.refused.items():
+            # The next refresh accounts for a topic that was just created or deleted.
+            if not (isinstance(error, BrokerError) and error.code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION):
+                self._tell_once(name, f"its settings cannot be read, so the copy is not created or updated: {error}")
         return {
             name: TopicState(counts[name], {setting: one.value for setting, one in found.items() if one.is_own and one.value is not None})
             for name, found in settings.done.items()
@@ -78,8 +82,8 @@ class TopicKeeping:
             self._tell_once(name, f"it {what}: {error}")
 
     def _tell_once(self, topic: str, reason: str) -> None:
-        if self._told.get(topic) != reason:
-            self._told[topic] = reason
+        if (topic, reason) not in self._told:
+            self._told.add((topic, reason))
             log.warning("a topic is not fully mirrored", extra={"flow": str(self._flow), "topic": topic, "reason": reason})
 
 
