@@ -14,8 +14,9 @@ from odradek.client.blocking import Producer
 from odradek.sql import SqlError, Tombstone, connect
 from odradek.sql.engine.runner import build_query
 from odradek.streams.settings import StreamsSettings
+from odradek.testing import Kafka
 from odradek.testing.asking import ask
-from tests.support.sql_server import FAST, eventually, sql_server
+from tests.support.sql_server import BROKER_SETTINGS, FAST, eventually, sql_server
 
 ORDERS = "CREATE STREAM orders (customer STRING KEY, amount DOUBLE) WITH (KAFKA_TOPIC='{}', VALUE_FORMAT='JSON');"
 TOTALS = "CREATE TABLE totals AS SELECT customer, SUM(amount) AS total FROM orders GROUP BY customer;"
@@ -296,3 +297,13 @@ def test_producer_of_a_query_does_not_create_a_missing_topic(broker, service, tm
     ):
         producer.send("dropped", b"late").result()
     assert "dropped" not in names_in_cluster(broker)
+
+
+def test_server_warns_if_it_cannot_read_a_retention(tmp_path, caplog):
+    with Kafka(BROKER_SETTINGS) as kafka:
+        commands = kafka.create_topic("_confluent-ksql-default__command_topic")
+        kafka.faults.fail("DescribeConfigs", "TOPIC_AUTHORIZATION_FAILED")
+        with sql_server(kafka.bootstrap, tmp_path) as server, connect(server.url) as connection:
+            connection.execute(ORDERS.format(kafka.create_topic("orders")))
+    topics = [one.topic for one in caplog.records if one.getMessage() == "a topic's retention cannot be read"]
+    assert (topics.count(commands), topics.count("orders")) == (1, 1)

@@ -13,6 +13,7 @@ from odradek.cli.common.durations import local_text
 from odradek.cli.output.recovery_line import bytes_text
 from odradek.cli.output.table import JSON, Row
 from odradek.cli.tier.metadata import read_remote_logs
+from odradek.cli.topic.arguments import unreadable_settings
 from odradek.client.admin.admin_client import AdminClient
 from odradek.client.admin.core.topic_calls import TopicSetting
 from odradek.config.setting import Setting
@@ -30,15 +31,10 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def run(options: argparse.Namespace) -> int:
-    async def report(admin: AdminClient) -> Report:
-        return listing(
-            options.output, _COLUMNS, await _rows(admin, options), none="no topic has remote storage", dispensable=("local_from",)
-        )
-
-    return look(options, report)
+    return look(options, lambda admin: _report(admin, options))
 
 
-async def _rows(admin: AdminClient, options: argparse.Namespace) -> list[Row]:
+async def _report(admin: AdminClient, options: argparse.Namespace) -> Report:
     remote = await read_remote_logs(admin, options.timeout / 1_000)
     # If a topic name was reused, show the most recent topic.
     logs = {
@@ -48,7 +44,8 @@ async def _rows(admin: AdminClient, options: argparse.Namespace) -> list[Row]:
     }
     cluster = await admin.describe_topics(options.topics or None)
     names = [name for name, topic in cluster.topics.items() if topic.error_code == ErrorCode.NONE]
-    settings = (await admin.topic_settings(names, (REMOTE_STORAGE_ENABLE.name, REMOTE_LOG_COPY_DISABLE.name))).done
+    described = await admin.topic_settings(names, (REMOTE_STORAGE_ENABLE.name, REMOTE_LOG_COPY_DISABLE.name))
+    settings = described.done
     stopped = {topic for topic, values in settings.items() if _is_true(values, REMOTE_LOG_COPY_DISABLE)}
     for topic, values in settings.items():
         if _is_true(values, REMOTE_STORAGE_ENABLE):
@@ -58,12 +55,15 @@ async def _rows(admin: AdminClient, options: argparse.Namespace) -> list[Row]:
     ends = await admin.log_end_offsets(logs)
     timeout_s = options.timeout / 1_000
     local = (await admin.offsets_at(ends, EARLIEST_LOCAL_TIMESTAMP, timeout_s=timeout_s)).done if ends else {}
-    return [
+    rows = [
         _row(
             partition, log, local.get(partition), ends.get(partition), is_stopped=partition.topic in stopped, is_data=options.output == JSON
         )
         for partition, log in sorted(logs.items())
     ]
+    report = listing(options.output, _COLUMNS, rows, none="no topic has remote storage", dispensable=("local_from",))
+    report.notes += unreadable_settings(described.refused)
+    return report
 
 
 def _is_true(settings: Mapping[str, TopicSetting], flag: Setting[bool]) -> bool:

@@ -22,6 +22,11 @@ _HELP_BY_CODE: Final[Mapping[int, str]] = {
 }
 
 
+def unreadable_settings(errors: Mapping[str, ClientError]) -> list[str]:
+    """A warning for each topic whose settings are missing from a result."""
+    return [f'warning: the settings of topic "{name}" cannot be read: {error}' for name, error in sorted(errors.items())]
+
+
 def add_topic_arguments(parser: argparse.ArgumentParser, *, nargs: str = "+") -> None:
     parser.add_argument("topics", metavar="TOPIC", nargs=nargs, help="one or more topics")
 

@@ -16,7 +16,7 @@ from odradek.cli.cluster.status import partition_row
 from odradek.cli.common.cluster_command import Report, add_cluster_arguments, add_watch_argument, glance, look
 from odradek.cli.output.table import JSON, flowing_lines, table_lines, terminal_width
 from odradek.cli.problems import CommandFailed, ExitCode
-from odradek.cli.topic.arguments import add_topic_arguments, described_topics
+from odradek.cli.topic.arguments import add_topic_arguments, described_topics, unreadable_settings
 from odradek.cli.topic.isr_explanation import why_data, why_lines
 from odradek.client.admin.consistent_view import agreeing_view
 from odradek.client.connection.core.cluster import NO_LEADER, TopicDescription
@@ -51,14 +51,15 @@ def run(options: argparse.Namespace) -> int:
     async def report(asked: ClusterView | AdminClient, search: Search | None = None) -> Report:
         listing, cluster = await agreeing_view(asked, None if options.all_topics else options.topics)
         topics = cluster.topics if options.all_topics else described_topics(cluster, options.topics)
-        settings = (await asked.topic_settings(topics)).done
+        described = await asked.topic_settings(topics)
+        settings = described.done
         if options.under_replicated:
             topics = {name: short for name, topic in topics.items() if (short := _only_incomplete(topic)).partitions}
         incomplete = {
             TopicPartition(name, index): one for name, topic in topics.items() for index, one in _only_incomplete(topic).partitions.items()
         }
         explained = [] if search is None else await search(listing, incomplete)
-        found = Report()
+        found = Report(notes=unreadable_settings(described.refused))
         for number, (name, topic) in enumerate(sorted(topics.items())):
             missing = [one for one in explained if one.partition.topic == name]
             if options.output == JSON:
@@ -88,15 +89,15 @@ def _only_incomplete(topic: TopicDescription) -> TopicDescription:
 
 def _as_lines(topic: TopicDescription, settings: Mapping[str, TopicSetting]) -> list[str]:
     width = terminal_width()
-    facts = [f"topic {topic.name}", f"partitions {len(topic.partitions)}", f"{MIN_IN_SYNC} {_min_in_sync(settings)}"]
+    facts = [f"topic {topic.name}", f"partitions {len(topic.partitions)}", f"{MIN_IN_SYNC} {_min_in_sync(settings) or 'unknown'}"]
     facts += [f"{name}={setting.value}" for name, setting in sorted(settings.items()) if setting.is_own and name != MIN_IN_SYNC]
     rows = [partition_row(TopicPartition(topic.name, index), one) for index, one in topic.partitions.items()]
     return [*flowing_lines(facts, width=width), *table_lines(_COLUMNS, rows, width=width)]
 
 
-def _min_in_sync(settings: Mapping[str, TopicSetting]) -> int:
+def _min_in_sync(settings: Mapping[str, TopicSetting]) -> int | None:
     setting = settings.get(MIN_IN_SYNC)
-    return int(setting.value) if setting is not None and setting.value else 1
+    return int(setting.value) if setting is not None and setting.value else None
 
 
 def _as_data(

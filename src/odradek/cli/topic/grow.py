@@ -7,7 +7,7 @@ import sys
 
 from odradek.cli.common.cluster_command import Report, add_change_arguments, add_cluster_arguments, change, is_wanted, not_wanted
 from odradek.cli.problems import CommandFailed
-from odradek.cli.topic.arguments import described_topics, refused, results
+from odradek.cli.topic.arguments import described_topics, refused, results, unreadable_settings
 from odradek.cli.topic.create import count
 from odradek.client.admin.admin_client import AdminClient
 
@@ -29,8 +29,10 @@ def run(options: argparse.Namespace) -> int:
                 f'topic "{name}" already has {before} partitions',
                 help_line="a topic can only grow; use `odradek topic copy` to copy it to a smaller one",
             )
-        settings = (await admin.topic_settings([name], ["cleanup.policy"])).done.get(name, {})
+        described = await admin.topic_settings([name], ["cleanup.policy"])
+        settings = described.done.get(name, {})
         notes = ["warning: new records of a key may go to a different partition, so their order relative to older records is lost"]
+        notes += unreadable_settings(described.refused)
         if (policy := settings.get("cleanup.policy")) is not None and "compact" in (policy.value or ""):
             notes.append("warning: the topic is compacted, and will keep a key's last record in both the old and the new partition")
         # Show the warnings before the prompt.

@@ -21,7 +21,7 @@ _SENTENCES: Final[Mapping[Cause, str]] = {
 }
 
 
-def why_lines(topic: TopicDescription, missing: Sequence[MissingReplica], min_in_sync: int) -> list[str]:
+def why_lines(topic: TopicDescription, missing: Sequence[MissingReplica], min_in_sync: int | None) -> list[str]:
     """Return one sentence per out-of-sync replica, and one per partition that rejects writes."""
     lines = []
     for index, partition in topic.partitions.items():
@@ -31,7 +31,7 @@ def why_lines(topic: TopicDescription, missing: Sequence[MissingReplica], min_in
             awaited = f"broker {last} is back" if last else "a replica with all committed records, or every replica, is back"
             lines.append(f"{name} has no leader: it is unavailable until {awaited}")
         # The effective min.insync.replicas is capped at the replication factor.
-        elif len(partition.in_sync_ids) < min(min_in_sync, len(partition.replica_ids)):
+        elif min_in_sync is not None and len(partition.in_sync_ids) < min(min_in_sync, len(partition.replica_ids)):
             lines.append(f"{name} rejects acks=all: {len(partition.in_sync_ids)} in sync, and min.insync.replicas is {min_in_sync}")
         lines += [why_line(one) for one in missing if one.partition.partition == index]
     return lines or ["every replica is in sync"]

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Collection, Iterable, Iterator
+import logging
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from typing import Any, Final, Self, final
 
@@ -18,6 +19,8 @@ from odradek.sql.engine.settings import COMMAND_TIMEOUT_MS, REGISTRY_URL, SERVIC
 from odradek.sql.errors import SqlError, nearest
 from odradek.sql.planner.environment import TopicInfo
 from odradek.streams.settings import StreamsSettings
+
+log = logging.getLogger("odradek.sql")
 
 NO_REGISTRY: Final = "Schema Registry is not configured: set ksql.schema.registry.url, or pass --registry."
 _RETENTION: Final = "retention.ms"
@@ -47,6 +50,7 @@ class Cluster:
         self.producer = self.new_producer()
         url = settings[REGISTRY_URL]
         self._registry = RegistryClient(url.split(","), settings.registry) if url else None
+        self._warned_topics: set[str] = set()
 
     async def __aenter__(self) -> Self:
         self.admin = await self._admin.__aenter__()
@@ -80,9 +84,17 @@ class Cluster:
             raise BrokerError(topic.error_code, f"topic {name}")
         if topic is None or not topic.partitions:
             return None
-        found = (await self.admin.topic_settings([name], [_RETENTION])).done.get(name, {}).get(_RETENTION)
-        retention_ms = int(found.value) if found is not None and found.value else None
+        found = (await self.retention_settings(name, [_RETENTION])).get(_RETENTION)
+        retention_ms = int(found) if found else None
         return TopicInfo(len(topic.partitions), len(topic.partitions[0].replica_ids), retention_ms)
+
+    async def retention_settings(self, topic: str, names: Sequence[str]) -> dict[str, str | None]:
+        """Return nothing, and warn once per topic, if they cannot be read: reading a topic must not require DescribeConfigs."""
+        described = await self.admin.topic_settings([topic], names)
+        if (error := described.refused.get(topic)) is not None and topic not in self._warned_topics:
+            self._warned_topics.add(topic)
+            log.warning("a topic's retention cannot be read", extra={"topic": topic, "reason": str(error)})
+        return {name: one.value for name, one in described.done.get(topic, {}).items()}
 
     async def partitions(self, topics: Iterable[str]) -> list[TopicPartition]:
         """The partitions of those topics that exist."""

@@ -94,11 +94,11 @@ class CommandLog:
     async def _check(self, count: int) -> None:
         if count != 1:
             raise StartRefused(f"the command topic {self.topic} has {count} partitions, but its commands need exactly one to stay in order")
-        found = (await self._cluster.admin.topic_settings([self.topic], list(_KEEPS_EVERYTHING))).done.get(self.topic, {})
-        for name, setting in found.items():
-            if setting.value != _KEEPS_EVERYTHING[name]:
+        found = await self._cluster.retention_settings(self.topic, list(_KEEPS_EVERYTHING))
+        for name, value in found.items():
+            if value != _KEEPS_EVERYTHING[name]:
                 raise StartRefused(
-                    f"the command topic {self.topic} has {name}={setting.value}, so its commands would be deleted; fix it with "
+                    f"the command topic {self.topic} has {name}={value}, so its commands would be deleted; fix it with "
                     f"`odradek topic alter {self.topic} --set {name}={_KEEPS_EVERYTHING[name]}`"
                 )
 
