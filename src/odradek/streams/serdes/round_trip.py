@@ -7,19 +7,22 @@ import datetime
 import decimal
 import math
 import uuid
+from collections import deque
 from collections.abc import Callable, Iterable
 from contextlib import suppress
+from enum import Enum
 from functools import lru_cache
-from typing import Any
+from typing import Any, Final
 
 import msgspec
 
 from odradek.streams.context import logger
-from odradek.streams.serdes.record_classes import is_record_class
-from odradek.streams.serdes.tagged import MARKER, decode_tagged, encode_tagged, is_plain
+from odradek.streams.serdes.record_classes import is_pydantic_model, is_record_class
+from odradek.streams.serdes.tagged import MARKER, decode_tagged, encode_tagged, has_variable_offset, is_plain
 
 # As dict keys, these must stay distinct from the strings that JSON turns them into.
 _KEPT_TYPES = (bytes, datetime.datetime, datetime.date, datetime.time, datetime.timedelta, decimal.Decimal, uuid.UUID)
+_SIMPLE_TYPES: Final = frozenset({str, int, float, bool, type(None), bytes, datetime.date, datetime.timedelta, decimal.Decimal, uuid.UUID})
 
 
 def checked_encoder(encode: Callable[[Any], bytes], decode: Callable[[bytes], Any]) -> Callable[[Any], bytes]:
@@ -27,7 +30,7 @@ def checked_encoder(encode: Callable[[Any], bytes], decode: Callable[[bytes], An
 
     def encode_and_check(value: Any) -> bytes:
         data = encode(value)
-        _is_read_back(value, data, decode)
+        _is_equal(value, _read_back(data, decode))
         return data
 
     return encode_and_check
@@ -38,12 +41,13 @@ def exact_encoder(encode: Callable[[Any], bytes], decode: Callable[[bytes], Any]
 
     def encode_exactly(value: Any) -> bytes:
         data = encode(value)
-        if _is_read_back(value, data, decode):
+        copy = _read_back(data, decode)
+        if _is_equal(value, copy) and _behaves_alike(value, copy):
             return data
         try:
             tagged = encode_tagged(value)
             # Some classes do not compare by value.
-            return data if tagged == encode_tagged(decode(data)) else tagged
+            return data if tagged == encode_tagged(copy) else tagged
         except TypeError as error:
             _warn_once(topic, str(error))
             return data
@@ -109,11 +113,15 @@ def _warn_once(topic: str, reason: str) -> None:
     logger.warning("a value is stored as plain JSON and will come back changed, in %s: %s", topic, reason)
 
 
-def _is_read_back(value: Any, data: bytes, decode: Callable[[bytes], Any]) -> bool:
+def _read_back(data: bytes, decode: Callable[[bytes], Any]) -> Any:
     try:
-        copy = decode(data)
+        return decode(data)
     except (ValueError, msgspec.DecodeError) as error:
         raise ValueError(f"the value does not match its declared type, so it could not be read back: {error}") from error
+
+
+def _is_equal(value: Any, copy: Any) -> bool:
+    """Raises ValueError if the copy has lost data."""
     if type(copy) is not type(value) and isinstance(value, type(copy)) and is_record_class(type(copy)):
         return False
     if copy != value:
@@ -123,6 +131,43 @@ def _is_read_back(value: Any, data: bytes, decode: Callable[[bytes], Any]) -> bo
     if type(copy) is not type(value):
         return not isinstance(value, dict | list | tuple | set)
     return not type(copy).__dictoffset__ or bool(copy.__dict__ == value.__dict__)
+
+
+def _behaves_alike(written: Any, read: Any) -> bool:
+    """Compare what `==` ignores in two equal values: time zones, and the types of enums and containers. Numbers may be converted."""
+    kind: Any = type(written)
+    if kind in _SIMPLE_TYPES:
+        return True
+    if kind is not type(read):
+        return not isinstance(written, Enum | dict | list | tuple | set | frozenset)
+    if kind is datetime.datetime or kind is datetime.time:
+        return not (written.fold or has_variable_offset(written.tzinfo))
+    if isinstance(written, dict):
+        return _entries_behave_alike(written, read)
+    if isinstance(written, (list, tuple, deque)):
+        return _items_behave_alike(written, read)
+    if isinstance(written, (set, frozenset)):
+        return _items_behave_alike(written, written)
+    for name in _field_names(kind):
+        item = getattr(written, name, None)
+        if type(item) not in _SIMPLE_TYPES and not _behaves_alike(item, getattr(read, name, None)):
+            return False
+    return True
+
+
+def _items_behave_alike(written: Any, read: Any) -> bool:
+    return _SIMPLE_TYPES.issuperset(map(type, written)) or all(map(_behaves_alike, written, read))
+
+
+def _entries_behave_alike(written: dict[Any, Any], read: Any) -> bool:
+    return _items_behave_alike(written, written) and _items_behave_alike(written.values(), map(read.get, written))
+
+
+@lru_cache(maxsize=1_024)
+def _field_names(kind: Any) -> tuple[str, ...]:
+    if dataclasses.is_dataclass(kind):
+        return tuple(field.name for field in dataclasses.fields(kind))
+    return tuple(kind.model_fields if is_pydantic_model(kind) else getattr(kind, "__struct_fields__", ()))
 
 
 def _compare(written: Any, read: Any) -> None:

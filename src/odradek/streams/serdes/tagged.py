@@ -11,10 +11,10 @@ import math
 import sys
 from collections import Counter, OrderedDict, defaultdict, deque
 from collections.abc import Callable, Iterable
-from datetime import UTC, date, datetime, time, timedelta
+from datetime import UTC, date, datetime, time, timedelta, tzinfo
 from decimal import Context, Decimal
 from fractions import Fraction
-from functools import partial
+from functools import lru_cache, partial
 from importlib import import_module
 from typing import Any, Final
 from uuid import UUID
@@ -22,6 +22,7 @@ from zoneinfo import ZoneInfo
 
 import msgspec
 
+from odradek.streams.context import logger
 from odradek.streams.serdes.record_classes import class_name, rebuild, state_of
 
 MARKER: Final = b"\xc1"
@@ -59,6 +60,13 @@ def is_numpy_scalar(value: Any) -> bool:
     return "numpy" in sys.modules and isinstance(value, sys.modules["numpy"].generic)
 
 
+def has_variable_offset(zone: tzinfo | None) -> bool:
+    try:
+        return zone is not None and zone.utcoffset(None) is None
+    except (AttributeError, TypeError):  # A custom zone may require a date.
+        return True
+
+
 def encode_tagged(value: Any, *, is_key: bool = False) -> bytes:
     """Equal keys of one type get equal bytes. Raises TypeError for a type that cannot be read back."""
     return MARKER + msgspec.json.encode(_tagged(value, is_key, 0))
@@ -78,10 +86,22 @@ def _tagged(value: Any, is_key: bool, depth: int) -> Any:
     if kind in _SCALARS:
         return [kind.__name__, _SCALARS[kind][0](value)]
     if kind in (datetime, time):
-        return [kind.__name__, value.isoformat(), value.tzinfo.key if isinstance(value.tzinfo, ZoneInfo) else None, value.fold]
+        return [kind.__name__, value.isoformat(), _zone_name(value.tzinfo), value.fold]
     if is_numpy_scalar(value) and value.dtype.kind in _NUMPY_KINDS:
         return ["numpy", value.dtype.str, value.tobytes()]
     return _tagged_container(value, is_key, lambda items: [_tagged(item, is_key, depth + 1) for item in items])
+
+
+def _zone_name(zone: tzinfo | None) -> str | None:
+    name = zone.key if isinstance(zone, ZoneInfo) else None
+    if name is None and has_variable_offset(zone):
+        _warn_of_lost_zone(f"{type(zone).__module__}.{type(zone).__name__}")
+    return name
+
+
+@lru_cache(maxsize=1_024)
+def _warn_of_lost_zone(kind: str) -> None:
+    logger.warning("a time zone is stored as a fixed offset: %s loses daylight saving time; use zoneinfo.ZoneInfo(name)", kind)
 
 
 def _normalized(key: Any) -> Any:
