@@ -18,7 +18,10 @@ from odradek.streams import Streams
 
 settings = {"deserialization.exception.handler": "continue", "errors.dead.letter.queue.topic.name": "orders-dlq", "commit.interval.ms": 200}
 app = Streams("billing", settings=settings)
-app.stream("orders", value=dict).to("invoices")
+orders = app.stream("orders", value=dict)
+orders.to("invoices")
+# A mistake that causes a warning.
+orders.flat_map_values(lambda order: order["country"]).foreach(lambda letter: None)
 """
 STATEMENTS = """
 CREATE STREAM invoices (country STRING, amount INT) WITH (kafka_topic='invoices', value_format='JSON');

@@ -16,7 +16,7 @@ from odradek.console.cluster.services import Service
 from odradek.console.flow.graph import NODES_MAX, Graph
 from odradek.console.flow.layout import draw
 from odradek.console.flow.model import DLQ, Drop, Kind, Step
-from odradek.console.flow.services import application_steps, connector_steps, mirror_steps
+from odradek.console.flow.services import application_steps, connector_steps, mirror_steps, query_steps
 from odradek.console.flow.steps import combined_steps
 from odradek.console.flow.watcher import RECENT_DROPS_S, Watcher
 from odradek.mirror.metrics import FlowMetrics, families
@@ -111,6 +111,16 @@ def test_watcher_computes_rates_ages_drops_and_keeps_only_the_topics_after_a_fai
     read(20, 0, 0, tasks=None)
     assert watcher.failure.title == "The service sent an unexpected response"
     assert replace(watcher.steps[0], unknown="") == replace(step("app", ["in"], ["out"], error_topics={"dlq": DLQ}), state="UNKNOWN")
+
+
+def test_query_keeps_its_warnings_and_does_not_count_stale_join_responses():
+    counts = {"dropped": {"stale-response": 5, "late": 1}, "expressionErrors": 0, "processingLogTopic": None, "processed": 9}
+    query = {"id": "Q", "queryType": "PERSISTENT", "ksqlHostQueryStatus": {}, "sources": [], "sinks": []}
+    query |= {"recordCounts": counts, "queryWarnings": ["no match"]}
+
+    (found,) = asyncio.run(query_steps(service({"/ksql": [{"queryDescriptions": [query]}, {"streams": []}, {"tables": []}]})))
+
+    assert (found.drops, found.result_warnings) == ((Drop("late", 1),), ("no match",))
 
 
 def test_neighborhood_has_the_upstream_dlq_but_no_unrelated_branch():

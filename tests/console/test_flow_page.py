@@ -70,6 +70,12 @@ def test_each_malformed_record_is_one_link_away(page):
         expect(page.locator(ROWS)).to_contain_text([text])
 
 
+def test_warning_of_an_application_is_shown_without_its_source_path(page, pipeline):
+    page.goto("flow")
+    expect(page.locator(".notice", has_text="billing may give wrong results")).to_contain_text("return a list")
+    assert "billing.py" not in pipeline.http.get(f"{pipeline.urls['streams']}/status").text
+
+
 def test_keyboard_follows_a_topic_through_the_graph_and_every_node_has_a_page(page):
     page.goto("topics")
     with page.expect_navigation():
@@ -77,7 +83,7 @@ def test_keyboard_follows_a_topic_through_the_graph_and_every_node_has_a_page(pa
     with page.expect_navigation():
         page.keyboard.type("/orders\n")
     expect(page.locator(".node strong")).to_have_text(NODES)
-    page.get_by_role("link", name="Show all").focus()
+    page.locator(".notice").get_by_role("link", name="Open billing").focus()
     for name in NODES:
         page.keyboard.press("Tab")
         expect(page.locator(".node:focus-visible strong")).to_have_text(name)

@@ -27,7 +27,7 @@ class TaskContext:
     __slots__ = (
         "application_id", "commit_requested", "dropped", "has_punctuators", "headers", "is_flushing", "is_interrupted",
         "is_on_wall_clock", "next_stream_punctuation", "now_ms", "offset_metadata", "output", "partition", "record", "resubscribers",
-        "stream_time", "task_id", "timestamp",
+        "stream_time", "task_id", "timestamp", "warnings",
     )  # fmt: skip
 
     def __init__(self, application_id: str, task_id: str, partition: int, now_ms: Callable[[], int]) -> None:
@@ -57,6 +57,8 @@ class TaskContext:
         self.resubscribers: dict[str, Callable[[object, object], None]] = {}
         # Dropped records by operator name and reason.
         self.dropped: Counter[tuple[str, str]] = Counter()
+        # Likely causes of wrong results, in order. They name no record and no file, so tasks agree on them and clients may see them.
+        self.warnings: list[str] = []
 
     def save(self) -> SavedContext:
         return self.record, self.timestamp, self.headers

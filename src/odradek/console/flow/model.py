@@ -26,7 +26,6 @@ _EXPLANATIONS: Final = {
     "null-foreign-key": "The join needs a foreign key.",
     "negative-timestamp": "The record has no valid timestamp.",
     "out-of-order": "The table has a newer row for the key.",
-    "stale-response": "A newer update replaced this join result.",
     "no-partition": "The partitioner chose no partition.",
     "key-converter-error": "The key could not be converted.",
     "value-converter-error": "The value could not be converted.",
@@ -37,7 +36,7 @@ _EXPLANATIONS: Final = {
     "filtered": "A transformation filtered the record out.",
     "deleted-before-copy": "The source deleted these offsets before they were copied.",
 }
-_INTENDED: Final = frozenset({"filtered", "duplicate", "stale-response", "no-partition"})
+_INTENDED: Final = frozenset({"filtered", "duplicate", "no-partition"})
 
 
 class Kind(StrEnum):
@@ -91,6 +90,8 @@ class Step:
     failure: str = ""
     warning: str = ""
     unknown: str = ""
+    # Likely causes of wrong results. The program may be right, so they do not affect the overview.
+    result_warnings: tuple[str, ...] = ()
 
     @property
     def key(self) -> str:

@@ -96,6 +96,7 @@ def _query(query: Mapping[str, Any], topics: Mapping[str, str]) -> Step:
         inputs=frozenset(topics[name] for name in query["sources"] if name in topics),
         outputs=frozenset(topics[name] for name in query["sinks"] if name in topics),
         warning="A server that runs this query is not responding." if "UNRESPONSIVE" in states else "",
+        result_warnings=tuple(query.get("queryWarnings", ())),
     )
     if "ERROR" in states:
         errors = ["The log of its server has the error.", *(one["errorMessage"] for one in query.get("queryErrors", ()))]
@@ -127,6 +128,7 @@ async def application_steps(instance: Service) -> list[Step]:
         unknown="A function chooses some of its output topics." if topics["has_dynamic_sinks"] else "",
         error_topics={topic: role for topic, role in ((topics["late"], LATE_RECORDS), (topics["dead_letter"], DLQ)) if topic},
         processed=status["processed"],
+        result_warnings=tuple(status.get("warnings", ())),
         drops=_drops(counts, topics["dead_letter"], topics["late"]),
         members=len({task["worker"] for task in tasks if task["role"] != "standby"}),
     )
@@ -165,7 +167,8 @@ def _drops(counts: Mapping[str, int], error_topic: str | None = None, late_topic
     return tuple(
         Drop(reason, count, error_topic if reason.endswith("-error") else late_topic if reason == "late" else None)
         for reason, count in sorted(counts.items())
-        if count
+        # A stale response is an internal message of a foreign-key join, not a record of the user.
+        if count and reason != "stale-response"
     )
 
 

@@ -49,6 +49,7 @@ def _merged(parts: Sequence[Step]) -> Step:
         drops=tuple(Drop(reason, count, topic) for (reason, topic), count in counts.items()),
         has_recent_drops=any(one.has_recent_drops for one in known),
         members=sum(one.members for one in known),
+        result_warnings=tuple(sorted({warning for one in known for warning in one.result_warnings})),
     )
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import Counter
+from collections.abc import Iterable
 from typing import Any, final
 
 from odradek.client.admin.any_type import describe_reading_groups
@@ -27,7 +28,7 @@ from odradek.sql.syntax.formatting import format_statement
 from odradek.sql.syntax.statements import CreateAsSelect, Describe, Explain, InsertSelect, QueryStatement, Show
 from odradek.streams.assignment.task_id import HostInfo
 from odradek.streams.query.model import StoreUnavailable
-from odradek.streams.runtime.status import dropped_by_reason, input_records
+from odradek.streams.runtime.status import distinct_warnings, dropped_by_reason, input_records
 
 
 @final
@@ -73,7 +74,7 @@ class Descriptions:
             case "TOPICS":
                 return await self._topics(statement, settings)
             case "QUERIES":
-                return await self._all_queries(is_extended=statement.extended)
+                return await self._all_queries(is_extended=statement.extended) | await self._warnings(self._queries.runners)
             case "TYPES":
                 return {"@type": "type_list", "types": {name: type_json(one) for name, one in sorted(self._catalog.types.items())}}
             case "FUNCTIONS":
@@ -99,10 +100,20 @@ class Descriptions:
         if name not in self._catalog.sources:
             raise SqlError(f"Could not find STREAM/TABLE '{name}' in the Metastore", statement.position, self._catalog.suggestion(name))
         source = await self._source(self._catalog.sources[name], is_extended=statement.extended)
-        return {"@type": "sourceDescription", "sourceDescription": source}
+        warnings = await self._warnings(one["id"] for one in source["writeQueries"])
+        return {"@type": "sourceDescription", "sourceDescription": source} | warnings
 
     async def explain(self, statement: Explain, settings: SqlSettings) -> Entity:
-        return {"@type": "queryDescription", "queryDescription": await self._explained(statement, settings)}
+        described = await self._explained(statement, settings)
+        return {"@type": "queryDescription", "queryDescription": described} | await self._warnings([described["id"]])
+
+    async def _warnings(self, query_ids: Iterable[str]) -> Entity:
+        """The warnings of persistent queries, in the field that ksqlDB's clients print."""
+        return {"warnings": [{"message": f"{name}: {one}"} for name in sorted(query_ids) for one in await self._query_warnings(name)]}
+
+    async def _query_warnings(self, query_id: str) -> list[str]:
+        runner = self._queries.runners.get(query_id)
+        return [] if runner is None or runner.running is None else distinct_warnings(await runner.running.instance.status())
 
     async def _explained(self, statement: Explain, settings: SqlSettings) -> Entity:
         inner, environment = statement.statement, self._services.environment(settings)
@@ -248,6 +259,7 @@ class Descriptions:
             "ksqlHostQueryStatus": self._statuses(deployment),
             "queryType": "PERSISTENT",
             "queryErrors": list(runner.errors) if runner else [],
+            "queryWarnings": await self._query_warnings(query.id),
             "state": self._state_of(deployment),
             "consumerGroupId": deployment.application_id,
             "recordCounts": None if running is None else await self._record_counts(query.id, running),

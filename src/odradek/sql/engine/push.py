@@ -132,6 +132,7 @@ class _Input:
         extractors = {one: task.timestamp_of for one in partitions if task.has_timestamp_extractor(one.topic)}
         self._queues = InputQueues(partitions, extractors, local.settings[MAX_TASK_IDLE_MS])
         self._is_busy = False
+        self.warnings = task.context.warnings
 
     def _finished(self) -> set[TopicPartition]:
         positions = self._consumer.positions()
@@ -229,6 +230,7 @@ class PushQuery:
                 quiet_since_s = clock()
                 while left != 0 and not source.is_finished:
                     await source.advance()
+                    self.rows.warnings += [one for one in source.warnings if one not in self.rows.warnings]
                     rows, self._pending = self._pending[:left], []
                     if rows or clock() - quiet_since_s >= IDLE_S:
                         left = None if left is None else left - len(rows)

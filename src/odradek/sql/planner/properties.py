@@ -204,5 +204,6 @@ def _timestamp_problem(column: Column, pattern: str | None) -> str | None:
     if column.type not in (BIGINT, TIMESTAMP):
         return (
             f"Timestamp column, {backquoted(column.name)}, should be LONG(INT64), TIMESTAMP, or a String with a timestamp_format specified."
+            " LONG is the SQL type BIGINT."
         )
     return None

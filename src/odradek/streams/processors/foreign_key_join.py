@@ -153,7 +153,8 @@ class ForeignKeyJoin:
             elif row is not None and is_current(digest, key, row[0]):
                 forward(key, None if right is None and not is_left else join(key, row[0], right))
             else:
-                node.drop("stale-response")
+                # Counted as in Java, but not logged: the response to the newer update follows, so nothing is lost.
+                node.context.dropped[node.name, "stale-response"] += 1
                 if right is None and not is_left and not node.environment.follows_java:
                     repeat_deletion(key)
 

@@ -105,9 +105,11 @@ class NodeContext:
         """Log what is probably a bug in the application, with its source line and the record in process."""
         if problem not in self._warned:
             self._warned.add(problem)
+            self.context.warnings.append(f"operator {self.name}: {problem}")
             record = self.context.record
             origin = "" if record is None else f" at offset {record.offset} of {record.topic}-{record.partition}"
-            logger.warning("check operator %s (%s)%s: %s", self.name, self.location, origin, problem)
+            extra = {"application": self.context.application_id}
+            logger.warning("check operator %s (%s)%s: %s", self.name, self.location, origin, problem, extra=extra)
 
     def drop_late(self, store: str | None = None) -> None:
         """Count the record in process as late, and send it to the topic for late records, once even if it misses several windows."""

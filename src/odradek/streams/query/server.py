@@ -30,7 +30,7 @@ from odradek.streams.query.model import InvalidQuery, Page, Query, StoreUnavaila
 from odradek.streams.query.routing import TIMEOUT_S, Router
 from odradek.streams.query.scans import StoreCodec, queryable_stores
 from odradek.streams.runtime.instance import Instance
-from odradek.streams.runtime.status import State, WorkerStatus, dropped_by_reason, input_records
+from odradek.streams.runtime.status import State, WorkerStatus, distinct_warnings, dropped_by_reason, input_records
 from odradek.streams.runtime.worker_process import WorkerFailed
 from odradek.streams.settings import DEAD_LETTER_TOPIC, LATE_TOPIC, QUERY_CA, QUERY_CERTIFICATE, QUERY_KEY, QUERY_KEY_PASSWORD, QUERY_USERS
 from odradek.streams.topology.diagram import external_topics, graph
@@ -163,6 +163,7 @@ class _Routes:
             "state": state.value,
             "tasks": tasks,
             "topics": self._topics(),
+            "warnings": distinct_warnings(self.workers),
             "processed": input_records((task for worker in self.workers for task in worker.tasks), self._instance.topology),
         }
         return Reply(msgspec.json.encode(body), 200 if state is State.RUNNING else 503)

@@ -23,6 +23,8 @@ class PartitionerCheck:
         self._watched: dict[str, tuple[SourceNode, int]] = {}
         self._reported: set[str] = set()
         self._reported_operators: set[str] = set()
+        # Like `TaskContext.warnings`.
+        self.warnings: list[str] = []
 
     async def watch(self, part: SubTopology, partitions: Collection[TopicPartition]) -> None:
         """Look up the partition counts of a task's input. Raises ClientError."""
@@ -33,6 +35,7 @@ class PartitionerCheck:
             counts = {topic: await self._consumer.partition_count(topic) for topic in topics}
             if node.name not in self._reported_operators and (problem := merge_problem(self._topology, part, counts)):
                 self._reported_operators.add(node.name)
+                self.warnings.append(f"operator {node.name}: merged topics can split the state of a key. Call repartition() before it")
                 log.warning(
                     "merged topics can put one key into different tasks, which splits its state: %s",
                     f"{node.name} ({node.location}) reads {', '.join(topics)}, but {problem}. Call repartition() before that operator",
@@ -43,4 +46,7 @@ class PartitionerCheck:
             source, count = self._watched[topic]
             if count > 1 and (problem := partitioner_problem(source, records[:: len(records) // _SAMPLES_PER_BATCH + 1], count)):
                 self._reported.add(topic)
-                log.warning("a key is in an unexpected partition, so joins and queries can miss it: %s", problem)
+                record, fix = problem
+                self.warnings.append(f"topic {topic}: a key is in an unexpected partition, so joins and queries can miss it. {fix}")
+                detail = f"offset {record.offset} of {topic}-{record.partition}, read at {source.location}. {fix}"
+                log.warning("a key is in an unexpected partition, so joins and queries can miss it: %s", detail)

@@ -112,3 +112,9 @@ class WorkerStatus:
     counters: WorkerCounters
     tasks: Sequence[TaskStatus]
     assignment: TaskAssignment
+    warnings: Collection[str] = ()
+
+
+def distinct_warnings(workers: Iterable[WorkerStatus]) -> list[str]:
+    """The likely causes of wrong results that these workers have found."""
+    return sorted({one for worker in workers for one in worker.warnings})

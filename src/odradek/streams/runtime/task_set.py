@@ -250,6 +250,10 @@ class TaskSet:
             ]
         return sorted(found, key=lambda one: one.id)
 
+    def warnings(self) -> set[str]:
+        """The likely causes of wrong results that were found in the input and in the running tasks."""
+        return {*self._partitioner_check.warnings, *(one for task in self.running.values() for one in task.core.context.warnings)}
+
     def close(self) -> None:
         """Close all tasks without a commit."""
         with ExitStack() as stack:

@@ -481,7 +481,12 @@ class Worker:
         """A snapshot of the worker."""
         tasks = self._tasks.status() if self.has_started else []
         return WorkerStatus(
-            number=self._clients.worker_number, state=self._state, counters=copy(self.counters), tasks=tasks, assignment=self.assignment
+            number=self._clients.worker_number,
+            state=self._state,
+            counters=copy(self.counters),
+            tasks=tasks,
+            assignment=self.assignment,
+            warnings=self._tasks.warnings() if self.has_started else (),
         )
 
     @property

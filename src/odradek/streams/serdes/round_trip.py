@@ -138,7 +138,8 @@ def _behaves_alike(written: Any, read: Any) -> bool:
     kind: Any = type(written)
     if kind in _SIMPLE_TYPES:
         return True
-    if kind is not type(read):
+    read_kind: Any = type(read)
+    if kind is not read_kind:
         return not isinstance(written, Enum | dict | list | tuple | set | frozenset)
     if kind is datetime.datetime or kind is datetime.time:
         return not (written.fold or has_variable_offset(written.tzinfo))

@@ -89,8 +89,8 @@ def merge_problem(topology: Topology, part: SubTopology, partition_counts: Mappi
     return None
 
 
-def partitioner_problem(source: SourceNode, records: Iterable[RawRecord], partition_count: int) -> str | None:
-    """Describe the problem and its fix if the source's partitioner would have put one of these records elsewhere."""
+def partitioner_problem(source: SourceNode, records: Iterable[RawRecord], partition_count: int) -> tuple[RawRecord, str] | None:
+    """Return a record that the source's partitioner would have put elsewhere, and the fix."""
     keyed = {record.key[: -source.key_serde.window_suffix_bytes or None]: record for record in records if record.key}
 
     def misplaced(partitioner: KeyPartitioner) -> RawRecord | None:
@@ -98,9 +98,8 @@ def partitioner_problem(source: SourceNode, records: Iterable[RawRecord], partit
 
     if (record := misplaced(source.partitioner)) is None:
         return None
-    problem = f"offset {record.offset} of {record.topic}-{record.partition}, read at {source.location}"
     if (name := next((name for name, each in KEY_PARTITIONERS.items() if misplaced(each) is None), None)) is None:
-        return f"{problem}. Pass the producer's function as partitioner= to the source, or repartition the records"
+        return record, "Pass the producer's function as partitioner= to the source, or repartition the records"
     fit = "fit" if len(keyed) >= _KEYS_TO_IDENTIFY else "may fit"
     origin = ", the default of librdkafka and confluent-kafka" if name == "crc32" else ""
-    return f"""{problem}. The keys {fit} {name}{origin}: pass partitioner="{name}" to the source, or in SQL set PARTITIONER='{name}'"""
+    return record, f"""The keys {fit} {name}{origin}: pass partitioner="{name}" to the source, or in SQL set PARTITIONER='{name}'"""

@@ -1,0 +1,53 @@
+"""A client learns why a join misses records, without access to the server's log."""
+
+import pytest
+from confluent_kafka import Producer
+
+from odradek.sql import connect
+from tests.support.sql_server import eventually, sql_server
+
+JOIN = "SELECT o.id, p.n FROM orders o LEFT JOIN prices p ON o.id = p.id"
+
+
+@pytest.fixture
+def sql(broker, service, tmp_path):
+    with sql_server(broker.bootstrap, tmp_path, service) as server, connect(server.url) as connection:
+        yield connection
+
+
+def create_sources(broker, sql, partitioner, order_times):
+    """The prices have the timestamp 2."""
+    producer = Producer({"bootstrap.servers": broker.bootstrap, "partitioner": partitioner})
+    for source, times in (("STREAM orders (id STRING", order_times), ("TABLE prices (id STRING PRIMARY", [2])):
+        topic = broker.create_topic(partitions=3)
+        for timestamp in times:
+            for number in range(30):
+                producer.produce(topic, '{"n": 1}', key=f"k{number}", timestamp=timestamp)
+        assert producer.flush(60) == 0
+        sql.execute(f"CREATE {source} KEY, n INT) WITH (KAFKA_TOPIC='{topic}', VALUE_FORMAT='JSON')")
+
+
+@pytest.mark.parametrize(
+    ("partitioner", "order_time", "advice", "count"),
+    [("murmur2", 1, "timestamp order", 1), ("consistent", 3, "PARTITIONER='crc32'", 2), ("murmur2", 3, "", 0)],
+)
+def test_descriptions_of_a_persistent_query_have_each_warning_once(broker, sql, partitioner, order_time, advice, count):
+    create_sources(broker, sql, partitioner, [order_time])
+    query_id = sql.execute(f"CREATE STREAM priced AS {JOIN}").entity["commandStatus"]["queryId"]
+
+    def described():
+        return sql.execute(f"EXPLAIN {query_id}").entity["queryDescription"]
+
+    eventually(lambda: (described()["recordCounts"] or {}).get("processed"), 60)
+    warnings = described()["queryWarnings"]
+    assert [advice in one and ".py" not in one for one in warnings] == [True] * count
+    for statement in (f"EXPLAIN {query_id}", "SHOW QUERIES", "SHOW QUERIES EXTENDED", "DESCRIBE priced"):
+        assert sql.execute(statement).warnings == [f"{query_id}: {one}" for one in warnings]
+
+
+def test_push_query_warns_if_the_stream_is_older_than_the_table(broker, sql):
+    create_sources(broker, sql, "murmur2", [1, 3])
+    result = sql.execute(f"{JOIN} EMIT CHANGES LIMIT 60")
+
+    assert [price for _, price in result] == [None] * 30 + [1] * 30
+    assert ["timestamp order" in one for one in result.warnings] == [True]
