@@ -24,6 +24,7 @@ from tests.system.simulation.planted_bugs import (
 from tests.system.simulation.planted_client_bugs import PLANTED_CLIENT_BUGS, offsets_are_committed_before_records_are_handed_out
 from tests.system.simulation.planted_cluster_bugs import (
     PLANTED_CLUSTER_BUGS,
+    followers_cut_to_the_high_watermark,
     followers_join_before_they_have_caught_up,
     proposed_sets_count_at_once,
 )
@@ -52,9 +53,10 @@ OWN_SCENARIOS: Final[Mapping[Plant, Scenario]] = {
 # Where the search begins: a seed that finds it. When scenarios have changed, one of those behind it will.
 FIRST_SEEDS: Final[Mapping[Plant, int]] = {
     connections_with_room_send_before_the_turn_ends: 8,
-    recovery_skips_the_checksums: 8,
+    recovery_skips_the_checksums: 25,
     log_end_counts_as_recovery_point: 14,
     followers_join_before_they_have_caught_up: 1,
+    followers_cut_to_the_high_watermark: 8,
     proposed_sets_count_at_once: 2,
     offsets_are_committed_before_records_are_handed_out: 1,
 }
@@ -79,6 +81,10 @@ def assert_found(name: str, seeds: int) -> None:
 
 def main(name: str, seeds: int) -> int:
     assert not is_compiled("odradek.broker.coordinators.shard_runner"), "a bug cannot be planted in machine code; set ODRADEK_PURE=1"
+    # CI searches for only a few bugs, but still fails here if the code that another one patches is gone.
+    for other in SCENARIO_OF:
+        with other():
+            pass
     ((plant, simulated),) = (pair for pair in SCENARIO_OF.items() if pair[0].__name__ == name)
     first = FIRST_SEEDS.get(plant, 0)
     for seed in range(first, first + seeds):

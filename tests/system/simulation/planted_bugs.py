@@ -22,8 +22,9 @@ from odradek.storage.files.filesystem import File
 from odradek.storage.log.flush_work import FlushWork
 from odradek.storage.log.leader_epochs import LeaderEpochs
 from odradek.storage.log.log import Log
+from odradek.storage.producers.snapshot import encode_snapshot
 from odradek.storage.producers.states import ProducerStates
-from odradek.storage.recovery import found_logs, topic_identity
+from odradek.storage.recovery import closed_logs, found_logs, topic_identity
 from odradek.storage.recovery import loader as log_loader
 from odradek.storage.recovery import rebuild as log_recovery
 from odradek.storage.segment.scan import SegmentScan
@@ -135,7 +136,11 @@ def producer_snapshots_are_not_written() -> Iterator[None]:
     def take_snapshot(producers: ProducerStates, *, sync: bool) -> str | None:
         return None
 
-    with patch.object(ProducerStates, "take_snapshot", take_snapshot):
+    # A clean stop keeps a second copy of the producers in the summary of the closed logs.
+    with (
+        patch.object(ProducerStates, "take_snapshot", take_snapshot),
+        patch.object(closed_logs, "encode_snapshot", lambda producers: encode_snapshot(())),
+    ):
         yield
 
 

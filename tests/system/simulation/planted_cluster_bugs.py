@@ -163,7 +163,13 @@ def leaders_do_not_say_where_logs_part() -> Iterator[None]:
 @contextmanager
 def new_leaders_do_not_open_their_epoch() -> Iterator[None]:
     """The log knows an epoch only when a record of it is there: what a former leader wrote meanwhile seems to be in it."""
-    with patch.object(Partition, "_open_epoch", lambda partition: None):
+    apply = Partition.apply
+
+    def apply_without_the_epoch(partition: Partition, registration: PartitionRegistration) -> None:
+        with patch.object(type(partition.log.leader_epochs), "assign", lambda epochs, epoch, start_offset: False):
+            apply(partition, registration)
+
+    with patch.object(Partition, "apply", apply_without_the_epoch):
         yield
 
 
@@ -188,7 +194,7 @@ def votes_are_not_waited_for() -> Iterator[None]:
 PLANTED_CLUSTER_BUGS: Mapping[Plant, Scenario] = {
     high_watermark_is_one_ahead: moments_of_succeeded_leaders,
     high_watermark_waits_for_nobody: moments_of_succeeded_leaders,
-    followers_cut_to_the_high_watermark: of_dead_leaders,
+    followers_cut_to_the_high_watermark: of_slow_copies,
     followers_join_before_they_have_caught_up: moments_of_slow_copies,
     proposed_sets_count_at_once: moments_without_followers,
     first_live_replica_is_elected: of_slow_copies,

@@ -26,7 +26,12 @@ SAMPLE = (
     "segments_go_without_a_copy",
     "offsets_are_committed_before_records_are_handed_out",
 )
-EVERY_NAME = tuple(plant.__name__ for plant in SCENARIO_OF)
+NOT_FOUND = {
+    "new_leaders_do_not_open_their_epoch": pytest.mark.xfail(
+        reason="no scenario fails with it; test_leader_opens_its_epoch_in_the_log does", strict=True
+    )
+}
+EVERY_NAME = tuple(pytest.param(plant.__name__, marks=NOT_FOUND.get(plant.__name__, ())) for plant in SCENARIO_OF)
 
 
 @pytest.mark.sampled(one_in=3)
