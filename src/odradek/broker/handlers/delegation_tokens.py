@@ -18,7 +18,7 @@ from odradek.protocol.messages.describe_delegation_token import (
     DescribeDelegationTokenResponse,
 )
 from odradek.security.acl import AclOperation, ResourceKind
-from odradek.security.client_identity import ANONYMOUS
+from odradek.security.client_identity import ANONYMOUS, USER_TYPE
 from odradek.security.sasl.tokens import token_hmac
 
 if TYPE_CHECKING:
@@ -32,15 +32,35 @@ _REQUESTER_SINCE: Final = 3
 async def handle(node: Node, request: Message, context: RequestContext) -> Message:
     """Anonymous clients and clients that authenticated with a token are rejected."""
     identity = context.identity
-    if identity.is_by_token or identity.principal == ANONYMOUS:
+    is_allowed = not identity.is_by_token and identity.principal != ANONYMOUS
+    if isinstance(request, CreateDelegationTokenRequest):
+        return await _create(node, request, context, is_allowed=is_allowed)
+    if not is_allowed:
         return refusals.refusal(request, context, ErrorCode.DELEGATION_TOKEN_REQUEST_NOT_ALLOWED, None)
     if isinstance(request, DescribeDelegationTokenRequest):
         return _described(node, request, context)
-    if isinstance(request, CreateDelegationTokenRequest) and not _may_create(node, request, context):
-        return refusals.refusal(request, context, ErrorCode.DELEGATION_TOKEN_AUTHORIZATION_FAILED, None)
+    return await node.controller.request(request, context)
+
+
+async def _create(node: Node, request: CreateDelegationTokenRequest, context: RequestContext, *, is_allowed: bool) -> Message:
+    if not is_allowed:
+        return _rejection(request, context, ErrorCode.DELEGATION_TOKEN_REQUEST_NOT_ALLOWED)
+    if not _may_create(node, request, context):
+        return _rejection(request, context, ErrorCode.DELEGATION_TOKEN_AUTHORIZATION_FAILED)
+    if any(renewer.principal_type != USER_TYPE for renewer in request.renewers):
+        return _rejection(request, context, ErrorCode.INVALID_PRINCIPAL_TYPE)
     response = await node.controller.request(request, context)
     if isinstance(response, CreateDelegationTokenResponse) and context.api_version < _REQUESTER_SINCE:
         response.token_requester_principal_type = response.token_requester_principal_name = ""
+    return response
+
+
+def _rejection(request: CreateDelegationTokenRequest, context: RequestContext, code: ErrorCode) -> Message:
+    """As in Kafka, it names the owner and the requester. The services learn a caller's principal from that."""
+    response = CreateDelegationTokenResponse(error_code=code, issue_timestamp_ms=-1, expiry_timestamp_ms=-1, max_timestamp_ms=-1)
+    response.principal_type, _, response.principal_name = owner_of(request, context.principal).partition(":")
+    if context.api_version >= _REQUESTER_SINCE:
+        response.token_requester_principal_type, _, response.token_requester_principal_name = context.principal.partition(":")
     return response
 
 
