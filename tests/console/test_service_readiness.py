@@ -6,9 +6,9 @@ from odradek.broker.metrics.address import MetricsAddress
 from odradek.broker.metrics.endpoint import MetricsEndpoint
 from odradek.testing import Kafka
 from odradek.web.application import JsonApplication
-from odradek.web.serving import ServerAddress, serving
 from tests.console.harness import console
 from tests.support.polling import wait_until
+from tests.web.hosted import hosted
 
 
 def test_overview_shows_why_services_are_not_ready(tmp_path):
@@ -24,7 +24,7 @@ def test_overview_shows_why_services_are_not_ready(tmp_path):
         mirror = MetricsEndpoint(MetricsAddress("127.0.0.1", 0))
         await mirror.open(asyncio.get_running_loop(), probes={"/readyz": lambda: "orders-0 is stuck"})
         try:
-            async with serving(JsonApplication([], problems=lambda: ["no <b>broker"]), ServerAddress("127.0.0.1", 0)) as registry:
+            async with hosted(JsonApplication([], problems=lambda: ["no <b>broker"])) as registry:
                 return await asyncio.to_thread(overview, "--registry", registry.url, "--mirror", mirror.url.removesuffix("/metrics"))
         finally:
             mirror.close()

@@ -11,11 +11,10 @@ import subprocess
 import sys
 from pathlib import Path
 
-import pytest
-
 from odradek.testing import Kafka
-from odradek.web.login import UserFile
-from odradek.web.refusal import HttpRefusal
+from odradek.web.access.caller import Need
+from odradek.web.access.file_access import FileAccess
+from tests.web.hosted import users_file
 
 PROJECT = Path(__file__).resolve().parents[2]
 EXAMPLE = re.compile(r"^```python\n(.*?)^```$", re.MULTILINE | re.DOTALL)
@@ -53,16 +52,14 @@ def test_examples_of_the_page_on_the_registry_run(tmp_path: Path) -> None:
     assert 'failures="0"' in (tmp_path / "report.xml").read_text(encoding="utf-8")
 
 
-def test_users_of_the_page_may_do_what_it_says() -> None:
+def test_users_of_the_page_may_do_what_it_says(tmp_path) -> None:
     examples = re.findall(r"^```json\n(.*?)^```$", (PROJECT / "docs" / "schema-registry.md").read_text(encoding="utf-8"), re.M | re.S)
     (users,) = (example for example in examples if "users" in json.loads(example))
-    login = UserFile(json.loads(users))
+    access = FileAccess(users_file(tmp_path, json.loads(users)), has_subjects=True)
     basic = base64.b64encode(b"ada:secret").decode()
 
-    asyncio.run(login.check(f"Basic {basic}", is_reading=False))
-    asyncio.run(login.check("Bearer test", is_reading=True))
-    with pytest.raises(HttpRefusal):
-        asyncio.run(login.check("Bearer test", is_reading=False))
+    callers = [asyncio.run(access.authenticate(header, "")) for header in (f"Basic {basic}", "Bearer test")]
+    assert [(one.meets(Need.READ), one.meets(Need.WRITE)) for one in callers] == [(True, True), (True, False)]
 
 
 def run_commands(folder: Path, url: str, bootstrap: str) -> list[str]:

@@ -14,7 +14,8 @@ from odradek.registry.registry import Rules
 from odradek.registry.schemas_topic import TOPIC_DEFAULT, TopicSettings
 from odradek.registry.serving import RegistrySettings, serving_registry
 from odradek.schema.formats import parse
-from odradek.web.application import Login
+from odradek.web.access.settings import AccessSettings
+from odradek.web.host import HostSettings
 from odradek.web.serving import ServerAddress, TlsFiles
 
 WAIT_S = 60.0
@@ -29,7 +30,8 @@ class RegistryServer:
         *,
         rules: Rules | None = None,
         topic: str = TOPIC_DEFAULT,
-        login: Login | None = None,
+        access: AccessSettings | None = None,
+        client: dict[str, str] | None = None,
         tls: TlsFiles | None = None,
         port: int = 0,
         group: str | None = None,
@@ -37,12 +39,11 @@ class RegistryServer:
         leader_tls: ssl.SSLContext | None = None,
     ) -> None:
         self._settings = RegistrySettings(
-            topic=TopicSettings(bootstrap=bootstrap, topic=topic),
-            address=ServerAddress("127.0.0.1", port),
+            topic=TopicSettings(bootstrap=bootstrap, topic=topic, client=client or {}),
+            host=HostSettings(address=ServerAddress("127.0.0.1", port), tls=tls),
             rules=rules or Rules(),
             election=ElectionSettings(group=group or f"registries of {topic}", heartbeat_s=0.1, session_s=session_s, leader_tls=leader_tls),
-            login=login,
-            tls=tls,
+            access=access or AccessSettings(),
         )
         self._served: Future[str] = Future()
         self._thread = Thread(target=self._run, name="registry")

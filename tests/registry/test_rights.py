@@ -12,9 +12,11 @@ import pytest
 
 from odradek.base.errors import StartRefused
 from odradek.testing import Kafka
+from odradek.web.access.settings import AccessSettings
 from odradek.web.login import UserFile
 from tests.registry.asking import record
 from tests.registry.registry_server import RegistryServer
+from tests.web.hosted import users_file
 
 USERS = {
     "tokens": [{"username": name, "sha256": hashlib.sha256(name.encode()).hexdigest()} for name in ("root", "shop", "none")],
@@ -28,10 +30,10 @@ Ask = Callable[..., tuple[int, Any]]
 
 
 @pytest.fixture(scope="module")
-def ask(broker: Kafka) -> Iterator[Ask]:
+def ask(broker: Kafka, tmp_path_factory) -> Iterator[Ask]:
     """`ask("shop", "GET /subjects")` with a registry in which root has registered three schemas."""
-    login = UserFile(json.loads(json.dumps(USERS)), has_resources=True)
-    with RegistryServer(broker.bootstrap, topic="rights", login=login) as server, httpx.Client(base_url=server.url, timeout=60) as client:
+    access = AccessSettings(users=users_file(tmp_path_factory.mktemp("users"), USERS))
+    with RegistryServer(broker.bootstrap, topic="rights", access=access) as server, httpx.Client(base_url=server.url, timeout=60) as client:
 
         def ask(user: str, what: str, body: Any = None) -> tuple[int, Any]:
             method, path = what.split(" ")
@@ -64,6 +66,7 @@ def ask(broker: Kafka) -> Iterator[Ask]:
         ("GET /config", None, 403),
         ("PUT /config", {"compatibility": "NONE"}, 403),
         ("PUT /mode", {"mode": "READONLY"}, 403),
+        ("PUT /mode/shop-import", {"mode": "IMPORT"}, 403),
         ("DELETE /contexts/.other", None, 403),
     ],
 )

@@ -12,10 +12,12 @@ import pytest
 
 from odradek.registry import leader_topic, serving
 from odradek.registry.core.election import Identity, assignments
-from odradek.web.login import UserFile, password_hash
+from odradek.web.access.settings import AccessSettings
+from odradek.web.login import password_hash
 from tests.registry.asking import Asking, record
 from tests.registry.registry_server import RegistryServer
 from tests.support.polling import wait_until
+from tests.web.hosted import users_file
 
 
 @pytest.fixture
@@ -76,14 +78,13 @@ def test_a_write_goes_to_a_leader_that_names_no_topic_only_if_it_reads_the_same_
         assert Asking(old.url)("GET /subjects")[1] == ["real"]
 
 
-def test_the_probe_works_for_a_user_who_may_read_only_some_subjects(broker, unnamed):
+def test_the_probe_works_for_a_user_who_may_read_only_some_subjects(broker, tmp_path, unnamed):
     user = {"username": "ada", "algorithm": "sha256", "salt": "s", "password_hash": password_hash("p", "s", "sha256")}
-    login = UserFile(
-        {"users": [user], "permissions": [{"username": "ada", "operation": "Write", "resource": "Subject:shop$"}]}, has_resources=True
-    )
+    users = {"users": [user], "permissions": [{"username": "ada", "operation": "Write", "resource": "Subject:shop$"}]}
+    access = AccessSettings(users=users_file(tmp_path, users))
     with (
-        RegistryServer(broker.bootstrap, topic="users", login=login),
-        RegistryServer(broker.bootstrap, topic="users", login=login) as follower,
+        RegistryServer(broker.bootstrap, topic="users", access=access),
+        RegistryServer(broker.bootstrap, topic="users", access=access) as follower,
     ):
         answer = httpx.post(
             f"{follower.url}/subjects/shop/versions", json={"schema": json.dumps(record("A"))}, auth=("ada", "p"), timeout=60

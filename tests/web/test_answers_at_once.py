@@ -6,9 +6,9 @@ import asyncio
 
 from starlette.requests import Request
 
+from odradek.web.access.caller import Need
 from odradek.web.application import JsonApplication, json_route
-from odradek.web.limits import Limits
-from odradek.web.serving import ServerAddress, serving
+from tests.web.hosted import host_of, hosted
 
 
 async def slow(request: Request) -> object:
@@ -20,13 +20,13 @@ async def known_by_route(_: Request) -> object:
     return "known"
 
 
-def known(target: str) -> bytes | None:
+def known(target: str, caller) -> bytes | None:
     return b'"known"' if target == "/known" else None
 
 
 async def responses_to(application: JsonApplication, sent: bytes, count: int) -> list[tuple[dict[str, str], str]]:
     """Headers and body of each response; the status line is the header without a name."""
-    async with serving(application, ServerAddress("127.0.0.1", 0), at_once=application.at_once) as served:
+    async with hosted(application) as served:
         reader, writer = await asyncio.open_connection(served.host, served.port)
         writer.write(sent)
         found = []
@@ -39,10 +39,14 @@ async def responses_to(application: JsonApplication, sent: bytes, count: int) ->
 
 
 def test_responses_come_in_the_order_of_pipelined_requests_when_some_are_known_at_once() -> None:
-    routes = [json_route("GET", "/slow", slow), json_route("POST", "/slow", slow), json_route("GET", "/known", known_by_route)]
+    routes = [
+        json_route("GET", "/slow", slow, Need.READ),
+        json_route("POST", "/slow", slow, Need.WRITE),
+        json_route("GET", "/known", known_by_route, Need.READ),
+    ]
     application = JsonApplication(routes, known=known)
-    post = b"POST /slow HTTP/1.1\r\nHost: x\r\nContent-Length: 23\r\n\r\nGET /known HTTP/1.1\r\n\r\n"
-    get = b"GET /%s HTTP/1.1\r\nHost: x\r\n\r\n"
+    post = b"POST /slow HTTP/1.1\r\nHost: localhost\r\nContent-Length: 23\r\n\r\nGET /known HTTP/1.1\r\n\r\n"
+    get = b"GET /%s HTTP/1.1\r\nHost: localhost\r\n\r\n"
 
     found = asyncio.run(responses_to(application, get % b"known" + get % b"slow" + get % b"known" + post + get % b"known", 5))
 
@@ -50,8 +54,8 @@ def test_responses_come_in_the_order_of_pipelined_requests_when_some_are_known_a
 
 
 def test_response_known_at_once_has_the_headers_of_all_others() -> None:
-    routed = JsonApplication([json_route("GET", "/slow", slow)], known=known)
-    headers = b"HTTP/1.1\r\nHost: x\r\nAccept: application/json\r\nX-Request-ID: mine\r\n\r\n"
+    routed = JsonApplication([json_route("GET", "/slow", slow, Need.READ)], known=known)
+    headers = b"HTTP/1.1\r\nHost: localhost\r\nAccept: application/json\r\nX-Request-ID: mine\r\n\r\n"
 
     (at_once, _), (other, _) = asyncio.run(responses_to(routed, b"GET /known " + headers + b"GET /slow " + headers, 2))
 
@@ -63,7 +67,8 @@ def test_response_known_at_once_has_the_headers_of_all_others() -> None:
 
 
 def test_nothing_is_known_at_once_when_requests_are_counted_or_accept_something_else() -> None:
-    counted = JsonApplication([], known=known, limits=Limits(requests_per_second=1))
+    application = JsonApplication([], known=known)
 
-    assert counted.at_once("/known", []) is None
-    assert JsonApplication([], known=known).at_once("/known", [(b"accept", b"text/html")]) is None
+    assert host_of(application).answer(application.at_once, "/known", [(b"host", b"localhost")]) is not None
+    assert host_of(application, requests_per_second=1).answer(application.at_once, "/known", [(b"host", b"localhost")]) is None
+    assert host_of(application).answer(application.at_once, "/known", [(b"host", b"localhost"), (b"accept", b"text/html")]) is None

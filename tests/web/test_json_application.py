@@ -14,12 +14,16 @@ import pytest
 from starlette.requests import Request
 
 from odradek.base.errors import StartRefused
-from odradek.web.application import JsonApplication, Login, Reply, json_route
+from odradek.web.access.caller import Need
+from odradek.web.access.file_access import FileAccess
+from odradek.web.application import JsonApplication, Reply, json_route
+from odradek.web.host import Host
 from odradek.web.json_body import object_in
-from odradek.web.limits import Limits, RequestRate
+from odradek.web.limits import RequestRate
 from odradek.web.login import UserFile, password_hash
 from odradek.web.negotiation import MediaTypes
 from odradek.web.refusal import HttpRefusal
+from tests.web.hosted import host_of, users_file
 
 OWN_TYPE = "application/vnd.own+json"
 
@@ -44,23 +48,21 @@ async def nothing(_: Request) -> object:
     return Reply(status=204)
 
 
-def application(*, limits: Limits | None = None, login: Login | None = None) -> JsonApplication:
+def application(*, body_bytes_max=150_000, access=None, **settings) -> Host:
     routes = [
-        json_route("GET", "/names/{name:segment}", name),
-        json_route("POST", "/echo", echo),
-        json_route("GET", "/refuse", refuse),
-        json_route("GET", "/fail", fail),
-        json_route("DELETE", "/nothing", nothing),
+        json_route("GET", "/names/{name:segment}", name, Need.READ),
+        json_route("POST", "/echo", echo, Need.WRITE),
+        json_route("GET", "/refuse", refuse, Need.READ),
+        json_route("GET", "/fail", fail, Need.READ),
+        json_route("DELETE", "/nothing", nothing, Need.WRITE),
     ]
     types = MediaTypes((OWN_TYPE, "application/json"), (OWN_TYPE, "application/json"))
-    return JsonApplication(routes, media_types=types, limits=limits, login=login, new_id=lambda: "id-1", now_s=lambda: 0.0)
+    return host_of(JsonApplication(routes, media_types=types, body_bytes_max=body_bytes_max, new_id=lambda: "id-1"), access, **settings)
 
 
-def ask(
-    app: JsonApplication, method: str, path: str, *, body: bytes | None = None, headers: Mapping[str, str] | None = None
-) -> httpx.Response:
+def ask(app: Host, method: str, path: str, *, body: bytes | None = None, headers: Mapping[str, str] | None = None) -> httpx.Response:
     async def send() -> httpx.Response:
-        async with httpx.AsyncClient(transport=httpx.ASGITransport(app=app), base_url="http://test") as client:
+        async with httpx.AsyncClient(transport=httpx.ASGITransport(app=app), base_url="http://localhost") as client:
             return await client.request(method, path, content=body, headers=headers)
 
     return asyncio.run(send())
@@ -86,7 +88,7 @@ def ask(
 def test_refusal_is_json_with_a_code(
     method: str, path: str, body: bytes | None, headers: Mapping[str, str], status: int, error_code: int
 ) -> None:
-    response = ask(application(limits=Limits(body_bytes_max=150_000)), method, path, body=body, headers=headers)
+    response = ask(application(body_bytes_max=150_000), method, path, body=body, headers=headers)
 
     assert (response.status_code, response.json()["error_code"]) == (status, error_code)
     assert response.json().keys() == {"error_code", "message"}
@@ -139,23 +141,21 @@ def test_address_waits_when_it_has_asked_too_often() -> None:
     assert [rate.wait_s("a", 0.0), rate.wait_s("a", 0.0), rate.wait_s("a", 0.0), rate.wait_s("b", 0.0)] == [0, 0, 0.5, 0]
     assert rate.wait_s("a", 0.5) == 0
 
-    app = application(limits=Limits(requests_per_second=1))
+    app = application(requests_per_second=1)
     assert [ask(app, "GET", "/names/a").status_code for _ in range(2)] == [200, 429]
 
 
-USERS = UserFile(
-    {
-        "users": [
-            {"username": "ada", "algorithm": "scrypt", "salt": "s", "password_hash": password_hash("secret", "s", "scrypt")},
-            {"username": "bob", "algorithm": "sha256", "salt": "s", "password_hash": password_hash("pass:word", "s", "sha256")},
-        ],
-        "tokens": [{"username": "build", "sha256": hashlib.sha256(b"token").hexdigest()}],
-        "permissions": [
-            {"username": "ada", "operation": "Write", "resource": ".*"},
-            {"username": "build", "operation": "Read", "resource": ".*"},
-        ],
-    }
-)
+USERS = {
+    "users": [
+        {"username": "ada", "algorithm": "scrypt", "salt": "s", "password_hash": password_hash("secret", "s", "scrypt")},
+        {"username": "bob", "algorithm": "sha256", "salt": "s", "password_hash": password_hash("pass:word", "s", "sha256")},
+    ],
+    "tokens": [{"username": "build", "sha256": hashlib.sha256(b"token").hexdigest()}],
+    "permissions": [
+        {"username": "ada", "operation": "Write", "resource": ".*"},
+        {"username": "build", "operation": "Read", "resource": ".*"},
+    ],
+}
 
 
 @pytest.mark.parametrize(
@@ -171,12 +171,12 @@ USERS = UserFile(
         ("Digest x", 401, 401),
     ],
 )
-def test_user_may_do_what_the_file_says(authorization: str | None, reading: int, writing: int) -> None:
+def test_user_may_do_what_the_file_says(tmp_path, authorization: str | None, reading: int, writing: int) -> None:
     headers = {}
     if authorization is not None:
         scheme, _, text = authorization.partition(" ")
         headers = {"authorization": f"{scheme} {base64.b64encode(text.encode()).decode() if scheme == 'Basic' else text}"}
-    app = application(login=USERS)
+    app = application(access=FileAccess(users_file(tmp_path, USERS)))
 
     assert ask(app, "GET", "/names/a", headers=headers).status_code == reading
     assert ask(app, "POST", "/echo", body=b"{}", headers=headers).status_code == writing
@@ -187,7 +187,7 @@ def test_user_may_do_what_the_file_says(authorization: str | None, reading: int,
     [
         {"users": [{"username": "ada"}]},
         {"users": [{"username": "ada", "algorithm": "md5", "salt": "s", "password_hash": "h"}]},
-        {"permissions": [{"username": "ada", "operation": "Write", "resource": "Subject:orders.*"}]},
+        {"permissions": [{"username": "ada", "operation": "Write", "resource": "Topic:orders.*"}]},
         {"tokens": ["token"]},
     ],
 )

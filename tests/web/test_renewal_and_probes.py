@@ -6,12 +6,12 @@ import pytest
 
 from odradek.net.http_client import HttpClient
 from odradek.net.renewing_tls import trusting_context
+from odradek.web.access.access import Access
 from odradek.web.application import JsonApplication
 from odradek.web.refusal import HttpRefusal
-from odradek.web.serving import ServerAddress, TlsFiles, serving
+from odradek.web.serving import TlsFiles
 from tests.support.certificates import Authority
-
-LOOPBACK = ServerAddress("127.0.0.1", 0)
+from tests.web.hosted import host_of, hosted
 
 
 def test_server_and_clients_follow_a_new_authority_and_survive_unusable_files(tmp_path, caplog):
@@ -19,7 +19,7 @@ def test_server_and_clients_follow_a_new_authority_and_survive_unusable_files(tm
     context = trusting_context(old.write(trusted))
 
     async def run():
-        async with serving(JsonApplication([], problems=list), LOOPBACK, tls=TlsFiles(certificate=old.issue().write(own))) as server:
+        async with hosted(JsonApplication([]), tls=TlsFiles(certificate=old.issue().write(own))) as server:
             blocking = HttpClient(server.host, server.port, is_tls=True, timeout_s=60, tls=context)
 
             async def statuses():
@@ -42,15 +42,16 @@ def test_server_and_clients_follow_a_new_authority_and_survive_unusable_files(tm
     assert caplog.messages.count("renewed certificate cannot be used; keeping the old one") == 1
 
 
-class OneUser:
-    async def check(self, authorization, *, is_reading):
+class OneUser(Access):
+    async def authenticate(self, authorization, address, owner=None):
         if authorization != "known":
             raise HttpRefusal(401, "unknown")
+        return await super().authenticate(authorization, address)
 
 
 def test_probes_need_no_credentials_but_their_reasons_do():
     async def run():
-        transport = httpx.ASGITransport(JsonApplication([], login=OneUser(), problems=lambda: ["no brokers"]))
+        transport = httpx.ASGITransport(host_of(JsonApplication([], problems=lambda: ["no brokers"]), OneUser()))
         async with httpx.AsyncClient(transport=transport, base_url="http://localhost") as client:
             requests = ("/livez", ""), ("/readyz", ""), ("/readyz", "known")
             return [await client.get(path, headers={"Authorization": user}) for path, user in requests]

@@ -10,8 +10,10 @@ import pytest
 from starlette.requests import Request
 
 from odradek.base.errors import StartRefused
+from odradek.web.access.caller import Need
 from odradek.web.application import JsonApplication, json_route
-from odradek.web.serving import ServerAddress, bound_sockets, serving
+from odradek.web.serving import ServerAddress, bound_sockets
+from tests.web.hosted import hosted
 
 
 async def root(_: Request) -> object:
@@ -20,7 +22,7 @@ async def root(_: Request) -> object:
 
 def test_server_says_the_port_that_it_got_and_lets_it_go_when_it_stops() -> None:
     async def run() -> None:
-        async with serving(JsonApplication([json_route("GET", "/", root)]), ServerAddress("127.0.0.1", 0)) as served:
+        async with hosted(JsonApplication([json_route("GET", "/", root, Need.READ)])) as served:
             async with httpx.AsyncClient() as client:
                 assert (await client.get(served.url)).json() == {}
             with pytest.raises(StartRefused, match=f"port {served.port} "):

@@ -10,7 +10,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import time
-from collections.abc import AsyncIterator, Callable, Mapping
+from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager, suppress
 from dataclasses import dataclass, field
 from functools import partial
@@ -19,7 +19,7 @@ from pathlib import Path
 from socket import gethostname
 from typing import Any, Final, final
 
-from starlette.types import ASGIApp, Receive, Scope, Send
+from starlette.types import Receive, Scope, Send
 
 from odradek.base.backoff import Backoff
 from odradek.base.errors import StartRefused
@@ -57,12 +57,13 @@ from odradek.connect.worker.publishing import Publisher
 from odradek.connect.worker.recent_logs import RecentLogs
 from odradek.connect.worker.status_writer import StatusWriter
 from odradek.connect.worker.worker import Worker
-from odradek.web.application import JsonApplication, Login
-from odradek.web.limits import Limits
+from odradek.web.access.caller import Need
+from odradek.web.access.settings import AccessSettings, open_access
+from odradek.web.application import JsonApplication
+from odradek.web.host import HostSettings, hosting
 from odradek.web.metrics import HttpMetrics
-from odradek.web.probes import PROBE_PATHS, probe_response
 from odradek.web.refusal import HttpRefusal
-from odradek.web.serving import Served, ServerAddress, TlsFiles, serving
+from odradek.web.serving import Served, ServerAddress, TlsFiles
 
 log = logging.getLogger("odradek")
 
@@ -78,8 +79,7 @@ class WorkerPlan:
     config: Mapping[str, str]
     address: ServerAddress
     is_alone: bool = False
-    limits: Limits = field(default_factory=Limits)
-    login: Login | None = None
+    access: AccessSettings = field(default_factory=AccessSettings)
     tls: TlsFiles | None = None
 
 
@@ -88,7 +88,7 @@ class WorkerPlan:
 class _Assembly:
     """A worker with one history of the internal topics. `topics` is None in standalone mode."""
 
-    application: ASGIApp
+    application: JsonApplication
     connectors: Connectors
     running: asyncio.Task[None]
     topics: TopicStore | None
@@ -110,14 +110,22 @@ class _StartingApplication:
     """Responds with 503 until the real application is set."""
 
     def __init__(self) -> None:
-        self.application: ASGIApp | None = None
+        self.application: JsonApplication | None = None
+
+    def need(self, scope: Scope) -> Need | None:
+        # The application can be replaced while the caller is authenticated.
+        scope["odradek.application"] = self.application
+        return Need.NOTHING if self.application is None else self.application.need(scope)
+
+    def problems(self) -> Sequence[str]:
+        return ["the worker is loading its state"] if self.application is None else self.application.problems()
+
+    async def reject(self, scope: Scope, receive: Receive, send: Send, refusal: HttpRefusal) -> None:
+        await (self.application or JsonApplication([])).reject(scope, receive, send, refusal)
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        if self.application is not None:
+        if self.application is not None and self.application is scope["odradek.application"]:
             await self.application(scope, receive, send)
-            return
-        if scope["path"] in PROBE_PATHS:
-            await probe_response(scope["path"], ["the worker is loading its state"], may_read=True)(scope, receive, send)
             return
         is_health = scope["path"] == "/health"
         message = "Worker is still starting up."
@@ -145,7 +153,10 @@ async def serving_worker(plan: WorkerPlan, catalog: Catalog) -> AsyncIterator[Se
     client = ClientSettings(config, providers=providers)
     starting = _StartingApplication()
     logs = RecentLogs()
-    async with serving(starting, plan.address, tls=plan.tls) as served, AsyncExitStack() as stack:
+    host = HostSettings(address=plan.address, tls=plan.tls, allowed_hosts=[settings.rest_advertised_host_name or "localhost"])
+    async with AsyncExitStack() as stack:
+        access = await stack.enter_async_context(open_access("connect", plan.access, config))
+        served = await stack.enter_async_context(hosting(starting, host, access))
         url = _url(served, settings)
         log.addHandler(logs)
         stack.callback(log.removeHandler, logs)
@@ -239,8 +250,6 @@ async def _assembled(
                 *LetterRoutes(LetterBox(connectors, client)).routes(),
                 *ServerRoutes(connectors, logs, worker.log_levels, fencing).routes(),
             ],
-            limits=plan.limits,
-            login=plan.login,
             problems=lambda: health.problems() or membership_problems(),
             metrics=HttpMetrics(
                 metrics.PREFIX,

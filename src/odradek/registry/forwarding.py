@@ -9,6 +9,7 @@ from typing import Final
 from starlette.requests import Request
 
 from odradek.registry.core.refusal import Code, Refusal
+from odradek.web.access.caller import OWNER_HEADER
 from odradek.web.application import REQUEST_ID, Reply
 from odradek.web.exchange import exchanged
 from odradek.web.refusal import HttpRefusal
@@ -17,7 +18,7 @@ from odradek.web.refusal import HttpRefusal
 FORWARDED: Final = "X-Forward"
 # The sender's topic. A registry of another topic may have taken over the address of a leader that has stopped.
 FORWARDED_TOPIC: Final = "X-Forward-Topic"
-HANDED_ON: Final = ("content-type", "accept", "authorization", "confluent-accept-unknown-properties")
+HANDED_ON: Final = ("content-type", "accept", "authorization", OWNER_HEADER, "confluent-accept-unknown-properties")
 
 
 def check_topic(request: Request, topic: str) -> None:

@@ -24,18 +24,18 @@ from odradek.registry.registry import Registry, Rules
 from odradek.registry.routes.associations import AssociationRoutes
 from odradek.registry.routes.compatibility import CompatibilityRoutes
 from odradek.registry.routes.fast_path import AnswersAtOnce
-from odradek.registry.routes.route import is_reading
 from odradek.registry.routes.schemas import SchemaRoutes
 from odradek.registry.routes.server import ServerRoutes
 from odradek.registry.routes.settings import SettingsRoutes
 from odradek.registry.routes.subjects import SubjectRoutes
 from odradek.registry.schema_reader import Parse, SchemaReader
 from odradek.registry.schemas_topic import SchemasTopic, TopicSettings
-from odradek.web.application import JsonApplication, Login
-from odradek.web.limits import Limits
+from odradek.web.access.settings import AccessSettings, open_access
+from odradek.web.application import JsonApplication
+from odradek.web.host import HostSettings, hosting
 from odradek.web.metrics import HttpMetrics
 from odradek.web.negotiation import JSON_TYPE, MediaTypes
-from odradek.web.serving import Served, ServerAddress, TlsFiles, serving
+from odradek.web.serving import Served
 from odradek.web.timed_work import TimedWork
 
 MEDIA_TYPES: Final = ("application/vnd.schemaregistry.v1+json", "application/vnd.schemaregistry+json", JSON_TYPE)
@@ -48,13 +48,11 @@ class RegistrySettings:
     """All operator settings."""
 
     topic: TopicSettings
-    address: ServerAddress
+    host: HostSettings
     rules: Rules = field(default_factory=Rules)
-    limits: Limits = field(default_factory=Limits)
-    tls: TlsFiles | None = None
     check_timeout_s: float = CHECK_TIMEOUT_S
     election: ElectionSettings = field(default_factory=ElectionSettings)
-    login: Login | None = None
+    access: AccessSettings = field(default_factory=AccessSettings)
 
 
 @asynccontextmanager
@@ -66,14 +64,15 @@ async def serving_registry(settings: RegistrySettings, parse: Parse) -> AsyncIte
     """
     state = State()
     work = TimedWork(settings.check_timeout_s)
+    client = {**settings.topic.client, "bootstrap.servers": settings.topic.bootstrap}
     try:
-        async with SchemasTopic(settings.topic, state) as topic:
+        async with open_access("registry", settings.access, client) as callers, SchemasTopic(settings.topic, state) as topic:
             leader_topic = LeaderTopic(settings.topic.topic, topic.write, settings.election.leader_tls)
             leadership = Leadership(settings.election, leader_topic, read_to_end=topic.read_to_end, catch_up=topic.catch_up)
             registry = Registry(state, topic, SchemaReader(parse, work), settings.rules, leadership)
             metrics = HttpMetrics(PREFIX, lambda: chain(families(state, leadership), topic.health.families()))
             answering = application(registry, settings, topic.cluster_id, metrics, topic.health.problems)
-            async with serving(answering, settings.address, tls=settings.tls, at_once=answering.at_once) as served:
+            async with hosting(answering, settings.host, callers, fast_path=answering.at_once) as served:
                 identity = _identity(served, settings.election, settings.topic.topic)
                 async with topic.group_access(settings.election.group, identity.url) as access:
                     member = asyncio.create_task(leadership.run(access, identity, registry.settled), name="election")
@@ -112,12 +111,9 @@ def application(
     return JsonApplication(
         all_routes(registry, cluster_id, settings.election.group),
         media_types=MediaTypes(MEDIA_TYPES, (*MEDIA_TYPES, "application/octet-stream")),
-        limits=settings.limits,
-        login=settings.login,
         metrics=metrics,
         problems=problems,
         guard=partial(check_topic, topic=settings.topic.topic),
-        is_reading=is_reading,
         rewrite=without_context_prefix,
         known=AnswersAtOnce(registry.state),
     )

@@ -1,9 +1,9 @@
-"""The Kafka credentials of a service's user, with which the console and the REST proxy act on that user's behalf."""
+"""The Kafka credentials of a service's user, and their check at a broker."""
 
 from __future__ import annotations
 
 import asyncio
-from base64 import b64encode
+import ssl
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -17,6 +17,8 @@ from odradek.client.connection.core.address import Address
 from odradek.client.connection.sasl import AuthenticationFailed
 from odradek.config.client.load import load_client_settings
 from odradek.config.client.security_settings import SECURITY_SETTINGS
+from odradek.web.access.access import basic_authorization, unauthorized
+from odradek.web.refusal import HttpRefusal
 
 OAUTH: Final = "OAUTHBEARER"
 MECHANISMS: Final = ("SCRAM-SHA-512", "SCRAM-SHA-256", "PLAIN", OAUTH)
@@ -38,7 +40,7 @@ class Credentials:
         """The HTTP header for the cluster's services."""
         if self.mechanism == OAUTH:
             return f"Bearer {self.secret}"
-        return "Basic " + b64encode(f"{self.user}:{self.secret}".encode()).decode()
+        return basic_authorization(self.user, self.secret)
 
     def registry_settings(self, urls: Sequence[str], settings: Mapping[str, str]) -> dict[str, str]:
         """Replace the credentials in a registry client's settings with these, or with none if the network could read them."""
@@ -66,6 +68,30 @@ def password_mechanisms(client: Mapping[str, str]) -> list[str]:
     configured = client.get("sasl.mechanism", "").upper()
     allows_plain = configured == "PLAIN" or client["security.protocol"].upper() == "SASL_SSL"
     return sorted((one for one in MECHANISMS if one != OAUTH and (allows_plain or one != "PLAIN")), key=lambda one: one != configured)
+
+
+def credential_candidates(user: str, secret: str, client: Mapping[str, str]) -> list[Credentials]:
+    """The ways to present a password, or a token if `user` is empty."""
+    return [Credentials(one, user, secret) for one in (password_mechanisms(client) if user else [OAUTH])]
+
+
+async def accepted_credentials(candidates: Sequence[Credentials], client: Mapping[str, str], addresses: Iterable[Address]) -> Credentials:
+    """Return the first candidate that a broker accepts. Raises HttpRefusal: 401 if it accepts none, and 503 if no broker responds."""
+    failure = ""
+    for address in addresses:
+        reasons = []
+        try:
+            for credentials in candidates:
+                if (rejected := await rejection(connector_as(credentials, client), address)) is None:
+                    return credentials
+                if isinstance(rejected.__cause__, ssl.SSLError):
+                    raise rejected
+                reasons.append(str(rejected))
+        except (OSError, EOFError, OdradekError) as error:
+            failure = str(error) or "the broker did not respond"
+        else:
+            raise unauthorized(min(reasons, key=lambda reason: "does not support" in reason))
+    raise HttpRefusal(503, f"no broker is available to check the credentials: {failure}")
 
 
 async def rejection(connector: Connector, address: Address) -> AuthenticationFailed | None:

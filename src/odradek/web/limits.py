@@ -3,21 +3,11 @@
 from __future__ import annotations
 
 from collections import OrderedDict
-from dataclasses import dataclass
 from typing import Final, final
 
 BODY_BYTES_MAX: Final = 10 * 1024 * 1024
 # Only the most recently seen addresses are tracked. An evicted address starts again with a full bucket.
 ADDRESSES_MAX: Final = 10_000
-
-
-@final
-@dataclass(frozen=True, slots=True, kw_only=True)
-class Limits:
-    """`requests_per_second` applies to each client address. None disables rate limiting."""
-
-    body_bytes_max: int = BODY_BYTES_MAX
-    requests_per_second: float | None = None
 
 
 @final

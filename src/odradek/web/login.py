@@ -1,12 +1,11 @@
-"""Basic and Bearer authentication against a users file in Karapace's format.
+"""The passwords, tokens and permissions of a users file in Karapace's format.
 
     {"users": [{"username": "ada", "algorithm": "scrypt", "salt": "...", "password_hash": "..."}],
      "tokens": [{"username": "ci", "sha256": "..."}],
      "permissions": [{"username": "ada", "operation": "Write", "resource": ".*"}]}
 
-Write implies Read, and a user without permissions is denied everything. Password checks are expensive, so successful authentications are
-cached by a hash of the Authorization header. A server with named resources, such as the registry's subjects, checks each against the user's
-`Rights`. Other servers reject per-resource permissions at startup, because they could not enforce them.
+Write implies Read, and a user without permissions is denied everything. The registry checks each subject against the user's `Rights`. Other
+servers accept only grants for `.*`: they skip those for the registry's resources, and reject any other at startup.
 """
 
 from __future__ import annotations
@@ -31,7 +30,8 @@ REMEMBERED_MAX: Final = 1_000
 PBKDF2_ROUNDS: Final = 5_000
 ALGORITHMS: Final = ("scrypt", "sha1", "sha256", "sha512")
 # The patterns that Karapace users write to match all resources.
-EVERYTHING: Final = frozenset({".*", "^.*$", "^.*", "Subject:.*", "^Subject:.*$", "^Subject:.*"})
+EVERYTHING: Final = frozenset({".*", "^.*$", "^.*"})
+_REGISTRY_RESOURCE: Final = re.compile(r"[\^(?:]*(Subject|Config)\b")
 OPERATIONS: Final = ("Read", "Write")
 
 
@@ -94,7 +94,7 @@ class UserFile:
             if operation not in OPERATIONS:
                 raise StartRefused(f"the users file has the unknown operation {operation!r}; the operations are {' and '.join(OPERATIONS)}")
             if not has_resources:
-                if resource.startswith(("Config:", "^Config:")):
+                if _REGISTRY_RESOURCE.match(resource):
                     continue
                 if resource not in EVERYTHING:
                     raise StartRefused(f"the users file permits {resource!r}, but this server supports only `.*`")
@@ -102,14 +102,22 @@ class UserFile:
             known, pattern = self._rights.get(name, Rights()), _pattern(resource)
             writable = (*known.writable, pattern) if operation == "Write" else known.writable
             self._rights[name] = Rights((*known.readable, pattern), writable)
+        self._credentials: dict[str, frozenset[object]] = {name: frozenset({one}) for name, one in self._passwords.items()}
+        for digest, name in self._user_by_token.items():
+            self._credentials[name] = self.credentials_of(name) | {digest}
         self._remembered: OrderedDict[bytes, str] = OrderedDict()
 
     @classmethod
     def read(cls, path: Path, *, has_resources: bool = False) -> UserFile:
         """Raises StartRefused if the file is missing or invalid."""
+        return cls.parse(read_users_file(path), path, has_resources=has_resources)
+
+    @classmethod
+    def parse(cls, content: bytes, path: Path, *, has_resources: bool = False) -> UserFile:
+        """Raises StartRefused if the content is invalid."""
         try:
-            data = json.loads(path.read_bytes())
-        except (OSError, ValueError) as error:
+            data = json.loads(content)
+        except (ValueError, RecursionError) as error:
             raise StartRefused(f"the users file {path} cannot be read: {error}") from error
         if not isinstance(data, dict):
             raise StartRefused(f"the users file {path} must be a JSON object")
@@ -156,6 +164,13 @@ class UserFile:
         # Hashing takes about 50 ms and must not block other requests.
         return await asyncio.to_thread(known.is_right, password) and name in self._passwords
 
+    def user_of_token(self, token: str) -> str | None:
+        return self._user_by_token.get(hashlib.sha256(token.encode()).hexdigest())
+
+    def credentials_of(self, name: str) -> frozenset[object]:
+        """The hashes of a user's password and tokens, to detect their removal."""
+        return self._credentials.get(name, frozenset())
+
     def rights_of(self, name: str) -> Rights:
         """Return the permissions of an authenticated user."""
         return self._rights.get(name, Rights())
@@ -173,6 +188,14 @@ class UserFile:
         except ValueError:
             return None
         return (known.salt.encode(), digest) if known.algorithm == "sha256" and len(digest) == hashlib.sha256().digest_size else None
+
+
+def read_users_file(path: Path) -> bytes:
+    """Raises StartRefused if the file cannot be read."""
+    try:
+        return path.read_bytes()
+    except OSError as error:
+        raise StartRefused(f"the users file {path} cannot be read: {error}") from error
 
 
 def _pattern(resource: str) -> re.Pattern[str]:

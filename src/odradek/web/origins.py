@@ -24,3 +24,13 @@ def is_cross_origin(headers: Mapping[str, str], *, is_link: bool = False) -> boo
     if origin is not None and origin.lower() not in (f"http://{authority}", f"https://{authority}"):
         return True
     return headers.get("sec-fetch-site", "none") not in ("same-origin", "none") and not is_link
+
+
+def is_from_browser(headers: Mapping[str, str], *, is_websocket: bool = False) -> bool:
+    """Browsers send Origin with every change, but neither that nor Fetch Metadata with a same-origin GET over plain HTTP.
+
+    WebSocket libraries send Origin too, and PowerShell calls itself Mozilla.
+    """
+    if "sec-fetch-site" in headers or ("origin" in headers and not is_websocket):
+        return True
+    return "accept-language" in headers and headers.get("user-agent", "").startswith("Mozilla/")

@@ -100,6 +100,7 @@ async def serving(
             application,
             lifespan="off",
             ws="none",
+            http="httptools",
             log_config=None,
             access_log=False,
             server_header=False,
@@ -109,9 +110,9 @@ async def serving(
         config.load()
         config.ssl = context
         protocol = with_joined_writes(config.http_protocol_class)
-        if limits is not None:
-            protocol = with_connection_limits(protocol, limits)
-        config.http_protocol_class = protocol if at_once is None else with_answers_at_once(protocol, at_once)
+        if at_once is not None:
+            protocol = with_answers_at_once(protocol, at_once)
+        config.http_protocol_class = protocol if limits is None else with_connection_limits(protocol, limits)
         server = _Server(config)
         run = asyncio.create_task(server.serve(sockets), name="http server")
         while not server.started and not run.done():

@@ -22,7 +22,8 @@ from odradek.records.builder import encode_batch
 from odradek.records.compression import Codec
 from odradek.records.record import Header, Record
 from odradek.testing import Kafka
-from odradek.web.login import UserFile, password_hash
+from odradek.web.access.settings import AccessSettings
+from odradek.web.login import password_hash
 from odradek.web.serving import TlsFiles
 from tests.console.harness import HOSTILE, console
 from tests.registry.registry_server import RegistryServer
@@ -31,6 +32,7 @@ from tests.support.odradek_node import free_port
 from tests.support.polling import wait_until
 from tests.support.raw_produce import produce
 from tests.support.wire_client import WireClient
+from tests.web.hosted import users_file
 
 VALUES = {"confluent.value.schema.validation": "true"}
 UNKNOWN = (999_999).to_bytes(5)
@@ -176,8 +178,9 @@ def test_misconfiguration_is_a_failure_without_secrets_and_not_a_rejection(site,
     authority = Authority()
     pem = authority.issue().write(tmp_path / "server.pem")
     user = {"username": "ada", "algorithm": "sha256", "salt": "s", "password_hash": password_hash("hunter2", "s", "sha256")}
-    login = UserFile({"users": [user], "permissions": [{"username": "ada", "operation": "Read", "resource": ".*"}]})
-    with RegistryServer(site.kafka.bootstrap, topic="secured", login=login, tls=TlsFiles(certificate=pem, key=pem)) as server:
+    users = {"users": [user], "permissions": [{"username": "ada", "operation": "Read", "resource": ".*"}]}
+    access = AccessSettings(users=users_file(tmp_path, users))
+    with RegistryServer(site.kafka.bootstrap, topic="secured", access=access, tls=TlsFiles(certificate=pem, key=pem)) as server:
         good = {
             "schema.registry.url": server.url.replace("//", "//ada:hunter2@"),
             "ssl.truststore.location": authority.write(tmp_path / "ca"),

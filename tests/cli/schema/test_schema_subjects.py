@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import base64
 import json
 
 from odradek.testing import Kafka
@@ -45,4 +44,4 @@ def test_the_hashed_password_authenticates():
     user = json.loads(run_line("odradek schema hash-password ada --password-stdin", b"secret\n").out)
     login = UserFile({"users": [user], "permissions": [{"username": "ada", "operation": "Read", "resource": ".*"}]})
 
-    assert asyncio.run(login.check(f"Basic {base64.b64encode(b'ada:secret').decode()}", is_reading=True)).readable
+    assert asyncio.run(login.has_password("ada", "secret"))

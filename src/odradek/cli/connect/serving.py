@@ -20,7 +20,7 @@ from odradek.config.properties import parse_properties
 from odradek.connect.plugin.catalog import Catalog
 from odradek.connect.serving import ServingWorker, WorkerPlan, serving_worker
 from odradek.connect.worker.recent_logs import THREAD_PREFIX
-from odradek.web.login import UserFile
+from odradek.web.access.settings import AccessSettings
 from odradek.web.refusal import HttpRefusal
 from odradek.web.serving import ServerAddress, stopped_by_signal
 
@@ -52,7 +52,7 @@ def run_worker(options: argparse.Namespace, on_serving: Callable[[str], None] | 
         config=config,
         address=_address(options, config),
         is_alone=is_alone,
-        login=None if options.users is None else UserFile.read(options.users),
+        access=AccessSettings(users=options.users),
     )
     try:
         asyncio.run(_serve(plan, connectors, on_serving))

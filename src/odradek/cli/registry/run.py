@@ -7,17 +7,17 @@ from __future__ import annotations
 
 import argparse
 from importlib.util import find_spec
-from pathlib import Path
 from typing import Final
 
 from odradek.base.install_hint import install_command
 from odradek.cli.common.chosen_cluster import add_bootstrap_arguments
+from odradek.cli.common.service_options import add_access_arguments, add_host_arguments
 from odradek.cli.node.client_listener import HOST_DEFAULT
 from odradek.cli.node.properties import port_number
 from odradek.cli.node.run import add_log_arguments, start_logging
 from odradek.cli.problems import CommandFailed
 
-LIBRARIES: Final = ("starlette", "uvicorn")
+LIBRARIES: Final = ("starlette", "uvicorn", "httptools")
 PORT_DEFAULT: Final = 8081
 TOPIC_DEFAULT: Final = "_schemas"
 
@@ -39,10 +39,9 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         metavar="LEVEL",
         help="compatibility level; default: BACKWARD",
     )
-    parser.add_argument("--tls-certificate", type=Path, metavar="FILE", help="serve HTTPS with this certificate (PEM, with its chain)")
-    parser.add_argument("--tls-key", type=Path, metavar="FILE", help="its private key, if in a separate file")
-    parser.add_argument("--tls-ca", type=Path, metavar="FILE", help="the CAs of the other registries (PEM); default: the system's")
-    parser.add_argument("--users", type=Path, metavar="FILE", help="require Basic or Bearer authentication")
+    add_host_arguments(parser, ca_of="the other registries")
+    add_access_arguments(parser)
+    parser.add_argument("--allowed-origin", action="append", default=[], metavar="URL", help="a web page that may call the API; repeatable")
     parser.add_argument("--advertised-host", metavar="HOST", help="the host name at which other registry instances reach this one")
     parser.add_argument("--requests-per-second", type=_rate, metavar="N", help="request rate limit per IP address; default: no limit")
     add_log_arguments(parser, level_default="WARN")

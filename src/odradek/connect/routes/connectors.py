@@ -12,6 +12,7 @@ from odradek.base.json_value import compact_json
 from odradek.connect.core.configs import TargetState, TaskId
 from odradek.connect.routes.route import body_of, config_in, route, texts_in
 from odradek.connect.worker.connectors import NAME, Connectors
+from odradek.web.access.caller import Need
 from odradek.web.application import Reply
 from odradek.web.paths import quoted_segment
 from odradek.web.query import flag, whole_number
@@ -28,21 +29,21 @@ class ConnectorRoutes:
     def routes(self) -> list[Route]:
         one = "/connectors/{connector:segment}"
         return [
-            route("GET", "/connectors", self.all),
-            route("POST", "/connectors", self.create),
-            route("GET", one, self.info),
-            route("DELETE", one, self.delete),
-            route("GET", f"{one}/config", self.config),
-            route("PUT", f"{one}/config", self.put_config),
-            route("PATCH", f"{one}/config", self.patch_config),
-            route("GET", f"{one}/status", self.status),
-            route("PUT", f"{one}/pause", self.pause),
-            route("PUT", f"{one}/resume", self.resume),
-            route("PUT", f"{one}/stop", self.stop),
-            route("POST", f"{one}/restart", self.restart),
-            route("GET", f"{one}/tasks", self.tasks),
-            route("GET", f"{one}/tasks/{{task}}/status", self.task_status),
-            route("POST", f"{one}/tasks/{{task}}/restart", self.restart_task),
+            route("GET", "/connectors", self.all, Need.READ),
+            route("POST", "/connectors", self.create, Need.WRITE),
+            route("GET", one, self.info, Need.READ),
+            route("DELETE", one, self.delete, Need.WRITE),
+            route("GET", f"{one}/config", self.config, Need.READ),
+            route("PUT", f"{one}/config", self.put_config, Need.WRITE),
+            route("PATCH", f"{one}/config", self.patch_config, Need.WRITE),
+            route("GET", f"{one}/status", self.status, Need.READ),
+            route("PUT", f"{one}/pause", self.pause, Need.WRITE),
+            route("PUT", f"{one}/resume", self.resume, Need.WRITE),
+            route("PUT", f"{one}/stop", self.stop, Need.WRITE),
+            route("POST", f"{one}/restart", self.restart, Need.WRITE),
+            route("GET", f"{one}/tasks", self.tasks, Need.READ),
+            route("GET", f"{one}/tasks/{{task}}/status", self.task_status, Need.READ),
+            route("POST", f"{one}/tasks/{{task}}/restart", self.restart_task, Need.WRITE),
         ]
 
     async def all(self, request: Request) -> object:

@@ -9,6 +9,7 @@ from starlette.routing import Route
 
 from odradek.connect.routes.route import body_of, route
 from odradek.connect.worker.letters import LetterBox
+from odradek.web.access.caller import Need
 from odradek.web.refusal import HttpRefusal
 
 
@@ -23,7 +24,7 @@ class LetterRoutes:
         handlers = (("GET", "", self.waiting), ("POST", "/retry", self.retry), ("POST", "/discard", self.discard))
         # `letters` is the former name.
         return [
-            route(method, f"/connectors/{{connector:segment}}/{name}{action}", handler)
+            route(method, f"/connectors/{{connector:segment}}/{name}{action}", handler, Need.READ if method == "GET" else Need.WRITE)
             for name in ("dlq", "letters")
             for method, action, handler in handlers
         ]

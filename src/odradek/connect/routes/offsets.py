@@ -14,6 +14,7 @@ from odradek.connect.routes.route import body_of, route
 from odradek.connect.worker.connectors import Connectors
 from odradek.connect.worker.offsets import ConnectorOffsets
 from odradek.connect.worker.status_writer import StatusWriter
+from odradek.web.access.caller import Need
 from odradek.web.application import Reply
 from odradek.web.refusal import HttpRefusal
 
@@ -31,11 +32,11 @@ class OffsetRoutes:
     def routes(self) -> list[Route]:
         one = "/connectors/{connector:segment}"
         return [
-            route("GET", f"{one}/offsets", self.read),
-            route("PATCH", f"{one}/offsets", self.alter),
-            route("DELETE", f"{one}/offsets", self.reset),
-            route("GET", f"{one}/topics", self.topics),
-            route("PUT", f"{one}/topics/reset", self.reset_topics),
+            route("GET", f"{one}/offsets", self.read, Need.READ),
+            route("PATCH", f"{one}/offsets", self.alter, Need.WRITE),
+            route("DELETE", f"{one}/offsets", self.reset, Need.WRITE),
+            route("GET", f"{one}/topics", self.topics, Need.READ),
+            route("PUT", f"{one}/topics/reset", self.reset_topics, Need.WRITE),
         ]
 
     async def read(self, request: Request) -> object:

@@ -13,6 +13,7 @@ from starlette.routing import Route
 from odradek.base.json_value import JsonObject, JsonValue
 from odradek.connect.store.errors import StoreFailed
 from odradek.connect.worker.refusals import LedElsewhere
+from odradek.web.access.caller import Need
 from odradek.web.application import REQUEST_ID, Handler, Reply, json_route
 from odradek.web.exchange import TIMEOUT_S, exchanged
 from odradek.web.json_body import object_in
@@ -23,7 +24,7 @@ HANDED_ON: Final = ("content-type", "accept", "authorization")
 FORWARD: Final = "forward"
 
 
-def route(method: str, path: str, handler: Handler) -> Route:
+def route(method: str, path: str, handler: Handler, need: Need) -> Route:
     """A route whose handler may raise `LedElsewhere`."""
 
     async def leading(request: Request) -> object:
@@ -37,7 +38,7 @@ def route(method: str, path: str, handler: Handler) -> Route:
             return reply
 
     leading.__name__ = getattr(handler, "__name__", "route")
-    return json_route(method, path, leading)
+    return json_route(method, path, leading, need)
 
 
 async def forwarded(request: Request, url: str, *, timeout_s: float = TIMEOUT_S) -> Reply:

@@ -28,6 +28,7 @@ from odradek.connect.worker.log_levels import LogLevels, is_level
 from odradek.connect.worker.recent_logs import RecentLogs
 from odradek.connect.worker.refusals import invalid
 from odradek.connect.worker.validation import CLASS, validated
+from odradek.web.access.caller import Need
 from odradek.web.application import Reply
 from odradek.web.json_body import parsed
 from odradek.web.refusal import HttpRefusal
@@ -62,20 +63,20 @@ class ServerRoutes:
     def routes(self) -> list[Route]:
         plugin = "/connector-plugins/{plugin:segment}/config"
         return [
-            route("GET", "/", self.root),
-            route("GET", "/health", self.health),
-            route("GET", "/connector-plugins", self.plugins),
-            route("GET", plugin, self.definitions),
-            route("PUT", f"{plugin}/validate", self.validate),
+            route("GET", "/", self.root, Need.READ),
+            route("GET", "/health", self.health, Need.READ),
+            route("GET", "/connector-plugins", self.plugins, Need.READ),
+            route("GET", plugin, self.definitions, Need.READ),
+            route("PUT", f"{plugin}/validate", self.validate, Need.WRITE),
             # An Odradek extension.
-            route("POST", f"{plugin}/try", self.dry_run),
-            route("GET", "/admin/loggers", self.loggers),
-            route("GET", "/admin/loggers/{logger:segment}", self.logger),
-            route("PUT", "/admin/loggers/{logger:segment}", self.set_level),
-            route("POST", "/connectors/{connector:segment}/tasks", self.publish),
-            route("PUT", "/connectors/{connector:segment}/fence", self.fence),
+            route("POST", f"{plugin}/try", self.dry_run, Need.WRITE),
+            route("GET", "/admin/loggers", self.loggers, Need.READ),
+            route("GET", "/admin/loggers/{logger:segment}", self.logger, Need.READ),
+            route("PUT", "/admin/loggers/{logger:segment}", self.set_level, Need.WRITE),
+            route("POST", "/connectors/{connector:segment}/tasks", self.publish, Need.WRITE),
+            route("PUT", "/connectors/{connector:segment}/fence", self.fence, Need.WRITE),
             # An Odradek extension. Kafka users have to search the log of every worker instead.
-            route("GET", "/connectors/{connector:segment}/logs", self.recent),
+            route("GET", "/connectors/{connector:segment}/logs", self.recent, Need.READ),
         ]
 
     async def root(self, _: Request) -> object:

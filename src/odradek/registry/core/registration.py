@@ -23,6 +23,8 @@ from odradek.registry.core.topic_records import TENANT, ContextKey, SchemaKey, T
 
 # More references than this indicate a faulty client.
 REFERENCES_MAX = 1_000
+# The wire format has four bytes for the ID.
+ID_MAX = 2**31 - 1
 
 
 @final
@@ -171,6 +173,8 @@ def new_version(state: State, subject: str, content: Content, request: SchemaReq
     digest = content.digest()
     ids = state.ids(context_of(subject))
     schema_id = request.id or ids.id_of(digest) or max(ids.highest + 1, state.first_new_id)
+    if schema_id > ID_MAX:
+        raise Refusal(Code.NOT_PERMITTED, f"An import has used the highest schema id, {ID_MAX}; register new schemas in another context")
     if ids.is_other(schema_id, digest) and not _is_replaced(state, subject, number, schema_id):
         raise Refusal(Code.NOT_PERMITTED, f"Overwrite new schema with id {schema_id} is not permitted.")
     return SchemaVersion(subject, number, schema_id, content, digest)

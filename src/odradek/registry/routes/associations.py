@@ -29,9 +29,18 @@ from odradek.registry.core.registration import SchemaRequest
 from odradek.registry.core.subjects import canonical, in_context
 from odradek.registry.core.topic_records import TopicRecord, association_record
 from odradek.registry.registry import Registry
-from odradek.registry.routes.rights import may_read, permitted, with_permitted_references
+from odradek.registry.routes.rights import (
+    DELETE,
+    READ,
+    WRITE,
+    may_read,
+    permitted,
+    with_permitted_references,
+)
 from odradek.registry.routes.route import body_of, part, route
+from odradek.security.acl import AclOperation, ResourceKind
 from odradek.web.application import Reply
+from odradek.web.host import caller_of
 from odradek.web.query import flag
 
 REQUESTS_MAX: Final = 1_000
@@ -52,14 +61,14 @@ class AssociationRoutes:
     def routes(self) -> list[Route]:
         by_id = "/associations/resources/{id:segment}"
         return [
-            route("GET", "/associations/resources/{namespace:segment}/{name:segment}", self.of_name),
-            route("GET", "/associations/subjects/{subject:segment}", self.of_subject),
-            route("GET", by_id, self.of_id),
-            route("POST", "/associations", self.create),
-            route("PUT", by_id, self.create_or_change),
-            route("DELETE", by_id, self.delete),
-            route("POST", "/associations:batchGet", self.get_many),
-            route("POST", "/associations:batchMutate", self.change_many),
+            route("GET", "/associations/resources/{namespace:segment}/{name:segment}", self.of_name, READ),
+            route("GET", "/associations/subjects/{subject:segment}", self.of_subject, READ),
+            route("GET", by_id, self.of_id, READ),
+            route("POST", "/associations", self.create, WRITE),
+            route("PUT", by_id, self.create_or_change, WRITE),
+            route("DELETE", by_id, self.delete, WRITE),
+            route("POST", "/associations:batchGet", self.get_many, READ),
+            route("POST", "/associations:batchMutate", self.change_many, WRITE),
         ]
 
     # Reading
@@ -84,10 +93,7 @@ class AssociationRoutes:
         found = [
             one.json()
             for one in self._state.associations.values()
-            if is_meant(one)
-            and one.type in (types or (one.type,))
-            and lifecycle in (None, one.lifecycle)
-            and may_read(request, one.subject)
+            if is_meant(one) and one.type in (types or (one.type,)) and lifecycle in (None, one.lifecycle) and _is_visible(request, one)
         ]
         return part(request, found)
 
@@ -100,7 +106,7 @@ class AssociationRoutes:
                 self._part(association, with_schema=with_schemas)
                 for association in self._state.associations.values()
                 if association.resource == resource and association.type in (types or (association.type,))
-                if may_read(request, association.subject)
+                if _is_visible(request, association)
             ]
             return {**resource.json(), "associations": associations}
 
@@ -126,12 +132,20 @@ class AssociationRoutes:
         if context:
             given = [{**one, "subject": in_context(context, subject)} if (subject := text(one, "subject")) else one for one in given]
         wanted = [AssociationRequest.read(resource, one) for one in given]
+        # An association redirects the serializers of its topic.
+        caller_of(request).require(WRITE, ResourceKind.TOPIC, resource.name)
         for association in wanted:
             permitted(request, association.subject)
         guids, is_tried = [self._new_guid() for _ in wanted], flag(request, "dryRun")
 
         def decide() -> tuple[list[Association], list[TopicRecord]]:
             known = self._state.associations.values()
+            types, place = {one.type for one in wanted}, (resource.namespace, resource.name)
+            for before in known:
+                if before.type in types and (
+                    before.resource.id == resource.id or (before.resource.namespace, before.resource.name) == place
+                ):
+                    _require_change(request, before)
             made, replaced = decide_associate(known, resource, wanted, guids=guids, may_change=may_change)
             for association, one in zip(made, given, strict=True):
                 if not self._state.versions(association.subject) and not inner(one, "schema"):
@@ -144,7 +158,7 @@ class AssociationRoutes:
         await self._registry.change(lambda: (decide()[0], ()))
         for one, association in zip(given, wanted, strict=True):
             if (schema := inner(one, "schema")) is not None and not is_tried:
-                content = with_permitted_references(request, association.subject, SchemaRequest.read(schema))
+                content = with_permitted_references(request, self._state, association.subject, SchemaRequest.read(schema))
                 await self._registry.register(association.subject, content, normalize=truth(one, "normalize") or False)
         made = await self._registry.change(decide)
         return {**resource.json(), "associations": [self._part(one, with_schema=bool(inner(body, "schema"))) for one in made]}
@@ -165,12 +179,13 @@ class AssociationRoutes:
                 raise Refusal(Code.ASSOCIATION_NOT_FOUND, f"No association was found for resource '{resource_id}'.")
             records = []
             for one in found:
-                permitted(request, one.subject)
+                _require_change(request, one)
                 if one.lifecycle == STRONG:
                     if not cascades:
                         why = f"The association of type '{one.type}' with subject '{one.subject}' is frozen."
                         raise Refusal(Code.ASSOCIATION_FROZEN, f"{why} cascadeLifecycle=true deletes both.")
                     if self._state.versions(one.subject):
+                        permitted(request, one.subject, DELETE)
                         records += decide_delete_subject(self._state, one.subject, is_permanent=False)[1]
                 records.append(TopicRecord(one.key, None))
             return None, [] if is_tried else records
@@ -193,6 +208,19 @@ class AssociationRoutes:
             return result
 
         return await _each(request, change)
+
+
+def _is_visible(request: Request, association: Association) -> bool:
+    topic = association.resource.name
+    return may_read(request, association.subject) and caller_of(request).allows(AclOperation.DESCRIBE, ResourceKind.TOPIC, topic)
+
+
+def _require_change(request: Request, association: Association) -> None:
+    caller = caller_of(request)
+    if not _is_visible(request, association):
+        raise caller.denial(WRITE.name, "SUBJECT", association.subject, "change the associations of this resource")
+    caller.require(WRITE, ResourceKind.TOPIC, association.resource.name)
+    permitted(request, association.subject)
 
 
 async def _each(request: Request, work: Callable[[JsonObject], Awaitable[object]]) -> Reply:

@@ -11,7 +11,10 @@ from odradek.registry.core.refusal import Code, Refusal
 from odradek.registry.core.registration import SchemaRequest
 from odradek.registry.core.schema_version import LATEST
 from odradek.registry.registry import Registry
-from odradek.registry.routes.rights import with_permitted_references
+from odradek.registry.routes.rights import (
+    READ,
+    with_permitted_references,
+)
 from odradek.registry.routes.route import body_of, existing_version, route, subject_in, version_number
 from odradek.web.query import flag
 
@@ -26,7 +29,7 @@ class CompatibilityRoutes:
 
     def routes(self) -> list[Route]:
         path = "/compatibility/subjects/{subject:segment}/versions"
-        return [route("POST", f"{path}/{{version}}", self.with_one), route("POST", path, self.with_all)]
+        return [route("POST", f"{path}/{{version}}", self.with_one, READ), route("POST", path, self.with_all, READ)]
 
     async def with_one(self, request: Request) -> object:
         subject, wanted = subject_in(request, self._state), version_number(request)
@@ -40,7 +43,7 @@ class CompatibilityRoutes:
         return await self._compare(request, subject_in(request, self._state), None)
 
     async def _compare(self, request: Request, subject: str, version: int | None) -> object:
-        wanted = with_permitted_references(request, subject, SchemaRequest.read(body_of(request)))
+        wanted = with_permitted_references(request, self._state, subject, SchemaRequest.read(body_of(request)))
         is_verbose = flag(request, "verbose")
         try:
             messages = await self._registry.incompatibilities(subject, wanted, version, normalize=flag(request, "normalize"))

@@ -1,49 +1,82 @@
-"""Per-subject authorization, with Karapace's resource names: `Subject:orders-value`, and `Config:` for the global configuration.
-
-Listings and ID lookups do not reveal subjects that the user may not read.
-"""
+"""Per-subject authorization. Listings and ID lookups do not reveal subjects that the user may not read."""
 
 from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final
 
 from starlette.requests import Request
 
 from odradek.registry.core.registration import SchemaRequest
-from odradek.registry.core.subjects import context_of, in_context
-from odradek.web.login import Rights
-from odradek.web.refusal import HttpRefusal
+from odradek.registry.core.schema_version import LATEST, Reference
+from odradek.registry.core.scopes import mode_in_force
+from odradek.registry.core.state import State
+from odradek.registry.core.subject_config import Mode
+from odradek.registry.core.subjects import context_of, in_context, is_context_only
+from odradek.security.acl import AclOperation
+from odradek.security.service_authorizer import topic_of_subject
+from odradek.web.host import caller_of
+
+READ: Final = AclOperation.READ
+WRITE: Final = AclOperation.WRITE
+DELETE: Final = AclOperation.DELETE
+CONFIGURE: Final = AclOperation.ALTER_CONFIGS
+_ACL_NAMES: Final = {READ: "Read or Write", WRITE: "Write", DELETE: "Delete", CONFIGURE: "AlterConfigs"}
 
 
 def may_read(request: Request, subject: str) -> bool:
-    return _allows(request, subject, is_reading=True)
+    return caller_of(request).allows_subject(READ, subject)
 
 
-def permitted(request: Request, subject: str | None) -> str | None:
-    """Return the subject if the request is authorized for it. None means the global configuration.
+def permitted(request: Request, subject: str | None, operation: AclOperation | None = None) -> str | None:
+    """Return the subject if the caller may perform `operation`, by default the route's. None means the global configuration.
 
     Raises:
         HttpRefusal: the request is not authorized, whether or not the subject exists.
     """
-    is_reading = getattr(request.state, "is_reading", True)
-    if not _allows(request, subject, is_reading=is_reading):
-        what = "the global settings" if subject is None else subject
-        raise HttpRefusal(403, f"Forbidden: this user may not {'read' if is_reading else 'change'} {what}")
+    caller, operation = caller_of(request), operation or request.state.operation
+    # A context has no topic, and its settings affect every team.
+    governed = None if caller.has_acls and is_context_only(subject or "") else subject
+    resource = "REGISTRY" if subject is None else "SUBJECT"
+    if not caller.allows_subject(operation, governed):
+        what = f"{'read' if operation is READ else 'change'} {'the global settings' if subject is None else subject}"
+        acl = "Alter on the cluster" if governed is None else f"{_ACL_NAMES[operation]} on the topic {topic_of_subject(governed)}"
+        raise caller.denial(operation.name, resource, subject, f"{what}, which needs {acl}" if caller.has_acls else what)
+    if operation is not READ:
+        caller.audit(operation.name, resource, subject)
     return subject
 
 
-def with_permitted_references(request: Request, subject: str, wanted: SchemaRequest) -> SchemaRequest:
-    """Require read access to all referenced subjects, because a schema exposes its references to its readers.
+def require_import_grant(request: Request, subject: str | None) -> None:
+    """An import chooses IDs, which all subjects share. Raises HttpRefusal."""
+    caller = caller_of(request)
+    # In a users file, only a grant for all subjects matches the empty name.
+    if not caller.is_admin and not caller.allows_subject(WRITE, ""):
+        grant = "Alter on the cluster" if caller.has_acls else "Write on `Config:` or on all subjects"
+        raise caller.denial("IMPORT", "SUBJECT", subject, f"import schemas with their IDs, which needs {grant}")
 
-    Raises:
-        HttpRefusal: the user may not read one of them.
-    """
-    for reference in wanted.content.references:
-        referred = in_context(context_of(subject), reference.subject)
-        if not may_read(request, referred):
-            raise HttpRefusal(403, f"Forbidden: this user may not read {referred}, to which the schema refers")
+
+def with_permitted_references(request: Request, state: State, subject: str, wanted: SchemaRequest) -> SchemaRequest:
+    """Authorize what a request's schema refers to, and its choice of an ID. Raises HttpRefusal."""
+    # The schema is compared with the subject's versions, and an empty one inherits their references.
+    earlier = [reference for one in state.versions(subject) for reference in one.content.references]
+    require_references(request, state, subject, [*earlier, *wanted.content.references])
+    if wanted.id is not None and request.state.operation is not READ and mode_in_force(state, subject) in (Mode.IMPORT, Mode.FORWARD):
+        require_import_grant(request, subject)
     return wanted
 
 
-def _allows(request: Request, subject: str | None, *, is_reading: bool) -> bool:
-    # Without a users file, all requests are authorized.
-    rights: Rights | None = getattr(request.state, "rights", None)
-    return rights is None or rights.allows("Config:" if subject is None else f"Subject:{subject}", is_reading=is_reading)
+def require_references(request: Request, state: State, subject: str, references: Sequence[Reference]) -> None:
+    """Require read access to all transitively referenced subjects, because resolved schemas and errors quote them. Raises HttpRefusal."""
+    waiting = [(subject, one) for one in references]
+    seen: set[tuple[str, int]] = set()
+    while waiting:
+        referrer, reference = waiting.pop()
+        referred = in_context(context_of(referrer), reference.subject)
+        if (referred, reference.version) in seen:
+            continue
+        seen.add((referred, reference.version))
+        if not may_read(request, referred):
+            raise caller_of(request).denial(READ.name, "SUBJECT", referred, f"read {referred}, to which the schema refers")
+        found = state.latest(referred) if reference.version == LATEST else state.version(referred, reference.version)
+        waiting += [] if found is None else [(referred, one) for one in found.content.references]

@@ -16,19 +16,24 @@ from odradek.registry.core.state import State
 from odradek.registry.core.subjects import canonical
 from odradek.registry.forwarding import forwarded
 from odradek.registry.leadership import LedElsewhere
-from odradek.registry.routes.rights import permitted
+from odradek.registry.routes.rights import READ, may_read, permitted
+from odradek.security.acl import AclOperation
+from odradek.web.access.caller import Need
 from odradek.web.application import Handler, Reply, json_route
+from odradek.web.host import caller_of
 from odradek.web.json_body import object_in
+from odradek.web.kafka_credentials import is_private
 from odradek.web.query import NUMBER_MAX, number
 from odradek.web.refusal import HttpRefusal
 
 Item = TypeVar("Item")
 
 
-def route(method: str, path: str, handler: Handler) -> Route:
-    """A route whose handler may raise `Refusal`."""
+def route(method: str, path: str, handler: Handler, operation: AclOperation) -> Route:
+    """A route that performs `operation` on its subjects. The handler may raise `Refusal`."""
 
     async def refusing(request: Request) -> object:
+        request.state.operation = operation
         try:
             return await handler(request)
         except LedElsewhere as elsewhere:
@@ -37,19 +42,13 @@ def route(method: str, path: str, handler: Handler) -> Route:
             raise _as_http(refusal) from refusal
 
     refusing.__name__ = getattr(handler, "__name__", "route")
-    return json_route(method, path, refusing)
-
-
-def is_reading(method: str, path: str) -> bool:
-    """Whether a request is read-only. Lookups and compatibility checks use POST, but change nothing."""
-    segments = path.split("/")[1:]
-    return method in ("GET", "HEAD") or (
-        method == "POST" and (segments[0] in ("compatibility", "associations:batchGet") or len(segments) == 2)
-    )
+    return json_route(method, path, refusing, Need.READ if operation is READ else Need.WRITE)
 
 
 async def _led_elsewhere(request: Request, elsewhere: LedElsewhere) -> Reply:
     try:
+        if caller_of(request).has_acls and not is_private(elsewhere.url):
+            raise Refusal(Code.FORWARDING_FAILED, f"The leader at {elsewhere.url} has no TLS, so it gets no Kafka credentials")
         await elsewhere.check(request.headers.get("authorization"))
         reply = await forwarded(request, elsewhere.url, elsewhere.topic, elsewhere.tls)
         # Catch up, so that the client's next request to this registry sees the change.
@@ -69,7 +68,11 @@ def subject_in(request: Request, state: State) -> str:
     Raises:
         HttpRefusal: the request is not authorized for the subject.
     """
-    subject = behind_alias(state, canonical(request.path_params["subject"]))
+    named = canonical(request.path_params["subject"])
+    subject = behind_alias(state, named)
+    if subject != named and not may_read(request, subject):
+        # The error must not reveal the target of another team's alias.
+        permitted(request, named, READ)
     permitted(request, subject)
     return subject
 

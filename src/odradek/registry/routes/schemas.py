@@ -17,9 +17,9 @@ from odradek.registry.core.schema_version import SchemaVersion
 from odradek.registry.core.scopes import aliases_with_prefix, behind_alias, carriers_of, of_subject
 from odradek.registry.core.subjects import canonical, context_of, has_prefix
 from odradek.registry.registry import Registry
-from odradek.registry.routes.rights import may_read
+from odradek.registry.routes.rights import READ, may_read
 from odradek.registry.routes.route import part, plain, route
-from odradek.registry.routes.version_json import version_json
+from odradek.registry.routes.version_json import formatted, version_json
 from odradek.schema.parsed_schema import SchemaType
 from odradek.web.query import flag, whole_number
 
@@ -43,14 +43,14 @@ class SchemaRoutes:
 
     def routes(self) -> list[Route]:
         return [
-            route("GET", "/schemas/ids/{id}", self.by_id),
-            route("GET", "/schemas/ids/{id}/schema", self.text_by_id),
-            route("GET", "/schemas/ids/{id}/subjects", self.subjects_of_id),
-            route("GET", "/schemas/ids/{id}/versions", self.versions_of_id),
-            route("GET", "/schemas/guids/{guid}", self.by_guid),
-            route("GET", "/schemas/guids/{guid}/ids", self.ids_of_guid),
-            route("GET", "/schemas/types", self.types),
-            route("GET", "/schemas", self.all),
+            route("GET", "/schemas/ids/{id}", self.by_id, READ),
+            route("GET", "/schemas/ids/{id}/schema", self.text_by_id, READ),
+            route("GET", "/schemas/ids/{id}/subjects", self.subjects_of_id, READ),
+            route("GET", "/schemas/ids/{id}/versions", self.versions_of_id, READ),
+            route("GET", "/schemas/guids/{guid}", self.by_guid, READ),
+            route("GET", "/schemas/guids/{guid}/ids", self.ids_of_guid, READ),
+            route("GET", "/schemas/types", self.types, READ),
+            route("GET", "/schemas", self.all, READ),
         ]
 
     async def by_id(self, request: Request) -> object:
@@ -65,7 +65,7 @@ class SchemaRoutes:
         return data
 
     async def text_by_id(self, request: Request) -> object:
-        return plain(await self._registry.formatted(self._with_id(request), request.query_params.get("format", "")))
+        return plain(await formatted(request, self._registry, self._with_id(request), request.query_params.get("format", "")))
 
     async def subjects_of_id(self, request: Request) -> object:
         return part(request, self._subjects(request))

@@ -9,8 +9,9 @@ from starlette.routing import Route
 
 from odradek.client.connection.broker_connection import VERSION
 from odradek.registry.core.deletion import decide_delete_context
+from odradek.registry.core.subjects import DEFAULT_CONTEXT, context_of
 from odradek.registry.registry import Registry
-from odradek.registry.routes.rights import permitted
+from odradek.registry.routes.rights import CONFIGURE, READ, may_read, permitted
 from odradek.registry.routes.route import part, route
 from odradek.web.application import Reply
 
@@ -24,13 +25,13 @@ class ServerRoutes:
 
     def routes(self) -> list[Route]:
         return [
-            route("GET", "/", self.root),
-            route("GET", "/master_available", self.leader),
-            route("GET", "/contexts", self.contexts),
-            route("DELETE", "/contexts/{context:segment}", self.delete_context),
-            route("GET", "/v1/metadata/id", self.id),
-            route("GET", "/v1/metadata/version", self.version),
-            route("GET", "/v1/metadata/deployment", self.deployment),
+            route("GET", "/", self.root, READ),
+            route("GET", "/master_available", self.leader, READ),
+            route("GET", "/contexts", self.contexts, READ),
+            route("DELETE", "/contexts/{context:segment}", self.delete_context, CONFIGURE),
+            route("GET", "/v1/metadata/id", self.id, READ),
+            route("GET", "/v1/metadata/version", self.version, READ),
+            route("GET", "/v1/metadata/deployment", self.deployment, READ),
         ]
 
     async def root(self, _: Request) -> object:
@@ -42,7 +43,10 @@ class ServerRoutes:
 
     async def contexts(self, request: Request) -> object:
         prefix = request.query_params.get("contextPrefix", "")
-        return part(request, [one for one in self._registry.state.all_contexts() if one.startswith(prefix)])
+        state = self._registry.state
+        readable = {DEFAULT_CONTEXT, *(context_of(one) for one in state.subjects() if may_read(request, one))}
+        hidden = set(map(context_of, state.subjects())) - readable
+        return part(request, [one for one in state.all_contexts() if one.startswith(prefix) and one not in hidden])
 
     async def delete_context(self, request: Request) -> object:
         permitted(request, None)

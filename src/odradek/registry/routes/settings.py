@@ -12,9 +12,11 @@ from odradek.registry.core.json_fields import text
 from odradek.registry.core.refusal import Code, Refusal
 from odradek.registry.core.scopes import mode_in_force, scope_named
 from odradek.registry.core.settings_changes import decide_change_config, decide_change_mode, decide_delete_config, decide_delete_mode
+from odradek.registry.core.subject_config import Mode, mode_named
 from odradek.registry.core.subjects import canonical
+from odradek.registry.core.topic_records import ClearSubjectKey, ModeKey, TopicRecord
 from odradek.registry.registry import Registry
-from odradek.registry.routes.rights import permitted
+from odradek.registry.routes.rights import CONFIGURE, DELETE, READ, permitted, require_import_grant
 from odradek.registry.routes.route import body_of, route
 from odradek.web.query import flag
 
@@ -31,12 +33,12 @@ class SettingsRoutes:
         found = []
         for path in ("/{kind}", "/{kind}/{subject:segment}"):
             found += [
-                route("GET", path.replace("{kind}", "config"), self.config),
-                route("PUT", path.replace("{kind}", "config"), self.change_config),
-                route("DELETE", path.replace("{kind}", "config"), self.delete_config),
-                route("GET", path.replace("{kind}", "mode"), self.mode),
-                route("PUT", path.replace("{kind}", "mode"), self.change_mode),
-                route("DELETE", path.replace("{kind}", "mode"), self.delete_mode),
+                route("GET", path.replace("{kind}", "config"), self.config, READ),
+                route("PUT", path.replace("{kind}", "config"), self.change_config, CONFIGURE),
+                route("DELETE", path.replace("{kind}", "config"), self.delete_config, CONFIGURE),
+                route("GET", path.replace("{kind}", "mode"), self.mode, READ),
+                route("PUT", path.replace("{kind}", "mode"), self.change_mode, CONFIGURE),
+                route("DELETE", path.replace("{kind}", "mode"), self.delete_mode, CONFIGURE),
             ]
         return found
 
@@ -77,16 +79,35 @@ class SettingsRoutes:
         scope, body = _scope(request), body_of(request)
         name, is_forced = _mode_name(body), flag(request, "force")
         is_mutable = self._registry.rules.is_mode_mutable
-        await self._registry.change(
-            lambda: (None, decide_change_mode(self._state, scope, name, is_forced=is_forced, is_mutable=is_mutable))
-        )
+        if name is not None and mode_named(name) in (Mode.IMPORT, Mode.FORWARD):
+            require_import_grant(request, scope)
+
+        def decide() -> tuple[None, list[TopicRecord]]:
+            records = decide_change_mode(self._state, scope, name, is_forced=is_forced, is_mutable=is_mutable)
+            return None, _authorized(request, scope, records)
+
+        await self._registry.change(decide)
         return {} if name is None else {"mode": self._state.modes[scope]}
 
     async def delete_mode(self, request: Request) -> object:
         scope, is_recursive = _scope(request), flag(request, "recursive")
         is_mutable = self._registry.rules.is_mode_mutable
-        mode = await self._registry.change(lambda: decide_delete_mode(self._state, scope, is_recursive=is_recursive, is_mutable=is_mutable))
-        return {"mode": mode}
+
+        def decide() -> tuple[Mode, list[TopicRecord]]:
+            mode, records = decide_delete_mode(self._state, scope, is_recursive=is_recursive, is_mutable=is_mutable)
+            return mode, _authorized(request, scope, records)
+
+        return {"mode": await self._registry.change(decide)}
+
+
+def _authorized(request: Request, scope: str | None, records: list[TopicRecord]) -> list[TopicRecord]:
+    """A change of mode can clear soft-deleted subjects, or reset the modes of other subjects."""
+    for one in records:
+        if isinstance(one.key, ClearSubjectKey):
+            permitted(request, one.key.subject, DELETE)
+        elif isinstance(one.key, ModeKey) and one.key.subject != scope:
+            permitted(request, one.key.subject)
+    return records
 
 
 def _scope(request: Request) -> str | None:

@@ -16,9 +16,15 @@ from odradek.registry.core.schema_tags import tagged_content
 from odradek.registry.core.schema_version import Content, SchemaVersion
 from odradek.registry.core.subjects import ALL_CONTEXTS_PREFIX, has_prefix
 from odradek.registry.registry import Registry
-from odradek.registry.routes.rights import may_read, with_permitted_references
+from odradek.registry.routes.rights import (
+    DELETE,
+    READ,
+    WRITE,
+    may_read,
+    with_permitted_references,
+)
 from odradek.registry.routes.route import body_of, existing_version, part, plain, read_subject_in, route, subject_in, version_number
-from odradek.registry.routes.version_json import version_json
+from odradek.registry.routes.version_json import formatted, version_json
 from odradek.schema.parsed_schema import SchemaType
 from odradek.web.query import flag
 
@@ -36,22 +42,22 @@ class SubjectRoutes:
 
     def routes(self) -> list[Route]:
         return [
-            route("POST", "/subjects/{subject:segment}/versions", self.register),
-            route("POST", "/subjects/{subject:segment}", self.look_up),
-            route("GET", "/subjects/{subject:segment}/versions/{version}", self.version),
-            route("GET", "/subjects/{subject:segment}/versions/{version}/schema", self.text),
-            route("POST", "/subjects/{subject:segment}/versions/{version}/tags", self.change_tags),
-            route("GET", "/subjects/{subject:segment}/versions/{version}/referencedby", self.referrers),
-            route("GET", "/subjects/{subject:segment}/versions", self.versions),
-            route("DELETE", "/subjects/{subject:segment}/versions/{version}", self.delete_version),
-            route("DELETE", "/subjects/{subject:segment}", self.delete),
-            route("GET", "/subjects/{subject:segment}/metadata", self.with_metadata),
-            route("GET", "/subjects", self.all),
+            route("POST", "/subjects/{subject:segment}/versions", self.register, WRITE),
+            route("POST", "/subjects/{subject:segment}", self.look_up, READ),
+            route("GET", "/subjects/{subject:segment}/versions/{version}", self.version, READ),
+            route("GET", "/subjects/{subject:segment}/versions/{version}/schema", self.text, READ),
+            route("POST", "/subjects/{subject:segment}/versions/{version}/tags", self.change_tags, WRITE),
+            route("GET", "/subjects/{subject:segment}/versions/{version}/referencedby", self.referrers, READ),
+            route("GET", "/subjects/{subject:segment}/versions", self.versions, READ),
+            route("DELETE", "/subjects/{subject:segment}/versions/{version}", self.delete_version, DELETE),
+            route("DELETE", "/subjects/{subject:segment}", self.delete, DELETE),
+            route("GET", "/subjects/{subject:segment}/metadata", self.with_metadata, READ),
+            route("GET", "/subjects", self.all, READ),
         ]
 
     async def register(self, request: Request) -> object:
         subject = subject_in(request, self._state)
-        wanted = with_permitted_references(request, subject, SchemaRequest.read(body_of(request)))
+        wanted = with_permitted_references(request, self._state, subject, SchemaRequest.read(body_of(request)))
         version = await self._registry.register(subject, wanted, normalize=flag(request, "normalize"), is_forced=flag(request, "force"))
         return await self._registered(request, wanted, version)
 
@@ -61,12 +67,13 @@ class SubjectRoutes:
         found = existing_version(self._state, subject, version_number(request), deleted=False)
         body = body_of(request)
         wanted = SchemaRequest(content=tagged_content(found.content, body), version=whole(body, "newVersion") or None)
+        wanted = with_permitted_references(request, self._state, subject, wanted)
         return await self._registered(request, wanted, await self._registry.register(subject, wanted, normalize=False))
 
     async def _registered(self, request: Request, wanted: SchemaRequest, version: SchemaVersion) -> object:
         # The Python and .NET clients send Protobuf as a serialized descriptor, and cache the response as the schema that they sent.
         form = request.query_params.get("format") or ("serialized" if _is_serialized(wanted.content) else "")
-        data = version.json() | {"schema": await self._registry.formatted(version, form)}
+        data = version.json() | {"schema": await formatted(request, self._registry, version, form)}
         data.pop("subject")
         return data
 
@@ -74,7 +81,7 @@ class SubjectRoutes:
         subject = read_subject_in(request, self._state)
         found = await self._registry.look_up(
             subject,
-            with_permitted_references(request, subject, SchemaRequest.read(body_of(request))),
+            with_permitted_references(request, self._state, subject, SchemaRequest.read(body_of(request))),
             normalize=flag(request, "normalize"),
             deleted=flag(request, "deleted"),
         )
@@ -84,12 +91,12 @@ class SubjectRoutes:
         return await version_json(request, self._registry, self._wanted(request))
 
     async def text(self, request: Request) -> object:
-        return plain(await self._registry.formatted(self._wanted(request), request.query_params.get("format", "")))
+        return plain(await formatted(request, self._registry, self._wanted(request), request.query_params.get("format", "")))
 
     async def referrers(self, request: Request) -> object:
         found = self._wanted(request)
         referrers = self._state.referrers(found.subject, found.version, deleted=flag(request, "deleted"))
-        return part(request, sorted({one.id for one in referrers}))
+        return part(request, sorted({one.id for one in referrers if may_read(request, one.subject)}))
 
     async def versions(self, request: Request) -> object:
         subject, only_deleted = subject_in(request, self._state), flag(request, "deletedOnly")

@@ -12,6 +12,7 @@ from odradek.registry.core.schema_tags import schema_tags_json
 from odradek.registry.core.schema_version import SchemaVersion
 from odradek.registry.core.subjects import context_of, in_context
 from odradek.registry.registry import Registry
+from odradek.registry.routes.rights import require_references
 
 QUALIFIED: Final = "qualified"
 
@@ -20,7 +21,7 @@ async def version_json(request: Request, registry: Registry, version: SchemaVers
     """Build the `Schema` entity. With `referenceFormat=qualified`, referenced subjects include their context."""
     query, content = request.query_params, version.content
     data = version.json()
-    data["schema"] = await registry.formatted(version, query.get("format", ""))
+    data["schema"] = await formatted(request, registry, version, query.get("format", ""))
     if content.references and query.get("referenceFormat", "").lower() == QUALIFIED:
         context = context_of(version.subject)
         qualified = tuple(replace(one, subject=in_context(context, one.subject)) for one in content.references)
@@ -28,3 +29,10 @@ async def version_json(request: Request, registry: Registry, version: SchemaVers
     if (wanted := query.getlist("findTags")) and (tags := schema_tags_json(content.schema_type, content.schema, wanted)):
         data["schemaTags"] = tags
     return data
+
+
+async def formatted(request: Request, registry: Registry, version: SchemaVersion, form: str) -> str:
+    """A version's text in a format, which may inline its references. Raises HttpRefusal unless the caller may read those."""
+    if form:
+        require_references(request, registry.state, version.subject, version.content.references)
+    return await registry.formatted(version, form)

@@ -11,11 +11,10 @@ import asyncio
 import logging
 import ssl
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection
-from contextlib import asynccontextmanager, suppress
+from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from functools import partial, wraps
 from http.client import HTTPException
-from ipaddress import ip_address
 from pathlib import Path
 from typing import Final, final
 
@@ -36,14 +35,16 @@ from odradek.streams.runtime.status import State, WorkerStatus, distinct_warning
 from odradek.streams.runtime.worker_process import WorkerFailed
 from odradek.streams.settings import DEAD_LETTER_TOPIC, LATE_TOPIC, QUERY_CA, QUERY_CERTIFICATE, QUERY_KEY, QUERY_KEY_PASSWORD, QUERY_USERS
 from odradek.streams.topology.diagram import external_topics, graph
+from odradek.web.access.caller import Need
+from odradek.web.access.settings import AccessSettings, open_access
 from odradek.web.application import JsonApplication, Reply, json_route
 from odradek.web.exchange import exchanged
-from odradek.web.limits import Limits
-from odradek.web.login import UserFile
+from odradek.web.host import HostSettings, hosting
+from odradek.web.kafka_credentials import is_loopback
 from odradek.web.metrics import PATH as METRICS_PATH
 from odradek.web.metrics import HttpMetrics
 from odradek.web.refusal import HttpRefusal
-from odradek.web.serving import ServerAddress, TlsFiles, serving
+from odradek.web.serving import ServerAddress, TlsFiles
 
 log = logging.getLogger("odradek.streams")
 
@@ -86,36 +87,33 @@ async def _serving(instance: Instance, health: ServiceHealth, problems: Callable
     except OSError as error:
         raise StartRefused(f"the CA certificates in {settings[QUERY_CA]} cannot be used: {error}") from error
     routes = _Routes(instance, peer_tls, problems)
-    is_local = _is_loopback(listener.host)
+    is_local = is_loopback(listener.host)
     application = JsonApplication(
         [
-            json_route("GET", "/status", routes.status),
-            json_route("GET", "/topology", routes.topology),
-            json_route("GET", "/stores", routes.stores),
-            json_route("GET", "/stores/{store:segment}", _with_statuses(routes.query)),
-            json_route("GET", "/stores/{store:segment}/partitions", _with_statuses(routes.partitions)),
-            json_route("POST", "/local", _with_statuses(routes.read_local)),
+            json_route("GET", "/status", routes.status, Need.READ),
+            json_route("GET", "/topology", routes.topology, Need.READ),
+            json_route("GET", "/stores", routes.stores, Need.READ),
+            json_route("GET", "/stores/{store:segment}", _with_statuses(routes.query), Need.READ),
+            json_route("GET", "/stores/{store:segment}/partitions", _with_statuses(routes.partitions), Need.READ),
+            json_route("POST", "/local", _with_statuses(routes.read_local), Need.READ),
         ],
-        limits=Limits(body_bytes_max=_REQUEST_BYTES_MAX),
-        login=None if users is None else UserFile.read(Path(users)),
+        body_bytes_max=_REQUEST_BYTES_MAX,
         metrics=HttpMetrics(
             metrics.PREFIX, lambda: [*metrics.families(instance.state, routes.workers), *health.families()], refresh=routes.refresh
         ),
         problems=problems,
-        guard=None if users is not None else routes.check_host if is_local else _allow_only_status,
-        is_reading=lambda method, path: True,
+        guard=None if users is not None or is_local else _allow_only_status,
     )
-    async with serving(application, ServerAddress(listener.host, listener.port), tls=tls) as served:
+    names = [] if settings.endpoint is None else [settings.endpoint.host]
+    host = HostSettings(address=ServerAddress(listener.host, listener.port), tls=tls, allowed_hosts=names, host_option="application.server")
+    async with (
+        open_access("streams", AccessSettings(users=None if users is None else Path(users)), {}) as access,
+        hosting(application, host, access) as served,
+    ):
         log.info("serving queries and metrics", extra={"url": served.url})
         if users is None and not is_local:
             log.warning("the query server has no authentication and is not limited to loopback; set query.users.file")
         yield
-
-
-def _is_loopback(host: str) -> bool:
-    with suppress(ValueError):
-        return ip_address(host).is_loopback
-    return host == "localhost"
 
 
 def _allow_only_status(request: Request) -> None:
@@ -148,12 +146,6 @@ class _Routes:
         self._peer_tls = peer_tls
         self._router = Router(instance)
         self._queries = asyncio.Semaphore(QUERIES_MAX)
-
-    def check_host(self, request: Request) -> None:
-        """Without this, a web page could read a loopback server by pointing its own DNS name at 127.0.0.1."""
-        host, endpoint = request.url.hostname or "", self._instance.settings.endpoint
-        if not _is_loopback(host) and (endpoint is None or host != endpoint.host.lower()):
-            raise HttpRefusal(403, "the Host header must be a loopback address or application.server, unless query.users.file is set")
 
     async def refresh(self) -> None:
         """Update `workers`. If a worker does not answer, only the instance's state is reported."""
@@ -234,7 +226,7 @@ class _Routes:
         body = msgspec.json.encode(_LocalRead(self._instance.settings.application_id, query, frozenset(partitions)))
         headers = {"Content-Type": "application/json"}
         if authorization is not None and self._instance.settings[QUERY_USERS] is not None:
-            if not _is_loopback(host.host) and self._instance.settings[QUERY_CA] is None:
+            if not is_loopback(host.host) and self._instance.settings[QUERY_CA] is None:
                 raise StoreUnavailable(f"the instance at {host} cannot be verified, so it gets no credentials; set query.ssl.ca.location")
             headers["Authorization"] = authorization
         try:

@@ -1,0 +1,72 @@
+"""The options that the HTTP services share. The web libraries are optional, so they are imported only when a service starts."""
+
+from __future__ import annotations
+
+import argparse
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from odradek.base.errors import Misuse, StartRefused
+
+if TYPE_CHECKING:
+    import ssl
+
+    from odradek.web.access.settings import AccessSettings
+    from odradek.web.serving import TlsFiles
+
+
+def add_host_arguments(parser: argparse.ArgumentParser, *, ca_of: str) -> None:
+    """`ca_of` names the servers that this one calls."""
+    parser.add_argument("--tls-certificate", type=Path, metavar="FILE", help="serve HTTPS with this certificate (PEM, with its chain)")
+    parser.add_argument("--tls-key", type=Path, metavar="FILE", help="its private key, if in a separate file")
+    parser.add_argument("--tls-ca", type=Path, metavar="FILE", help=f"the CAs of {ca_of} (PEM); default: the system's")
+    parser.add_argument("--allowed-host", action="append", default=[], metavar="NAME", help="a DNS name of this server; repeatable")
+
+
+def add_access_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("--kafka-acls", action="store_true", help="require a Kafka password or token, and apply that user's ACLs")
+    parser.add_argument("--super-users", metavar="LIST", help="the brokers' super.users; default: detected at login")
+    parser.add_argument("--users", type=Path, metavar="FILE", help="require a user of this file instead")
+    parser.add_argument("--audit-file", default="", metavar="FILE", help="append the audit log to this file")
+    parser.add_argument("--audit-topic", default="", metavar="TOPIC", help="write the audit log to this topic")
+
+
+def tls_files(options: argparse.Namespace) -> TlsFiles | None:
+    from odradek.web.serving import TlsFiles
+
+    if options.tls_certificate is not None:
+        return TlsFiles(certificate=str(options.tls_certificate), key=options.tls_key and str(options.tls_key))
+    if options.tls_key is not None:
+        raise StartRefused("--tls-key needs --tls-certificate")
+    return None
+
+
+def peer_tls(options: argparse.Namespace) -> ssl.SSLContext | None:
+    """The context that verifies other servers, or None for the system's CAs."""
+    from odradek.net.renewing_tls import trusting_context
+
+    try:
+        return None if options.tls_ca is None else trusting_context(options.tls_ca, trusts_intermediates=True)
+    except OSError as error:
+        raise StartRefused(f"--tls-ca {options.tls_ca} cannot be used: {error.strerror or error}") from error
+
+
+def access_settings(options: argparse.Namespace) -> AccessSettings:
+    from odradek.security.authorizer import super_users_of
+    from odradek.web.access.settings import AccessSettings
+
+    if options.kafka_acls and options.users is not None:
+        raise StartRefused("--kafka-acls and --users are alternatives; remove one of them")
+    if options.super_users is not None and not options.kafka_acls:
+        raise StartRefused("--super-users needs --kafka-acls")
+    try:
+        super_users = None if options.super_users is None else super_users_of(options.super_users)
+    except Misuse as error:
+        raise StartRefused(f"--super-users: {error}") from error
+    return AccessSettings(
+        users=options.users,
+        has_acls=options.kafka_acls,
+        super_users=super_users,
+        audit_file=options.audit_file,
+        audit_topic=options.audit_topic,
+    )

@@ -1,0 +1,1 @@
+"""Authentication, authorization and audit for the services (docs/internals/access.md)."""

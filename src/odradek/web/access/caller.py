@@ -1,0 +1,89 @@
+"""The user behind a request, a connector or a query, and what that user may do."""
+
+from __future__ import annotations
+
+from enum import Enum
+from typing import Final
+
+from odradek.security.acl import AclOperation, ResourceKind
+from odradek.security.sentences import action, who
+from odradek.web.access.audit import Audit
+from odradek.web.refusal import HttpRefusal
+
+# A service sends `Caller.owner` in this header to act with that user's permissions instead of its own.
+OWNER_HEADER: Final = "odradek-owner"
+
+
+class Need(Enum):
+    """What a route requires before its handler runs."""
+
+    NOTHING = "nothing"
+    # The handler checks a peer's signature or a session cookie.
+    OWN_CHECK = "own check"
+    READ = "read"
+    WRITE = "write"
+    MONITOR = "monitor"
+    ADMIN = "admin"
+
+
+class Caller:
+    """This class allows everything, as a service without authentication does. Its subclasses decide by the current permissions.
+
+    `authorization` is the HTTP header, for calls to other services. `address`, `request` and `via` go to the audit log.
+    """
+
+    has_acls = False
+    authorization: str | None = None
+    address: str | None = None
+    request: str | None = None
+    via: str | None = None
+    # Whether the last recorded decision allowed the operation, or None if none was recorded.
+    audited: bool | None = None
+
+    def __init__(self, principal: str, audit: Audit) -> None:
+        self.principal = principal
+        self._audit = audit
+
+    @property
+    def owner(self) -> str | None:
+        """ASCII text to store with what this user creates, for `Access.owner`. It has no secret. None without Kafka's ACLs."""
+        return None
+
+    @property
+    def is_admin(self) -> bool:
+        return self.meets(Need.ADMIN)
+
+    def check_login(self) -> None:
+        """Raises HttpRefusal: 401 once the credentials are revoked, and 503 while they cannot be confirmed. Streams call it regularly."""
+
+    def meets(self, need: Need) -> bool:
+        return True
+
+    def allows(self, operation: AclOperation, kind: ResourceKind, name: str) -> bool:
+        """Thread-safe, and cheap enough for each batch of records."""
+        return True
+
+    def allows_subject(self, operation: AclOperation, subject: str | None) -> bool:
+        """`operation` is READ, WRITE, DELETE or ALTER_CONFIGS. None is the registry's global configuration."""
+        return True
+
+    def may_manage(self, owner: str | None) -> bool:
+        """Whether this user may change or end something with this stored owner."""
+        return self.is_admin
+
+    def require(self, operation: AclOperation, kind: ResourceKind, name: str) -> None:
+        """Raises HttpRefusal unless `allows`."""
+        if not self.allows(operation, kind, name):
+            raise self.denial(operation.name, kind.name, name, action(operation, kind, name))
+
+    def denial(self, operation: str, resource: str, name: str | None, what: str) -> HttpRefusal:
+        """Record a denial and return its error. `what` completes "alice may not ..."."""
+        self.audit(operation, resource, name, allowed=False)
+        return HttpRefusal(403, f"Forbidden: {who(self.principal)} may not {what}")
+
+    def audit(self, operation: str, resource: str, name: str | None, *, allowed: bool = True) -> None:
+        """Record a decision, such as `audit("DELETE", "CONNECTOR", "orders")`. Thread-safe."""
+        self.audited = allowed
+        if self._audit.is_enabled:
+            source = {"principal": self.principal, "host": self.address, "via": self.via, "request": self.request}
+            self._audit.record({**source, "operation": operation, "resource": resource, "name": name}, allowed=allowed)

@@ -1,0 +1,70 @@
+"""A Kafka user's identity: how it is requested from a broker, and how it is stored as an owner."""
+
+from __future__ import annotations
+
+import secrets
+from dataclasses import dataclass
+from typing import Final, final
+from urllib.parse import quote, unquote
+
+from odradek.client.connection.broker_connection import Connection
+from odradek.protocol.messages.create_delegation_token import CreatableRenewers, CreateDelegationTokenRequest, CreateDelegationTokenResponse
+from odradek.protocol.messages.describe_cluster import DescribeClusterRequest, DescribeClusterResponse
+from odradek.protocol.messages.metadata import MetadataRequest, MetadataRequestTopic, MetadataResponse
+from odradek.security.acl import OPERATIONS, WILDCARD, AclOperation, Permission, ResourceKind
+from odradek.security.authorizer import EVERYBODY
+from odradek.security.service_authorizer import ServiceAuthorizer
+
+TIMEOUT_S: Final = 10.0
+PROBED_TOPICS_MAX: Final = 100
+
+
+@final
+@dataclass(frozen=True, slots=True)
+class Identity:
+    principal: str
+    is_scram_user: bool = False
+    is_super_user: bool = False
+
+    def encode(self) -> str:
+        """The stored format, such as `User:alice;scram`."""
+        return quote(self.principal, safe=":@=,") + ";scram" * self.is_scram_user + ";super" * self.is_super_user
+
+    @classmethod
+    def decode(cls, stored: str) -> Identity:
+        principal, *flags = stored.split(";")
+        return cls(unquote(principal), "scram" in flags, "super" in flags)
+
+
+async def principal_of(connection: Connection) -> str | None:
+    """Kafka has no request for this, but names the requester when it rejects a token's renewer. Odradek does so since 0.3.0."""
+    renewers = [CreatableRenewers("Invalid", "renewer")]
+    request = CreateDelegationTokenRequest(owner_principal_type="", owner_principal_name="", renewers=renewers, max_lifetime_ms=1)
+    response = await connection.request(request, CreateDelegationTokenResponse, TIMEOUT_S)
+    return f"{response.principal_type}:{response.principal_name}" if response.principal_name not in ("", "ANONYMOUS") else None
+
+
+async def is_super_user(connection: Connection, principal: str, authorizer: ServiceAuthorizer) -> bool:
+    """Whether the broker allows everything on the cluster and on a sample of topics, and the ACLs do not explain that.
+
+    If an outdated copy of the ACLs misleads this, the user is still an administrator, who can create any ACL.
+    """
+    request = DescribeClusterRequest(include_cluster_authorized_operations=True)
+    cluster = await connection.request(request, DescribeClusterResponse, TIMEOUT_S)
+    if not _has_all(cluster.cluster_authorized_operations, ResourceKind.CLUSTER):
+        return False
+    acls = [one for one in authorizer.acls if one.resource is ResourceKind.TOPIC and one.name != WILDCARD]
+    acls.sort(key=lambda one: (one.permission is Permission.ALLOW, one.principal not in (principal, EVERYBODY), one.name))
+    names = dict.fromkeys([secrets.token_hex(16), *(one.name for one in acls)])
+    operations = OPERATIONS[ResourceKind.TOPIC] - {AclOperation.ALL}
+    denied = [name for name in names if not all(authorizer.allows(principal, one, ResourceKind.TOPIC, name) for one in operations)]
+    if not denied:
+        return False
+    topics = [MetadataRequestTopic(name=name) for name in denied[:PROBED_TOPICS_MAX]]
+    probe = MetadataRequest(topics=topics, allow_auto_topic_creation=False, include_topic_authorized_operations=True)
+    response = await connection.request(probe, MetadataResponse, TIMEOUT_S)
+    return bool(response.topics) and all(_has_all(one.topic_authorized_operations, ResourceKind.TOPIC) for one in response.topics)
+
+
+def _has_all(bits: int, kind: ResourceKind) -> bool:
+    return all(bits >> one & 1 for one in OPERATIONS[kind] - {AclOperation.ALL})
