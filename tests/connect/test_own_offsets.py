@@ -6,6 +6,7 @@ import asyncio
 import json
 from pathlib import Path
 from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -36,6 +37,17 @@ def test_source_offsets_include_a_commit_that_the_worker_has_not_read_yet(monkey
     monkeypatch.setattr(ConnectorOffsets, "_own", lambda *_: None)
 
     assert asyncio.run(offsets.read("c")) == {"offsets": [{"partition": {"a": 1}, "offset": {"n": 2}}]}
+
+
+def test_offsets_are_written_to_a_topic_whose_setting_the_worker_has_not_read_yet(monkeypatch):
+    own = SimpleNamespace(read=AsyncMock(return_value={}), write=AsyncMock())
+    store = SimpleNamespace(state=SimpleNamespace(offsets=SourceOffsets({})), catch_up=AsyncMock(), write=AsyncMock())
+    monkeypatch.setattr(ConnectorOffsets, "_own", lambda *_: own if store.catch_up.called else None)
+
+    asyncio.run(ConnectorOffsets(SimpleNamespace(store=store), None, None)._write("c", [({"a": 1}, {"n": 2})]))
+
+    own.read.assert_awaited_once_with("c")
+    own.write.assert_awaited_once_with([store.state.offsets.record("c", {"a": 1}, {"n": 2})])
 
 
 @pytest.mark.parametrize("support", ["disabled", "enabled"])

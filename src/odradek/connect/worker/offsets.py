@@ -134,10 +134,12 @@ class ConnectorOffsets:
         return OwnOffsets.of(self._client.of_connector(self._connectors.config(name)), self._worker)
 
     async def _of_source(self, name: str) -> SourceOffsets:
-        store, own = self._connectors.store, self._own(name)
+        store = self._connectors.store
         try:
             # A reset would keep the partitions that a task on another worker has just committed.
             await store.catch_up()
+            # The configuration selects the offset topic, so it must be up to date too.
+            own = self._own(name)
             workers = store.state.offsets.by_connector.get(name, {})
             return SourceOffsets({name: dict(workers) if own is None else merged(await own.read(name), workers)})
         except StoreFailed as error:
@@ -146,10 +148,8 @@ class ConnectorOffsets:
     async def _write(self, name: str, offsets: Sequence[tuple[Mapping[str, Any], Mapping[str, Any] | None]]) -> None:
         store = self._connectors.store
         try:
-            if (own := self._own(name)) is None:
-                await store.catch_up()
-            else:
-                known = await self._of_source(name)
+            known = await self._of_source(name)
+            if (own := self._own(name)) is not None:
                 await own.write([known.record(name, *one) for one in offsets])
             await store.write(Kind.OFFSET, [store.state.offsets.record(name, *one) for one in offsets])
         except StoreFailed as error:
