@@ -127,7 +127,7 @@ class CoordinatedProducer:
         if api in self.refusals:
             return self.refusals[api]
         if self._version < 2:
-            code = self.scenario.shard.verify_partition(ID, producer, partition)
+            code = self.scenario.verify(ID, producer, partition)
         else:
             while (code := self.scenario.add(producer, partition, client_version=2)) is ErrorCode.CONCURRENT_TRANSACTIONS:
                 self.scenario.write_markers()

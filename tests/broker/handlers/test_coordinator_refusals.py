@@ -79,7 +79,7 @@ class FakeCoordinator:
         return self.shard
 
     def verify_partition(self, key: str, producer: tuple[int, int], partition: tuple[str, int]) -> ErrorCode:
-        return self.shard.verify_partition(key, producer, partition) if self._code is ErrorCode.NONE else self._code
+        return self.shard.verify_partition(key, producer, partition, high_watermark=1) if self._code is ErrorCode.NONE else self._code
 
     def shards(self) -> Iterator[TransactionShard]:
         self._refuse()

@@ -50,7 +50,7 @@ class TransactionDrawing:
             code = self.scenario.add(producer, _PARTITION, client_version=self._client_version)
         else:
             self.diagram.message(PARTITION, COORDINATOR, "AddPartitionsToTxn, to verify")
-            code = self.scenario.shard.verify_partition(ID, producer, _PARTITION)
+            code = self.scenario.verify(ID, producer, _PARTITION)
         self.diagram.message(COORDINATOR, PARTITION, _said(code))
         # Producers know the fence at a partition by another name.
         heard = ErrorCode.INVALID_PRODUCER_EPOCH if code is ErrorCode.PRODUCER_FENCED else code

@@ -149,7 +149,7 @@ class TransactionMachine(RuleBasedStateMachine):
             return
         partition = self.cluster.partitions[name]
         if not partition.has_open(session.producer):
-            code = self.cluster.shard.verify_partition(session.transactional_id, session.producer, name)
+            code = self.cluster.shard.verify_partition(session.transactional_id, session.producer, name, high_watermark=2**62)
             if code is not ErrorCode.NONE:
                 return
         write = Write(session.transaction)

@@ -78,7 +78,7 @@ def add(producer_of: str, *, is_ended: bool = False) -> ErrorCode:
 
 
 def add_without_a_name() -> ErrorCode:
-    return TransactionScenario().shard.verify_partition("", STRANGER, HERE)
+    return TransactionScenario().verify("", STRANGER, HERE)
 
 
 def verify(*, is_open: bool) -> ErrorCode:
@@ -86,7 +86,7 @@ def verify(*, is_open: bool) -> ErrorCode:
     producer = scenario.begin()
     if is_open:
         scenario.add(producer, ("orders", 1))
-    return scenario.shard.verify_partition(ID, producer, HERE)
+    return scenario.verify(ID, producer, HERE)
 
 
 def end(version: int, state: str, *, is_commit: bool, producer_of: str = "it") -> ErrorCode:

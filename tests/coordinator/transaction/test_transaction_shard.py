@@ -68,11 +68,11 @@ def test_names_and_producers_that_nobody_knows_are_refused() -> None:
     producer = scenario.begin()
 
     assert scenario.add((producer[0] + 1, 0), HERE) is ErrorCode.INVALID_PRODUCER_ID_MAPPING
-    assert scenario.shard.verify_partition(ID, producer, HERE) is ErrorCode.TRANSACTION_ABORTABLE
+    assert scenario.verify(ID, producer, HERE) is ErrorCode.TRANSACTION_ABORTABLE
     scenario.add(producer, HERE)
-    assert scenario.shard.verify_partition(ID, producer, HERE) is ErrorCode.NONE
-    assert scenario.shard.verify_partition(ID, (producer[0], 7), HERE) is ErrorCode.PRODUCER_FENCED
-    assert scenario.shard.verify_partition("", producer, HERE) is ErrorCode.INVALID_REQUEST
+    assert scenario.verify(ID, producer, HERE) is ErrorCode.NONE
+    assert scenario.verify(ID, (producer[0], 7), HERE) is ErrorCode.PRODUCER_FENCED
+    assert scenario.verify("", producer, HERE) is ErrorCode.INVALID_REQUEST
 
 
 def test_verification_rejects_only_on_committed_state() -> None:

@@ -55,6 +55,10 @@ class TransactionScenario:
         self.shard = TransactionShard(lambda: self.settings)
         self._take(self.shard.on_loaded(self.image, self.now))
 
+    def verify(self, transactional_id, producer, partition):
+        """Verify a partition with all records committed."""
+        return self.shard.verify_partition(transactional_id, producer, partition, len(self.records))
+
     @property
     def now(self) -> Moment:
         return Moment(START_MS + self.elapsed_ms, self.elapsed_ms)

@@ -187,7 +187,7 @@ class TransactionShard:
         return self._put(transaction.with_partitions(partitions, client_version, now.wall_ms), [(ticket, ACCEPTED)])
 
     def verify_partition(
-        self, transactional_id: str, producer: tuple[int, int], partition: TopicPartitionName, high_watermark: int | None = None
+        self, transactional_id: str, producer: tuple[int, int], partition: TopicPartitionName, high_watermark: int
     ) -> ErrorCode:
         """Verify that the producer has added `partition` to its current transaction.
 
@@ -200,7 +200,7 @@ class TransactionShard:
             return code
         if code is NO_ERROR and partition in transaction.partitions:
             return NO_ERROR
-        if high_watermark is not None and self._offsets[transactional_id] >= high_watermark:
+        if self._offsets[transactional_id] >= high_watermark:
             return ErrorCode.CONCURRENT_TRANSACTIONS
         return ErrorCode.TRANSACTION_ABORTABLE if code is NO_ERROR else code
 
