@@ -7,6 +7,7 @@ import pytest
 
 from odradek.base.identifiers import TopicPartition
 from odradek.client import Admin, BrokerError, Consumer, Producer, blocking
+from odradek.client.history import write_history
 from odradek.client.history.checking import check_positions
 from odradek.client.history.core.divergence import LogDiverged
 from odradek.client.history.core.position import LogPosition
@@ -117,3 +118,17 @@ def test_state_topics_write_nothing_after_their_topic_was_rewound(node):
 
     asyncio.run(run())
     assert len(node.topic("orders").records()) == 5
+
+
+def test_write_history_finds_a_deleted_topic_within_its_timeout(node, monkeypatch):
+    monkeypatch.setattr(write_history, "_LOOKUP_INTERVAL_S", 600)
+
+    async def run():
+        async with Producer(node.bootstrap) as producer, Admin(node.bootstrap) as admin:
+            history = producer.track_history()
+            await producer.send("orders", "x")
+            (await admin.delete_topics(["orders"])).all()
+            await history.check(timeout_s=8)
+            return history.loss
+
+    assert "orders-0 was deleted" in asyncio.run(run())

@@ -13,11 +13,11 @@ from odradek.base.error_codes import ErrorCode
 from odradek.base.identifiers import LATEST_TIMESTAMP, TopicPartition
 from odradek.client.admin.core.offset_calls import ListOffsets
 from odradek.client.connection.requester import Deadline, Requester
+from odradek.client.errors import BrokerError, ClientError
 
 # A partition is gone if it stays unknown for this many lookups. One broker's metadata may lag behind a new topic.
 _LOOKUPS_MAX: Final = 10
 _LOOKUP_INTERVAL_S: Final = 0.3
-_CONCLUSIVE: Final = (ErrorCode.NONE, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
 
 
 class _Batch(NamedTuple):
@@ -51,32 +51,40 @@ class WriteHistory:
         """Compare the writes since the previous check with the ends of their logs. Raises ClientError if the cluster is unreachable."""
         if not (written := dict(self._latest)):
             return
-        deadline = Deadline.after(timeout_s)
-        gone = await self._gone(written, deadline)
+        ends, gone = await self._end_offsets(written, Deadline.after(timeout_s))
         if gone:
             self.loss = (
                 f"{min(gone)} was deleted or removed by a restore after it acknowledged a record at offset {written[min(gone)].offset}"
             )
-        existing = [one for one in written if one not in gone]
-        for partition, end in (await self.requester.ask(ListOffsets(LATEST_TIMESTAMP), existing, deadline)).done.items():
+        for partition, end in ends.items():
             self._compare(partition, written[partition], end)
         self._latest = {one: batch for one, batch in self._latest.items() if batch != written.get(one)}
 
-    async def _gone(self, partitions: Collection[TopicPartition], deadline: Deadline) -> set[TopicPartition]:
-        unknown = set(partitions)
+    async def _end_offsets(
+        self, partitions: Collection[TopicPartition], deadline: Deadline
+    ) -> tuple[dict[TopicPartition, int], list[TopicPartition]]:
+        """Return the end offsets, and the partitions that no longer exist."""
+        ends: dict[TopicPartition, int] = {}
+        unknown = list(partitions)
+        # A short timeout must still reach a verdict, so the pauses take at most half of it.
+        interval_s = min(_LOOKUP_INTERVAL_S, deadline.remaining_s() / (2 * _LOOKUPS_MAX))
         for attempt in range(_LOOKUPS_MAX):
             if attempt:
-                await asyncio.sleep(_LOOKUP_INTERVAL_S)
+                await asyncio.sleep(min(interval_s, deadline.remaining_s()))
                 self.requester.pool.ask_another()
-            cluster = await self.requester.cluster(sorted({one.topic for one in unknown}), deadline)
-            visible = {name for name, topic in cluster.topics.items() if topic.error_code in _CONCLUSIVE}
-            unknown = {one for one in unknown if one.topic in visible and cluster.partition(one) is None}
+            outcomes = await self.requester.ask(ListOffsets(LATEST_TIMESTAMP), unknown, deadline)
+            ends |= outcomes.done
+            unknown = [one for one, error in outcomes.refused.items() if _is_unknown_partition(error)]
             if not unknown:
                 break
-        return unknown
+        return ends, unknown
 
     def _compare(self, partition: TopicPartition, written: _Batch, end: int) -> None:
         if end <= written.offset:
             self.loss = (
                 f"{partition} was rewound or replaced: it acknowledged a record at offset {written.offset}, and later ended at {end}"
             )
+
+
+def _is_unknown_partition(error: ClientError) -> bool:
+    return isinstance(error, BrokerError) and error.code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION

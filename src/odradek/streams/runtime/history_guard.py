@@ -57,13 +57,10 @@ class HistoryGuard:
         if finding is not None and finding[0] in self._tasks.running.values():
             raise WritesLost(finding[1])
 
-    async def check_commits(self) -> None:
-        """Call this before a commit, which would hide the loss of earlier ones. Raises WritesLost or another ClientError."""
+    async def check(self, history: WriteHistory | None = None) -> None:
+        """Call this before a commit, which would hide lost commits and the lost results in `history`. Raises WritesLost or ClientError."""
         await self._compare_commits()
         self.raise_finding()
-
-    async def check_output(self, history: WriteHistory | None) -> None:
-        """Call this before a commit, which would skip the input of lost results. Raises WritesLost or another ClientError."""
         if history is None:
             return
         if history.loss is None and self._clock() >= self._output_due_s:
@@ -83,7 +80,7 @@ class HistoryGuard:
                 self._finding = task, f"the committed offset of {partition} has moved back from {offset} to {found}, as after a restore"
 
     def check_written(self, written: Mapping[TopicPartition, int]) -> None:
-        """Raise WritesLost if a changelog has assigned an offset again."""
+        """Raise WritesLost if a changelog has assigned an offset again. Unlike `WriteHistory`, this covers transactions and restarts."""
         for task in self._tasks.running.values():
             for changelog, position in task.state.positions.items():
                 if changelog in written and written[changelog] <= position:

@@ -397,7 +397,7 @@ class Worker:
         Without a transaction, `only` selects the tasks that commit. `is_last` means that tasks will stop afterwards.
         """
         start_s, tasks = self._clock(), only or list(self._tasks.running.values())
-        if any(task.state.is_dirty for task in tasks) and not await self._with_coordinator(self._history.check_commits()):
+        if any(task.state.is_dirty for task in tasks) and not await self._with_coordinator(self._history.check()):
             return False
         advance_time = partial(self._advance_time, self._membership.consumer.positions())
         for task in tasks:
@@ -415,9 +415,7 @@ class Worker:
         positions = self._membership.consumer.offsets_to_commit() if tasks else {}
         offsets = {partition: offset for task in tasks for partition, offset in task.changed_offsets(positions).items()}
         if offsets or self._writer.has_written:
-            if not await self._with_coordinator(self._history.check_commits()):
-                return False
-            if not await self._with_coordinator(self._history.check_output(self._writer.history)):
+            if not await self._with_coordinator(self._history.check(self._writer.history)):
                 return False
             if self._settings.is_exactly_once:
                 # Without offsets, the coordinator would not fence the output of punctuators on a member that it has evicted.
