@@ -15,7 +15,7 @@ from odradek.client.consumer.core.offsets import OffsetAndMetadata
 from odradek.client.errors import ClientError, Fenced, TransactionAborted
 from odradek.client.producer.consumed_batch import ConsumedBatch, check_source
 from odradek.client.producer.placement import RecordPlacement
-from odradek.client.producer.transactions import ProducerIdentity, TransactionBlock
+from odradek.client.producer.transactions import AlreadyEnded, ProducerIdentity, TransactionBlock
 from odradek.client.record_types import Key, Value
 
 if TYPE_CHECKING:
@@ -103,7 +103,7 @@ class TransactionalSending(ABC):
         self._check_open()
         if self._identity.needs_abort:
             # The earlier abort may still be running, and end the transaction first.
-            with suppress(Misuse):
+            with suppress(AlreadyEnded):
                 await self.abort_transaction()
 
     async def _begin_next(self, block: TransactionBlock) -> None:

@@ -47,6 +47,11 @@ class _State(Enum):
 
 
 @final
+class AlreadyEnded(Misuse):
+    """Another call ended the transaction while this one waited for it."""
+
+
+@final
 class TransactionBlock:
     """One `with producer.transaction()`. The abort after an exception can be interrupted, so the next block checks `has_raised`."""
 
@@ -211,7 +216,7 @@ class ProducerIdentity:
         try:
             async with self._one_at_a_time:
                 if not self.is_in_transaction:
-                    raise Misuse("the transaction was ended by another call")
+                    raise AlreadyEnded("the transaction was ended by another call")
                 if is_committed:
                     self._raise_failure()
                 if prepare is not None:
