@@ -12,13 +12,9 @@ from odradek.storage.producers.entry import SEQUENCE_MAX
 from odradek.storage.segment.segment import Segment
 from tests.sampling import random_seed
 from tests.storage.building import Shelf, batch, idempotent, small_segments
+from tests.storage.test_producer_entry import outcome
 
 OUT_OF_ORDER = (-1, ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER, False)
-
-
-def send(shelf, data):
-    staged = shelf.log.append(data, 1, shelf.clock.now_ms())
-    return staged.base_offset, ErrorCode(staged.error_code), staged.is_duplicate
 
 
 def duplicate(offset):
@@ -59,10 +55,10 @@ def test_retries_of_the_last_five_batches_get_their_offsets(load_snapshot, first
     end_offset = shelf.log.log_end_offset
 
     for data, offset in rng.sample(sent[2:], 5):
-        assert send(shelf, data) == duplicate(offset)
+        assert outcome(shelf, data) == duplicate(offset)
 
-    assert send(shelf, sent[1][0]) == OUT_OF_ORDER
-    assert send(shelf, idempotent((first_sequence + 14) & SEQUENCE_MAX)) == (end_offset, ErrorCode.NONE, False)
+    assert outcome(shelf, sent[1][0]) == OUT_OF_ORDER
+    assert outcome(shelf, idempotent((first_sequence + 14) & SEQUENCE_MAX)) == (end_offset, ErrorCode.NONE, False)
 
 
 def test_batch_with_other_boundaries_or_from_an_earlier_epoch_is_not_a_duplicate():
@@ -73,9 +69,9 @@ def test_batch_with_other_boundaries_or_from_an_earlier_epoch_is_not_a_duplicate
     shelf.append_batch(idempotent(0, producer_id=8, epoch=1))
     restart(shelf)
 
-    assert send(shelf, idempotent(0, 1)) == OUT_OF_ORDER
-    assert send(shelf, idempotent(SEQUENCE_MAX, producer_id=8, epoch=1)) == OUT_OF_ORDER
-    assert send(shelf, idempotent(0, 2)) == duplicate(0)
+    assert outcome(shelf, idempotent(0, 1)) == OUT_OF_ORDER
+    assert outcome(shelf, idempotent(SEQUENCE_MAX, producer_id=8, epoch=1)) == OUT_OF_ORDER
+    assert outcome(shelf, idempotent(0, 2)) == duplicate(0)
 
 
 def test_batch_from_before_the_producer_expired_is_not_a_duplicate():
@@ -85,7 +81,7 @@ def test_batch_from_before_the_producer_expired_is_not_a_duplicate():
     shelf.append_batch(idempotent(2))
     restart(shelf)
 
-    assert send(shelf, idempotent(0)) == OUT_OF_ORDER
+    assert outcome(shelf, idempotent(0)) == OUT_OF_ORDER
 
 
 @pytest.mark.parametrize(("limit", "value"), [("SEARCHED_BATCHES_MAX", 300), ("SEARCHED_BYTES_MAX", 300 * len(batch("other")))])
@@ -103,11 +99,11 @@ def test_search_reaches_its_limit_and_is_shared_by_all_producers(monkeypatch, li
     restart(shelf)
     monkeypatch.setattr(earlier_batches, limit, value)
 
-    assert send(shelf, idempotent(0, producer_id=10)) == OUT_OF_ORDER
+    assert outcome(shelf, idempotent(0, producer_id=10)) == OUT_OF_ORDER
 
     monkeypatch.delattr(Segment, "batches")
-    assert send(shelf, idempotent(0)) == duplicate(near_offset)
-    assert [send(shelf, idempotent(0, producer_id=producer_id)) for producer_id in far] == [OUT_OF_ORDER] * len(far)
+    assert outcome(shelf, idempotent(0)) == duplicate(near_offset)
+    assert [outcome(shelf, idempotent(0, producer_id=producer_id)) for producer_id in far] == [OUT_OF_ORDER] * len(far)
 
 
 def test_search_is_repeated_after_a_shortage_of_file_descriptors(monkeypatch):
@@ -122,6 +118,6 @@ def test_search_is_repeated_after_a_shortage_of_file_descriptors(monkeypatch):
     with monkeypatch.context() as patch:
         patch.setattr(Segment, "batches", fail)
         with pytest.raises(NoRoom):
-            send(shelf, idempotent(0))
+            outcome(shelf, idempotent(0))
 
-    assert send(shelf, idempotent(0)) == duplicate(0)
+    assert outcome(shelf, idempotent(0)) == duplicate(0)
