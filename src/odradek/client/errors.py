@@ -36,6 +36,15 @@ class NoBrokersAvailable(ClientError):
         self.reason_by_address = dict(reason_by_address)
 
 
+class AuthenticationFailed(ClientError):
+    """The broker rejected the client's credentials, or the client could not verify the broker."""
+
+
+@final
+class CredentialsRejected(AuthenticationFailed):
+    """The broker has responded, and does not accept the client's SASL mechanism or credentials."""
+
+
 class ConnectionLost(ClientError):
     """A connection failed or closed before the response arrived. The broker may or may not have executed the request."""
 

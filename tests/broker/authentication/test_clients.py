@@ -17,6 +17,7 @@ import kafka  # type: ignore[import-untyped]
 import pytest
 
 from odradek.base.identifiers import TopicPartition
+from odradek.client import CredentialsRejected
 from odradek.client.consumer.consumer import Consumer
 from odradek.client.errors import ClientError
 from odradek.client.producer.producer import Producer
@@ -151,6 +152,22 @@ def by_aiokafka(way: Way, topic: str) -> str:
 )
 def test_client_is_let_in_when_it_has_what_the_listener_wants(ways: dict[str, Way], talk: Talk, protocol: str) -> None:
     assert talk(ways[protocol], f"{protocol}-{talk.__name__}") == "heard"
+
+
+def test_producer_reports_a_wrong_password_without_waiting_for_max_block_ms(ways):
+    settings = {"security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "PLAIN", "sasl.username": "anna", "sasl.password": "wrong"}
+
+    async def produce():
+        async with Producer(ways["SASL_PLAINTEXT"].address, settings) as producer:
+            for call in (
+                lambda: producer.send("denied", "x"),
+                lambda: producer.send_many("denied", ["x"]),
+                lambda: producer.partitions("denied"),
+            ):
+                with pytest.raises(CredentialsRejected, match="Authentication failed"):
+                    await call()
+
+    asyncio.run(produce())
 
 
 # The others log what they were told, and say something else.

@@ -23,7 +23,7 @@ from odradek.client.connection.broker_connection import ClientIdentity, Connecti
 from odradek.client.connection.connector import Connector, connect_plaintext
 from odradek.client.connection.core.address import Address
 from odradek.client.connection.core.cluster import Broker
-from odradek.client.errors import ClientError, ConnectionLost, NoBrokersAvailable
+from odradek.client.errors import ClientError, ConnectionLost, CredentialsRejected, NoBrokersAvailable
 from odradek.client.runtime.loop_time import TIMER_S
 
 log = logging.getLogger("odradek.client")
@@ -162,12 +162,13 @@ class NodePool:
         """Return a connection to the first address that responds. Each attempt gets a head start over the next.
 
         Raises:
-            NoBrokersAvailable: no address responds in time.
+            NoBrokersAvailable: no address responds in time. If a broker has rejected the credentials, that is its `__cause__`.
         """
         clock = asyncio.get_running_loop().time
         end_s = clock() + timeout_s
         waiting = deque(addresses)
         reasons: dict[Address, str] = {}
+        rejection: CredentialsRejected | None = None
         opening: dict[Address, asyncio.Future[Connection]] = {}
         while waiting or opening:
             if waiting:
@@ -183,7 +184,11 @@ class NodePool:
                     return opening.pop(address).result()
                 except ClientError as error:
                     reasons[address] = str(error).removeprefix(f"{address}: ")
-        raise NoBrokersAvailable({address: reasons.get(address) or self._lateness(address, timeout_s) for address in addresses})
+                    if isinstance(error, CredentialsRejected):
+                        rejection = error
+        raise NoBrokersAvailable(
+            {address: reasons.get(address) or self._lateness(address, timeout_s) for address in addresses}
+        ) from rejection
 
     async def _to_address(self, address: Address, timeout_s: float) -> Connection:
         existing = self._connections.get(address)

@@ -8,15 +8,11 @@ from __future__ import annotations
 from typing import Protocol
 
 from odradek.base.errors import ProtocolViolation
-from odradek.client.errors import ClientError
+from odradek.client.errors import AuthenticationFailed, CredentialsRejected
 from odradek.net.kerberos import KEYTAB_OPTION, SERVICE_DEFAULT, SERVICE_OPTION, Keytab, ask_in
 from odradek.security.jaas import parse_login_module
 from odradek.security.sasl.kerberos import tickets
 from odradek.security.sasl.proofs import Dialogue
-
-
-class AuthenticationFailed(ClientError):
-    """The broker rejected the client's credentials, or the client could not verify the broker."""
 
 
 class Proof(Protocol):
@@ -31,7 +27,7 @@ def bearer(token: str) -> Dialogue:
     if refused:
         # The broker sends the reason, and waits for one more byte before it closes the connection.
         yield b"\x01"
-        raise AuthenticationFailed(f"the token was rejected: {refused.decode('utf-8', 'replace')}")
+        raise CredentialsRejected(f"the token was rejected: {refused.decode('utf-8', 'replace')}")
 
 
 def kerberos(host: str, service: str | None = None, login_module: str = "") -> Dialogue:

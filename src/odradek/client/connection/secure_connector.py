@@ -11,8 +11,9 @@ from typing import Final, final
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import Misuse, ProtocolViolation
 from odradek.client.connection.core.address import Address
-from odradek.client.connection.sasl import AuthenticationFailed, bearer, kerberos
+from odradek.client.connection.sasl import bearer, kerberos
 from odradek.client.connection.streams import Connector, Exchange, SaslStreamReader, TokenSource, without_delay
+from odradek.client.errors import AuthenticationFailed, CredentialsRejected
 from odradek.config.client import security_settings as setting
 from odradek.config.settings import Settings
 from odradek.net.client_tls import tls_context
@@ -98,7 +99,7 @@ class _Sasl:
         body = await exchange(SaslHandshakeRequest(mechanism=self._mechanism), HANDSHAKE_VERSION)
         handshake, _ = SaslHandshakeResponse.decode(*body, HANDSHAKE_VERSION)
         if handshake.error_code != ErrorCode.NONE:
-            raise AuthenticationFailed(
+            raise CredentialsRejected(
                 f"the broker does not support {self._mechanism}; it offers {', '.join(handshake.mechanisms) or 'nothing'}"
             )
         dialogue = await self._dialogue(host)
@@ -108,7 +109,7 @@ class _Sasl:
             body = await exchange(SaslAuthenticateRequest(auth_bytes=message), AUTHENTICATE_VERSION)
             response, _ = SaslAuthenticateResponse.decode(*body, AUTHENTICATE_VERSION)
             if response.error_code != ErrorCode.NONE:
-                raise AuthenticationFailed(response.error_message or f"the broker rejected this client ({self._mechanism})")
+                raise CredentialsRejected(response.error_message or f"the broker rejected this client ({self._mechanism})")
             try:
                 message = dialogue.send(response.auth_bytes)
             except StopIteration:

@@ -11,7 +11,7 @@ import urllib.parse
 import urllib.request
 from typing import Final
 
-from odradek.client.connection.sasl import AuthenticationFailed
+from odradek.client.errors import AuthenticationFailed
 
 TOKEN_TIMEOUT_S: Final = 30.0
 

@@ -14,7 +14,7 @@ from odradek.client.connection.agreed_metadata import agreed_topics
 from odradek.client.connection.core.backoff import retry_backoff_ms
 from odradek.client.connection.core.cluster import NO_LEADER, NO_LEADER_EPOCH, TopicDescription
 from odradek.client.connection.requester import Deadline, Requester
-from odradek.client.errors import ClientError
+from odradek.client.errors import ClientError, CredentialsRejected
 from odradek.client.producer.core.absent_partitions import is_any_absent
 
 log = logging.getLogger("odradek.client")
@@ -34,6 +34,7 @@ class TopicLeaders:
         age_ms_max: int,
         may_create: bool,
         on_change: Callable[[], None],
+        on_rejection: Callable[[ClientError], None] = lambda error: None,
         idle_ms_max: int | None = None,
         call_in_loop: Callable[[Callable[[], None]], None] = lambda wake: wake(),
     ) -> None:
@@ -52,6 +53,7 @@ class TopicLeaders:
         self._age_s_max = age_ms_max / 1_000
         self._may_create = may_create
         self._on_change = on_change
+        self._on_rejection = on_rejection
         self._topics: dict[str, TopicDescription | None] = {}
         self._is_doubted = asyncio.Event()
         self._errors: dict[str, int] = {}
@@ -71,6 +73,13 @@ class TopicLeaders:
             self._topics.setdefault(name, None)
             self._call_in_loop(self._is_doubted.set)
         return found
+
+    @property
+    def rejection(self) -> CredentialsRejected | None:
+        """The error to report if the latest refresh failed because a broker rejected the client's credentials."""
+        if self.last_error is not None and isinstance(self.last_error.__cause__, CredentialsRejected):
+            return CredentialsRejected(f"{self.last_error}; check the SASL mechanism and credentials")
+        return None
 
     def follow_all(self) -> None:
         """Track every topic in the cluster from now on, including future ones."""
@@ -161,6 +170,8 @@ class TopicLeaders:
                 found = await self._fetch(names)
             except ClientError as error:
                 self.last_error = error
+                if (rejection := self.rejection) is not None:
+                    self._on_rejection(rejection)
                 self._is_doubted.set()
             else:
                 self.last_error = None

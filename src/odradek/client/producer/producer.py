@@ -198,6 +198,7 @@ class Producer(BulkSending, TransactionalSending, ClosedWhenAbandoned):
             age_ms_max=self._settings[METADATA_MAX_AGE_MS],
             may_create=self._settings[setting.ALLOW_AUTO_CREATE_TOPICS],
             on_change=self._on_topics,
+            on_rejection=self._on_rejection,
             idle_ms_max=self._settings[setting.METADATA_MAX_IDLE_MS],
             call_in_loop=self._call_in_loop,
         )
@@ -451,6 +452,8 @@ class Producer(BulkSending, TransactionalSending, ClosedWhenAbandoned):
                         raise refusal
                     if timeout_s is not None and isinstance(self._leaders.last_error, NoBrokersAvailable):
                         raise self._leaders.last_error
+                    if (rejection := self._leaders.rejection) is not None:
+                        raise rejection
                     await asyncio.sleep(0.01)
         except TimeoutError:
             late = self._placement.unknown(topic, timeout_s)
@@ -502,6 +505,9 @@ class Producer(BulkSending, TransactionalSending, ClosedWhenAbandoned):
         if self._telemetry is not None:
             self._telemetry.on_connected()
         self._sender.wake()
+
+    def _on_rejection(self, error: ClientError) -> None:
+        self._placement.give_up_all(error)
 
     def _give_up(self, error: ClientError) -> None:
         self._is_plain = False
