@@ -102,10 +102,12 @@ class Platform:
         with self.started(f"mirror run --from a={self.bootstrap} --to b={self.bootstrap} --topics orders"):
             wait_until(lambda: b"a.orders" in self.run(f"topic list -b {self.bootstrap}"))
             wait_until(self.mirrored_ids, accept=lambda found: ids[-1] in found)
-        # Both connectors deliver at least once, so wait until their offsets are stored.
+
+    def wait_for_offsets(self, count):
+        """Both connectors deliver at least once, so their offsets must be stored before an archive is made."""
         size = (self.folder / "in.txt").stat().st_size
         wait_until(lambda: self._offsets("in"), accept=lambda found: found == [{"position": size}])
-        wait_until(lambda: self._offsets("out"), accept=lambda found: found == [{"kafka_offset": ids[-1] + 1}])
+        wait_until(lambda: self._offsets("out"), accept=lambda found: found == [{"kafka_offset": count}])
 
     def _offsets(self, connector):
         return [one["offset"] for one in httpx.get(f"{self.connect}/connectors/{connector}/offsets", timeout=30).json().get("offsets", [])]
@@ -118,13 +120,16 @@ class Platform:
         return [json.loads(value)["id"] for value in self.values("a.orders")]
 
     def table_ids(self):
+        return [value["id"] for value in self.table_values()]
+
+    def table_values(self):
         """Needs `folder` as the working directory."""
         from pyiceberg.catalog import load_catalog
 
         catalog = load_catalog("odradek", type="sql", uri=f"sqlite:///{HERE}/warehouse/catalog.db")
         if not catalog.table_exists("kafka.orders"):
             return []
-        return sorted(row["value"]["id"] for row in catalog.load_table("kafka.orders").scan().to_arrow().to_pylist())
+        return sorted(catalog.load_table("kafka.orders").scan().to_arrow()["value"].to_pylist(), key=lambda value: value["id"])
 
 
 def is_serving(url):
@@ -154,6 +159,7 @@ def _fill(platform):
     ):
         httpx.put(f"{platform.connect}/connectors/{name}/config", json=config | text, timeout=30).raise_for_status()
     platform.add_orders(range(10))
+    platform.wait_for_offsets(10)
 
 
 def main(checkout, name):

@@ -79,12 +79,14 @@ def expected_counts(count):
 class Processing(Platform):
     """One node with the servers that a step needs."""
 
+    settings = SETTINGS
+
     @contextmanager
     def up(self, *servers):
         self.sql_port = free_port()
         ports = {"registry": self.registry_port, "connect": self.connect_port, "sql": self.sql_port}
         paths = {"registry": "subjects", "connect": "connectors", "sql": "info"}
-        options = [f"--set {name}={value}" for name, value in SETTINGS.items()] + [f"--{name}-port {ports[name]}" for name in servers]
+        options = [f"--set {name}={value}" for name, value in self.settings.items()] + [f"--{name}-port {ports[name]}" for name in servers]
         with self.started(f"up --data data --port {self.port} {' '.join(options)}") as process:
             assert self.bootstrap in process.stdout.readline()
             eventually(lambda: all(is_serving(f"http://127.0.0.1:{ports[name]}/{paths[name]}") for name in servers), True, WAIT_S)

@@ -2,6 +2,7 @@
 
 import shutil
 
+import httpx
 import pytest
 
 from odradek.client import AcknowledgeType
@@ -54,6 +55,19 @@ def test_sql_replays_the_command_topic_and_its_queries_continue(platform):
         platform.check_queries(stored.STORED_SALES + 10)
 
 
+def forget_recorded_server(platform):
+    """Since format 5, an offset identifies its database server. The connector must reject the test's new one until that is removed."""
+    with httpx.Client(base_url=f"{platform.connect}/connectors/cdc", timeout=stored.WAIT_S) as connector:
+        offsets = connector.get("/offsets").json()
+        offset = offsets["offsets"][0]["offset"]
+        if history := offset.pop("history", None):
+            platform.put_connector("resume")
+            eventually(lambda: f"belongs to the system and timeline {history}" in connector.get("/status").text, True)
+            platform.put_connector("stop")
+            del offset["publication"], offset["toast_tables"]
+            eventually(lambda: connector.patch("/offsets", json=offsets).status_code, 200)
+
+
 @pytest.mark.skipif(missing_reason("postgresql") is not None, reason=str(missing_reason("postgresql")))
 def test_cdc_connector_resumes_after_its_offset_with_the_same_keys(platform):
     with stored.items_database() as (server, database), platform.up("connect"):
@@ -65,6 +79,7 @@ def test_cdc_connector_resumes_after_its_offset_with_the_same_keys(platform):
         snapshot, insert = platform.changes()
 
         platform.put_connector("config", stored.connector_config(server))
+        forget_recorded_server(platform)
         platform.put_connector("resume")
 
         eventually(platform.changes, [snapshot, insert, (insert[0], "u", {"id": 2, "name": "chair"})], stored.WAIT_S)
