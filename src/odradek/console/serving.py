@@ -11,7 +11,7 @@ from typing import Final
 from odradek.console.application import Console
 from odradek.console.http.sessions import Sessions
 from odradek.console.settings import ConsoleSettings
-from odradek.web.kafka_credentials import is_loopback
+from odradek.net.loopback import is_loopback
 from odradek.web.serving import Served, serving
 
 log = logging.getLogger("odradek.console")

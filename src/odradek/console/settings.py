@@ -9,7 +9,8 @@ from urllib.parse import urlsplit
 
 from odradek.base.errors import StartRefused
 from odradek.console.http.prefix import PREFIX_RULE, is_valid_prefix
-from odradek.web.kafka_credentials import CONNECTION_SETTINGS, is_loopback
+from odradek.net.loopback import is_loopback
+from odradek.web.kafka_credentials import CONNECTION_SETTINGS
 from odradek.web.serving import ServerAddress, TlsFiles
 
 

@@ -24,6 +24,13 @@ def tls_context(settings: Settings) -> RenewingContext:
     return RenewingContext(partial(_load_context, settings), files)
 
 
+def truststore_certificates(settings: Settings) -> str:
+    """The truststore as PEM, which is empty if there is none. Raises SettingError."""
+    if path := settings[setting.SSL_TRUSTSTORE_LOCATION]:
+        return read_store(path, setting.SSL_TRUSTSTORE_LOCATION, "PEM", settings[setting.SSL_TRUSTSTORE_PASSWORD], None).certificates
+    return certificates_in(settings[setting.SSL_TRUSTSTORE_CERTIFICATES] or "")
+
+
 def _load_context(settings: Settings) -> ssl.SSLContext:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = bool(settings[setting.SSL_ENDPOINT_IDENTIFICATION_ALGORITHM])

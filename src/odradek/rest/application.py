@@ -14,6 +14,7 @@ from starlette.routing import compile_path
 from starlette.types import Receive, Scope, Send
 
 from odradek.base.errors import OdradekError
+from odradek.net.origins import is_allowed_host, is_cross_origin
 from odradek.rest import metadata
 from odradek.rest.call import Call
 from odradek.rest.callers import Caller, Callers
@@ -26,7 +27,6 @@ from odradek.rest.schemas import FORMATS
 from odradek.rest.settings import ORIGINS
 from odradek.web import metrics
 from odradek.web.negotiation import JSON_TYPE, MediaTypes
-from odradek.web.origins import is_allowed_host, is_cross_origin
 from odradek.web.probes import PROBE_PATHS, probe_response
 
 log = logging.getLogger("odradek.rest")

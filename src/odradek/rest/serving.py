@@ -9,12 +9,12 @@ from contextlib import asynccontextmanager
 from typing import Final
 
 from odradek.client.services.health import INTERVAL_S
+from odradek.net.loopback import is_loopback
 from odradek.rest.application import RestApplication
 from odradek.rest.callers import Callers
 from odradek.rest.health import Health
 from odradek.rest.settings import CONNECTIONS, STALL_MS
 from odradek.web.connection_limits import ConnectionLimits
-from odradek.web.kafka_credentials import is_loopback
 from odradek.web.serving import Served, ServerAddress, TlsFiles, serving
 
 log = logging.getLogger("odradek.rest")

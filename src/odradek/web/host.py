@@ -20,13 +20,13 @@ from starlette.responses import Response
 from starlette.types import Message, Receive, Scope, Send
 
 from odradek.base.errors import StartRefused
+from odradek.net.loopback import is_loopback
+from odradek.net.origins import is_allowed_host, is_cross_origin, is_from_browser
 from odradek.security.client_identity import ANONYMOUS
 from odradek.web.access.access import Access, parse_authorization
 from odradek.web.access.caller import OWNER_HEADER, Caller, Need
 from odradek.web.connection_limits import ConnectionLimits
-from odradek.web.kafka_credentials import is_loopback
 from odradek.web.limits import RequestRate
-from odradek.web.origins import is_allowed_host, is_cross_origin, is_from_browser
 from odradek.web.probes import LIVE_PATH, PROBE_PATHS, probe_response
 from odradek.web.refusal import HttpRefusal
 from odradek.web.serving import Served, ServerAddress, TlsFiles, serving

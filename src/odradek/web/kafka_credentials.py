@@ -7,9 +7,7 @@ import ssl
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
-from ipaddress import ip_address
 from typing import Final, final
-from urllib.parse import urlsplit
 
 from odradek.base.errors import OdradekError
 from odradek.client.connection.connector import Connector, connector_for
@@ -17,6 +15,8 @@ from odradek.client.connection.core.address import Address
 from odradek.client.connection.sasl import AuthenticationFailed
 from odradek.config.client.load import load_client_settings
 from odradek.config.client.security_settings import SECURITY_SETTINGS
+from odradek.net.loopback import is_loopback as is_loopback
+from odradek.net.loopback import is_private as is_private
 from odradek.web.access.access import basic_authorization, unauthorized
 from odradek.web.refusal import HttpRefusal
 
@@ -112,17 +112,3 @@ async def is_revoked(connector: Connector, addresses: Iterable[Address]) -> bool
             # A broker that stops during the exchange also fails it, so only a repeated failure counts.
             return bool(await rejection(connector, address) and await rejection(connector, address))
     return False
-
-
-def is_private(url: str) -> bool:
-    """Whether a password sent to `url` stays off the network or is encrypted."""
-    parts = urlsplit(url)
-    return parts.scheme == "https" or is_loopback(parts.hostname or "")
-
-
-def is_loopback(host: str) -> bool:
-    """Whether `host` is reachable only from this machine."""
-    try:
-        return ip_address(host).is_loopback
-    except ValueError:
-        return host == "localhost"

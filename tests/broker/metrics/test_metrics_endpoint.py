@@ -252,6 +252,10 @@ def test_partitions_beyond_the_limit_are_in_the_sums_only(node: NodeInProcess, m
         (b"GET /metrics?name=x HTTP/1.1\r\nHost: x\r\n\r\n", b"200 OK"),
         (b"HEAD /metrics HTTP/1.1\r\n\r\n", b"200 OK"),
         (b"hello\r\n\r\n", b"400 Bad Request"),
+        (b"GET /metrics HTTP/1.1\r\nHost: kafka-0.example:9404\r\nUser-Agent: Prometheus/3.0\r\n\r\n", b"200 OK"),
+        (b"GET /metrics HTTP/1.1\r\nHost: localhost\r\nSec-Fetch-Site: cross-site\r\nSec-Fetch-Dest: document\r\n\r\n", b"200 OK"),
+        (b"GET /metrics HTTP/1.1\r\nHost: localhost\r\nOrigin: https://other.example\r\n\r\n", b"403 Forbidden"),
+        (b"GET /metrics HTTP/1.1\r\nHost: other.example\r\nUser-Agent: Mozilla/5.0\r\nAccept-Language: en\r\n\r\n", b"403 Forbidden"),
         (b"GET /metrics HTTP/1.1\r\nX: " + b"x" * 10_000 + b"\r\n\r\n", b"431 Request Header Fields Too Large"),
     ],
 )

@@ -17,6 +17,7 @@ from odradek.base.errors import StartRefused
 from odradek.base.prometheus import CONTENT_TYPE
 from odradek.broker.background import Tasks
 from odradek.broker.metrics.address import MetricsAddress
+from odradek.net.origins import is_allowed_host, is_cross_origin, is_from_browser
 from odradek.net.port_overlap import reject_overlap
 
 log = logging.getLogger("odradek.broker.metrics_endpoint")
@@ -97,7 +98,9 @@ class MetricsEndpoint:
                 status, path, has_body = await self._read_request(reader, has_metrics=text is not None)
                 failure = self._probes[path]() if path in self._probes else None
                 writer.write(_head(status if failure is None else HTTPStatus.SERVICE_UNAVAILABLE))
-                if status is not HTTPStatus.OK:
+                if status is HTTPStatus.FORBIDDEN:
+                    writer.write(b"Forbidden; a browser must open this page directly, by IP address or by this machine's name\n")
+                elif status is not HTTPStatus.OK:
                     hint = f"the probes are {' and '.join(self._probes)}" if text is None else f"metrics are at {PATH}"
                     writer.write(f"{status.phrase}; {hint}\n".encode())
                 elif has_body and path in self._probes:
@@ -126,12 +129,22 @@ class MetricsEndpoint:
             return HTTPStatus.BAD_REQUEST, "", True
         if method not in ("GET", "HEAD"):
             return HTTPStatus.METHOD_NOT_ALLOWED, "", True
+        if self._is_from_another_site(head):
+            return HTTPStatus.FORBIDDEN, "", True
         path = target.partition("?")[0]
         if path not in self._probes and not (has_metrics and path == PATH):
             return HTTPStatus.NOT_FOUND, "", True
         if path == PATH and len(self._exchanges) > SCRAPES_MAX:
             return HTTPStatus.SERVICE_UNAVAILABLE, "", True
         return HTTPStatus.OK, path, method == "GET"
+
+    def _is_from_another_site(self, head: bytes) -> bool:
+        """Scrapers may use any host name. A browser that uses an unknown one may be a victim of DNS rebinding."""
+        lines = (line.partition(":") for line in head.decode("latin-1").split("\r\n")[1:])
+        headers = {name.lower(): text.strip() for name, _, text in lines}
+        if is_from_browser(headers) and not is_allowed_host(headers.get("host", ""), (self._host.lower(), socket.gethostname().lower())):
+            return True
+        return is_cross_origin(headers, is_link=headers.get("sec-fetch-dest") == "document")
 
 
 def _head(status: HTTPStatus) -> bytes:

@@ -18,6 +18,9 @@ if TYPE_CHECKING:
 
 BOOTSTRAP_DEFAULT: Final = "127.0.0.1:9092"
 BOOTSTRAP_SERVERS: Final = "bootstrap.servers"
+REGISTRY_URL: Final = "schema.registry.url"
+CONNECT_URL: Final = "ksql.connect.url"
+SQL_URL: Final = "ksql.server.url"
 ENVIRONMENT: Final = "ODRADEK_CONTEXT"
 # The hint for an unreachable cluster.
 NO_BROKER: Final = "is a broker running there? use -b for another address, or `odradek up` to start one"
@@ -33,24 +36,31 @@ def add_bootstrap_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "-b", "--bootstrap", "--bootstrap-server", metavar="HOST:PORT,...", help=f"default: the current context, else {BOOTSTRAP_DEFAULT}"
     )
+    add_context_argument(parser)
+
+
+def add_context_argument(parser: argparse._ActionsContainer) -> None:
+    """Enough for a command that calls only a service of the cluster."""
+    parser.set_defaults(bootstrap=None)
     parser.add_argument("--context", metavar="CONTEXT", help="a cluster saved with `odradek context`")
 
 
 def choose_cluster(options: argparse.Namespace, environment: Mapping[str, str] = os.environ) -> None:
     """Set `options.bootstrap` to the cluster's address and `options.client_settings` to its client settings.
 
+    `options.context_settings` is the whole context, with its addresses.
+
     Raises:
         CommandFailed: the context does not exist or has no address.
     """
-    options.client_settings = {}
+    options.client_settings, options.context_settings = {}, {}
     # Record whether the command line named the cluster, because a settings file may name a different one.
     options.is_cluster_given = options.bootstrap is not None or options.context is not None
     if options.bootstrap is not None and options.context is None:
         return
-    settings = settings_of_context(options.context, environment)
-    address = settings.pop(BOOTSTRAP_SERVERS, None)
-    options.bootstrap = options.bootstrap or address or BOOTSTRAP_DEFAULT
-    options.client_settings = settings
+    saved = options.context_settings = settings_of_context(options.context, environment)
+    options.bootstrap = options.bootstrap or saved.get(BOOTSTRAP_SERVERS) or BOOTSTRAP_DEFAULT
+    options.client_settings = {name: text for name, text in saved.items() if name not in (BOOTSTRAP_SERVERS, CONNECT_URL, SQL_URL)}
 
 
 def settings_of_context(name: str | None, environment: Mapping[str, str]) -> dict[str, str]:

@@ -8,17 +8,23 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Final
 
-from odradek.base.errors import Misuse
+from odradek.cli.common.chosen_cluster import add_context_argument
+from odradek.cli.common.cluster_registry import URL, registry_client, registry_settings
+from odradek.cli.common.context_services import LOGIN_HINT
 from odradek.cli.problems import CommandFailed, ExitCode
 from odradek.cli.schema.file import read_schema_text
 from odradek.config.properties import parse_entries
-from odradek.serde.errors import RegistryUnreachable, SubjectError
+from odradek.serde.errors import RegistryRefused, RegistryUnreachable, SubjectError
 from odradek.serde.registry_client import RegistryClient
 
 REGISTRY_DEFAULT: Final = "http://127.0.0.1:8081"
 
 
-def add_registry_arguments(parser: argparse._ActionsContainer, help_text: str = f"default: {REGISTRY_DEFAULT}") -> None:
+def add_registry_arguments(
+    parser: argparse._ActionsContainer, help_text: str = f"default: the context's, else {REGISTRY_DEFAULT}", *, adds_context: bool = True
+) -> None:
+    if adds_context:
+        add_context_argument(parser)
     parser.add_argument("--registry", metavar="URL,...", help=help_text)
     parser.add_argument("--registry-config", type=Path, metavar="FILE", help="properties such as basic.auth.user.info=USER:PASSWORD")
 
@@ -37,16 +43,16 @@ def chosen_registry(options: argparse.Namespace) -> Iterator[RegistryClient]:
             settings |= {entry.key: entry.value for entry in parse_entries(read_schema_text(options.registry_config))}
         except ValueError as error:
             raise CommandFailed(f"{options.registry_config} cannot be read: {error}", code=ExitCode.WRONG_USAGE) from error
-    url = options.registry or settings.get("schema.registry.url") or REGISTRY_DEFAULT
-    try:
-        client = RegistryClient(url.split(","), settings)
-    except Misuse as error:
-        raise CommandFailed(f"--registry: {error}", code=ExitCode.WRONG_USAGE) from error
-    with client:
+    settings = registry_settings(options, options.registry or settings.get(URL), settings)
+    with registry_client(settings, settings.get(URL) or REGISTRY_DEFAULT) as client:
         try:
             yield client
         except SubjectError as error:
             raise CommandFailed(str(error), help_line=error.remedy) from error
+        except RegistryRefused as error:
+            if error.refusal.status != 401:
+                raise
+            raise CommandFailed(str(error), help_line=LOGIN_HINT) from error
         except RegistryUnreachable as error:
             help_line = "use --registry URL for another address, or `odradek registry` to start one"
             raise CommandFailed(str(error), help_line=help_line) from error

@@ -7,12 +7,13 @@ from collections.abc import Mapping
 from typing import TYPE_CHECKING, Final
 
 from odradek.base.errors import Misuse, SettingError
+from odradek.cli.common.chosen_cluster import REGISTRY_URL
 from odradek.cli.problems import CommandFailed, ExitCode
 
 if TYPE_CHECKING:
     from odradek.serde.registry_client import RegistryClient
 
-URL: Final = "schema.registry.url"
+URL: Final = REGISTRY_URL
 PREFIX: Final = "schema.registry."
 # Confluent's clients also accept these settings without the prefix.
 _OTHERS: Final = ("basic.auth.", "bearer.auth.")
@@ -54,8 +55,22 @@ def registry_of(options: argparse.Namespace, *, is_optional: bool = False) -> Re
 
     Saved credentials are used only for the address that they were saved with. An optional registry gets one short attempt.
     """
-    saved = {name: value for name, value in getattr(options, "client_settings", {}).items() if is_of_registry(name)}
     brief = {"max.retries": "0", "http.connect.timeout.ms": "2000", "http.read.timeout.ms": "2000"} if is_optional else {}
-    if options.registry is not None and options.registry != saved.get(URL):
-        return registry_client(brief, options.registry)
-    return registry_client(saved | brief) if saved.get(URL) else None
+    settings = registry_settings(options, options.registry, brief)
+    return registry_client(settings, options.registry) if URL in settings else None
+
+
+def registry_settings(options: argparse.Namespace, url: str | None, given: Mapping[str, str]) -> dict[str, str]:
+    """The client settings for `url` or the context's registry. `given` overrides the saved ones, and both override the Kafka login."""
+    if not getattr(options, "client_settings", None):
+        return {**given, URL: url} if url else dict(given)
+    from odradek.cli.common.context_services import ContextServices
+
+    services = ContextServices(options)
+    if (url := url or services.url(URL)) is None:
+        return dict(given)
+    replaced = [part for part in (".auth.", ".truststore.", ".keystore.") if any(part in name for name in given)]
+    replaced += [".auth."] if "@" in url and url != services.url(URL) else []
+    saved = options.client_settings if services.owns(URL, url) else {}
+    kept = {name: text for name, text in saved.items() if is_of_registry(name) and not any(part in name for part in replaced)}
+    return services.registry_settings(url, {**kept, **given, URL: url})

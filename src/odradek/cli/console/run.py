@@ -6,10 +6,10 @@ import argparse
 from importlib.util import find_spec
 from pathlib import Path
 from typing import Final
-from urllib.parse import urlsplit
 
 from odradek.base.install_hint import install_command
 from odradek.cli.common.chosen_cluster import add_bootstrap_arguments
+from odradek.cli.common.service_url import service_url, service_urls
 from odradek.cli.node.client_listener import HOST_DEFAULT
 from odradek.cli.node.properties import port_number
 from odradek.cli.node.run import add_log_arguments, start_logging
@@ -25,7 +25,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     add("--set", action="append", default=[], metavar="NAME=VALUE", help="a security.protocol, ssl.* or sasl.mechanism setting")
     add("--host", default=HOST_DEFAULT, help=f"address to listen on; default: {HOST_DEFAULT}")
     add("--port", type=port_number, default=PORT_DEFAULT, help=f"default: {PORT_DEFAULT}; 0 picks a free port")
-    add("--registry", type=_urls, metavar="URL,...", help="the schema registry; default: the context's")
+    add("--registry", type=service_urls, metavar="URL,...", help="the schema registry; default: the context's")
     add("--connect", type=service_url, metavar="URL", help="a Kafka Connect worker")
     add("--sql", type=service_url, metavar="URL", help="a SQL or ksqlDB server")
     add("--streams", type=service_url, action="append", default=[], metavar="URL", help="a Streams instance; can be repeated")
@@ -53,20 +53,3 @@ def run(options: argparse.Namespace) -> int:
     from odradek.cli.console.serving import run_console
 
     return run_console(options)
-
-
-def service_url(text: str) -> str:
-    url = text if "://" in text else f"http://{text}"
-    try:
-        parts = urlsplit(url)
-        is_valid = parts.scheme in ("http", "https") and bool(parts.hostname) and parts.port != 0 and "@" not in parts.path
-    except ValueError:
-        is_valid = False
-    if not is_valid or "?" in url or "#" in url:
-        # The text is not repeated, because it may contain a password.
-        raise argparse.ArgumentTypeError("expected a URL such as http://127.0.0.1:8083, with percent-encoded credentials if any")
-    return url
-
-
-def _urls(text: str) -> str:
-    return ",".join(service_url(one.strip()) for one in text.split(","))

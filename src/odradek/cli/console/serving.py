@@ -19,7 +19,7 @@ from odradek.cli.problems import CommandFailed, ExitCode
 from odradek.client.connection.core.address import parse_addresses
 from odradek.console.serving import serving_console
 from odradek.console.settings import ClusterSettings, ConsoleSettings
-from odradek.web.kafka_credentials import is_loopback
+from odradek.net.loopback import is_loopback
 from odradek.web.serving import ServerAddress, TlsFiles, stopped_by_signal
 
 

@@ -17,7 +17,7 @@ from odradek.config.setting import Setting
 CLIENT_SETTINGS: Final[Mapping[str, Setting[object]]] = {**CONSUMER_SETTINGS, **PRODUCER_SETTINGS}
 HIDDEN: Final = "[hidden]"
 # Matches unknown settings that may hold a secret.
-_SECRET_NAME: Final = re.compile(r"pass|secret|token(?!\.endpoint)|jaas|credential|private|\bkey$", re.IGNORECASE)
+_SECRET_NAME: Final = re.compile(r"pass|secret|token(?!\.endpoint)|jaas|credential|private|user\.info|\bkey$", re.IGNORECASE)
 _USER_IN_URL: Final = re.compile(r"(?<=://)[^/@\s]+(?=@)")
 
 

@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import argparse
 import asyncio
-import ipaddress
 import json
 import sys
 from collections.abc import AsyncIterator, Sequence
@@ -28,6 +27,7 @@ from odradek.client.connection.broker_connection import VERSION, ClientIdentity
 from odradek.client.connection.core.address import Address, parse_addresses
 from odradek.client.connection.requester import Deadline
 from odradek.client.errors import ClientError
+from odradek.net.loopback import is_loopback
 
 DEFAULT_MECHANISM: Final = "GSSAPI"
 
@@ -99,16 +99,9 @@ async def _check_advertised(advertised: Address, node_id: int, asked: Sequence[A
     if finding.is_well:
         return Finding(f"broker {node_id} advertises {advertised}, which can be reached", finding.help_line, is_hint=True)
     where = asked[0].host
-    is_own = _is_this_machine(advertised.host) and not _is_this_machine(where)
+    is_own = is_loopback(advertised.host) and not is_loopback(where)
     why = "which points to this machine, not to the broker's" if is_own else f"which cannot be reached: {finding.what}"
     return Finding(
         f"broker {node_id} advertises {advertised}, {why}",
         f"set advertised.listeners of that broker to an address that its clients can reach, such as {login.protocol}://{where}:{advertised.port}",
     )
-
-
-def _is_this_machine(host: str) -> bool:
-    try:
-        return ipaddress.ip_address(host).is_loopback
-    except ValueError:
-        return host == "localhost"

@@ -9,9 +9,9 @@ from pathlib import Path
 from typing import Final, final
 
 from odradek.base.quick_dataclass import dataclass
+from odradek.cli.common.service_url import service_url
 from odradek.cli.connect import PORT_DEFAULT as CONNECT_PORT_DEFAULT
 from odradek.cli.connect import run as connect_run
-from odradek.cli.console.run import service_url
 from odradek.cli.node.client_listener import HOST_DEFAULT
 from odradek.cli.node.properties import port_number
 from odradek.cli.node.run import is_port_in_use, refuse_ports_in_use

@@ -15,7 +15,7 @@ from odradek.base.allocator_tuning import keep_freed_memory
 from odradek.base.errors import InvalidInput
 from odradek.cli.common.assignments import parse_assignments
 from odradek.cli.common.chosen_cluster import add_bootstrap_arguments, settings_for
-from odradek.cli.common.cluster_registry import URL, add_registry_argument
+from odradek.cli.common.cluster_registry import URL, add_registry_argument, registry_settings
 from odradek.cli.common.durations import timestamp_ms
 from odradek.cli.common.target_topic import find_topic
 from odradek.cli.problems import CommandFailed, ExitCode
@@ -116,7 +116,7 @@ def _encoders(options: argparse.Namespace) -> tuple[Encoder | None, Encoder | No
     keys = options.keys or ("schema" if options.key_message else None)
     if (names_schema and values != "schema") or (options.key_message and keys != "schema"):
         raise CommandFailed("--schema, --message, --key-message and --subject need the form schema", code=ExitCode.WRONG_USAGE)
-    if not (keys or values or URL in getattr(options, "client_settings", {})):
+    if not (keys or values or URL in registry_settings(options, None, {})):
         return None, None
     from odradek.cli.records.schema_encoding import encoder_of
 

@@ -16,11 +16,11 @@ from odradek.cli.common.cluster_registry import URL, is_of_registry
 from odradek.cli.node.companion_choice import REST
 from odradek.cli.node.run import print_line
 from odradek.cli.problems import ExitCode
+from odradek.net.loopback import is_loopback
 from odradek.rest.callers import Callers
 from odradek.rest.serving import serving_rest
 from odradek.rest.settings import ProxySettings, is_connection_setting
 from odradek.storage.files.descriptors import raise_descriptor_limit
-from odradek.web.kafka_credentials import is_loopback
 from odradek.web.serving import ServerAddress, TlsFiles, stopped_by_signal
 
 log = logging.getLogger("odradek.rest")

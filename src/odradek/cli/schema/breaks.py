@@ -40,7 +40,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--subject", required=True, help="the subject to check against")
     parser.add_argument("--topic", help="the topic; default: the subject without -value or -key")
     add_type_argument(parser)
-    add_registry_arguments(parser)
+    add_registry_arguments(parser, adds_context=False)
     add_cluster_arguments(parser)
 
 

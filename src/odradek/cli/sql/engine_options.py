@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Final
 
-from odradek.cli.common.chosen_cluster import BOOTSTRAP_SERVERS
+from odradek.cli.common.chosen_cluster import BOOTSTRAP_SERVERS, CONNECT_URL
 from odradek.cli.problems import CommandFailed, ExitCode
 
 _SETTING_BY_OPTION = {
@@ -61,4 +61,6 @@ def engine_settings(options: argparse.Namespace, from_file: Mapping[str, str]) -
     if BOOTSTRAP_SERVERS in given and not options.is_cluster_given:
         return given
     context = {name: text for name, text in options.client_settings.items() if name in ADMIN_SETTINGS or name.startswith("ksql.")}
+    if CONNECT_URL in options.context_settings:
+        context[CONNECT_URL] = options.context_settings[CONNECT_URL]
     return context | given | {BOOTSTRAP_SERVERS: options.bootstrap}

@@ -6,11 +6,14 @@ import argparse
 import logging
 import os
 import sys
+from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from odradek.cli.common.chosen_cluster import BOOTSTRAP_DEFAULT, BOOTSTRAP_SERVERS, add_bootstrap_arguments
+from odradek.cli.common.chosen_cluster import BOOTSTRAP_DEFAULT, BOOTSTRAP_SERVERS, CONNECT_URL, SQL_URL, add_bootstrap_arguments
+from odradek.cli.common.cluster_registry import PREFIX, URL, registry_settings
+from odradek.cli.common.context_services import ContextServices, login_settings
 from odradek.cli.problems import CommandFailed, ExitCode
 from odradek.cli.sql.engine_options import add_engine_arguments, assignment, engine_flags, engine_settings, read_settings
 
@@ -30,7 +33,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     script.add_argument("-f", "--file", type=Path, metavar="FILE", help="run this file and exit")
     parser.add_argument("-o", "--output", choices=("table", "json"), default="table", type=str.lower, help="json prints a line per row")
     parser.add_argument("-d", "--define", type=assignment, action="append", default=[], metavar="NAME=VALUE", help="the value of ${NAME}")
-    parser.add_argument("--server", metavar="URL", help=f"default: {SERVER_DEFAULT}, if it is running")
+    parser.add_argument("--server", metavar="URL", help=f"default: the context's, else {SERVER_DEFAULT}")
     parser.add_argument("-u", "--user", metavar="NAME", help="authenticate to the server; prompts for the password")
     parser.add_argument("--tls-ca", metavar="FILE", help="the CAs of the server (PEM)")
     parser.add_argument("--local", action="store_true", help="run the engine in this process")
@@ -74,26 +77,51 @@ def run(options: argparse.Namespace) -> int:
 def _connect(options: argparse.Namespace, *, is_interactive: bool) -> tuple[Connection, str | None]:
     """The default server is tried only for the default cluster, because it would not serve any other one."""
     from odradek.sql.client.connection import connect
-    from odradek.sql.client.remote import Remote, ServerUnreachable
+    from odradek.sql.client.remote import ServerUnreachable
 
-    from_file = read_settings(options.config)
-    wants_engine = options.local or options.is_cluster_given or bool(engine_flags(options)) or BOOTSTRAP_SERVERS in from_file
+    from_file, services, saved = read_settings(options.config), ContextServices(options), options.context_settings
+    is_other_address = options.is_cluster_given and options.bootstrap != saved.get(BOOTSTRAP_SERVERS)
+    wants_engine = options.local or is_other_address or bool(engine_flags(options)) or BOOTSTRAP_SERVERS in from_file
     if options.server is not None and wants_engine:
         raise CommandFailed("--server cannot be combined with options that configure an engine", code=ExitCode.WRONG_USAGE)
-    named = options.server or (None if wants_engine else os.environ.get(SERVER_VARIABLE))
-    if named or (not wants_engine and options.bootstrap == BOOTSTRAP_DEFAULT):
-        server, token = named or SERVER_DEFAULT, os.environ.get(TOKEN_VARIABLE) or None
-        connection = connect(server, settings={**from_file, **dict(options.set)}, user=_user(options), token=token, tls_ca=options.tls_ca)
-        assert isinstance(connection.backend, Remote)
+    named = options.server or (None if options.context else os.environ.get(SERVER_VARIABLE)) or saved.get(SQL_URL)
+    default = SERVER_DEFAULT if options.bootstrap == BOOTSTRAP_DEFAULT and not options.context else None
+    if not wants_engine and (server := named or services.url(SQL_URL) or default):
         with suppress(*(() if named or options.user else (ServerUnreachable,))):
-            connection.backend.info()
-            return connection, server
+            return _remote(options, services, server, {**from_file, **dict(options.set)}), server
     if options.user or options.tls_ca:
         raise CommandFailed("--user and --tls-ca need --server", code=ExitCode.WRONG_USAGE)
     settings = engine_settings(options, from_file)
+    if settings[BOOTSTRAP_SERVERS] == options.bootstrap:
+        settings = _with_context_services(options, services, settings)
     if settings[BOOTSTRAP_SERVERS] == BOOTSTRAP_DEFAULT and "ksql.schema.registry.url" not in settings:
         settings = _LOCAL_REGISTRY | settings
     return connect(settings=settings, run_all_queries=is_interactive), None
+
+
+def _remote(options: argparse.Namespace, services: ContextServices, url: str, properties: Mapping[str, str]) -> Connection:
+    from odradek.sql.client.connection import Connection
+    from odradek.sql.client.remote import Remote
+
+    user, token = _user(options), os.environ.get(TOKEN_VARIABLE) or None
+    if user is None and token is None and (login := services.login(SQL_URL, url)):
+        user, token = (login, None) if login[0] else (None, login[1])
+    remote = Remote(url, properties, user=user, token=token, tls_ca=options.tls_ca or services.tls(SQL_URL, url))
+    remote.info()
+    return Connection(remote)
+
+
+def _with_context_services(options: argparse.Namespace, services: ContextServices, given: dict[str, str]) -> dict[str, str]:
+    """An engine in this process calls the context's registry and worker with the context's login."""
+    prefix = f"ksql.{PREFIX}"
+    own = {name.removeprefix(prefix): text for name, text in given.items() if name.startswith(prefix)}
+    added = {prefix + name.removeprefix(PREFIX): text for name, text in registry_settings(options, given.get(f"ksql.{URL}"), own).items()}
+    if worker := given.get(CONNECT_URL) or services.url(CONNECT_URL):
+        added[CONNECT_URL] = worker
+        has_login = any(name.startswith("ksql.connect.") and ".auth." in name for name in given)
+        if not has_login and (login := services.login(CONNECT_URL, worker)):
+            added |= {f"ksql.connect.{name}": text for name, text in login_settings(login).items()}
+    return added | given
 
 
 def _user(options: argparse.Namespace) -> tuple[str, str] | None:

@@ -58,7 +58,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         metavar="FORMAT",
         help="the same, or json; schema keeps the schema's types",
     )
-    add_registry_arguments(columns, "decodes values with a schema")
+    add_registry_arguments(columns, "decodes values with a schema", adds_context=False)
     add_cluster_arguments(parser)
 
 

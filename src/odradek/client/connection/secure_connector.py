@@ -125,22 +125,29 @@ class _Sasl:
         if self._mechanism in DIGEST_BY_MECHANISM:
             return scram(self._mechanism, self._username, self._password, is_token=_is_token(self._settings))
         if self._token is None:
-            return bearer(await asyncio.to_thread(self._fetch_token))
+            return bearer(await asyncio.to_thread(_fetch_token, self._settings))
         token = self._token()
         return bearer(token if isinstance(token, str) else await token)
 
-    def _fetch_token(self) -> str:
-        # Imported here because it loads the HTTP stack, which few connections need.
-        from odradek.client.connection.token_endpoint import fetch_token
 
-        url = self._settings[setting.SASL_OAUTHBEARER_TOKEN_ENDPOINT_URL]
-        assert url is not None
-        return fetch_token(
-            url,
-            self._settings[setting.SASL_OAUTHBEARER_CLIENT_ID] or "",
-            self._settings[setting.SASL_OAUTHBEARER_CLIENT_SECRET] or "",
-            self._settings[setting.SASL_OAUTHBEARER_SCOPE],
-        )
+def _fetch_token(settings: Settings) -> str:
+    # Imported here because it loads the HTTP stack, which few connections need.
+    from odradek.client.connection.token_endpoint import fetch_token
+
+    return fetch_token(
+        settings[setting.SASL_OAUTHBEARER_TOKEN_ENDPOINT_URL] or "",
+        settings[setting.SASL_OAUTHBEARER_CLIENT_ID] or "",
+        settings[setting.SASL_OAUTHBEARER_CLIENT_SECRET] or "",
+        settings[setting.SASL_OAUTHBEARER_SCOPE],
+    )
+
+
+def http_login(settings: Settings) -> tuple[str, str] | None:
+    """The user and password, or an empty user and a new OAuth token. HTTP services take neither Kerberos nor delegation tokens."""
+    mechanism = settings[setting.SASL_MECHANISM].upper()
+    if not settings[setting.SECURITY_PROTOCOL].upper().startswith("SASL") or mechanism == "GSSAPI" or _is_token(settings):
+        return None
+    return ("", _fetch_token(settings)) if mechanism == "OAUTHBEARER" else credentials(settings)
 
 
 def credentials(settings: Settings) -> tuple[str, str]:

@@ -1,6 +1,6 @@
 """Fetches an OAUTHBEARER token with the OAuth 2.0 client credentials grant (RFC 6749, section 4.4).
 
-The credentials go in the Authorization header, as with the Java client and librdkafka.
+The credentials go in the Authorization header, as with the Java client and librdkafka. A `file:` URL names a file with the token.
 """
 
 from __future__ import annotations
@@ -12,6 +12,7 @@ import urllib.request
 from typing import Final
 
 from odradek.client.errors import AuthenticationFailed
+from odradek.config.properties_file import decoded_text
 
 TOKEN_TIMEOUT_S: Final = 30.0
 
@@ -29,6 +30,8 @@ def fetch_token(url: str, client_id: str, client_secret: str, scope: str | None)
         # urllib would send an ordinary header to the target of a redirect too, which may be another host or plain HTTP.
         request.add_unredirected_header("Authorization", f"Basic {shown}")
         with urllib.request.urlopen(request, timeout=TOKEN_TIMEOUT_S) as response:
-            return str(json.load(response)["access_token"])
+            text = decoded_text(response.read())[0].strip()
+        is_bare = request.type == "file" and not text.startswith("{") and len(text.split()) == 1
+        return text if is_bare else str(json.loads(text)["access_token"])
     except (OSError, ValueError, KeyError, TypeError) as error:
         raise AuthenticationFailed(f"no token from {url}: {error}") from error

@@ -13,7 +13,7 @@ import httpx
 
 from odradek.config.redaction import redacted_text
 from odradek.console.errors import Failure
-from odradek.web.kafka_credentials import is_private
+from odradek.net.loopback import is_private
 
 READ_TIMEOUT_S: Final = 5.0
 CHANGE_TIMEOUT_S: Final = 90.0

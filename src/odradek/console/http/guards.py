@@ -12,7 +12,7 @@ from typing import Final
 from starlette.datastructures import Headers
 
 from odradek.console.errors import Failure
-from odradek.web.origins import is_allowed_host, is_cross_origin
+from odradek.net.origins import is_allowed_host, is_cross_origin
 
 RESPONSE_HEADERS: Final = {
     "content-security-policy": (

@@ -9,6 +9,7 @@ from starlette.requests import Request
 from starlette.routing import Route
 
 from odradek.base.json_value import JsonObject
+from odradek.net.loopback import is_private
 from odradek.registry.core.refusal import Code, Refusal, subject_not_found, version_not_found
 from odradek.registry.core.schema_version import LATEST, SchemaVersion
 from odradek.registry.core.scopes import behind_alias, found_anywhere
@@ -22,7 +23,6 @@ from odradek.web.access.caller import Need
 from odradek.web.application import Handler, Reply, json_route
 from odradek.web.host import caller_of
 from odradek.web.json_body import object_in
-from odradek.web.kafka_credentials import is_private
 from odradek.web.query import NUMBER_MAX, number
 from odradek.web.refusal import HttpRefusal
 

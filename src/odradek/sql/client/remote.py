@@ -8,6 +8,7 @@ from contextlib import closing, contextmanager
 from http.client import HTTPConnection, HTTPException, HTTPResponse, HTTPSConnection, IncompleteRead
 from importlib.util import find_spec
 from itertools import chain
+from ssl import SSLContext
 from typing import Any, Final, final
 from urllib.parse import urlsplit
 
@@ -40,7 +41,7 @@ class Remote:
     """Implements `Backend`. Each statement has a separate connection, so closing a result cancels its query."""
 
     def __init__(
-        self, url: str, properties: Mapping[str, str], *, user: tuple[str, str] | None, token: str | None, tls_ca: str | None
+        self, url: str, properties: Mapping[str, str], *, user: tuple[str, str] | None, token: str | None, tls_ca: str | SSLContext | None
     ) -> None:
         self.url = url if "://" in url else f"http://{url}"
         self.variables: dict[str, str] = {}
@@ -52,7 +53,9 @@ class Remote:
             self._address = urlsplit(self.url)
             if self._address.scheme not in ("http", "https") or not self._address.hostname or self._address.username or not self._port:
                 raise ValueError("expected http[s]://HOST[:PORT], without credentials")
-            self._tls = trusting_context(tls_ca) if self._address.scheme == "https" else None
+            self._tls: SSLContext | None = None
+            if self._address.scheme == "https":
+                self._tls = tls_ca if isinstance(tls_ca, SSLContext) else trusting_context(tls_ca)
         except (ValueError, OSError) as error:
             raise SqlError(f"The server's URL or CA file is invalid: {error}") from error
         self._headers = {"Content-Type": "application/vnd.ksql.v1+json", "Accept": "application/vnd.ksql.v1+json"}

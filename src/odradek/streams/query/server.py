@@ -23,6 +23,7 @@ from starlette.requests import Request
 
 from odradek.base.errors import StartRefused
 from odradek.client.services.health import ServiceHealth
+from odradek.net.loopback import is_loopback
 from odradek.net.renewing_tls import trusting_context
 from odradek.streams.assignment.task_id import HostInfo, parse_host
 from odradek.streams.query import metrics
@@ -40,7 +41,6 @@ from odradek.web.access.settings import AccessSettings, open_access
 from odradek.web.application import JsonApplication, Reply, json_route
 from odradek.web.exchange import exchanged
 from odradek.web.host import HostSettings, hosting
-from odradek.web.kafka_credentials import is_loopback
 from odradek.web.metrics import PATH as METRICS_PATH
 from odradek.web.metrics import HttpMetrics
 from odradek.web.refusal import HttpRefusal

@@ -20,10 +20,13 @@ def is_allowed_host(authority: str, allowed_hosts: Collection[str]) -> bool:
 
 def is_cross_origin(headers: Mapping[str, str], *, is_link: bool = False) -> bool:
     """Check the Origin and Fetch Metadata headers. With `is_link`, a navigation from another site passes."""
+    # A page cannot set this header, and it survives a reverse proxy that replaces the Host header.
+    if headers.get("sec-fetch-site") == "same-origin":
+        return False
     authority, origin = headers.get("host", "").lower(), headers.get("origin")
     if origin is not None and origin.lower() not in (f"http://{authority}", f"https://{authority}"):
         return True
-    return headers.get("sec-fetch-site", "none") not in ("same-origin", "none") and not is_link
+    return headers.get("sec-fetch-site", "none") != "none" and not is_link
 
 
 def is_from_browser(headers: Mapping[str, str], *, is_websocket: bool = False) -> bool:
