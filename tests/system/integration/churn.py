@@ -31,6 +31,7 @@ from confluent_kafka import TopicPartition as ConsumedPartition
 
 from odradek.base.identifiers import TopicPartition
 from tests.support.odradek_node import OdradekNode
+from tests.support.polling import wait_until
 from tests.support.reference_kafka import ReferenceNode
 from tests.support.runnable_clock import RunnableClock
 from tests.system.conformance.clients.librdkafka import Librdkafka
@@ -76,7 +77,7 @@ WITHOUT_OWNER_MS_MAX: Final = {
     CLASSIC: 2 * (SESSION_MS + POLL_INTERVAL_MS) + SLOWNESS_MS_MAX,
 }
 # How much longer a scenario goes on in which nobody has been thought dead yet.
-LOSS_SECONDS_MAX: Final = 60
+LOSS_SECONDS_MAX: Final = 180
 READ_SECONDS_MAX: Final = 60
 END_SECONDS_MAX: Final = 60
 _FAULTS_SHOWN_MAX: Final = 20
@@ -194,7 +195,7 @@ class Churn:
         self._crowds: list[Crowd] = []
         self._all_crowds: list[Crowd] = []
         self._outcome = Outcome()
-        self._wakes_ms = 0
+        self._wakes_s = 0.0
 
     def run(self) -> Outcome:
         """Raises AssertionError when the scenario cannot go on; a promise that was broken is in the outcome."""
@@ -216,6 +217,7 @@ class Churn:
         for _ in range(PROCESS_COUNT):
             self._new_crowd()
         self._disturb()
+        wait_until(lambda: sum(writer.written.values()) > self._seconds * RECORDS_PER_SECOND / 5, "enough records")
         writer.settle()
         self._await_all_read(writer.written)
         ends_ms = now_ms()
@@ -252,7 +254,9 @@ class Churn:
         """
         end_s = self._clock.now_s() + self._seconds
         next_blow_s = self._clock.now_s() + BLOWS_EVERY_S
-        while (now_s := self._clock.now_s()) < end_s or (now_s < end_s + LOSS_SECONDS_MAX and not self._has_anybody_lost()):
+        while (now_s := self._clock.now_s()) < end_s or (
+            now_s < end_s + LOSS_SECONDS_MAX and not (self._outcome.processes_stopped and self._has_anybody_lost())
+        ):
             self._wake_who_slept_enough()
             if now_s >= next_blow_s:
                 next_blow_s = now_s + BLOWS_EVERY_S * (1 + 0.3 * self._rng.random())
@@ -292,12 +296,12 @@ class Churn:
         else:
             crowd.stop()
             self._outcome.processes_stopped += 1
-            sleeps_ms = SESSION_MS + 1500 if self._outcome.processes_stopped % 2 == 1 else SESSION_MS // 3
-            self._wakes_ms = now_ms() + sleeps_ms
+            is_short = self._outcome.processes_stopped % 2 == 0 and self._has_anybody_lost()
+            self._wakes_s = self._clock.now_s() + (SESSION_MS / 3 if is_short else SESSION_MS + 1500) / 1000
 
     def _wake_who_slept_enough(self) -> None:
         for crowd in self._crowds:
-            if crowd.stopped_ms is not None and now_ms() >= self._wakes_ms:
+            if crowd.stopped_ms is not None and self._clock.now_s() >= self._wakes_s:
                 crowd.go_on()
 
     def _new_crowd(self) -> None:

@@ -29,6 +29,7 @@ from confluent_kafka.admin import AdminClient
 
 from odradek.base.identifiers import TopicPartition
 from tests.support.odradek_node import free_port
+from tests.support.polling import wait_until
 from tests.system.conformance.clients.librdkafka import Librdkafka
 from tests.system.integration.account import Verdict, verdict_on
 from tests.system.integration.checked_history import broken_promises
@@ -47,6 +48,7 @@ WHOLE_SECONDS_MAX: Final = 180
 RESPONSES_SECONDS_MAX: Final = 180
 # That a producer is served again, and not only those that had nothing to do with the node.
 RESPONSES_EACH: Final = 20
+ACKNOWLEDGED_MIN: Final = 1000
 # One round in so many restarts all nodes, one after the other.
 ROLLING_EVERY: Final = 6
 # Longer runs write more slowly, because all that was written is held in memory at the end: about a million records in ten minutes.
@@ -162,6 +164,7 @@ class Scenario:
         companion = Companion(self._bootstrap, self._partitions)
         load.start()
         companion.start()
+        wait_until(lambda: load.acknowledged_count > ACKNOWLEDGED_MIN, "enough records before the first round")
         self._disturb(load, rounds, seconds)
         load.settle()
         read = read_everything(self._bootstrap, self._partitions)

@@ -58,7 +58,7 @@ def origin_of(copy: str) -> str:
 class Copier:
     """Keeps what it has read and not yet written in `_gathered`; between two polls there is no open transaction."""
 
-    def __init__(self, bootstrap: str, source: str, target: str, name: str, protocol: str, *, is_static: bool, log: int) -> None:
+    def __init__(self, bootstrap: str, source: str, target: str, name: str, protocol: str, *, is_static: bool, log: int, seed: str) -> None:
         """`log` is the descriptor of a file open for appending.
 
         A static member is known again after a kill: at once in the classic protocol (KIP-345), in the other one only when the session of
@@ -71,7 +71,7 @@ class Copier:
         # An instance of the producer; the process before, of the same transactional id, was another.
         self._session = f"{name}/{os.getpid()}"
         self._count = 0
-        self._rng = random.Random(self._session)
+        self._rng = random.Random(seed)
         self._acknowledged: list[Operation] = []
         self._gathered: list[Message] = []
         self._producer = Producer(
@@ -110,14 +110,30 @@ class Copier:
 
     def run(self) -> None:
         """Raises KafkaException when the producer or the consumer can go on no more."""
-        asked_at = time.monotonic_ns()
-        _insist(lambda: self._producer.init_transactions(OPERATION_S))
-        self._say(ProducerBegan(asked_at=asked_at, at=time.monotonic_ns(), transactional_id=self._name, session=self._session))
+        self._initialize()
         self._consumer.subscribe([self._source], on_revoke=self._drop, on_lost=self._drop)
         while True:
             self._gather()
             if self._gathered:
                 self._copy()
+
+    def hold_transaction(self) -> None:
+        """Write the first records of partition 0 in a transaction, print their number, and leave it open until stdin closes."""
+        self._initialize()
+        # It joins no group, so that no other copier waits for its session to expire.
+        self._consumer.assign([TopicPartition(self._source, 0, 0)])
+        while not self._gathered:
+            self._gather()
+        self._send(self._gathered, self._begin())
+        self._flush()
+        self._say(*self._acknowledged)
+        print(len(self._acknowledged), flush=True)
+        sys.stdin.read()
+
+    def _initialize(self) -> None:
+        asked_at = time.monotonic_ns()
+        _insist(lambda: self._producer.init_transactions(OPERATION_S))
+        self._say(ProducerBegan(asked_at=asked_at, at=time.monotonic_ns(), transactional_id=self._name, session=self._session))
 
     def _gather(self) -> None:
         deadline = time.monotonic() + GATHER_S_MAX
@@ -137,12 +153,16 @@ class Copier:
         gone = {one.partition for one in partitions}
         self._gathered = [message for message in self._gathered if message.partition() not in gone]
 
-    def _copy(self) -> None:
-        gathered, self._gathered = self._gathered, []
+    def _begin(self) -> str:
         self._count += 1
         transaction = f"{self._session}/{self._count}"
         self._say(TransactionBegan(at=time.monotonic_ns(), transaction=transaction, session=self._session))
         self._producer.begin_transaction()
+        return transaction
+
+    def _copy(self) -> None:
+        gathered, self._gathered = self._gathered, []
+        transaction = self._begin()
         try:
             positions = self._send(gathered, transaction)
             if self._rng.random() < ABORTED_SHARE:
@@ -260,14 +280,27 @@ def _insist(operation: Callable[[], object]) -> None:
 
 def main() -> int:
     parser = argparse.ArgumentParser()
-    for name in ("bootstrap", "source", "target", "name", "protocol", "log"):
+    for name in ("bootstrap", "source", "target", "name", "protocol", "log", "seed"):
         parser.add_argument(name)
     parser.add_argument("--static", action="store_true")
+    parser.add_argument("--hold", action="store_true")
     options = parser.parse_args()
     log = os.open(options.log, os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o644)
-    copier = Copier(options.bootstrap, options.source, options.target, options.name, options.protocol, is_static=options.static, log=log)
+    copier = Copier(
+        options.bootstrap,
+        options.source,
+        options.target,
+        options.name,
+        options.protocol,
+        is_static=options.static,
+        log=log,
+        seed=options.seed,
+    )
     try:
-        copier.run()
+        if options.hold:
+            copier.hold_transaction()
+        else:
+            copier.run()
     except KafkaException as failure:
         print(f"{options.name}: {failure}", file=sys.stderr)
         return FATAL

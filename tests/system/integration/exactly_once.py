@@ -46,6 +46,7 @@ from tests.simulator.checkers.transaction_operations import (
 )
 from tests.support import reference_kafka
 from tests.support.odradek_node import OdradekNode, free_port
+from tests.support.polling import TIMEOUT_S
 from tests.support.wire_client import WireClient
 from tests.system.conformance.clients.client import Message
 from tests.system.conformance.clients.librdkafka import Librdkafka
@@ -61,7 +62,6 @@ RECORDS: Final = 100_000
 COPIER_KILLS: Final = 5
 NODE_KILLS: Final = 2
 COPY_SECONDS_MAX: Final = 240
-SETTLE_SECONDS_MAX: Final = 30
 OFFSET_FETCH_VERSION: Final = 8
 _FAULTS_SHOWN_MAX: Final = 20
 _PROJECT: Final = Path(__file__).resolve().parents[3]
@@ -100,6 +100,8 @@ class Outcome:
     faults: list[str] = field(default_factory=list)
     copied: int = 0
     aborted_records: int = 0
+    # Those of the transaction that the first copier was killed in.
+    abandoned_records: int = 0
     copier_kills: int = 0
     copiers_ended: int = 0
     node_kills: int = 0
@@ -112,6 +114,10 @@ class Outcome:
             f"killed {self.copier_kills} times, {self.copiers_ended} times one ended by itself, node killed {self.node_kills} times; "
             f"{self.operations} operations checked, {len(self.faults)} faults"
         )
+
+
+def _environment() -> dict[str, str]:
+    return os.environ | {"PYTHONPATH": os.pathsep.join([str(_PROJECT / "src"), str(_PROJECT)])}
 
 
 class Copiers(ABC):
@@ -165,10 +171,9 @@ class Copiers(ABC):
         return "".join(file.read_text(errors="replace")[-1000:] for file in sorted(self.directory.glob("copier-*.errors")))
 
     def _start(self, number: int) -> subprocess.Popen[bytes]:
-        environment = os.environ | {"PYTHONPATH": os.pathsep.join([str(_PROJECT / "src"), str(_PROJECT)])}
         with (self.directory / f"copier-{number}.errors").open("a") as errors:
             return subprocess.Popen(
-                self.command(number), stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, stderr=errors, env=environment
+                self.command(number), stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, stderr=errors, env=_environment()
             )
 
 
@@ -185,7 +190,7 @@ class LibrdkafkaCopiers(Copiers):
         # A file for each process: what comes after a line that a kill has torn would be one with it.
         self._starts += 1
         log = self.directory / f"copier-{number}-{self._starts:03}.operations"
-        arguments = [self.bootstrap, SOURCE, TARGET, f"copier-{number}", self._plan.protocol, str(log)]
+        arguments = [self.bootstrap, SOURCE, TARGET, f"copier-{number}", self._plan.protocol, str(log), f"{self._plan.seed}-{self._starts}"]
         return [
             sys.executable,
             "-m",
@@ -193,6 +198,14 @@ class LibrdkafkaCopiers(Copiers):
             *arguments,
             *(["--static"] if self._plan.is_static else []),
         ]
+
+    def kill_in_transaction(self) -> int:
+        """Kill copier 0 while its transaction is open, which the timed kills can all miss. Returns the number of its records."""
+        with subprocess.Popen([*self.command(0), "--hold"], stdin=subprocess.PIPE, stdout=subprocess.PIPE, env=_environment()) as process:
+            try:
+                return int(process.stdout.readline())
+            finally:
+                process.kill()
 
     def original(self, value: bytes) -> bytes:
         return origin_of(value.decode()).encode()
@@ -249,9 +262,11 @@ class Copy:
         """Raises AssertionError when the copy does not come to its end; whatever is not exact is in the outcome."""
         self._node.start()
         bootstrap = self._node.bootstrap
-        copiers = JavaCopiers(self._directory, bootstrap) if self._is_java else LibrdkafkaCopiers(self._directory, bootstrap, self._plan)
+        librdkafka = LibrdkafkaCopiers(self._directory, bootstrap, self._plan)
+        copiers = JavaCopiers(self._directory, bootstrap) if self._is_java else librdkafka
         try:
             self._write(bootstrap)
+            self._outcome.abandoned_records = librdkafka.kill_in_transaction()
             began_s = time.monotonic()
             self._copy(copiers)
             self._outcome.seconds = time.monotonic() - began_s
@@ -274,7 +289,7 @@ class Copy:
                 while len(producer) > 50_000:
                     producer.poll(0.01)
                 producer.produce(SOURCE, value_of(partition, offset), partition=partition)
-        assert producer.flush(SETTLE_SECONDS_MAX) == 0
+        assert producer.flush(TIMEOUT_S) == 0
 
     def _copy(self, copiers: Copiers) -> None:
         kills, has_last_record = list(self._plan.kills), False
@@ -351,7 +366,7 @@ class Copy:
 
     def _read_back(self) -> tuple[dict[TopicPartition, ReadToEnd], dict[TopicPartition, ReadToEnd]]:
         """What readers of everything and of committed records see, once no transaction is open any more."""
-        deadline = time.monotonic() + SETTLE_SECONDS_MAX
+        deadline = time.monotonic() + TIMEOUT_S
         while True:
             committed = read_to_end(self._node.bootstrap, self._targets, Isolation.READ_COMMITTED)
             everything = read_to_end(self._node.bootstrap, self._targets, Isolation.READ_UNCOMMITTED)

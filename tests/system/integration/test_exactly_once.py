@@ -34,7 +34,7 @@ def test_every_record_is_copied_once_and_in_order_though_copiers_and_node_are_ki
 
     assert outcome.faults == [], f"{plan}: {outcome}"
     assert (outcome.copied, outcome.copier_kills, outcome.node_kills) == (RECORDS, COPIER_KILLS, NODE_KILLS), f"{plan}: {outcome}"
-    assert outcome.aborted_records > 0, "there was nothing that readers of committed records must not see"
+    assert outcome.aborted_records >= outcome.abandoned_records > 0, "there was nothing that readers of committed records must not see"
 
 
 @pytest.mark.always
@@ -50,4 +50,4 @@ def test_java_copies_every_record_once_and_in_order_though_copiers_and_node_are_
 
     assert outcome.faults == [], f"{plan}: {outcome}"
     assert (outcome.copied, outcome.copier_kills, outcome.node_kills) == (RECORDS, JAVA_COPIER_KILLS, JAVA_NODE_KILLS), f"{plan}: {outcome}"
-    assert outcome.aborted_records > 0, "there was nothing that readers of committed records must not see"
+    assert outcome.aborted_records >= outcome.abandoned_records > 0, "there was nothing that readers of committed records must not see"

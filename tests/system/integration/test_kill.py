@@ -15,14 +15,12 @@ import pytest
 from odradek.base.identifiers import TopicPartition
 from tests.sampling import random_seed
 from tests.system.integration.account import Account, Identity, Seen, identity_in, value_of, verdict_on
-from tests.system.integration.torture import Ending, Plan, Scenario
+from tests.system.integration.torture import ACKNOWLEDGED_MIN, Ending, Plan, Scenario
 
 ROUNDS = 5
 STOPS = 2
 # Half a minute at most on a machine of its own; what is waited for has limits of its own.
 SCENARIO_SECONDS_MAX = 300
-# Far fewer would mean that the node served nothing between its deaths.
-ACKNOWLEDGED_MIN = 2000
 
 PARTITION = TopicPartition("t", 0)
 

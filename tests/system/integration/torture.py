@@ -30,6 +30,7 @@ from odradek.base.identifiers import TopicPartition
 from odradek.storage.directories.clean_shutdown import CLEAN_SHUTDOWN_FILE
 from tests.support import reference_kafka, tool_server
 from tests.support.odradek_node import OdradekNode, free_port
+from tests.support.polling import TIMEOUT_S, wait_until
 from tests.system.conformance.clients.librdkafka import Librdkafka
 from tests.system.integration.account import Verdict, verdict_on
 from tests.system.integration.load import Load
@@ -39,7 +40,7 @@ TOPIC: Final = "under-load"
 PARTITION_COUNT: Final = 4
 # After so many rounds a scenario ends: what is read back has to stay small enough to be held in memory.
 ROUNDS_PER_SCENARIO: Final = 12
-RESPONSES_SECONDS_MAX: Final = 30
+ACKNOWLEDGED_MIN: Final = 2000
 _FAULTS_SHOWN_MAX: Final = 20
 
 
@@ -157,9 +158,9 @@ class Scenario:
         for number, ending in enumerate(self._plan.endings):
             self._change_topics(number)
             # Some rounds end in the middle of the producers' return, others when they are in full swing.
-            assert load.wait_for_responses(self._rng.randrange(2000), RESPONSES_SECONDS_MAX), (
-                f"nothing is answered: {self._node.log_tail()}"
-            )
+            assert load.wait_for_responses(self._rng.randrange(2000), TIMEOUT_S), f"nothing is answered: {self._node.log_tail()}"
+            if number == len(self._plan.endings) - 1:
+                wait_until(lambda: load.acknowledged_count > ACKNOWLEDGED_MIN, "enough records before the last round")
             time.sleep(self._rng.random() * 0.05)
             self._outcome.endings[ending] += 1
             self._end(ending)

@@ -10,11 +10,10 @@ from pathlib import Path
 import pytest
 
 from tests.sampling import random_seed
-from tests.system.integration.cluster_torture import Scenario
+from tests.system.integration.cluster_torture import ACKNOWLEDGED_MIN, Scenario
 from tests.system.integration.isolated_network import missing_reason
 
 SCENARIO_SECONDS_MAX = 300
-ACKNOWLEDGED_MIN = 1000
 # Its first round is one with a cable.
 SEED_OF_A_PULL = 3
 PROJECT = Path(__file__).resolve().parents[4]
