@@ -6,7 +6,7 @@ DATA ?= $(CURDIR)/data
 HOST ?= 127.0.0.1
 PORT ?= 9092
 # Workers get files in the order that tests/conftest.py sets. Tests that start processes wait half of the time, so three workers suit two cores.
-PYTEST_ARGUMENTS ?= -n 3 --dist loadfile --no-loadscope-reorder --durations=30
+PYTEST_ARGUMENTS ?= -n 3 --dist loadfile --no-loadscope-reorder
 
 ifeq ($(MAKECMDGOALS),test)
 MAKEFLAGS += --jobs=2
@@ -33,14 +33,17 @@ GENERATORS := tools.generate_protocol tools.generate_compatibility tools.generat
 # The slowest comes first, so that `make -j2` runs the others alongside it.
 CHECKS := check-types check-types-darwin check-layers check-generated check-format check-lint
 
-.PHONY: help audit docs run test known-folder simulate seeds type-matrix plain-loop soak planted-bugs torture torture-cluster churn exactly-once generations migration elasticity large-cluster integrations differential faults check $(CHECKS) format compile wheel benchmark pure clean
+.PHONY: help audit docs run test test-fresh test-kills known-folder simulate seeds type-matrix plain-loop soak planted-bugs torture torture-cluster churn exactly-once generations migration elasticity large-cluster integrations differential faults check $(CHECKS) format compile wheel benchmark pure clean
 .DEFAULT_GOAL := help
 
 help:
 	@echo 'make run              install into $(VENV) and start a node at $(HOST):$(PORT), with its data in ./data,'
 	@echo '                      and the registry, Connect, SQL and the console; UP_ARGUMENTS= passes options to odradek up'
-	@echo 'make test             run the checks and a fixed selection of the tests; SAMPLE=SEED runs a wider one, and SAMPLE=all every test'
-	@echo '                      FOLDER=storage or FOLDER=coordinator/group selects one folder of tests'
+	@echo 'make test             lint, import layers, the fast tests of every package and the README, interpreted (three minutes)'
+	@echo '                      SAMPLE=fixed compiles and runs all checks and the tests of CI, and SAMPLE=all every test'
+	@echo '                      FOLDER=storage or FOLDER=coordinator/group does that for one folder of tests'
+	@echo 'make test-fresh       as CI, but with a fresh seed and another sample of the long searches (FOLDER=)'
+	@echo 'make test-kills       run each kill test ROUNDS=30 times with fresh seeds (ONLY=exactly_once selects by name)'
 	@echo 'make check            formatting, lint, types, import layers and generated files'
 	@echo 'make docs             build the manual as a searchable site in build/site'
 	@echo 'make format           format the sources'
@@ -89,13 +92,27 @@ run: $(VENV)/.installed
 	fi; \
 	exec $(BIN)/odradek up --all --host '$(HOST)' --port '$(PORT)' --data '$(DATA)' $(UP_ARGUMENTS)
 
-# Only the wider selection checks the types for macOS.
-# Only the wider selection and the system tests prepare third-party clients and servers. A test that lacks one is skipped with the reason.
-test: known-folder $(VENV)/.compiled $(if $(FOLDER),,$(VENV)/.collected) $(if $(SAMPLE),check,$(filter-out check-types-darwin,$(CHECKS)))
-ifneq ($(if $(FOLDER),$(filter system%,$(FOLDER)),$(SAMPLE)),)
+ifeq ($(filter-out quick,$(SAMPLE))$(FOLDER),)
+# Interpreted, so that a missing, outdated or running build makes no difference.
+test: $(VENV)/.test check-layers check-format check-lint
+	ODRADEK_PURE=1 ODRADEK_SAMPLE=quick $(BIN)/pytest $(PYTEST_ARGUMENTS)
+else
+# A test that lacks its third-party client or server is skipped with the reason.
+test: known-folder $(VENV)/.compiled $(if $(SAMPLE),check,$(filter-out check-types-darwin,$(CHECKS))) $(if $(FOLDER),,$(VENV)/.collected)
+ifneq ($(if $(FOLDER),$(filter system%,$(FOLDER)),all),)
 	@PYTHON='$(abspath $(BIN)/python)' bash tests/system/conformance/setup
 endif
-	$(BIN)/pytest $(PYTEST_ARGUMENTS) $(addprefix tests/,$(FOLDER))
+ifeq ($(FOLDER),)
+	$(BIN)/python -m tests.repeat kept
+endif
+	$(BIN)/pytest --durations=30 --junitxml=build/junit.xml $(PYTEST_ARGUMENTS) $(addprefix tests/,$(FOLDER))
+endif
+
+test-fresh:
+	@$(MAKE) --no-print-directory test SAMPLE=fresh
+
+test-kills: $(VENV)/.development $(VENV)/.compiled
+	$(BIN)/python -m tests.repeat kills $(or $(ROUNDS),30) -k '$(ONLY)'
 
 # Runs before the slow checks.
 known-folder:
@@ -190,7 +207,8 @@ generated-requests: $(VENV)/.development $(VENV)/.compiled
 
 check: $(CHECKS)
 
-$(CHECKS): $(VENV)/.development
+check-types check-types-darwin check-generated: $(VENV)/.development
+check-layers check-format check-lint: $(VENV)/.test
 
 # The generators import the code, which must not be replaced meanwhile.
 check-generated: $(VENV)/.compiled
@@ -275,9 +293,8 @@ $(BIN)/python:
 	exit 1
 
 # An editable install. Compiling is a separate step, so that it shows progress and is not repeated when libraries are added.
-# Most modules of the libraries are never imported, so pip does not byte-compile them.
 # An isolated build would take the newest setuptools instead of the one in the lock file.
-PIP_INSTALL := $(BIN)/python -m pip install --quiet --disable-pip-version-check --no-compile --constraint constraints.txt
+PIP_INSTALL := $(BIN)/python tools/install.py
 INSTALL := ODRADEK_COMPILE=later $(PIP_INSTALL) --no-build-isolation --editable
 
 # The metadata that an earlier build has left in src would hide that of this install.
@@ -288,8 +305,12 @@ $(VENV)/.installed: pyproject.toml constraints.txt src/odradek/__init__.py | $(B
 	@$(INSTALL) '.[all,build]'
 	@touch $@
 
-# Ordered after .installed, so that `make -j2` never runs two installs in one environment.
-$(VENV)/.development: pyproject.toml constraints.txt | $(VENV)/.installed
+# Each install is ordered after the previous one, so that `make -j2` never runs two in one environment.
+$(VENV)/.test: pyproject.toml constraints.txt | $(VENV)/.installed
+	@$(INSTALL) '.[test]'
+	@touch $@
+
+$(VENV)/.development: pyproject.toml constraints.txt | $(VENV)/.test
 	$(INSTALL) '.[dev]'
 	@touch $@
 

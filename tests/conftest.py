@@ -29,25 +29,34 @@ from odradek.base.structured_log import ROOT_LOGGER_NAME
 from tests import sampling, skips
 from tests.support.setup_retries import SetupRetry
 
-# Each run draws others, so that many runs have seen what one with many more would.
-EXAMPLES_MAX: Final = 100 if os.environ.get(sampling.SEED_VARIABLE) == sampling.ALL else 40
+# A run with another seed than the fixed one is a search, so it tries more examples.
+IS_SEARCH: Final = os.environ.get(sampling.SEED_VARIABLE, sampling.FIXED) != sampling.FIXED
+EXAMPLES_MAX: Final = 100 if IS_SEARCH else {sampling.QUICK: 15, sampling.FIXED: 40}.get(sampling.SAMPLE, 100)
 
+# With CI=true, Hypothesis would default to `derandomize`, and ignore the seed.
 settings.register_profile(
-    "odradek", max_examples=EXAMPLES_MAX, deadline=None, print_blob=True, suppress_health_check=[HealthCheck.too_slow]
+    "odradek", max_examples=EXAMPLES_MAX, deadline=None, derandomize=False, print_blob=True, suppress_health_check=[HealthCheck.too_slow]
 )
 settings.load_profile("odradek")
-
 
 TESTS: Final = Path(__file__).parent
 # Beginnings of paths as texts: fourteen thousand tests are asked where they are.
 LONG_FILES: Final = f"{TESTS}/system/"
+FIRST_RUN: Final = f"{TESTS}/docs/test_first_run.py"
 # Each of these files starts Apache Kafka several times.
 BESIDE_KAFKA: Final = f"{LONG_FILES}interop/"
 
 
+@pytest.hookimpl(tryfirst=True)
 def pytest_configure(config: pytest.Config) -> None:
+    """Runs before the Hypothesis plugin reads `--hypothesis-seed`."""
     sampling.configure(config)
     config.pluginmanager.register(skips)
+    config.option.hypothesis_seed = config.option.hypothesis_seed or sampling.run_seed()
+
+
+def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
+    return sampling.is_ignored(config, collection_path) or None
 
 
 @pytest.hookimpl(wrapper=True)
@@ -68,12 +77,7 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
         if str(item.path).startswith(BESIDE_KAFKA):
             item.add_marker(pytest.mark.sampled_files(one_in=3))
     sampling.sample(config, items)
-    items.sort(key=lambda item: not str(item.path).startswith(LONG_FILES))
-
-
-def pytest_make_parametrize_id(val: object, argname: str) -> str | None:
-    """pytest 8 puts long values into test ids. An archive with a timestamp would give each worker a different id."""
-    return argname if pytest.version_tuple[0] == 8 and isinstance(val, bytes) and len(val) > 100 else None
+    items.sort(key=lambda item: not str(item.path).startswith((LONG_FILES, FIRST_RUN)))
 
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, config: pytest.Config) -> None:
@@ -82,6 +86,10 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, config: p
         terminalreporter.write_line(f"skipped {count}: {reason}")
     retries = [one for one in terminalreporter.stats.get("warnings", []) if SetupRetry.__name__ in one.message]
     terminalreporter.write_line(f"server starts retried after a timeout or a port clash: {len(retries)}")
+    if (seed := sampling.run_seed()) != sampling.FIXED:
+        terminalreporter.write_line(f"`{sampling.SEED_VARIABLE}={seed} pytest TEST_ID` repeats a test's input")
+        for report in terminalreporter.getreports("failed"):
+            terminalreporter.write_line(f"for tests/kept_seeds.txt: {seed} {report.nodeid}")
     if sampling.is_sampled(config):
         terminalreporter.write_line(sampling.summary(config))
 

@@ -1,13 +1,14 @@
-"""Selects the tests of a run from ODRADEK_SAMPLE, which `make test SAMPLE=` sets.
+"""Selects the tests of a run from ODRADEK_SAMPLE, which the Makefile sets, and seeds them.
 
-- Unset: the fixed selection. It omits the tests in `wider_selection.txt`, and always draws the same sample of the long searches.
-- A seed: the fixed selection, the tests in `wider_selection.txt`, and that seed's sample. CI derives the seed from the commit.
-- `all`: every test.
+- `quick`: the tests in `quick_selection.txt`. Other files are not even imported.
+- `fixed`, or unset: every file, with a sample of the long searches that never changes. CI runs this.
+- `fresh`: another sample, with a fresh seed. Any other word is used as that seed.
+- `all`: every test, with a fresh seed.
 
 A sample has one in so many of a file's tests with the mark `sampled`. With `sampled_files` it has one in so many files, for tests that
-share an expensive start; the fixed selection has none of those. The mark `always` overrides all of this, as does naming a file or a test.
+share an expensive start. The mark `always` and the quick selection override this, as does naming a file or a test.
 
-Random tests take their seed from `random_seed`, so the same sample repeats their input too.
+ODRADEK_SEED overrides the seed. A test's input depends only on that seed and on the test's id.
 """
 
 from __future__ import annotations
@@ -25,24 +26,58 @@ import pytest
 MARK: Final = "sampled"
 FILES_MARK: Final = "sampled_files"
 ALWAYS_MARK: Final = "always"
-SEED_VARIABLE: Final = "ODRADEK_SAMPLE"
-ALL: Final = "all"
+SAMPLE_VARIABLE: Final = "ODRADEK_SAMPLE"
+SEED_VARIABLE: Final = "ODRADEK_SEED"
+QUICK: Final = "quick"
 FIXED: Final = "fixed"
-WIDER: Final = tuple(line for line in Path(__file__).with_name("wider_selection.txt").read_text().splitlines() if line.startswith("tests/"))
+FRESH: Final = "fresh"
+ALL: Final = "all"
+SAMPLE: Final = os.environ.get(SAMPLE_VARIABLE) or FIXED
+
+
+def entries_of(name: str) -> list[str]:
+    lines = Path(__file__).with_name(name).read_text(encoding="utf-8").splitlines()
+    return [line.strip() for line in lines if line.strip() and not line.startswith("#")]
+
+
+class Selection:
+    """Prefixes of test ids. An entry that starts with `!` excludes its tests."""
+
+    def __init__(self, entries: Sequence[str]) -> None:
+        self.included = tuple(entry for entry in entries if not entry.startswith("!"))
+        self.excluded = tuple(entry[1:] for entry in entries if entry.startswith("!"))
+
+    def has(self, test_id: str) -> bool:
+        return test_id.startswith(self.included) and not test_id.startswith(self.excluded)
+
+    def reaches(self, path: str) -> bool:
+        """Whether a file, or a folder with its final slash, can hold selected tests."""
+        return self.has(path) or any(entry.startswith(path) for entry in self.included)
+
+
+QUICK_SELECTION: Final = Selection(entries_of("quick_selection.txt"))
 
 
 def configure(config: pytest.Config) -> None:
     config.addinivalue_line("markers", f"{MARK}(one_in): a sample has one in so many of these tests of a file")
     config.addinivalue_line("markers", f"{FILES_MARK}(one_in): a sample has these tests of one file in so many")
-    config.addinivalue_line("markers", f"{ALWAYS_MARK}: a kill test or a release test, which every selection has")
-    os.environ.setdefault(SEED_VARIABLE, FIXED)
+    config.addinivalue_line("markers", f"{ALWAYS_MARK}: a kill test or a release test, which every sample has")
+    # The workers inherit the variable.
+    os.environ.setdefault(SEED_VARIABLE, {QUICK: FIXED, FRESH: fresh_seed(), ALL: fresh_seed()}.get(SAMPLE, SAMPLE))
+
+
+def fresh_seed() -> str:
+    return os.urandom(4).hex()
+
+
+def run_seed() -> str:
+    """The seed of this run. Outside pytest, it is a fresh one."""
+    return os.environ.get(SEED_VARIABLE) or fresh_seed()
 
 
 def random_seed() -> int:
-    """A 31-bit seed that depends on the sample and the running test. With `all`, and outside pytest, it is a fresh one."""
-    sample_seed = os.environ.get(SEED_VARIABLE, ALL)
-    source = random.Random(None if sample_seed == ALL else f"{sample_seed} {os.environ.get('PYTEST_CURRENT_TEST', '')}")
-    return source.getrandbits(31)
+    """A 31-bit seed for the running test."""
+    return random.Random(f"{run_seed()} {os.environ.get('PYTEST_CURRENT_TEST', '')}").getrandbits(31)
 
 
 def has_whole_files(config: pytest.Config) -> bool:
@@ -51,30 +86,29 @@ def has_whole_files(config: pytest.Config) -> bool:
 
 
 def is_sampled(config: pytest.Config) -> bool:
-    return has_whole_files(config) and os.environ[SEED_VARIABLE] != ALL and not any(word.endswith(".py") for word in config.args)
+    return has_whole_files(config) and SAMPLE != ALL and not any(word.endswith(".py") for word in config.args)
 
 
-def is_fixed(config: pytest.Config) -> bool:
-    """Whether the run omits the wider selection. A run of a named folder does not."""
-    return os.environ[SEED_VARIABLE] == FIXED and config.args_source is not pytest.Config.ArgsSource.ARGS
+def is_ignored(config: pytest.Config, path: Path) -> bool:
+    return SAMPLE == QUICK and not QUICK_SELECTION.reaches(path.relative_to(config.rootpath).as_posix() + ("/" if path.is_dir() else ""))
 
 
 def sample(config: pytest.Config, items: list[pytest.Item]) -> None:
     """Remove the tests that this run omits from `items`."""
     if not is_sampled(config):
         return
-    kept = selected(items, None if is_fixed(config) else os.environ[SEED_VARIABLE])
+    kept = selected(items, None if SAMPLE == QUICK else run_seed())
     config.hook.pytest_deselected(items=[item for item in items if item.nodeid not in kept])
     items[:] = [item for item in items if item.nodeid in kept]
 
 
 def selected(items: Sequence[pytest.Item], seed: str | None) -> set[str]:
-    """The ids of the fixed selection, and with a seed those of the wider one too."""
+    """The ids of the quick selection, and with a seed those of its sample too."""
+    quick = {item.nodeid for item in items if QUICK_SELECTION.has(item.nodeid)}
+    if seed is None:
+        return quick
     always = {item.nodeid for item in items if item.get_closest_marker(ALWAYS_MARK)}
-    others = [item for item in items if item.nodeid not in always]
-    quick = [item for item in others if not item.nodeid.startswith(WIDER) and not item.get_closest_marker(FILES_MARK)]
-    fixed = always | _drawn(quick, FIXED)
-    return fixed if seed is None else fixed | _drawn(others, seed)
+    return quick | always | _drawn([item for item in items if item.nodeid not in always], seed)
 
 
 def _drawn(items: Sequence[pytest.Item], seed: str) -> set[str]:
@@ -94,9 +128,14 @@ def _drawn(items: Sequence[pytest.Item], seed: str) -> set[str]:
 
 def summary(config: pytest.Config) -> str:
     """What the run omitted, and how to run it."""
-    if is_fixed(config):
-        return "omitted: the tests in tests/wider_selection.txt and part of the long searches; `make test SAMPLE=all` runs them"
-    return f"omitted: part of the long searches; `make test SAMPLE={os.environ[SEED_VARIABLE]}` repeats this sample, SAMPLE=all runs them"
+    if SAMPLE != QUICK:
+        return f"omitted: part of the long searches; `make test SAMPLE={run_seed()}` repeats this sample, SAMPLE=all runs them"
+    ignored = [is_ignored(config, path) for path in Path(__file__).parent.rglob("test_*.py")]
+    return (
+        f"omitted: the compiled build, mypy, the check of generated files, and {sum(ignored)} of {len(ignored)} test files: slow tests,\n"
+        "  kill and upgrade tests, and those that need Java, Go, Node.js, a database or a browser.\n"
+        "  `make test SAMPLE=fixed` runs them as CI does, with a sample of the long searches; SAMPLE=all runs every test."
+    )
 
 
 def left_out(names: Collection[str], one_in: int, seed: str) -> Sequence[str]:

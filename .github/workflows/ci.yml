@@ -44,6 +44,11 @@ jobs:
           node-version: "20"
       - uses: mamba-org/setup-micromamba@v2
       - run: bash .ci/run
+      - uses: actions/upload-artifact@v4
+        if: always()
+        with:
+          name: test-results
+          path: build/junit.xml
 
   wheels:
     if: github.event_name != 'pull_request'

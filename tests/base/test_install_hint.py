@@ -33,7 +33,7 @@ def test_command_points_to_the_checkout_when_odradek_is_not_installed():
 def test_extra_all_has_every_extra_that_installs_without_system_libraries():
     included = ",".join(re.search(r"\[(.*)\]", requirement)[1] for requirement in EXTRAS["all"])
 
-    assert set(included.split(",")) == set(EXTRAS) - {"all", "build", "dev", "kerberos"}
+    assert set(included.split(",")) == set(EXTRAS) - {"all", "build", "dev", "kerberos", "test"}
 
 
 def test_command_replaces_included_extras_with_their_libraries():

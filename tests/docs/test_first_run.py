@@ -12,10 +12,15 @@ from pathlib import Path
 import httpx
 import pytest
 
+from odradek.base.identifiers import TopicPartition
 from tests.docs.test_documents import PROJECT, indented_block_with, text_of
+from tests.simulator.checkers.transaction_operations import Isolation
 from tests.support.odradek_node import free_port
 from tests.support.other_systems import imitating
 from tests.support.polling import eventually
+from tests.system.conformance.clients.client import Message
+from tests.system.conformance.clients.librdkafka import Librdkafka
+from tests.system.integration.reading import read_to_end
 
 NEWEST_PYTHON = shutil.which(os.environ.get("ODRADEK_NEWEST_PYTHON", "python3.14"))
 WAIT_S = 300
@@ -83,7 +88,7 @@ def first_block(document, language):
     return re.search(rf"```{language}\n(.*?)```", text_of(document), re.DOTALL)[1]
 
 
-def take_first_steps(user):
+def follow_the_readme(user):
     user.run(f"odradek context add local -b 127.0.0.1:{user.port}")
     assert user.run('echo "hello, world" | odradek produce greetings && odradek consume greetings -e') == "hello, world\n"
     curl = re.search(r"\$ (curl .*)", text_of("README.md"))[1]
@@ -99,6 +104,9 @@ def take_first_steps(user):
     with user.terminal("odradek streams run totals.py --set state.dir=state") as output_with:
         output_with("desk")
 
+
+def take_first_steps(user):
+    follow_the_readme(user)
     user.save("sales.csv", first_block("docs/sql.md", "csv"))
     user.run("odradek produce sales sales.csv --key-from shop")
     counted = user.run('odradek sql -e "SELECT shop, COUNT(*) AS n FROM sales GROUP BY shop ORDER BY shop"')
@@ -117,6 +125,22 @@ def take_first_steps(user):
         for path, shown in {"topics": "sales", "sql": "SOLD", "streams": "revenue"}.items():
             eventually(lambda path=path, shown=shown: shown in user.page(path), True)
         assert [path for path in ("schemas", "connect", "sql", "streams") if "is configured" in user.page(path)] == []
+
+
+def test_readme_examples_work_with_a_third_party_client(tmp_path):
+    user = NewUser(tmp_path, Path(sys.executable).parent, os.environ)
+    client = Librdkafka(f"127.0.0.1:{user.port}")
+
+    with user.terminal(f"odradek up --all --data data --port {user.port} {user.port_options}") as output_with:
+        output_with("console is ready")
+        output_with("REST proxy is ready")
+        follow_the_readme(user)
+        client.write("greetings", 0, [Message(value=b"from librdkafka")])
+
+        (read,) = read_to_end(f"127.0.0.1:{user.port}", [TopicPartition("greetings", 0)], Isolation.READ_COMMITTED).values()
+        assert read.records == [(0, b"hello, world"), (1, b"hello, world"), (2, b"from librdkafka")]
+        assert user.run("odradek consume greetings -e").endswith("from librdkafka\n")
+        eventually(lambda: "purchases" in user.page("topics"), True)
 
 
 def test_first_steps_work_without_the_calls_that_only_linux_has(tmp_path):

@@ -17,7 +17,6 @@ NAMES = sorted(CATALOGUE)
 NAMES_AND_VERSIONS = [pytest.param(name, version, id=f"{name}-{version}") for name in NAMES for version in CATALOGUE[name].versions]
 
 
-@pytest.mark.sampled(one_in=2)
 @pytest.mark.parametrize(("name", "version"), NAMES_AND_VERSIONS)
 def test_message_decodes_to_itself_in_each_version(name: str, version: int) -> None:
     message_type = CATALOGUE[name].type

@@ -21,7 +21,7 @@ from tools.known_holes import Hole, installed, listed, present
 
 PROJECT = Path(__file__).resolve().parents[2]
 # What only developers install is held against the list as it is installed.
-OF_DEVELOPERS = {"build", "dev", "testing"}
+OF_DEVELOPERS = {"build", "dev", "test", "testing"}
 HOLE = {
     "id": "GHSA-1",
     "aliases": ["CVE-2026-1"],

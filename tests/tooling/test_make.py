@@ -18,7 +18,7 @@ pytestmark = pytest.mark.skipif(shutil.which("make") is None, reason="there is n
 
 def planned(*arguments: str, goal: str = "test") -> subprocess.CompletedProcess[str]:
     # A make above this one would hand down its own folder, and have folders printed.
-    environment = {name: value for name, value in os.environ.items() if not name.startswith(("ROOM", "SAMPLE", "MAKE", "MFLAGS"))}
+    environment = {name: value for name, value in os.environ.items() if not name.startswith(("ROOM", "FOLDER", "SAMPLE", "MAKE", "MFLAGS"))}
     command = ["make", "-n", goal, *arguments]
     return subprocess.run(command, cwd=PROJECT, env=environment, capture_output=True, text=True, check=False)
 
@@ -32,12 +32,14 @@ def test_make_test_runs_the_checks_and_one_folder_when_one_is_given(folder: str)
     assert (SETUP in plan) == folder.startswith("system")
 
 
-def test_make_test_prepares_third_party_clients_only_for_the_wider_selection() -> None:
-    plan = planned().stdout
+def test_only_the_wider_selection_compiles_and_installs_everything(tmp_path) -> None:
+    quick, wider = planned(f"VENV={tmp_path}").stdout, planned(f"VENV={tmp_path}", "SAMPLE=fixed").stdout
+    slow = [SETUP, "build_ext", "[dev]", "bin/mypy", "tools.generate_protocol", "tests.repeat kept"]
 
-    assert SETUP not in plan
-    assert SETUP in planned("SAMPLE=all").stdout
-    assert "tests/" not in plan.splitlines()[-1]
+    assert [step for step in slow if step in quick] == []
+    assert [step for step in [*slow, *CHECKS] if step not in wider] == []
+    assert [check for check in CHECKS if check not in quick] == ["mypy"]
+    assert quick.splitlines()[-1].startswith("ODRADEK_PURE=1 ODRADEK_SAMPLE=quick ")
 
 
 def test_make_test_rejects_an_unknown_folder_with_the_list() -> None:
@@ -56,7 +58,7 @@ def test_make_run_does_not_wait_for_the_compiler_when_the_build_is_outdated(tmp_
     plan = planned(f"VENV={tmp_path}", goal="run").stdout
 
     assert "build_ext" not in plan
-    assert plan.index("pip install") < plan.index("background_build.py") < plan.index("odradek up --all")
+    assert plan.index("tools/install.py") < plan.index("background_build.py") < plan.index("odradek up --all")
 
 
 @pytest.mark.parametrize(

@@ -5,8 +5,9 @@ from __future__ import annotations
 from types import SimpleNamespace
 
 import pytest
+from hypothesis import given, strategies
 
-from tests.sampling import WIDER, left_out, selected
+from tests.sampling import QUICK_SELECTION, Selection, left_out, selected
 
 NAMES = [f"tests/test_kills.py::test_{number}" for number in range(10)]
 
@@ -32,18 +33,49 @@ def item(name, *marks):
     return SimpleNamespace(nodeid=name, get_closest_marker={mark.name: mark for mark in marks}.get)
 
 
-def test_every_seed_includes_the_fixed_selection_and_the_wider_one():
-    items = [item(name, pytest.mark.sampled(one_in=5)) for name in NAMES]
-    items += [item(f"tests/test_{number}.py::test", pytest.mark.sampled_files(one_in=4)) for number in range(8)]
-    slow, kill = item(f"{WIDER[0]}slow"), item(f"{WIDER[0]}kill", pytest.mark.always, pytest.mark.sampled_files(one_in=4))
+def test_every_sample_includes_the_quick_selection_and_the_kill_tests():
+    quick = [item(f"{QUICK_SELECTION.included[0]}{number}", pytest.mark.sampled(one_in=5)) for number in range(5)]
+    kills = [item(name, pytest.mark.always, pytest.mark.sampled(one_in=5)) for name in NAMES]
+    files = [item(f"tests/test_{number}.py::test", pytest.mark.sampled_files(one_in=4)) for number in range(8)]
+    items = [*quick, *kills, *files, item("tests/test_slow.py::test")]
 
-    fixed = selected([*items, slow, kill], None)
+    assert selected(items, None) == {one.nodeid for one in quick}
+    for seed in range(20):
+        omitted = {one.nodeid for one in items} - selected(items, str(seed))
+        assert len(omitted) == 6
+        assert omitted < {one.nodeid for one in files}
 
-    assert (len(fixed), kill.nodeid in fixed, slow.nodeid in fixed) == (3, True, False)
-    assert all(selected([*items, slow, kill], str(seed)) >= {*fixed, slow.nodeid} for seed in range(20))
+
+def test_selection_reaches_only_the_paths_that_hold_its_tests():
+    selection = Selection(["a/", "!a/slow.py", "!a/mixed.py::slow", "b/c/one.py::fast"])
+    reached = ["a/", "a/new.py", "a/mixed.py", "b/", "b/c/", "b/c/one.py"]
+    tests = ["a/mixed.py::fast", "b/c/one.py::fast[1]"]
+
+    assert list(filter(selection.reaches, [*reached, "a/slow.py", "ab/", "b/two.py"])) == reached
+    assert list(filter(selection.has, [*tests, "a/mixed.py::slow", "b/c/one.py::slow"])) == tests
 
 
-def test_wider_selection_names_existing_tests(pytestconfig):
-    for path, _, name in (line.partition("::") for line in WIDER):
+def test_quick_selection_has_no_stale_entry(pytestconfig):
+    for path, _, name in (entry.partition("::") for entry in QUICK_SELECTION.included + QUICK_SELECTION.excluded):
         assert (pytestconfig.rootpath / path).exists()
-        assert not name or f"def {name}" in (pytestconfig.rootpath / path).read_text()
+        assert not name or f"def {name.partition('[')[0]}" in (pytestconfig.rootpath / path).read_text(), name
+    assert [entry for entry in QUICK_SELECTION.excluded if not entry.startswith(QUICK_SELECTION.included)] == []
+
+
+def test_quick_selection_covers_every_package(pytestconfig):
+    paths = {file.parent.name: f"tests/{file.parent.name}/" for file in pytestconfig.rootpath.glob("src/odradek/*/__init__.py")}
+    # These two are tested through their commands.
+    paths |= {"log_dump": "tests/cli/admin/test_log_dump.py", "reassignment": "tests/cli/admin/test_drain.py"}
+
+    assert [path for path in [*paths.values(), "tests/sql/views/", "tests/system/simulation/"] if not QUICK_SELECTION.reaches(path)] == []
+
+
+def test_hypothesis_repeats_its_examples():
+    @given(number=strategies.integers())
+    def draw(drawn, number):
+        drawn.append(number)
+
+    draw(first := [])
+    draw(second := [])
+
+    assert first == second

@@ -79,6 +79,7 @@ def test_certificate_is_shown_whichever_way_it_is_stored(store: Callable[[Path, 
         (AUTHORITY.issue().pem().encode(), {"ssl_enabled_protocols": "TLSv1"}, "choose from TLSv1.2, TLSv1.3"),
         (None, {}, "cannot be read: no such file"),
     ],
+    ids=["JKS", "wrong password", "no key", "not a store", "old protocol", "missing"],
 )
 def test_store_that_cannot_be_used_is_refused_with_what_to_do(
     content: bytes | None, given: dict[str, object], sentence: str, tmp_path: Path

@@ -179,6 +179,7 @@ def export_of_apicurio() -> bytes:
         ("_schemas:0.data", backup_of_version_3()),
         ("apicurio.zip", export_of_apicurio()),
     ],
+    ids=["response", "console", "console on Windows", "kcat", "odradek", "karapace 1", "karapace 2", "karapace 3", "apicurio"],
 )
 def test_saved_schema_is_the_same_in_every_form(tmp_path: Path, name: str, data: bytes) -> None:
     path = tmp_path / name

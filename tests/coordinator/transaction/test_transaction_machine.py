@@ -297,7 +297,6 @@ def test_transactions_hold_to_their_rules_whatever_happens(machine: type[Transac
     run_state_machine_as_test(machine, settings=settings(max_examples=60, stateful_step_count=50, deadline=None))
 
 
-@pytest.mark.sampled(one_in=2)
 @pytest.mark.parametrize("name", PLANTED_NAMES)
 def test_machine_finds_the_bug(name: str) -> None:
     """Bugs that the simulator has to find (`tests.system.simulation`) break the rules of this machine too."""

@@ -3,11 +3,11 @@
 `python -m tests.streams.differential` runs more cases, and shrinks one that differs.
 """
 
-import os
 import random
 
 import pytest
 
+from tests.sampling import random_seed
 from tests.streams.differential.cases import FOCUSES, generate
 from tests.streams.differential.comparison import difference, report
 from tests.streams.differential.java_driver import JavaDriver, missing_reason
@@ -26,7 +26,7 @@ def java():
 
 
 def test_each_operator_and_a_sample_of_compositions(java):
-    start = random.Random(os.environ.get("ODRADEK_SAMPLE")).randrange(len(FOCUSES), SEEDS_MAX - COMPOSITIONS)
+    start = random.Random(random_seed()).randrange(len(FOCUSES), SEEDS_MAX - COMPOSITIONS)
     print(f"python -m tests.streams.differential --seeds {start}:{start + COMPOSITIONS}")
     failures, completed = [], 0
     seeds = [*range(len(FOCUSES)), *range(start, start + COMPOSITIONS)]

@@ -15,11 +15,12 @@ from hypothesis import strategies as st
 
 from odradek.protocol.message import encode_message
 from tests.protocol.catalogue import messages
+from tests.sampling import random_seed
 from tests.system.fuzz.decoders import ENTRIES, atheris_or_none, choice, decode_anything
 
 ROUNDS = 20_000
 ATHERIS_ROUNDS = 10_000
-SEED = int(os.environ.get("ODRADEK_SEED", "20260731"))
+SEED = random_seed()
 
 
 def mutated(data: bytes, rng: random.Random) -> bytes:

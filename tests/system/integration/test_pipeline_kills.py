@@ -1,6 +1,5 @@
 """The tutorial's pipeline agrees with its source database, to the cent, after each process was killed and the table changed."""
 
-import os
 import random
 import threading
 from concurrent.futures import ThreadPoolExecutor
@@ -51,8 +50,8 @@ def change_orders(port, rng, stop):
 
 @pytest.mark.timeout(600)
 def test_totals_equal_the_database_after_kills_and_column_changes():
-    seed = int(os.environ.get("ODRADEK_SEED", random_seed()))
-    print(f"ODRADEK_SEED={seed}")
+    seed = random_seed()
+    print(f"seed {seed}")
     rng, stop = random.Random(seed), threading.Event()
     with Pipeline() as pipeline, ThreadPoolExecutor(1) as pool:
         for port in (DATABASE, BROKER, REGISTRY, CONNECT, SQL):

@@ -22,7 +22,7 @@ def check(seed, mode):
     assert [describe(case.only([one.view]), one) for one in compare(case, mode)] == []
 
 
-@pytest.mark.sampled(one_in=10)
+@pytest.mark.sampled(one_in=5)
 @pytest.mark.parametrize("seed", range(30))
 def test_views_equal_duckdb_when_delivery_is_shuffled(seed):
     check(seed, shuffled)
