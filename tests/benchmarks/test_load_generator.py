@@ -22,6 +22,7 @@ from benchmarks.latency_histogram import LatencyHistogram
 from benchmarks.load.generator import LoadPlan, OffsetWalk, held_load, parsed_outcome, run_load
 from benchmarks.load.http_requests import run_http_load
 from tests.benchmarks.scripted_broker import Respond, ScriptedBroker
+from tests.support.polling import Deadline
 
 pytestmark = [
     pytest.mark.skipif(shutil.which(os.environ.get("CC") or "cc") is None, reason="there is no C compiler for the load generator"),
@@ -205,8 +206,8 @@ def test_held_connections_have_each_sent_one_request(broker_that: Callable[[Resp
     broker = broker_that(lambda number, _: FINE)
 
     with held_load(broker.as_broker(), [frame(b"wait")], connections=20):
-        until = time.monotonic() + 10
-        while len(broker.frames) < 20 and time.monotonic() < until:
+        deadline = Deadline()
+        while len(broker.frames) < 20 and deadline.is_ahead:
             time.sleep(0.01)
 
     assert [received[12:] for received in broker.frames] == [b"wait"] * 20

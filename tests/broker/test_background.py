@@ -13,6 +13,7 @@ import odradek
 from odradek.base.errors import NodeMustEnd
 from odradek.broker import background
 from odradek.broker.background import CALLBACKS, TASKS, Background, Consequence, report_failed_callback
+from tests.support.polling import TIMEOUT_S
 
 SOURCES = Path(odradek.__file__).parent
 # Rooms whose code runs in a node; `cli` hands its process over to `broker.main`.
@@ -120,7 +121,7 @@ def test_what_fails_while_it_is_cancelled_does_not_begin_again() -> None:
             task = Background(group).keep(work, name="heartbeats")
             await asyncio.sleep(0)
             task.cancel()
-            await asyncio.wait([task], timeout=5)
+            await asyncio.wait([task], timeout=TIMEOUT_S)
             assert task.cancelled()
 
     asyncio.run(run())

@@ -22,6 +22,7 @@ from odradek.records.builder import encode_batch
 from odradek.records.record import Record
 from odradek.storage.files.memory_filesystem import MemoryFile
 from tests.support.node_in_process import NodeInProcess
+from tests.support.polling import TIMEOUT_S
 from tests.support.wire_client import WireClient
 
 NOW_MS = 1_790_000_000_000
@@ -189,7 +190,7 @@ def test_too_large_batch_is_refused(node: NodeInProcess) -> None:
 )
 def test_garbage_ends_its_connection_and_no_other(node: NodeInProcess, garbage: bytes) -> None:
     witness = node.client()
-    with socket.create_connection(("127.0.0.1", node.port), timeout=10) as peer:
+    with socket.create_connection(("127.0.0.1", node.port), timeout=TIMEOUT_S) as peer:
         peer.sendall(garbage)
         assert peer.recv(100) == b""
 
@@ -198,7 +199,7 @@ def test_garbage_ends_its_connection_and_no_other(node: NodeInProcess, garbage: 
 
 
 def test_half_a_frame_holds_up_no_other_connection(node: NodeInProcess) -> None:
-    with socket.create_connection(("127.0.0.1", node.port), timeout=10) as peer:
+    with socket.create_connection(("127.0.0.1", node.port), timeout=TIMEOUT_S) as peer:
         peer.sendall(b"\x00\x00\x10\x00\x00\x03\x00\x09")
         client = node.client()
         assert client.request(MetadataRequest(topics=[]), MetadataResponse, 9).topics == []
@@ -257,14 +258,17 @@ def test_connections_beyond_the_limit_are_closed() -> None:
         clients = [node.client(), node.client()]
         for client in clients:
             client.request(MetadataRequest(topics=[]), MetadataResponse, 9)
-        with socket.create_connection(("127.0.0.1", node.port), timeout=10) as third:
+        with socket.create_connection(("127.0.0.1", node.port), timeout=TIMEOUT_S) as third:
             assert third.recv(1) == b""
         for client in clients:
             client.close()
 
 
 def test_idle_connection_is_closed() -> None:
-    with NodeInProcess({"connections.max.idle.ms": "150"}) as node, socket.create_connection(("127.0.0.1", node.port), timeout=10) as peer:
+    with (
+        NodeInProcess({"connections.max.idle.ms": "150"}) as node,
+        socket.create_connection(("127.0.0.1", node.port), timeout=TIMEOUT_S) as peer,
+    ):
         assert peer.recv(1) == b""
 
 
@@ -318,7 +322,7 @@ def test_no_response_shows_a_cluster_without_brokers_while_the_node_stops() -> N
             time.sleep(0.001)
         node.stop()
         for asker in askers:
-            asker.join(10)
+            asker.join(TIMEOUT_S)
             assert not asker.is_alive()
 
     assert set(brokers_counts) == {1}

@@ -12,6 +12,7 @@ import time
 from pathlib import Path
 
 from odradek.cli.main import main
+from tests.support.polling import Deadline
 
 PAGE = (Path(__file__).resolve().parents[2] / "docs" / "connect.md").read_text(encoding="utf-8")
 WAIT_S = 60.0
@@ -35,9 +36,9 @@ def test_orders_arrive_in_a_file_by_the_commands_of_the_page(tmp_path: Path) -> 
                 ["bash", "-eu", "-c", add + script], cwd=tmp_path, env=environment, capture_output=True, text=True, check=False
             )
             assert ran.returncode == 0, ran.stderr
-            written, end_s = tmp_path / "orders.txt", time.monotonic() + WAIT_S
+            written, deadline = tmp_path / "orders.txt", Deadline()
             while not (written.exists() and written.read_text().count("\n") == 2):
-                assert time.monotonic() < end_s, "the connector has not written the orders"
+                assert deadline.is_ahead, "the connector has not written the orders"
                 time.sleep(0.05)
         finally:
             node.send_signal(signal.SIGTERM)

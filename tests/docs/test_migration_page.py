@@ -8,12 +8,12 @@ import shlex
 import signal
 import subprocess
 import sys
-import time
 from pathlib import Path
 
 from confluent_kafka import Consumer, TopicPartition
 
 from odradek.testing import Kafka
+from tests.support.polling import eventually
 from tests.support.shell_line import run_line
 
 PAGE = (Path(__file__).resolve().parents[2] / "docs" / "migration.md").read_text(encoding="utf-8")
@@ -36,10 +36,7 @@ def test_a_group_continues_in_the_new_cluster_under_the_same_topic_name(tmp_path
         with subprocess.Popen([sys.executable, "-m", *shlex.split(run)], stdout=subprocess.DEVNULL) as mirror:
             try:
                 new.topic("orders").records(at_least=5, timeout_s=WAIT_S)
-                deadline = time.monotonic() + WAIT_S
-                while lag_of_orders(status) != [0]:
-                    assert time.monotonic() < deadline
-                    time.sleep(0.2)
+                eventually(lambda: lag_of_orders(status), [0])
                 moved = run_line(failover)
                 assert moved.code == 0, moved
             finally:

@@ -14,7 +14,7 @@ import pytest
 from odradek.net.readiness import CALLS_MAX, HAS_EPOLL, EpollReadiness, readiness_of
 from odradek.net.turn import Turn
 from odradek.net.turn_loop import TurnLoop
-from tests.support.polling import until
+from tests.support.polling import TIMEOUT_S, until
 
 pytestmark = pytest.mark.skipif(not HAS_EPOLL, reason="this system has no epoll; the loop itself stands in")
 
@@ -46,7 +46,7 @@ def run(request: pytest.FixtureRequest) -> Callable[[Scenario], None]:
             assert isinstance(readiness, EpollReadiness)
             assert has_waiter == (isinstance(loop, TurnLoop) and loop.waiter is readiness)
             try:
-                async with asyncio.timeout(10):
+                async with asyncio.timeout(TIMEOUT_S):
                     await scenario(loop, readiness, turn)
             finally:
                 readiness.close()
@@ -156,7 +156,7 @@ def test_a_timer_asked_for_by_a_callback_is_due_while_nothing_comes(run: Callabl
 
         readiness.add_reader(pair.ours.fileno(), read)
         pair.theirs.send(b"x")
-        async with asyncio.timeout(5):
+        async with asyncio.timeout(TIMEOUT_S):
             assert await is_over.wait()
         readiness.remove_reader(pair.ours.fileno())
         pair.close()
@@ -181,7 +181,7 @@ def test_a_second_node_in_one_loop_hangs_below_it() -> None:
         for readiness, pair in zip((first, second), pairs, strict=True):
             readiness.add_reader(pair.ours.fileno(), partial(receive, pair))
             pair.theirs.send(b"x")
-        async with asyncio.timeout(10):
+        async with asyncio.timeout(TIMEOUT_S):
             await until(lambda: len(received) == 2)
         for readiness, pair in zip((first, second), pairs, strict=True):
             readiness.remove_reader(pair.ours.fileno())

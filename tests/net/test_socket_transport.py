@@ -28,6 +28,7 @@ from odradek.net.turn import Turn
 from odradek.net.unsent_responses import UnsentResponses
 from odradek.storage.tiered.reading.read_only_file import HeldRange
 from tests.net.scripted_socket import ScriptedSocket, started
+from tests.support.polling import TIMEOUT_S
 
 
 class DiskFile:
@@ -71,7 +72,7 @@ def framed(body: bytes) -> bytes:
 async def read_exactly(peer: socket.socket, size: int) -> bytes:
     loop = asyncio.get_running_loop()
     received = bytearray()
-    async with asyncio.timeout(10):
+    async with asyncio.timeout(TIMEOUT_S):
         while len(received) < size:
             received += await loop.sock_recv(peer, 1 << 16)
     return bytes(received)
@@ -228,7 +229,7 @@ def test_connection_ends_after_its_last_response_when_it_was_closed_by_the_handl
         pair = Pair(asyncio.get_running_loop(), respond)
         loop = asyncio.get_running_loop()
         pair.peer.send(framed(b"x") + framed(b"ignored"))
-        async with asyncio.timeout(10):
+        async with asyncio.timeout(TIMEOUT_S):
             received = await loop.sock_recv(pair.peer, 100)
             rest = await loop.sock_recv(pair.peer, 100)
         pair.peer.close()
@@ -266,7 +267,7 @@ def test_request_that_waits_is_hurried_when_its_peer_ends_and_leaves_no_connecti
         pair.peer.send(framed(b"x"))
         pair.peer.shutdown(socket.SHUT_WR)
         received = await read_exactly(pair.peer, len(b"all there is"))
-        async with asyncio.timeout(10):
+        async with asyncio.timeout(TIMEOUT_S):
             while not pair.closed:
                 await asyncio.sleep(0)
         pair.peer.close()
@@ -280,7 +281,7 @@ def test_waiting_request_is_cancelled_when_its_connection_is_ended() -> None:
         waiting: list[Waiting] = []
         pair = Pair(asyncio.get_running_loop(), lambda connection, data, start, end: waiting.append(Waiting(connection)))
         pair.peer.send(framed(b"x"))
-        async with asyncio.timeout(10):
+        async with asyncio.timeout(TIMEOUT_S):
             while not waiting:
                 await asyncio.sleep(0)
         pair.transport.abort("")
@@ -511,14 +512,14 @@ def test_peer_that_is_still_sending_gets_every_response_and_an_orderly_end_when_
 
         pair = Pair(asyncio.get_running_loop(), respond)
         pair.peer.send(framed(b"before"))
-        async with asyncio.timeout(10):
+        async with asyncio.timeout(TIMEOUT_S):
             while not frames:
                 await asyncio.sleep(0)
         pair.transport.say_goodbye()
         pair.peer.send(framed(b"after"))
         received = await read_exactly(pair.peer, 6)
         loop = asyncio.get_running_loop()
-        async with asyncio.timeout(10):
+        async with asyncio.timeout(TIMEOUT_S):
             has_ended = await loop.sock_recv(pair.peer, 1) == b""
             is_early = bool(pair.closed)
             pair.peer.close()
@@ -550,7 +551,7 @@ def test_goodbye_waits_for_peers_that_were_at_work_and_not_for_idle_ones(is_at_w
         await asyncio.sleep(0)
         is_parting = pair.transport.is_parting
         pair.peer.close()
-        async with asyncio.timeout(10):
+        async with asyncio.timeout(TIMEOUT_S):
             while not pair.closed:
                 await asyncio.sleep(0)
         return is_parting, pair.transport.has_output

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import time
 from collections.abc import Iterator, Sequence
 from hashlib import md5
 from types import SimpleNamespace
@@ -21,6 +20,7 @@ from odradek.registry.serving import all_routes
 from odradek.testing import Kafka
 from tests.registry.asking import Asking, record
 from tests.registry.registry_server import RegistryServer
+from tests.support.polling import wait_until
 
 # Question, body, and the JSON of the response; a number is that of a refusal, and a text begins with it and has its message too.
 Row = tuple[str, Any, Any]
@@ -254,7 +254,6 @@ DELETING: Final[Sequence[Row]] = [
     ("GET /contexts", None, ["."]),
 ]
 
-LEADER_S_MAX: Final = 30
 PARTS: Final = [ABOUT_THE_SERVER, REGISTERING, READING, SETTINGS, ASSOCIATIONS, CONTEXTS, DELETING]
 EVERYTHING: Final = [row for part in PARTS for row in part]
 # test_associations.py has the other refusals of associations; the rest comes when a cluster or a leader is not there.
@@ -275,10 +274,7 @@ ELSEWHERE: Final = {
 def every_ask(broker: Kafka) -> Iterator[Asking]:
     with RegistryServer(broker.bootstrap, topic="every-route") as server:
         asking = Asking(server.url)
-        deadline = time.monotonic() + LEADER_S_MAX
-        while not asking("GET /master_available")[1]["master_available"]:
-            assert time.monotonic() < deadline, "there is no leader"
-            time.sleep(0.02)
+        wait_until(lambda: asking("GET /master_available")[1]["master_available"])
         yield asking
 
 

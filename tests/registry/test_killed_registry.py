@@ -18,6 +18,7 @@ from tests.registry.asking import Asking, record
 from tests.registry.registry_process import RegistryProcess
 from tests.registry.registry_server import WAIT_S, RegistryServer
 from tests.support.odradek_node import free_port
+from tests.support.polling import Deadline
 
 CLIENTS = 10
 SCHEMAS_EACH = 4
@@ -97,7 +98,7 @@ def _kill_while_registering(leader: RegistryProcess, second: RegistryProcess, th
 
 def _registered(url: str, subject: str, name: str) -> int:
     """The id that a client gets which asks again as those of Kafka do, as long as no registry can write."""
-    deadline = time.monotonic() + WAIT_S
+    deadline = Deadline(WAIT_S)
     body = {"schema": json.dumps(record(name))}
     while True:
         response = httpx.post(f"{url}/subjects/{subject}/versions", json=body, timeout=WAIT_S)
@@ -105,5 +106,5 @@ def _registered(url: str, subject: str, name: str) -> int:
             schema_id: int = response.json()["id"]
             return schema_id
         assert response.status_code == 500, response.text
-        assert time.monotonic() < deadline, response.text
+        assert deadline.is_ahead, response.text
         time.sleep(0.05)

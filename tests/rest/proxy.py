@@ -12,7 +12,7 @@ from odradek.rest.callers import Callers
 from odradek.rest.serving import serving_rest
 from odradek.rest.settings import ProxySettings
 from odradek.web.serving import ServerAddress
-from tests.support.polling import TIMEOUT_S, wait_until
+from tests.support.polling import TIMEOUT_S, Deadline, wait_until
 
 
 class Proxy(httpx.Client):
@@ -50,9 +50,9 @@ class Proxy(httpx.Client):
 
 
 def _events(response):
-    pending, until_s = b"", time.monotonic() + TIMEOUT_S
+    pending, deadline = b"", Deadline()
     for chunk in response.iter_bytes():
-        assert time.monotonic() < until_s
+        assert deadline.is_ahead
         *blocks, pending = (pending + chunk).split(b"\n\n")
         for block in blocks:
             if fields := dict(line.decode().split(": ", 1) for line in block.splitlines() if line != b":"):

@@ -18,7 +18,8 @@ from confluent_kafka.serialization import SerializationContext
 from pyiceberg.catalog.sql import SqlCatalog
 from pyiceberg.exceptions import NoSuchTableError
 
-from tests.soak.deployment import CHANGES, ENTRIES, NODES, SERVICES, TIMEOUT_S
+from tests.soak.deployment import CHANGES, ENTRIES, NODES, SERVICES
+from tests.support.polling import Deadline
 
 # The logs in which each target reports a gap, and the text of that report.
 REPORTS = {
@@ -49,7 +50,7 @@ class Comparison:
 
     def wait_until_equal(self, streams, *, has_gap):
         """`streams` are the SQL streams that must exist. Without `has_gap`, no report excuses a difference."""
-        deadline_s = time.monotonic() + TIMEOUT_S
+        deadline = Deadline()
         while True:
             self._deployment.check_running()
             reported = {target for target in REPORTS if has_gap and self._report_count(target) > self._report_counts[target]}
@@ -58,7 +59,7 @@ class Comparison:
                 break
             except (Differs, httpx.HTTPError, NoSuchTableError, SchemaRegistryError) as difference:
                 (self._deployment.directory / "latest-difference.txt").write_text(f"{difference!r}\n")
-                if time.monotonic() > deadline_s:
+                if not deadline.is_ahead:
                     raise
                 time.sleep(RETRY_S)
         self._report_counts = Counter({target: self._report_count(target) for target in REPORTS})

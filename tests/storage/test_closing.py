@@ -13,8 +13,7 @@ from odradek.base.errors import StartRefused
 from odradek.storage.files.closing import CLOSED_AT_ONCE_BYTES_MAX, LargeFileCloser
 from odradek.storage.files.descriptors import DescriptorReserve
 from odradek.storage.files.filesystem import RealFileSystem, SystemCalls
-
-CLOSED_S_MAX = 10
+from tests.support.polling import TIMEOUT_S
 
 
 @pytest.mark.parametrize(("size", "closes_at_once"), [(CLOSED_AT_ONCE_BYTES_MAX, True), (CLOSED_AT_ONCE_BYTES_MAX + 1, False)])
@@ -32,7 +31,7 @@ def test_large_file_is_closed_by_a_thread(size: int, closes_at_once: bool, tmp_p
 
     monkeypatch.setattr(os, "close", noted)
     del file
-    assert closed.get(timeout=CLOSED_S_MAX) == (descriptor, closes_at_once)
+    assert closed.get(timeout=TIMEOUT_S) == (descriptor, closes_at_once)
 
 
 def test_node_without_a_thread_to_spare_is_told_so(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -43,6 +43,7 @@ from odradek.protocol.messages.produce import PartitionProduceData, ProduceReque
 from odradek.protocol.messages.sync_group import SyncGroupRequest, SyncGroupRequestAssignment, SyncGroupResponse
 from odradek.records.builder import encode_batch
 from odradek.records.record import Record
+from tests.support.polling import Deadline
 from tests.support.raw_produce import batch_of, produce
 from tests.support.wire_client import WireClient
 
@@ -81,12 +82,12 @@ class ClusterWork:
         (topic,) = self.client.request(request, CreateTopicsResponse, 7).topics
         assert topic.error_code == ErrorCode.NONE, topic
         asked = MetadataRequest(topics=[MetadataRequestTopic(name=name)], allow_auto_topic_creation=False)
-        deadline_s = time.monotonic() + WAIT_S_MAX
+        deadline = Deadline()
         while True:
             (found,) = self.client.request(asked, MetadataResponse, 12).topics
             if found.error_code == ErrorCode.NONE and all(one.error_code == ErrorCode.NONE for one in found.partitions):
                 return
-            assert time.monotonic() < deadline_s, found
+            assert deadline.is_ahead, found
 
     def delete_topic(self, name: str) -> None:
         request = DeleteTopicsRequest(topics=[DeleteTopicState(name=name)], timeout_ms=30_000)
@@ -97,11 +98,11 @@ class ClusterWork:
         """So many records in one batch, of now or of this time."""
         moment_ms = time.time_ns() // 1_000_000 if timestamp_ms is None else timestamp_ms
         batch = batch_of([b"%d" % n for n in range(count)], timestamp_ms=moment_ms)
-        deadline_s = time.monotonic() + WAIT_S_MAX
+        deadline = Deadline()
         # A broker of Apache Kafka may report a leader a moment before that one knows it.
         while (response := produce(self.client, topic, partition, batch)).error_code != ErrorCode.NONE:
             assert response.error_code in LATER, response
-            assert time.monotonic() < deadline_s, response
+            assert deadline.is_ahead, response
 
     def set_broker_default(self, name: str, value: str | None) -> None:
         """Change a setting of all brokers while they run, or (None) have its default again; it acts a moment later."""
@@ -125,14 +126,14 @@ class ClusterWork:
         ]
         request = OffsetCommitRequest(group_id=group, topics=[OffsetCommitRequestTopic(name=topic, partitions=partitions)])
         self.find_coordinator(group, 0)
-        deadline_s = time.monotonic() + WAIT_S_MAX
+        deadline = Deadline()
         while True:
             response = self.client.request(request, OffsetCommitResponse, 9)
             codes = {partition.error_code for partition in response.topics[0].partitions}
             if codes == {ErrorCode.NONE}:
                 return
             assert codes <= LATER, codes
-            assert time.monotonic() < deadline_s, codes
+            assert deadline.is_ahead, codes
 
     def join_consumer(self, group: str, topics: Sequence[str], member_id: str) -> int:
         """Join as a member of KIP-848 does, until it has what it shall have; its epoch."""
@@ -146,9 +147,9 @@ class ClusterWork:
             topic_partitions=[],
         )
         response = self._heartbeat(request)
-        deadline_s = time.monotonic() + WAIT_S_MAX
+        deadline = Deadline()
         while response.assignment is None:
-            assert time.monotonic() < deadline_s, "nothing is assigned"
+            assert deadline.is_ahead, "nothing is assigned"
             response = self._heartbeat(
                 ConsumerGroupHeartbeatRequest(group_id=group, member_id=member_id, member_epoch=response.member_epoch)
             )
@@ -158,13 +159,13 @@ class ClusterWork:
         self._heartbeat(ConsumerGroupHeartbeatRequest(group_id=group, member_id=member_id, member_epoch=-1))
 
     def _heartbeat(self, request: ConsumerGroupHeartbeatRequest) -> ConsumerGroupHeartbeatResponse:
-        deadline_s = time.monotonic() + WAIT_S_MAX
+        deadline = Deadline()
         while True:
             response = self.client.request(request, ConsumerGroupHeartbeatResponse, 1)
             if response.error_code == ErrorCode.NONE:
                 return response
             assert response.error_code in LATER, response
-            assert time.monotonic() < deadline_s, response
+            assert deadline.is_ahead, response
 
     def join_classic(self, group: str, topic: str, partitions: Sequence[int]) -> str:
         """Join as the only member of a classic group, and give oneself these partitions; the member's id."""
@@ -177,13 +178,13 @@ class ClusterWork:
             protocol_type="consumer",
             protocols=[JoinGroupRequestProtocol(name="range", metadata=metadata)],
         )
-        deadline_s = time.monotonic() + WAIT_S_MAX
+        deadline = Deadline()
         while True:
             joined = self.client.request(request, JoinGroupResponse, 9)
             if joined.error_code == ErrorCode.NONE:
                 break
             assert joined.error_code == ErrorCode.MEMBER_ID_REQUIRED or joined.error_code in LATER, joined
-            assert time.monotonic() < deadline_s, joined
+            assert deadline.is_ahead, joined
             request.member_id = joined.member_id
         assigned = ConsumerProtocolAssignment([ConsumerProtocolAssignmentTopicPartition(topic, list(partitions))])
         sync = SyncGroupRequest(
@@ -201,10 +202,10 @@ class ClusterWork:
     def find_coordinator(self, key: str, key_type: int) -> None:
         """Ask until there is one: its topic is made by the first who asks."""
         request = FindCoordinatorRequest(key_type=key_type, coordinator_keys=[key])
-        deadline_s = time.monotonic() + WAIT_S_MAX
+        deadline = Deadline()
         while (code := self.client.request(request, FindCoordinatorResponse, 4).coordinators[0].error_code) != ErrorCode.NONE:
             assert code in LATER, code
-            assert time.monotonic() < deadline_s, "there is no coordinator"
+            assert deadline.is_ahead, "there is no coordinator"
 
     # Transactions
 
@@ -212,13 +213,13 @@ class ClusterWork:
         """The producer's id and epoch."""
         self.find_coordinator(transactional_id, 1)
         request = InitProducerIdRequest(transactional_id=transactional_id, transaction_timeout_ms=timeout_ms)
-        deadline_s = time.monotonic() + WAIT_S_MAX
+        deadline = Deadline()
         while True:
             response = self.client.request(request, InitProducerIdResponse, 4)
             if response.error_code == ErrorCode.NONE:
                 return response.producer_id, response.producer_epoch
             assert response.error_code in LATER, response
-            assert time.monotonic() < deadline_s, response
+            assert deadline.is_ahead, response
 
     def add_partitions(self, transactional_id: str, producer: tuple[int, int], topic: str, partitions: Sequence[int]) -> None:
         request = AddPartitionsToTxnRequest(
@@ -227,14 +228,14 @@ class ClusterWork:
             v3_and_below_producer_epoch=producer[1],
             v3_and_below_topics=[AddPartitionsToTxnTopic(topic, list(partitions))],
         )
-        deadline_s = time.monotonic() + WAIT_S_MAX
+        deadline = Deadline()
         while True:
             response = self.client.request(request, AddPartitionsToTxnResponse, 3)
             codes = {one.partition_error_code for one in response.results_by_topic_v3_and_below[0].results_by_partition}
             if codes == {ErrorCode.NONE}:
                 return
             assert codes <= LATER, codes
-            assert time.monotonic() < deadline_s, codes
+            assert deadline.is_ahead, codes
 
     def write_in_transaction(
         self, transactional_id: str, producer: tuple[int, int], topic: str, partition: int, *, timestamp_ms: int | None = None

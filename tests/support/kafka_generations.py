@@ -21,6 +21,7 @@ from types import TracebackType
 from typing import Final, Self
 
 from tests.support.odradek_node import free_port
+from tests.support.polling import Deadline
 from tests.support.reference_kafka import ReferenceFailure
 
 START_SECONDS_MAX: Final = 120
@@ -128,8 +129,8 @@ class OldKafka:
         with log.open("w") as file:
             process = subprocess.Popen(_command(libraries, arguments), stdin=subprocess.DEVNULL, stdout=file, stderr=subprocess.STDOUT)
         self._processes.append(process)
-        give_up_s = time.monotonic() + START_SECONDS_MAX
-        while time.monotonic() < give_up_s and process.poll() is None:
+        deadline = Deadline(START_SECONDS_MAX)
+        while deadline.is_ahead and process.poll() is None:
             with suppress(OSError), socket.create_connection(("127.0.0.1", port), timeout=1):
                 return
             time.sleep(0.2)

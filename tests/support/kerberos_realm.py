@@ -19,11 +19,11 @@ from typing import Final
 import pytest
 
 from tests.support.odradek_node import free_port
+from tests.support.polling import Deadline
 
 REALM: Final = "ODRADEK.TEST"
 SERVICE: Final = f"kafka/localhost@{REALM}"
 USER: Final = "anna"
-WAIT_S: Final = 30
 
 
 @dataclass(frozen=True, slots=True)
@@ -105,12 +105,12 @@ def _program(name: str) -> str:
 
 
 def _await_port(port: int, server: subprocess.Popen[bytes]) -> None:
-    deadline = time.monotonic() + WAIT_S
+    deadline = Deadline()
     while True:
         try:
             socket.create_connection(("127.0.0.1", port), timeout=1).close()
             return
         except OSError:
             assert server.poll() is None, "the server of the tickets has ended"
-            assert time.monotonic() < deadline, "the server of the tickets does not listen"
+            assert deadline.is_ahead, "the server of the tickets does not listen"
             time.sleep(0.02)

@@ -21,9 +21,9 @@ from odradek.config.broker.settings_file import load_broker_settings
 from odradek.storage.files.filesystem import FileSystem
 from odradek.storage.files.memory_filesystem import MemoryFileSystem
 from odradek.storage.tiered.store import SegmentStore
+from tests.support.polling import TIMEOUT_S
 from tests.support.wire_client import WireClient
 
-START_S_MAX = 20
 STOP_S_MAX = 20
 
 SETTINGS = {
@@ -68,7 +68,7 @@ class NodeInProcess:
     def __enter__(self) -> Self:
         format_if_empty(self.settings, filesystem=self.filesystem, rng=random.Random(self._seed))
         self._thread.start()
-        assert self._ready.wait(START_S_MAX), "the node did not start"
+        assert self._ready.wait(TIMEOUT_S), "the node did not start"
         if self.failure is not None:
             raise self.failure
         return self
@@ -83,7 +83,7 @@ class NodeInProcess:
 
     def client(self) -> WireClient:
         """A new connection to the node."""
-        return WireClient("127.0.0.1", self.port, timeout_s=START_S_MAX)
+        return WireClient("127.0.0.1", self.port, timeout_s=TIMEOUT_S)
 
     def stop(self) -> None:
         """Stop as SIGTERM does, and wait."""

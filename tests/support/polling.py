@@ -9,11 +9,26 @@ FIRST_PAUSE_S = 0.002
 LONGEST_PAUSE_S = 0.2
 
 
+class Deadline:
+    """For a loop that works while it waits, such as a consumer's: `assert deadline.is_ahead, "what is missing"`. Prefer `wait_until`."""
+
+    def __init__(self, timeout_s=TIMEOUT_S):
+        self._timeout_s = timeout_s
+        self._end_s = time.monotonic() + timeout_s
+
+    @property
+    def is_ahead(self):
+        return time.monotonic() < self._end_s
+
+    def __repr__(self):
+        return f"Deadline({self._timeout_s} s)"
+
+
 def _pauses(timeout_s):
     """Growing pauses, so that a quick change is seen early and a slow one costs little CPU time."""
-    deadline_s = time.monotonic() + timeout_s
+    deadline = Deadline(timeout_s)
     pause_s = FIRST_PAUSE_S
-    while time.monotonic() < deadline_s:
+    while deadline.is_ahead:
         yield pause_s
         pause_s = min(pause_s * 1.25, LONGEST_PAUSE_S)
 

@@ -20,12 +20,12 @@ from typing import Final, NamedTuple
 from urllib.error import HTTPError
 
 from tests.support.odradek_node import free_port
+from tests.support.polling import Deadline
 
 BUCKET: Final = "archive"
 REGION: Final = "us-east-1"
 KEY: Final = "test"
 SECRET: Final = "test-secret"
-START_S_MAX: Final = 60.0
 # By program: its arguments, for an address and a directory.
 SERVERS: Final = {
     "versitygw": ("--port", "127.0.0.1:{port}", "posix", "{directory}"),
@@ -89,7 +89,7 @@ def s3_server(program: str, directory: Path) -> Iterator[RunningServer]:
 
 def _make_bucket(server: subprocess.Popen[bytes], address: str) -> None:
     """Wait until the server responds; one that wants a signature has the bucket as a directory already."""
-    deadline = time.monotonic() + START_S_MAX
+    deadline = Deadline()
     while True:
         try:
             urllib.request.urlopen(urllib.request.Request(f"{address}/{BUCKET}", method="PUT"), timeout=5).close()
@@ -97,6 +97,6 @@ def _make_bucket(server: subprocess.Popen[bytes], address: str) -> None:
         except HTTPError:
             return
         except OSError as error:
-            if server.poll() is not None or time.monotonic() > deadline:
+            if server.poll() is not None or not deadline.is_ahead:
                 raise ServerFailure(f"the server at {address} did not start: {error}") from error
             time.sleep(0.1)

@@ -13,9 +13,8 @@ from odradek.protocol.messages.fetch import FetchPartition, FetchRequest, FetchR
 from odradek.protocol.messages.list_offsets import ListOffsetsPartition, ListOffsetsRequest, ListOffsetsResponse, ListOffsetsTopic
 from odradek.security.acl import AclOperation, PatternType, Permission, ResourceKind
 from tests.support.node_in_process import NodeInProcess
+from tests.support.polling import Deadline
 from tests.support.wire_client import WireClient
-
-WAIT_S_MAX = 20
 
 
 def lines_in(path: Path) -> list[dict[str, object]]:
@@ -44,9 +43,9 @@ def test_refusals_and_changes_are_in_the_file_and_in_the_topic(tmp_path: Path) -
         client.request(CreateAclsRequest([deny]), CreateAclsResponse, 3)
         asked = ListOffsetsRequest(-1, topics=[ListOffsetsTopic("orders", [ListOffsetsPartition(0, timestamp=-1)])])
         assert client.request(asked, ListOffsetsResponse, 7).topics[0].partitions[0].error_code == ErrorCode.TOPIC_AUTHORIZATION_FAILED
-        deadline_s = time.monotonic() + WAIT_S_MAX
+        deadline = Deadline()
         while b"ListOffsets" not in (records := fetched(client, "audit")):
-            assert time.monotonic() < deadline_s, "the topic has no such record"
+            assert deadline.is_ahead, "the topic has no such record"
             time.sleep(0.05)
         client.close()
 

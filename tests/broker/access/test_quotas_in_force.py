@@ -24,6 +24,7 @@ from odradek.protocol.messages.produce import PartitionProduceData, ProduceReque
 from odradek.records.builder import encode_batch
 from odradek.records.record import Record
 from tests.support.node_in_process import NodeInProcess
+from tests.support.polling import Deadline
 from tests.support.wire_client import WireClient
 
 # Two windows: what a client did in the last second counts, and no more.
@@ -108,9 +109,9 @@ def test_consumer_is_sent_no_more_than_its_limit_and_waits_afterwards(client: Wi
     assert second.throttle_time_ms > 0
     assert silence_ms(client, began_s) >= second.throttle_time_ms - 50
     # What it did not get the first time does not count.
-    deadline_s = time.monotonic() + 30
+    deadline = Deadline()
     while not (again := fetch(client)).responses:
-        assert time.monotonic() < deadline_s
+        assert deadline.is_ahead
     assert size_of(again) == size_of(first)
 
 

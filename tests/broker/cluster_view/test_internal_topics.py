@@ -5,7 +5,6 @@ topic that comes because a client asked for it, the log says which client that w
 from __future__ import annotations
 
 import logging
-import time
 from collections.abc import Callable
 
 import pytest
@@ -33,6 +32,7 @@ from odradek.protocol.messages.txn_offset_commit import (
     TxnOffsetCommitResponse,
 )
 from tests.support.node_in_process import NodeInProcess
+from tests.support.polling import Deadline
 from tests.support.wire_client import WireClient
 
 SETTINGS = {
@@ -43,14 +43,13 @@ SETTINGS = {
     "group.initial.rebalance.delay.ms": "0",
 }
 NOT_YET = (ErrorCode.COORDINATOR_LOAD_IN_PROGRESS, ErrorCode.COORDINATOR_NOT_AVAILABLE, ErrorCode.NOT_COORDINATOR)
-WAIT_S_MAX = 20
 
 
 def settled(ask: Callable[[], int]) -> int:
     """The code of a request that is sent again for as long as its coordinator is not ready, and nothing else is ever asked."""
-    deadline_s = time.monotonic() + WAIT_S_MAX
+    deadline = Deadline()
     while (code := ask()) in NOT_YET:
-        assert time.monotonic() < deadline_s, f"still {ErrorCode(code).name}"
+        assert deadline.is_ahead, f"still {ErrorCode(code).name}"
     return code
 
 

@@ -20,9 +20,8 @@ from odradek.protocol.messages.produce import PartitionProduceData, ProduceReque
 from odradek.records.builder import encode_batch
 from odradek.records.record import Record
 from tests.support.node_in_process import NodeInProcess
+from tests.support.polling import wait_until
 from tests.support.wire_client import WireClient
-
-DEADLINE_S = 20
 
 
 def create_topic(client: WireClient) -> None:
@@ -79,9 +78,7 @@ def test_producers_are_forgotten_after_the_time_that_was_set_while_the_node_runs
 
         change(client, ResourceType.BROKER, "", "producer.id.expiration.ms", "1")
 
-        deadline = time.monotonic() + DEADLINE_S
-        while producer_ids(client):
-            assert time.monotonic() < deadline, "the producer is still known"
+        wait_until(lambda: not producer_ids(client))
         client.close()
 
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Callable
 
 import pytest
@@ -15,16 +14,15 @@ from odradek.protocol.messages.heartbeat import HeartbeatRequest, HeartbeatRespo
 from odradek.protocol.messages.join_group import JoinGroupRequest, JoinGroupRequestProtocol, JoinGroupResponse
 from odradek.protocol.messages.sync_group import SyncGroupRequest, SyncGroupRequestAssignment, SyncGroupResponse
 from odradek.testing import Kafka
-from tests.support.polling import wait_until
+from tests.support.polling import TIMEOUT_S, Deadline, wait_until
 from tests.support.wire_client import WireClient
 
 SETTINGS = {"group.initial.rebalance.delay.ms": "0", "offsets.topic.num.partitions": "1"}
 NOT_YET = (ErrorCode.COORDINATOR_NOT_AVAILABLE, ErrorCode.COORDINATOR_LOAD_IN_PROGRESS, ErrorCode.NOT_COORDINATOR)
-WAIT_S_MAX = 20
 
 
 def connect(kafka: Kafka) -> WireClient:
-    return WireClient("127.0.0.1", int(kafka.bootstrap.rpartition(":")[2]), timeout_s=WAIT_S_MAX)
+    return WireClient("127.0.0.1", int(kafka.bootstrap.rpartition(":")[2]), timeout_s=TIMEOUT_S)
 
 
 def advance_until(kafka: Kafka, condition: Callable[[], bool], what: str) -> None:
@@ -34,7 +32,7 @@ def advance_until(kafka: Kafka, condition: Callable[[], bool], what: str) -> Non
         kafka.advance(seconds=1)
         return condition()
 
-    wait_until(step, what, timeout_s=WAIT_S_MAX)
+    wait_until(step, what)
 
 
 def join(client: WireClient, group: str, instance_id: str) -> JoinGroupResponse:
@@ -47,8 +45,8 @@ def join(client: WireClient, group: str, instance_id: str) -> JoinGroupResponse:
         protocol_type="consumer",
         protocols=[JoinGroupRequestProtocol(name="range", metadata=b"meta")],
     )
-    deadline_s = time.monotonic() + WAIT_S_MAX
-    while time.monotonic() < deadline_s:
+    deadline = Deadline()
+    while deadline.is_ahead:
         client.request(FindCoordinatorRequest(key=group), FindCoordinatorResponse, 1)
         response = client.request(request, JoinGroupResponse, 9)
         if response.error_code not in NOT_YET:

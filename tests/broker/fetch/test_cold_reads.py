@@ -19,7 +19,7 @@ from odradek.storage.files.page_cache import COPIED_BYTES_MAX, ColdPages
 from tests.broker.test_node import batch_of, create, fetch, produce, values_of
 from tests.support.node_in_process import NodeInProcess
 from tests.support.paged_disk import PagedDisk
-from tests.support.polling import until
+from tests.support.polling import TIMEOUT_S, until
 
 
 class SlowFile(MemoryFile):
@@ -32,7 +32,7 @@ class SlowFile(MemoryFile):
         self.reads: list[tuple[int, int]] = []
 
     def pread(self, size: int, position: int) -> bytes:
-        assert self.may_go_on.wait(10), "the test has forgotten this read"
+        assert self.may_go_on.wait(TIMEOUT_S), "the test has forgotten this read"
         self.reads.append((size, position))
         if self.is_broken:
             raise OSError("broken")
@@ -42,7 +42,7 @@ class SlowFile(MemoryFile):
 def run(scenario: Callable[[ColdReads], Awaitable[None]]) -> None:
     async def whole() -> None:
         with ThreadPoolExecutor(8) as pool:
-            async with asyncio.timeout(10):
+            async with asyncio.timeout(TIMEOUT_S):
                 await scenario(ColdReads(asyncio.get_running_loop(), pool))
 
     asyncio.run(whole())

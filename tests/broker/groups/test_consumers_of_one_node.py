@@ -9,9 +9,9 @@ from odradek.cli.node.properties import SINGLE_NODE_PROPERTIES
 from odradek.protocol.messages.consumer_group_heartbeat import ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse
 from odradek.protocol.messages.create_topics import CreatableTopic, CreateTopicsRequest, CreateTopicsResponse
 from tests.support.node_in_process import NodeInProcess
+from tests.support.polling import Deadline
 from tests.support.wire_client import WireClient
 
-WAIT_S_MAX = 20
 NOT_YET = (ErrorCode.COORDINATOR_LOAD_IN_PROGRESS, ErrorCode.COORDINATOR_NOT_AVAILABLE, ErrorCode.NOT_COORDINATOR)
 RESTARTS = 3
 
@@ -26,12 +26,12 @@ def heartbeat(client: WireClient, member_id: str, epoch: int) -> ConsumerGroupHe
         subscribed_topic_names=["orders"] if epoch == 0 else None,
         topic_partitions=[] if epoch == 0 else None,
     )
-    deadline_s = time.monotonic() + WAIT_S_MAX
+    deadline = Deadline()
     while True:
         response = client.request(request, ConsumerGroupHeartbeatResponse, 1)
         if response.error_code not in NOT_YET:
             return response
-        assert time.monotonic() < deadline_s, "the coordinator never got ready"
+        assert deadline.is_ahead, "the coordinator never got ready"
         time.sleep(0.01)
 
 

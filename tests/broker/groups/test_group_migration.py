@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 
@@ -12,6 +11,7 @@ from confluent_kafka.admin import AdminClient
 from confluent_kafka.cimpl import NewTopic
 
 from tests.support.node_in_process import NodeInProcess
+from tests.support.polling import TIMEOUT_S, Deadline
 
 SETTINGS = {
     "offsets.topic.num.partitions": "1",
@@ -23,7 +23,6 @@ SETTINGS = {
 GROUP = "readers"
 TOPIC = "orders"
 PARTITIONS = 6
-WAIT_S_MAX = 30
 POLL_S = 0.02
 
 
@@ -75,13 +74,13 @@ class Group:
         for _ in range(count):
             self._producer.produce(TOPIC, str(self._written).encode(), partition=self._written % PARTITIONS)
             self._written += 1
-        self._producer.flush(WAIT_S_MAX)
+        self._producer.flush(TIMEOUT_S)
 
     def poll_until(self, is_reached: Callable[[], bool], what: str) -> None:
         """Let all members go on until something is so."""
-        deadline_s = time.monotonic() + WAIT_S_MAX
+        deadline = Deadline()
         while not is_reached():
-            assert time.monotonic() < deadline_s, f"not reached in {WAIT_S_MAX} s: {what}; {self.owned()}"
+            assert deadline.is_ahead, f"not reached in {TIMEOUT_S} s: {what}; {self.owned()}"
             for member in list(self._members.values()):
                 message = member.poll(POLL_S)
                 if message is None:
@@ -114,7 +113,7 @@ class Group:
         self.poll_until(lambda: set(self.read) == set(range(self._written)), "everything is read")
 
     def type(self) -> ConsumerGroupType:
-        listed = self._admin.list_consumer_groups(request_timeout=WAIT_S_MAX).result()
+        listed = self._admin.list_consumer_groups(request_timeout=TIMEOUT_S).result()
         (group,) = listed.valid
         kind: ConsumerGroupType = group.type
         return kind
@@ -125,7 +124,7 @@ def group_of(strategy: str) -> Iterator[Group]:
     with NodeInProcess(SETTINGS) as node:
         bootstrap_servers = f"127.0.0.1:{node.port}"
         admin = AdminClient({"bootstrap.servers": bootstrap_servers})
-        admin.create_topics([NewTopic(TOPIC, PARTITIONS, 1)])[TOPIC].result(WAIT_S_MAX)
+        admin.create_topics([NewTopic(TOPIC, PARTITIONS, 1)])[TOPIC].result(TIMEOUT_S)
         group = Group(bootstrap_servers, strategy)
         try:
             yield group

@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import time
-
 import pytest
 
 from odradek.base.error_codes import ErrorCode
@@ -41,10 +39,10 @@ from odradek.protocol.messages.sync_group import SyncGroupRequest, SyncGroupRequ
 from odradek.storage.files.memory_filesystem import MemoryFileSystem
 from tests.broker.configs.test_settings_in_force import change
 from tests.support.node_in_process import NodeInProcess
+from tests.support.polling import Deadline
 from tests.support.wire_client import WireClient
 
 SETTINGS = {"group.initial.rebalance.delay.ms": "50", "offsets.topic.num.partitions": "3", "group.min.session.timeout.ms": "100"}
-WAIT_S_MAX = 20
 
 
 def looking_for(*groups: str, version: int) -> FindCoordinatorRequest:
@@ -54,13 +52,13 @@ def looking_for(*groups: str, version: int) -> FindCoordinatorRequest:
 
 def find_coordinator(client: WireClient, version: int = 4) -> None:
     """Ask until there is a coordinator that can be asked."""
-    deadline_s = time.monotonic() + WAIT_S_MAX
+    deadline = Deadline()
     code = -1
-    while code != 0 and time.monotonic() < deadline_s:
+    while code != 0 and deadline.is_ahead:
         response = client.request(looking_for("readers", version=version), FindCoordinatorResponse, version)
         code = response.coordinators[0].error_code if version >= 4 else response.error_code
     assert code == ErrorCode.NONE
-    while time.monotonic() < deadline_s:
+    while deadline.is_ahead:
         if client.request(ListGroupsRequest(), ListGroupsResponse, 4).error_code == ErrorCode.NONE:
             return
     raise AssertionError("the coordinator did not load")

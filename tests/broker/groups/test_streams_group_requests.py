@@ -18,10 +18,11 @@ from odradek.protocol.messages.streams_group_describe import StreamsGroupDescrib
 from odradek.protocol.messages.streams_group_heartbeat import StreamsGroupHeartbeatResponse
 from odradek.protocol.messages.update_features import FeatureUpdateKey, UpdateFeaturesRequest, UpdateFeaturesResponse
 from odradek.security.acl import CLUSTER_NAME, AclOperation, ResourceKind
-from tests.broker.groups.test_consumers_of_one_node import NOT_YET, WAIT_S_MAX
+from tests.broker.groups.test_consumers_of_one_node import NOT_YET
 from tests.broker.metrics.test_metrics_endpoint import scraped
 from tests.support.cluster_work import ClusterWork
 from tests.support.node_in_process import NodeInProcess
+from tests.support.polling import Deadline
 from tests.support.streams_requests import streams_beat, streams_join, subtopology, tasks_text
 
 SETTINGS = {
@@ -38,9 +39,9 @@ def ask(node, request, response_type, version=0):
 
 
 def heartbeat(node, request):
-    deadline_s = time.monotonic() + WAIT_S_MAX
+    deadline = Deadline()
     while (response := ask(node, request, StreamsGroupHeartbeatResponse)).error_code in NOT_YET:
-        assert time.monotonic() < deadline_s, "the coordinator never loaded"
+        assert deadline.is_ahead, "the coordinator never loaded"
         time.sleep(0.01)
     return response
 

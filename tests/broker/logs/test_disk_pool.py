@@ -8,6 +8,7 @@ import pytest
 
 from odradek.base.errors import StartRefused
 from odradek.broker.logs.disk_pool import POOL_THREADS, disk_pool
+from tests.support.polling import TIMEOUT_S
 
 
 def disk_threads() -> list[threading.Thread]:
@@ -20,7 +21,7 @@ def test_pool_needs_no_thread_any_more_when_it_is_made(monkeypatch: pytest.Monke
         assert len(disk_threads()) - before == POOL_THREADS
         with monkeypatch.context() as patch:
             patch.setattr(threading.Thread, "start", no_thread)
-            assert [pool.submit(int, number).result(10) for number in range(8)] == list(range(8))
+            assert [pool.submit(int, number).result(TIMEOUT_S) for number in range(8)] == list(range(8))
 
 
 def test_node_does_not_start_when_the_system_gives_it_too_few_threads(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -42,6 +42,7 @@ from tests.storage.building import batch as marked_batch
 from tests.storage.machine import TOPIC_ID, Machine
 from tests.storage.recovery.test_log_opening import WornDisk, crashed_machine
 from tests.support.node_in_process import SETTINGS, NodeInProcess
+from tests.support.polling import Deadline
 from tests.support.wire_client import WireClient
 
 PARTITIONS_MANY = 300
@@ -119,7 +120,12 @@ def test_lone_node_does_not_wait_for_the_session_of_the_one_that_was_killed() ->
 def test_rolled_segment_is_not_read_again_after_a_crash_that_comes_soon() -> None:
     """Its flush is followed by the checkpoint that says so, not by a minute in which everything would be scanned."""
     disk = SimulatedDisk(now_ms)
-    with NodeInProcess({"log.segment.bytes": "1048576"}, filesystem=disk.mount(), seed=11) as node:
+    settings = {
+        "log.segment.bytes": "1048576",
+        "log.initial.task.delay.ms": "3600000",
+        "log.flush.offset.checkpoint.interval.ms": "3600000",
+    }
+    with NodeInProcess(settings, filesystem=disk.mount(), seed=11) as node:
         client = node.client()
         create_topic(client, 1)
         large = encode_batch([Record(0, 1_700_000_000_000, None, bytes(700_000), ())])
@@ -127,9 +133,9 @@ def test_rolled_segment_is_not_read_again_after_a_crash_that_comes_soon() -> Non
             data = [PartitionProduceData(0, large)]
             request = ProduceRequest(acks=-1, timeout_ms=20_000, topic_data=[TopicProduceData(name="orders", partition_data=data)])
             assert client.request(request, ProduceResponse, 9).responses[0].partition_responses[0].error_code == ErrorCode.NONE
-        until = time.monotonic() + 20
+        deadline = Deadline()
         while recovery_point_on(disk) != 2:
-            assert time.monotonic() < until, f"the recovery point on the disk is {recovery_point_on(disk)}"
+            assert deadline.is_ahead, f"the recovery point on the disk is {recovery_point_on(disk)}"
             time.sleep(0.02)
         client.close()
 

@@ -8,7 +8,6 @@ import re
 import socket
 import subprocess
 import sys
-import time
 import urllib.request
 from collections import Counter
 from collections.abc import Iterator
@@ -35,6 +34,7 @@ from odradek.records.builder import encode_batch
 from odradek.records.record import Record
 from tests.support.cluster_work import ClusterWork, member_name
 from tests.support.node_in_process import NodeInProcess
+from tests.support.polling import wait_until
 from tests.support.raw_produce import produce
 from tests.support.wire_client import WireClient
 
@@ -224,9 +224,7 @@ def test_lag_follows_what_is_written_and_committed(node: NodeInProcess) -> None:
 
     work.delete_topic("moving")
 
-    deadline_s = time.monotonic() + 20
-    while any(labels[1] == "moving" for labels in scraped(node)["kafka_consumergroup_current_offset"]):
-        assert time.monotonic() < deadline_s, "the offsets of the topic are still there"
+    wait_until(lambda: not any(labels[1] == "moving" for labels in scraped(node)["kafka_consumergroup_current_offset"]))
     work.close()
 
 

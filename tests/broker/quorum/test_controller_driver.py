@@ -56,6 +56,7 @@ from odradek.raft.snapshot_schedule import SnapshotSettings
 from odradek.raft.voters import Voter, VoterEndpoint, VoterKey, VoterSet
 from odradek.raft.wire.common import Dialect
 from odradek.storage.files.memory_filesystem import MemoryFileSystem
+from tests.support.polling import TIMEOUT_S
 
 DIRECTORY = "/data/__cluster_metadata-0"
 DIRECTORY_ID = Uuid(b"\x09" * 16)
@@ -294,7 +295,7 @@ async def test_controller_goes_on_when_what_it_does_by_the_clock_fails() -> None
             patch.setattr(Controller, "on_time_passed", fail)
             node.clock.advance(10_000)
             await node.create("orders")
-            await asyncio.wait_for(failed.wait(), 10)
+            await asyncio.wait_for(failed.wait(), TIMEOUT_S)
         response = await node.create("payments")
 
         assert response.topics[0].error_code == ErrorCode.NONE
@@ -318,7 +319,7 @@ async def test_broker_that_has_left_does_not_come_back_with_its_next_heartbeat()
         async with asyncio.TaskGroup() as tasks:
             heartbeats = tasks.create_task(node.lifecycle.run())
             assert await node.lifecycle.leave()
-            await asyncio.wait_for(heartbeats, 10)
+            await asyncio.wait_for(heartbeats, TIMEOUT_S)
 
         assert node.publisher.image.cluster.brokers[1].is_fenced
         assert node.publisher.image.topics.by_name["orders"].partitions[0].leader == NO_LEADER

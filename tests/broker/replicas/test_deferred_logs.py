@@ -17,6 +17,7 @@ from odradek.protocol.messages.alter_partition import AlterPartitionResponse
 from tests.broker.small_node import NODE_ID, SmallNode, partition_record
 from tests.broker.tiering.small_tiering import SmallTiering
 from tests.simulator.machine.virtual_loop import run_in_virtual_time
+from tests.support.polling import TIMEOUT_S
 
 COUNT = 5 * LOGS_PER_TURN_MAX
 LAST = COUNT - 1
@@ -133,7 +134,7 @@ def test_waiting_request_does_not_outlive_a_stopping_node():
         await asyncio.sleep(0)
         task.cancel()
 
-        await asyncio.wait_for(waiting, 1)
+        await asyncio.wait_for(waiting, TIMEOUT_S)
         assert node.partitions.get("wide", LAST) is None
 
     with_deferred_logs(scenario)

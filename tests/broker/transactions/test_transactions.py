@@ -50,6 +50,7 @@ from odradek.records.builder import encode_batch
 from odradek.records.record import Record
 from odradek.storage.files.memory_filesystem import MemoryFileSystem
 from tests.support.node_in_process import NodeInProcess
+from tests.support.polling import Deadline, eventually
 from tests.support.wire_client import WireClient
 
 SETTINGS = {
@@ -63,7 +64,6 @@ ID = "copier"
 READ_UNCOMMITTED, READ_COMMITTED = 0, 1
 OLD, NEW = 11, 12
 Producer = tuple[int, int]
-WAIT_S_MAX = 20
 
 
 class Cluster:
@@ -80,15 +80,13 @@ class Cluster:
 
     def _await_coordinator(self, key_type: int) -> None:
         request = FindCoordinatorRequest(key_type=key_type, coordinator_keys=[ID])
-        deadline_s = time.monotonic() + WAIT_S_MAX
-        while self.client.request(request, FindCoordinatorResponse, 4).coordinators[0].error_code != ErrorCode.NONE:
-            assert time.monotonic() < deadline_s, "there is no coordinator"
+        eventually(lambda: self.client.request(request, FindCoordinatorResponse, 4).coordinators[0].error_code, ErrorCode.NONE)
 
-    def begin(self, *, timeout_ms: int = 60_000, transactional_id: str = ID) -> Producer:
+    def begin(self, *, timeout_ms: int = 600_000, transactional_id: str = ID) -> Producer:
         """InitProducerId as clients send it: again, while they have to."""
         request = InitProducerIdRequest(transactional_id=transactional_id, transaction_timeout_ms=timeout_ms)
-        deadline_s = time.monotonic() + WAIT_S_MAX
-        while time.monotonic() < deadline_s:
+        deadline = Deadline()
+        while deadline.is_ahead:
             response = self.client.request(request, InitProducerIdResponse, 4)
             if response.error_code == ErrorCode.NONE:
                 return response.producer_id, response.producer_epoch
@@ -147,9 +145,9 @@ class Cluster:
 
     def read_when(self, expected: list[bytes]) -> None:
         """Committed records become what is expected, in the time that markers take."""
-        deadline_s = time.monotonic() + WAIT_S_MAX
+        deadline = Deadline()
         while self.read(READ_COMMITTED) != expected:
-            assert time.monotonic() < deadline_s, f"{self.read(READ_COMMITTED)} is not {expected}"
+            assert deadline.is_ahead, f"{self.read(READ_COMMITTED)} is not {expected}"
 
 
 @pytest.fixture
@@ -317,9 +315,9 @@ def test_offsets_count_when_the_transaction_is_committed(cluster: Cluster, versi
 
     assert cluster.end(producer, version=5 if version >= 5 else 4).error_code == ErrorCode.NONE
 
-    deadline_s = time.monotonic() + WAIT_S_MAX
+    deadline = Deadline()
     while committed_offset(cluster.client, is_stable_required=True) != (7, 0):
-        assert time.monotonic() < deadline_s
+        assert deadline.is_ahead
 
 
 def test_offsets_of_an_aborted_transaction_are_forgotten(cluster: Cluster) -> None:
@@ -327,9 +325,7 @@ def test_offsets_of_an_aborted_transaction_are_forgotten(cluster: Cluster) -> No
     commit_offset(cluster, producer, 7, version=5)
     cluster.end(producer, is_commit=False, version=5)
 
-    deadline_s = time.monotonic() + WAIT_S_MAX
-    while committed_offset(cluster.client, is_stable_required=True) != (-1, 0):
-        assert time.monotonic() < deadline_s
+    eventually(lambda: committed_offset(cluster.client, is_stable_required=True), (-1, 0))
 
 
 # Restarts and operators
@@ -346,17 +342,17 @@ def test_transaction_that_is_open_while_the_node_is_away_goes_on() -> None:
     with NodeInProcess(SETTINGS, filesystem) as node:
         cluster = Cluster(node, is_new=False)
         assert cluster.read(READ_COMMITTED) == []
-        deadline_s = time.monotonic() + WAIT_S_MAX
+        deadline = Deadline()
         while cluster.produce(producer, b"after", 1) != ErrorCode.NONE:
-            assert time.monotonic() < deadline_s
+            assert deadline.is_ahead
         # Its records are taken because the log knows of the transaction; the coordinator may still be reading.
         while (code := cluster.end(producer).error_code) == ErrorCode.COORDINATOR_LOAD_IN_PROGRESS:
-            assert time.monotonic() < deadline_s
+            assert deadline.is_ahead
         assert code == ErrorCode.NONE
 
         cluster.read_when([b"before", b"after"])
         while committed_offset(cluster.client, is_stable_required=True) != (3, 0):
-            assert time.monotonic() < deadline_s
+            assert deadline.is_ahead
 
 
 def test_operator_sees_transactions_and_can_end_one(cluster: Cluster) -> None:

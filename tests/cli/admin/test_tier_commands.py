@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from collections.abc import Iterator
 from contextlib import closing
 from pathlib import Path
@@ -24,7 +23,7 @@ from tests.cli.conftest import Shell
 from tests.storage.tiered.segments import remote_log, remote_segment
 from tests.support.memory_bucket import MemoryBucket
 from tests.support.node_in_process import NodeInProcess
-from tests.support.polling import wait_until
+from tests.support.polling import eventually, wait_until
 from tests.support.raw_produce import batch_of, produce
 
 SEGMENTS = 3
@@ -56,9 +55,7 @@ def copied(shell: Shell) -> object:
 
 
 def test_status_shows_what_is_remote_and_what_waits(shell: Shell) -> None:
-    deadline = time.monotonic() + 20
-    while copied(shell) != SEGMENTS:
-        assert time.monotonic() < deadline
+    eventually(lambda: copied(shell), SEGMENTS)
 
     (row,) = shell("tier", "status", "orders", "-o", "json").rows
 

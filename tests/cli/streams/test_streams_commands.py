@@ -19,6 +19,7 @@ from odradek.cli.streams.reset_plan import Evidence, plan_topics
 from odradek.client import Admin, TopicPartition
 from odradek.testing import Kafka
 from tests.support.odradek_node import free_port
+from tests.support.polling import Deadline
 from tests.support.shell_line import run_line
 
 EXAMPLES = Path(__file__).resolve().parents[3] / "examples" / "streams"
@@ -55,10 +56,10 @@ def test_the_help_examples_run_query_and_reset_an_application_with_worker_proces
             command = [sys.executable, "-m", "odradek", *examples["run"][1].replace("8090", str(port)).split()[1:]]
             with subprocess.Popen(command) as process:
                 try:
-                    deadline, expected = time.monotonic() + 90, {"kafka": 3, "karl": 1, "read": 1, "wrote": 1}
+                    deadline, expected = Deadline(), {"kafka": 3, "karl": 1, "read": 1, "wrote": 1}
                     while (found := counts()) != expected:
                         assert process.poll() is None
-                        assert time.monotonic() < deadline, found
+                        assert deadline.is_ahead, found
                         time.sleep(0.2)
                     check()
                 finally:
@@ -98,10 +99,10 @@ def test_the_first_application_of_the_manual_runs():
         succeeds(f"{produce.partition(' | ')[2]} -b {kafka.bootstrap}", produce.split("'")[1].encode())
         with subprocess.Popen([sys.executable, "-m", *run.replace("8090", str(port)).split(), "--set", "state.dir=state"]) as process:
             try:
-                deadline = time.monotonic() + 90
+                deadline = Deadline()
                 while (ran := run_line(f"{query} --url 127.0.0.1:{port} -o json")).code != 0:
                     assert process.poll() is None
-                    assert time.monotonic() < deadline, ran.err
+                    assert deadline.is_ahead, ran.err
                     time.sleep(0.2)
             finally:
                 process.terminate()

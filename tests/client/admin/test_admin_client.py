@@ -42,6 +42,7 @@ from odradek.protocol.messages.offset_commit import (
     OffsetCommitResponseTopic,
 )
 from tests.client.scripted_broker import NODE_ID, HangUp, Script, ScriptedBroker, Silence, all_apis
+from tests.support.patient_loop import run_patiently
 
 IDENTITY = ClientIdentity("tests", "1")
 TIMEOUT_S = 20.0
@@ -56,7 +57,7 @@ def on(script: Script, work: Callable[[AdminClient], Awaitable[None]], *, timeou
             await work(admin)
         return broker
 
-    return asyncio.run(run())
+    return run_patiently(run())
 
 
 def responding_to(request_type: type[Message], responses: Iterator[ScriptedResponse]) -> Script:

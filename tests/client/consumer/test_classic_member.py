@@ -22,6 +22,7 @@ from odradek.protocol.messages.heartbeat import HeartbeatResponse
 from odradek.protocol.messages.join_group import JoinGroupRequest, JoinGroupResponse
 from odradek.protocol.messages.sync_group import SyncGroupRequest, SyncGroupResponse
 from tests.client.consumer.test_consumer_member import Rebalancing
+from tests.support.polling import TIMEOUT_S
 
 SETTINGS = MemberSettings(assignors=[BuiltInAssignor("range")], session_timeout_ms=6_000, rebalance_timeout_ms=15_000, heartbeat_ms=1)
 GIVEN = TopicPartition("orders", 0)
@@ -57,7 +58,7 @@ def test_member_stays_by_heartbeats_when_its_user_has_not_asked_since_it_joined(
         member.subscribe(frozenset({"orders"}))
         await member.settle()
         staying = asyncio.create_task(member.run(lambda: True))
-        await asyncio.wait_for(coordinator.heard_heartbeat.wait(), 10)
+        await asyncio.wait_for(coordinator.heard_heartbeat.wait(), TIMEOUT_S)
         # The response is taken in behind that.
         await asyncio.sleep(0)
         staying.cancel()

@@ -13,6 +13,7 @@ from odradek.base.errors import Misuse
 from odradek.client import BrokerError, NewTopic, OffsetAndMetadata, Producer, TopicPartition, blocking
 from odradek.client.consumer import ConsumerClosed, NoOffset
 from tests.client.consumer.groups import BOTH_PROTOCOLS, Group, run
+from tests.support.polling import TIMEOUT_S
 
 
 @pytest.mark.parametrize(("how", "committed"), [("break", 4), ("raise", 3), ("cancel", 3)])
@@ -326,6 +327,6 @@ def test_poll_raises_for_an_invalid_topic_name(node, protocol):
         async with group.consumer() as consumer:
             await consumer.subscribe("orders ")
             with pytest.raises(BrokerError, match="'orders '"):
-                await consumer.get(timeout_s=5)
+                await consumer.get(timeout_s=TIMEOUT_S)
 
     run(scenario())

@@ -18,8 +18,7 @@ from odradek.client.errors import DeadlinePassed
 from odradek.client.producer.core.absent_partitions import is_any_absent
 from odradek.client.producer.producer import Producer
 from odradek.testing.kafka import Kafka
-
-WAIT_S = 60
+from tests.support.patient_loop import run_patiently
 
 
 def test_records_are_written_when_their_partition_is_added_while_they_wait() -> None:
@@ -34,7 +33,7 @@ def test_records_are_written_when_their_partition_is_added_while_they_wait() -> 
             assert [(one.partition, one.offset) for one in written] == [(2, 0), (2, 1)]
 
     with Kafka() as kafka:
-        asyncio.run(asyncio.wait_for(scenario(kafka.bootstrap), WAIT_S))
+        run_patiently(scenario(kafka.bootstrap))
 
 
 def test_send_many_goes_on_in_order_when_the_partition_of_its_partitioner_is_added() -> None:
@@ -49,7 +48,7 @@ def test_send_many_goes_on_in_order_when_the_partition_of_its_partitioner_is_add
             assert await writing == 4
 
     with Kafka() as kafka:
-        asyncio.run(asyncio.wait_for(scenario(kafka.bootstrap), WAIT_S))
+        run_patiently(scenario(kafka.bootstrap))
         records = kafka.topic("orders").records(at_least=5)
     assert [(one.partition, one.value) for one in records] == [(0, b"first"), (0, b"a"), (0, b"d"), (1, b"b"), (1, b"c")]
 
@@ -75,7 +74,7 @@ def test_records_are_given_up_with_the_number_of_partitions_when_none_is_added(m
 
     monkeypatch.setattr(Requester, "cluster", noted)
     with Kafka() as kafka:
-        asyncio.run(asyncio.wait_for(scenario(kafka.bootstrap), WAIT_S))
+        run_patiently(scenario(kafka.bootstrap))
     pauses_s = [later - earlier for earlier, later in pairwise(asked_at_s)]
     assert len(pauses_s) > 1
     assert min(pauses_s) >= 0.8 * RETRY_BACKOFF_MS / 1_000
@@ -102,4 +101,4 @@ def test_records_wait_for_a_partition_and_for_their_topic_at_the_same_time() -> 
             assert [(await one).offset for one in (first, second)] == [0, 1]
 
     with Kafka({"auto.create.topics.enable": False}) as kafka:
-        asyncio.run(asyncio.wait_for(scenario(kafka), 15))
+        run_patiently(scenario(kafka))

@@ -14,6 +14,7 @@ from odradek.client.consumer.consumer import Consumer
 from odradek.client.errors import Refused
 from odradek.client.producer.producer import Producer
 from odradek.testing import Kafka
+from tests.support.polling import TIMEOUT_S
 
 
 @pytest.fixture(scope="module")
@@ -28,7 +29,7 @@ async def read(kafka: Kafka, topic: str, count: int) -> tuple[list[bytes | None]
         await consumer.assign([TopicPartition(topic, 0)])
         found: list[bytes | None] = []
         while len(found) < count:
-            found += await consumer.get_values(timeout_s=10)
+            found += await consumer.get_values(timeout_s=TIMEOUT_S)
         return found, consumer.statistics().bytes
 
 

@@ -15,6 +15,7 @@ from odradek.client import BrokerError, ClientError, NewTopic, OperationTimedOut
 from odradek.client.blocking import Admin, Producer
 from odradek.testing import Kafka
 from tests.sampling import random_seed
+from tests.support.polling import TIMEOUT_S, wait_until
 
 
 @pytest.fixture(scope="module")
@@ -84,7 +85,8 @@ def test_threads_keep_their_order_within_a_small_buffer_through_lost_responses(b
 
 def test_send_times_out_while_the_buffer_stays_full(broker, orders):
     producer = Producer(broker.bootstrap, {"buffer.memory": 1_000, "max.block.ms": 1_000}).start()
-    producer.send(orders.name, "first").result(30)
+    # The short limit also applies to the first metadata request.
+    wait_until(lambda: producer.send(orders.name, "first").exception(TIMEOUT_S) is None, "the first acknowledgement")
     broker.faults.fail("Produce", "NOT_ENOUGH_REPLICAS")
     accepted = producer.send(orders.name, bytes(600))
     with pytest.raises(OperationTimedOut, match=r"buffer\.memory"):
@@ -129,7 +131,7 @@ def test_result_is_a_standard_future_whose_callbacks_can_send_but_not_wait(broke
         future.add_done_callback(on_done)
         producer.flush()
         assert future.done()
-        assert outcome.result(10) == 0
+        assert outcome.result(TIMEOUT_S) == 0
         with broker.faults.fail("Produce", "INVALID_RECORD"):
             failed = producer.send(orders.name, "rejected")
             producer.flush()

@@ -23,6 +23,7 @@ from odradek.client import (
 from odradek.client.producer import producer as producer_module
 from odradek.protocol.messages.offset_fetch import OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchResponse
 from odradek.testing import Kafka
+from tests.support.patient_loop import run_patiently
 
 NEVER = {"linger.ms": 3_600_000, "delivery.timeout.ms": 7_200_000}
 
@@ -37,10 +38,6 @@ def broker():
 def orders(broker):
     yield broker.create_topic()
     broker.faults.clear()
-
-
-def run(work):
-    return asyncio.run(asyncio.wait_for(work, 30))
 
 
 def values(topic):
@@ -83,7 +80,7 @@ def test_transaction_with_a_failed_record_cannot_commit(broker, orders, how):
             async with producer.transaction():
                 producer.send(orders.name, "next")
 
-    run(scenario())
+    run_patiently(scenario())
     assert values(orders) == [b"next"]
 
 
@@ -95,7 +92,7 @@ def test_transaction_with_an_unfinished_bulk_send_cannot_commit(broker, orders):
                     with pytest.raises(Misuse):
                         await producer.send_many(orders.name, ["tea", object()])
 
-    run(scenario())
+    run_patiently(scenario())
     assert values(orders) == []
 
 
@@ -110,7 +107,7 @@ def test_send_during_a_commit_raises(broker, orders):
                 producer.send(orders.name, "late")
             await commit
 
-    run(scenario())
+    run_patiently(scenario())
     assert values(orders) == [b"inside"]
 
 
@@ -127,7 +124,7 @@ def test_cancelled_commit_must_be_aborted_and_is_never_reported_as_committed(bro
             async with producer.transaction():
                 producer.send(orders.name, "next")
 
-    run(scenario())
+    run_patiently(scenario())
     assert values(orders)[-1] == b"next"
 
 
@@ -141,7 +138,7 @@ def test_empty_offsets_are_not_sent_but_a_lost_member_cannot_commit(broker, orde
                 async with producer.transaction():
                     await producer.send_offsets_to_transaction({}, GroupMembership("readers", 3, "member", is_lost=True))
 
-    run(scenario())
+    run_patiently(scenario())
 
 
 def test_transaction_commits_metadata_and_leader_epoch(broker, orders):
@@ -155,7 +152,7 @@ def test_transaction_commits_metadata_and_leader_epoch(broker, orders):
                 await asyncio.sleep(0.01)
             return topics[0].partitions[0]
 
-    found = run(scenario())
+    found = run_patiently(scenario())
     assert (found.committed_offset, found.metadata, found.committed_leader_epoch) == (5, "note", 0)
 
 
@@ -167,7 +164,7 @@ def test_close_aborts_an_open_transaction(broker, orders, caplog):
         async with Admin(broker.bootstrap) as admin:
             return (await admin.describe_transactions([orders.name])).all()[orders.name].state
 
-    assert "Abort" in str(run(scenario()))
+    assert "Abort" in str(run_patiently(scenario()))
     assert "closed with an open transaction" in caplog.text
 
 
@@ -179,7 +176,7 @@ def test_records_are_delivered_when_the_block_raises(broker, orders, error):
                 producer.send(orders.name, "tea")
                 raise error
 
-    run(scenario())
+    run_patiently(scenario())
     assert values(orders) == [b"tea"]
 
 
@@ -194,7 +191,7 @@ def test_records_that_miss_the_time_limit_of_the_exit_are_logged(broker, orders,
                 raise KeyError
 
     broker.faults.fail("Produce", "NOT_ENOUGH_REPLICAS")
-    run(scenario())
+    run_patiently(scenario())
     assert not_delivered(caplog) == [
         f"records were not delivered: 2 for topic {orders.name}: the producer was closed before the record was acknowledged"
     ]
@@ -218,7 +215,7 @@ def test_only_failures_that_were_not_retrieved_are_logged(broker, orders, caplog
                 await producer.send_many(orders.name, "defg")
 
     broker.faults.fail("Produce", "INVALID_RECORD")
-    run(scenario())
+    run_patiently(scenario())
     (line,) = not_delivered(caplog)
     assert f"2 for topic {orders.name}" in line
 
@@ -231,7 +228,7 @@ def test_flush_and_commit_do_not_linger(broker, orders):
             assert first.is_done
             producer.send(orders.name, "milk")
 
-    run(scenario())
+    run_patiently(scenario())
     assert values(orders) == [b"tea", b"milk"]
 
 
@@ -248,7 +245,7 @@ def test_flush_does_not_wait_for_later_records_and_has_a_timeout(broker, orders)
         await producer.close(timeout_s=0)
         assert "closed" in str(later.error)
 
-    run(scenario())
+    run_patiently(scenario())
 
 
 def test_waiting_for_buffer_space_makes_room_for_a_large_record(broker, orders):
@@ -262,7 +259,7 @@ def test_waiting_for_buffer_space_makes_room_for_a_large_record(broker, orders):
             with pytest.raises(Misuse, match=r"buffer\.memory"):
                 producer.send(orders.name, bytes(1_001))
 
-    run(scenario())
+    run_patiently(scenario())
     assert [len(value) for value in values(orders)] == [300, 800]
 
 
@@ -276,7 +273,7 @@ def test_idle_producer_does_not_recreate_a_deleted_topic(broker, orders):
             assert (await admin.describe_topics([orders.name])).topics[orders.name].error_code != 0
             await producer.send(orders.name, "again")
 
-    run(scenario())
+    run_patiently(scenario())
     assert values(orders) == [b"again"]
 
 
@@ -290,7 +287,7 @@ def test_producer_forgets_the_metadata_of_an_idle_topic(broker, orders):
                 await asyncio.sleep(0.05)
             await producer.send(orders.name, "again")
 
-    run(scenario())
+    run_patiently(scenario())
     assert values(orders) == [b"once", b"again"]
 
 
@@ -316,7 +313,7 @@ def test_bulk_send_takes_partition_timestamp_and_headers_per_record(broker, inte
             await consumer.assign([TopicPartition(topic.name, index) for index in range(2)])
             return sorted([await consumer.get() for _ in range(3)], key=lambda record: record.value)
 
-    records = run(scenario())
+    records = run_patiently(scenario())
     assert [(one.partition, min(one.timestamp_ms, 9), list(one.headers)) for one in records] == [
         (1, 7, [("h", b"x")]),
         (0, 8, []),
@@ -331,7 +328,7 @@ def test_reconnects_are_logged(broker, orders, caplog):
 
     broker.faults.lose_request("Produce", times=1)
     with caplog.at_level(logging.INFO, "odradek.client"):
-        run(scenario())
+        run_patiently(scenario())
     assert "reconnected to a broker" in caplog.messages
 
 
@@ -351,5 +348,5 @@ def test_buffer_that_a_serializer_reuses_is_captured_next_to_a_serializer_with_h
             for value in (b"a", b"b"):
                 producer.send(orders.name, value, key=b"key")
 
-    run(scenario())
+    run_patiently(scenario())
     assert values(orders) == [b"a" * 1_000, b"b" * 1_000]

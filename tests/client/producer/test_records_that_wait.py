@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import socket
 
 import pytest
@@ -20,6 +19,7 @@ from odradek.protocol.messages.metadata import (
 )
 from odradek.testing.kafka import Kafka
 from tests.client.scripted_broker import ScriptedBroker, Silence
+from tests.support.patient_loop import run_patiently
 
 
 def test_records_for_an_unreachable_cluster_are_given_up_in_their_order() -> None:
@@ -42,7 +42,7 @@ def test_records_for_an_unreachable_cluster_are_given_up_in_their_order() -> Non
     with socket.socket() as nobody:
         # Bound and never listening: whoever connects is refused.
         nobody.bind(("127.0.0.1", 0))
-        asyncio.run(asyncio.wait_for(scenario(f"127.0.0.1:{nobody.getsockname()[1]}"), 60))
+        run_patiently(scenario(f"127.0.0.1:{nobody.getsockname()[1]}"))
 
 
 def test_send_many_says_that_records_were_not_written() -> None:
@@ -57,7 +57,7 @@ def test_send_many_says_that_records_were_not_written() -> None:
                 await producer.send_many("orders", ["x"])
 
     with Kafka() as kafka:
-        asyncio.run(asyncio.wait_for(scenario(kafka.bootstrap), 60))
+        run_patiently(scenario(kafka.bootstrap))
 
 
 def test_records_of_a_user_who_may_not_write_are_given_up_at_once() -> None:
@@ -71,7 +71,7 @@ def test_records_of_a_user_who_may_not_write_are_given_up_at_once() -> None:
             assert (await producer.send("orders", "2")).offset == 0
 
     with Kafka() as kafka:
-        asyncio.run(asyncio.wait_for(scenario(kafka), 60))
+        run_patiently(scenario(kafka))
 
 
 def test_records_for_a_partition_without_a_leader_are_given_up_in_time_when_the_cluster_falls_silent() -> None:
@@ -96,4 +96,4 @@ def test_records_for_a_partition_without_a_leader_are_given_up_in_time_when_the_
                 await producer.send("orders", "1")
 
     broker = ScriptedBroker(script)
-    asyncio.run(asyncio.wait_for(scenario(), 30))
+    run_patiently(scenario())

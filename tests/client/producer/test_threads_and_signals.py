@@ -139,9 +139,9 @@ for target in itertools.count():
             pass
         finally:
             sys.settrace(None)
-        producer.send(topic, "x").result(10)
+        producer.send(topic, "x").result(TIMEOUT_S)
         if future is not None:
-            future.result(10)
+            future.result(TIMEOUT_S)
 """
     assert set(run("for is_known in (True, False):" + program.replace("\n", "\n    "))) == {"x"}
 
@@ -197,7 +197,7 @@ with Producer(address, {"linger.ms": 60_000}) as producer:
         producer.start()
     except Misuse:
         producer.flush()
-    second.result(10)
+    second.result(TIMEOUT_S)
 """
     assert run(program) == ["first", "second"]
 

@@ -2,7 +2,6 @@
 
 import asyncio
 import json
-import time
 from contextlib import ExitStack, closing, contextmanager, nullcontext
 from decimal import Decimal
 from functools import cache
@@ -25,7 +24,7 @@ from tests.connect.connectors.cdc_reads import read_at_least
 from tests.connect.connectors.restorable_servers import Restorable
 from tests.support.backups import back_up, copy_back
 from tests.support.database_server import missing_reason
-from tests.support.polling import TIMEOUT_S, wait_until
+from tests.support.polling import Deadline, wait_until
 
 pytestmark = [pytest.mark.timeout(240)]
 numbers = count()
@@ -117,8 +116,8 @@ class Shop:
 
 
 def polled(poll, is_done):
-    records, deadline_s = [], time.monotonic() + TIMEOUT_S
-    while time.monotonic() < deadline_s:
+    records, deadline = [], Deadline()
+    while deadline.is_ahead:
         records += poll()
         if is_done(records):
             return records

@@ -21,6 +21,7 @@ from pyiceberg.exceptions import NoSuchTableError
 from odradek.testing import Kafka
 from tests.connect.differential.column_types import TEXTS, Kind, integers
 from tests.connect.differential.servers import WAIT_S, Postgres, Worker, wait
+from tests.support.polling import Deadline
 
 KINDS = [Kind("bigint", integers(64)), Kind("text", TEXTS), Kind("boolean", ["true", "false"]), Kind("float8", ["0.5", "-1e-9"])]
 COMPACTED = {"cleanup.policy": "compact", "segment.ms": 2_000, "min.cleanable.dirty.ratio": 0.01, "odradek.iceberg.enable": "true"}
@@ -159,10 +160,10 @@ def check_targets(server, worker, directory, histories):
         }  # fmt: skip
         for name, rows_of in targets.items():
             for history in histories:
-                expected, end_s = table_rows(source, history.name), time.monotonic() + WAIT_S
+                expected, deadline = table_rows(source, history.name), Deadline(WAIT_S)
                 while (found := rows_of(history)) != expected:
                     status = worker.request("GET", "/connectors?expand=status")
-                    assert time.monotonic() < end_s, f"{history.name} in {name} has {found}, not {expected}; {status}"
+                    assert deadline.is_ahead, f"{history.name} in {name} has {found}, not {expected}; {status}"
                     time.sleep(1)
             print(f"{name} is equal to the source", flush=True)
 

@@ -17,6 +17,7 @@ import pymysql
 
 from tests.support.database_server import DatabaseServer
 from tests.support.odradek_node import free_port
+from tests.support.polling import Deadline
 
 KAFKA, DEBEZIUM = "4.3.1", "3.7.1.Final"
 JARS = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache", "odradek", "debezium", f"{DEBEZIUM}-{KAFKA}")
@@ -33,9 +34,9 @@ WAIT_S = 300
 
 
 def wait(check, what, timeout_s=WAIT_S):
-    end_s = time.monotonic() + timeout_s
+    deadline = Deadline(timeout_s)
     while not (found := check()):
-        assert time.monotonic() < end_s, f"timed out waiting for {what}"
+        assert deadline.is_ahead, f"timed out waiting for {what}"
         time.sleep(0.3)
     return found
 

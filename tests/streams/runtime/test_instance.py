@@ -16,7 +16,7 @@ from odradek.streams.runtime.membership import ShutdownRequested
 from odradek.streams.runtime.offset_metadata import decode_offset_metadata
 from odradek.streams.runtime.status import State
 from tests.streams.runtime.harness import EXACTLY_ONCE, counter, in_loop, roles
-from tests.support.polling import until
+from tests.support.polling import TIMEOUT_S, until
 
 
 async def count_words(kafka, lines, total, settings=None, store="counts"):
@@ -80,7 +80,9 @@ async def test_internal_topics_are_created_and_purged(kafka):
         await kafka.counts(4)
 
         async def is_purged():
-            starts = await admin.offsets_at([TopicPartition(repartition, index) for index in (0, 1)], EARLIEST_TIMESTAMP, timeout_s=9)
+            starts = await admin.offsets_at(
+                [TopicPartition(repartition, index) for index in (0, 1)], EARLIEST_TIMESTAMP, timeout_s=TIMEOUT_S
+            )
             return sum(starts.all().values()) == 4
 
         await until(is_purged)

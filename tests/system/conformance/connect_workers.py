@@ -18,6 +18,7 @@ import httpx
 
 from benchmarks.brokers.connect_workers import java_classes
 from tests.support.odradek_node import free_port
+from tests.support.polling import Deadline
 from tests.support.reference_kafka import java_command, short_run
 from tests.system.conformance.kafka_scripts.transcript import COMMAND, Step, read_steps
 
@@ -57,10 +58,10 @@ def java_worker(bootstrap: str, directory: Path, settings: Mapping[str, str]) ->
     command = java_command(short_run("-Xmx512m"), "ERROR", main, [str(file)], classes=Path(java_classes()))
     with (directory / "java-worker.log").open("wb") as log, Popen(command, stdin=DEVNULL, stdout=log, stderr=log) as process:
         try:
-            until_s = time.monotonic() + WAIT_S
+            deadline = Deadline()
             while not _is_healthy(url):
                 assert process.poll() is None, (directory / "java-worker.log").read_text()[-2000:]
-                assert time.monotonic() < until_s, "the worker is not ready in time"
+                assert deadline.is_ahead, "the worker is not ready in time"
                 time.sleep(0.2)
             yield url
         finally:
@@ -90,13 +91,13 @@ def asked_again(text: str, url: str, directory: Path) -> list[Step]:
 
 def _await_states(client: httpx.Client, connector: str, states: list[str]) -> None:
     """Of the connector, and then of its tasks."""
-    until_s = time.monotonic() + WAIT_S
+    deadline = Deadline()
     while True:
         status = client.get(f"/connectors/{connector}/status").json()
         found = [status["connector"]["state"], *(task["state"] for task in status["tasks"])] if "connector" in status else []
         if found == states:
             return
-        assert time.monotonic() < until_s, f"{connector} is {found}, not {states}"
+        assert deadline.is_ahead, f"{connector} is {found}, not {states}"
         time.sleep(0.1)
 
 

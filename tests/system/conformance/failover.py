@@ -19,6 +19,7 @@ from aiokafka import AIOKafkaProducer  # type: ignore[import-untyped]
 from confluent_kafka import KafkaException, Producer
 
 from odradek.client.admin.admin import Admin
+from tests.support.polling import Deadline
 from tests.support.tool_server import ToolServer
 from tests.system.conformance.clients import toolchain
 from tests.system.conformance.clients.client import Client, Message, Refused
@@ -63,12 +64,12 @@ Activity = Callable[[Failover], None]
 
 def insist(operation: Callable[[], object]) -> None:
     """Do it again for as long as the cluster may need; some clients give up sooner."""
-    deadline = time.monotonic() + OPERATION_SECONDS_MAX
+    deadline = Deadline(OPERATION_SECONDS_MAX)
     while True:
         try:
             operation()
         except Refused:
-            if time.monotonic() > deadline:
+            if not deadline.is_ahead:
                 raise
         else:
             return
@@ -161,9 +162,9 @@ def _note(output: Iterable[str], seen: list[Seen]) -> None:
 def _await_read(seen: Callable[[], list[Seen]], each: int, seconds_max: float) -> None:
     """Until all have come; what it had not committed when its coordinator died it may see again."""
     expected = {(partition, offset) for partition in range(PARTITIONS) for offset in range(each)}
-    deadline = time.monotonic() + seconds_max
+    deadline = Deadline(seconds_max)
     while missing := expected - set(seen()):
-        assert time.monotonic() < deadline, f"not read: {sorted(missing)}"
+        assert deadline.is_ahead, f"not read: {sorted(missing)}"
         time.sleep(0.02)
 
 
@@ -268,13 +269,13 @@ def _commit_with_java(around: Failover) -> None:
 def _await_end(around: Failover, topic: str, end: int) -> None:
     """Until so many records are in the first partition of `topic`, committed or not."""
     client = Librdkafka(around.bootstrap)
-    deadline = time.monotonic() + OPERATION_SECONDS_MAX
+    deadline = Deadline(OPERATION_SECONDS_MAX)
     while True:
         # A broker that has just died is asked in vain.
         with suppress(KafkaException, Refused):
             if client.offsets(topic, 0)[1] >= end:
                 return
-        assert time.monotonic() < deadline, f"{topic} does not get its {end} records"
+        assert deadline.is_ahead, f"{topic} does not get its {end} records"
 
 
 @dataclass(frozen=True, slots=True)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import time
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Final, Protocol
@@ -12,12 +11,12 @@ from aiokafka import AIOKafkaConsumer  # type: ignore[import-untyped]
 from confluent_kafka import Consumer, KafkaError, KafkaException
 from kafka import KafkaConsumer  # type: ignore[import-untyped]
 
+from tests.support.polling import Deadline
 from tests.support.tool_server import ToolServer
 from tests.system.conformance.clients import toolchain
 from tests.system.conformance.clients.json_lines_process import JsonLinesProcess
 
 POLL_S: Final = 0.1
-COMMIT_SECONDS_MAX: Final = 20.0
 Seen = tuple[int, int]
 
 
@@ -214,9 +213,9 @@ class Java:
         return frozenset(self._owned)
 
     def commit(self) -> None:
-        deadline = time.monotonic() + COMMIT_SECONDS_MAX
+        deadline = Deadline()
         while self._committed != self._seen:
-            assert time.monotonic() < deadline, f"read up to {self._seen}, committed is {self._committed}"
+            assert deadline.is_ahead, f"read up to {self._seen}, committed is {self._committed}"
             assert self.poll() == [], "more has come while it was to commit"
 
     def close(self) -> None:

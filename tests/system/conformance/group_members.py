@@ -6,12 +6,12 @@ Each runs in a thread of its own: with some clients a member joins only while th
 from __future__ import annotations
 
 import threading
-import time
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
 from typing import Final
 
+from tests.support.polling import Deadline
 from tests.system.conformance.group_clients import KINDS, GroupClient, Place, Seen
 
 # Longer than any client's session: a member that goes without a word is missed after that.
@@ -132,10 +132,10 @@ class Members:
         return len(owned) == len(set(owned)) and set(owned) == self._partitions
 
     def _await(self, question: Callable[[], bool], reported: Callable[[], str], seconds_max: float) -> None:
-        deadline = time.monotonic() + seconds_max
+        deadline = Deadline(seconds_max)
         while not question():
             failures = [member.failure for member in self.present if member.failure is not None]
             if failures:
                 raise failures[0]
-            assert time.monotonic() < deadline, reported()
+            assert deadline.is_ahead, reported()
             threading.Event().wait(0.02)

@@ -24,13 +24,13 @@ from odradek.records.builder import encode_batch
 from odradek.records.compression import Codec
 from odradek.records.record import Header, Record
 from odradek.wire.checksum import crc32c
+from tests.support.polling import Deadline
 from tests.system.conformance.differential.scripts import MOMENT_MS, fill, make_topic
 from tests.system.conformance.differential.wire import Exchange
 from tests.system.conformance.nodes import APACHE_KAFKA, HOUSEKEEPING, Node
 
 _RECORD: Final = Path(__file__).with_name("compacted_files.txt")
 _CHECKPOINT: Final = "cleaner-offset-checkpoint"
-_COMPACTION_SECONDS_MAX: Final = 60
 _SMALL: Final = {"internal_segment_bytes": "1500", "index_interval_bytes": "200", "retention_ms": "-1"}
 _KEYS: Final = 12
 
@@ -87,10 +87,10 @@ def compact(exchange: Exchange, topic: str, segment_bytes: str) -> None:
 def await_clean(data: Path, topics: Sequence[str]) -> None:
     """Wait until the node has written down that every topic is clean up to its active segment."""
     wanted = {f"{topic} 0 {active_segment(data / f'{topic}-0')}" for topic in topics}
-    deadline = time.monotonic() + _COMPACTION_SECONDS_MAX
+    deadline = Deadline()
     path = data / _CHECKPOINT
     while missing := wanted - set(path.read_text().splitlines() if path.exists() else ()):
-        assert time.monotonic() < deadline, missing
+        assert deadline.is_ahead, missing
         time.sleep(0.05)
 
 

@@ -36,6 +36,7 @@ from tests.connect.scripted_http import Answer, Asked, ScriptedServer
 from tests.support import tool_server
 from tests.support.certificates import Authority
 from tests.support.node_in_process import NodeInProcess
+from tests.support.polling import Deadline
 from tests.support.shell_line import run_line
 from tests.system.conformance.clients import toolchain
 from tests.system.conformance.clients.java_tools import CONSOLE_CONSUMER, CONSOLE_PRODUCER
@@ -136,8 +137,8 @@ def by_librdkafka(way: Way, topic: str) -> str:
         settings["oauth_cb"] = lambda _: (way.token, time.time() + 600)
     producer = confluent_kafka.Producer(settings)
     producer.produce(topic, VALUE.encode(), partition=0)
-    deadline = time.monotonic() + WAIT_S
-    while producer.flush(0.1) and time.monotonic() < deadline:
+    deadline = Deadline()
+    while producer.flush(0.1) and deadline.is_ahead:
         if errors:
             producer.purge()
             raise ConnectionError("; ".join(errors))
@@ -282,9 +283,9 @@ def by_sarama(way: Way, topic: str) -> str:
     """What it has written, a member of a group sees; its program tells offsets alone."""
     client = by_process([str(toolchain.sarama_program())], way, topic)
     client.ask("group_join", group=f"{topic}-readers", topic=topic)
-    deadline = time.monotonic() + WAIT_S
+    deadline = Deadline()
     while "[[0, 0]]" not in (polled := json.dumps(client.ask("group_poll"))):
-        assert time.monotonic() < deadline, polled
+        assert deadline.is_ahead, polled
     client.ask("group_leave")
     client.close()
     return VALUE

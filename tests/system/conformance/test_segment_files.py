@@ -17,12 +17,12 @@ from odradek.records.builder import encode_batch
 from odradek.records.compression import Codec
 from odradek.records.record import Record
 from odradek.wire.checksum import crc32c
+from tests.support.polling import Deadline
 from tests.system.conformance.differential.scripts import MOMENT_MS, fill, make_topic
 from tests.system.conformance.differential.wire import Exchange
 from tests.system.conformance.nodes import APACHE_KAFKA, HOUSEKEEPING, Node
 
 _RECORD: Final = Path(__file__).with_name("segment_files.txt")
-_RETENTION_SECONDS_MAX: Final = 30
 _YEAR_MS: Final = 365 * 24 * 3_600_000
 # What depends on the moment, or on an identity that is drawn: not a matter of segments.
 _LEFT_OUT: Final = ("partition.metadata", ".deleted")
@@ -123,19 +123,19 @@ def write(exchange: Exchange, name: str, case: Case) -> str:
 
 def await_beginnings(exchange: Exchange, wanted: Mapping[str, int]) -> None:
     """Wait until retention has brought every topic to where it is to begin; what it does beyond that shows in the files."""
-    deadline = time.monotonic() + _RETENTION_SECONDS_MAX
+    deadline = Deadline()
     while True:
         found = {topic: begin_of(exchange, topic) for topic in wanted}
         if found == wanted:
             return
-        assert time.monotonic() < deadline, {topic: (found[topic], wanted[topic]) for topic in wanted if found[topic] != wanted[topic]}
+        assert deadline.is_ahead, {topic: (found[topic], wanted[topic]) for topic in wanted if found[topic] != wanted[topic]}
 
 
 def await_tidied(directories: Mapping[Path, int]) -> None:
     """Wait until no directory has a segment that ends before its log begins: they go a moment after the log start has moved."""
-    deadline = time.monotonic() + _RETENTION_SECONDS_MAX
+    deadline = Deadline()
     while left := [path for path, begins_at in directories.items() if _has_passed_segment(path, begins_at)]:
-        assert time.monotonic() < deadline, left
+        assert deadline.is_ahead, left
         time.sleep(0.05)
 
 

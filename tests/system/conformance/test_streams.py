@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import random
 import subprocess
-import time
 from collections import Counter, defaultdict
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -13,6 +12,7 @@ from typing import Any
 import pytest
 from confluent_kafka import Consumer, TopicPartition
 
+from tests.support.polling import Deadline
 from tests.support.reference_kafka import compiled_classes, java_command, missing_reason, short_run
 from tests.system.conformance.clients.client import Client, Message
 from tests.system.conformance.eventually import assert_eventually
@@ -25,7 +25,6 @@ WORDS_A_LINE = 3
 VOCABULARY = tuple(f"word-{n}" for n in range(25))
 # So that a kill finds it at work: all lines take a second at least.
 LINE_MS = 5
-SEEN_S_MAX = 90.0
 
 
 @pytest.fixture
@@ -85,9 +84,9 @@ class Reader:
         return sum(map(len, self.counts.values()))
 
     def read_until(self, count: int, running: subprocess.Popen[bytes]) -> None:
-        deadline = time.monotonic() + SEEN_S_MAX
+        deadline = Deadline()
         while self.seen < count:
-            assert time.monotonic() < deadline, f"{self.seen} of {count} counts have come"
+            assert deadline.is_ahead, f"{self.seen} of {count} counts have come"
             assert running.poll() is None, "the programme has ended"
             self.read(0.2)
 

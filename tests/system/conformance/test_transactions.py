@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import re
-import time
 from collections.abc import Callable, Iterator
 from typing import Any
 
@@ -12,6 +11,7 @@ import pytest
 from aiokafka import AIOKafkaProducer  # type: ignore[import-untyped]
 from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 
+from tests.support.polling import Deadline
 from tests.support.reference_kafka import missing_reason
 from tests.support.tool_server import ToolServer
 from tests.system.conformance.clients.client import Client, Message
@@ -74,9 +74,9 @@ def values_read(node: Node, topic: str, isolation_level: str) -> list[bytes]:
         consumer.assign([TopicPartition(topic, partition, 0) for partition in range(PARTITIONS)])
         values: list[bytes] = []
         ended: set[int | None] = set()
-        deadline = time.monotonic() + READ_S_MAX
+        deadline = Deadline(READ_S_MAX)
         while len(ended) < PARTITIONS:
-            assert time.monotonic() < deadline, f"partitions {ended} have ended, {len(values)} records read"
+            assert deadline.is_ahead, f"partitions {ended} have ended, {len(values)} records read"
             for message in consumer.consume(100, 0.5):
                 value = message.value()
                 if message.error() is not None:
@@ -156,9 +156,9 @@ def _copy(producer: Producer, node: Node, source: str, out: str, count: int) -> 
     try:
         consumer.subscribe([source])
         copied = transactions = 0
-        deadline = time.monotonic() + READ_S_MAX
+        deadline = Deadline(READ_S_MAX)
         while copied < count:
-            assert time.monotonic() < deadline, f"{copied} of {count} copied"
+            assert deadline.is_ahead, f"{copied} of {count} copied"
             messages = [message for message in consumer.consume(min(COPIED_AT_ONCE, count - copied), 0.5) if message.error() is None]
             if not messages:
                 continue

@@ -13,6 +13,7 @@ import httpx
 from odradek.client import TopicPartition
 from odradek.client.blocking import Consumer, Producer
 from tests.support.odradek_node import free_port
+from tests.support.polling import Deadline
 
 REPOSITORY = Path(__file__).parents[3]
 LOOPBACK = "127.0.0.1"
@@ -60,10 +61,10 @@ class Container:
         return response.status_code, response.text.strip()
 
     def wait_for(self, path="/readyz", expected=(200, "ok")):
-        deadline = time.monotonic() + START_S
+        deadline = Deadline()
         while (found := self.probe(path)) != expected:
             assert self.process.poll() is None, self.log
-            assert time.monotonic() < deadline, f"{found}\n{self.log}"
+            assert deadline.is_ahead, f"{found}\n{self.log}"
             time.sleep(0.1)
 
     def stop(self):

@@ -11,16 +11,17 @@ import pytest
 import yaml
 
 from tests.support.odradek_node import free_port
+from tests.support.polling import Deadline
 from tests.system.deployment.containers import LOOPBACK, REPOSITORY, START_S, Container, launched, move_to_loopback
 
 PATHS = {"registry": "/subjects", "connect": "/connectors", "sql": "/info", "console": "/", "rest": "/topics"}
 
 
 def printed_urls(container, count):
-    deadline = time.monotonic() + START_S
+    deadline = Deadline(START_S)
     while len(urls := re.findall(r"(?:schemas:|at) (https?://\S+)", container.log)) < count:
         assert container.process.poll() is None, container.log
-        assert time.monotonic() < deadline, container.log
+        assert deadline.is_ahead, container.log
         time.sleep(0.1)
     return urls
 

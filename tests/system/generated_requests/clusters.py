@@ -2,10 +2,10 @@
 
 import asyncio
 import subprocess
-import time
 
 from tests.support import reference_kafka
 from tests.support.odradek_node import free_port
+from tests.support.polling import Deadline
 from tests.system.generated_requests.connections import PASSWORD, USER, Client
 
 CLUSTER_ID = "5L6g3nShT-eMCtK--X86sw"
@@ -17,9 +17,9 @@ LONG_MS = 1_800_000
 
 async def poll(condition, what, *, seconds_max=SETTLE_SECONDS_MAX):
     """Call `condition` until its result is true."""
-    deadline, pause = time.monotonic() + seconds_max, 0.02
+    deadline, pause = Deadline(seconds_max), 0.02
     while not await condition():
-        if time.monotonic() > deadline:
+        if not deadline.is_ahead:
             raise TimeoutError(what)
         await asyncio.sleep(pause)
         pause = min(pause * 2, 0.5)

@@ -29,7 +29,7 @@ from confluent_kafka.admin import AdminClient
 
 from odradek.base.identifiers import TopicPartition
 from tests.support.odradek_node import free_port
-from tests.support.polling import wait_until
+from tests.support.polling import Deadline, wait_until
 from tests.system.conformance.clients.librdkafka import Librdkafka
 from tests.system.integration.account import Verdict, verdict_on
 from tests.system.integration.checked_history import broken_promises
@@ -91,12 +91,12 @@ class ClusterNode(NodeProcess):
     def wait_until_ready(self) -> None:
         """Wait until clients can connect."""
         host, _, port = self.bootstrap.partition(":")
-        deadline = time.monotonic() + WHOLE_SECONDS_MAX
+        deadline = Deadline(WHOLE_SECONDS_MAX)
         while True:
             try:
                 socket.create_connection((host, int(port))).close()
             except ConnectionRefusedError:
-                assert time.monotonic() < deadline, f"node {self.node_id} does not listen: {self.log_tail()}"
+                assert deadline.is_ahead, f"node {self.node_id} does not listen: {self.log_tail()}"
                 time.sleep(0.05)
             else:
                 return
@@ -205,13 +205,13 @@ class Scenario:
 
     def _wait_until_whole(self) -> None:
         """Wait until every partition has all replicas in sync."""
-        deadline = time.monotonic() + WHOLE_SECONDS_MAX
+        deadline = Deadline(WHOLE_SECONDS_MAX)
         while True:
             topic = self._admin.list_topics(TOPIC, timeout=WHOLE_SECONDS_MAX).topics[TOPIC]
             in_sync = [len(partition.isrs) for partition in topic.partitions.values()]
             if len(in_sync) == PARTITION_COUNT and min(in_sync) == len(NODE_IDS):
                 return
-            assert time.monotonic() < deadline, f"replicas in sync are {in_sync}: {[node.log_tail() for node in self._nodes]}"
+            assert deadline.is_ahead, f"replicas in sync are {in_sync}: {[node.log_tail() for node in self._nodes]}"
             time.sleep(0.1)
 
 

@@ -46,7 +46,7 @@ from tests.simulator.checkers.transaction_operations import (
 )
 from tests.support import reference_kafka
 from tests.support.odradek_node import OdradekNode, free_port
-from tests.support.polling import TIMEOUT_S
+from tests.support.polling import TIMEOUT_S, Deadline
 from tests.support.wire_client import WireClient
 from tests.system.conformance.clients.client import Message
 from tests.system.conformance.clients.librdkafka import Librdkafka
@@ -293,9 +293,9 @@ class Copy:
 
     def _copy(self, copiers: Copiers) -> None:
         kills, has_last_record = list(self._plan.kills), False
-        deadline = time.monotonic() + COPY_SECONDS_MAX
+        deadline = Deadline(COPY_SECONDS_MAX)
         while (copied := sum(self._committed())) < self._plan.records:
-            assert time.monotonic() < deadline, (
+            assert deadline.is_ahead, (
                 f"{self._plan}: {copied} records are copied, {len(kills)} kills are to come, and {self._outcome.copiers_ended} times "
                 f"a copier ended by itself: {copiers.errors()}"
             )
@@ -366,14 +366,14 @@ class Copy:
 
     def _read_back(self) -> tuple[dict[TopicPartition, ReadToEnd], dict[TopicPartition, ReadToEnd]]:
         """What readers of everything and of committed records see, once no transaction is open any more."""
-        deadline = time.monotonic() + TIMEOUT_S
+        deadline = Deadline()
         while True:
             committed = read_to_end(self._node.bootstrap, self._targets, Isolation.READ_COMMITTED)
             everything = read_to_end(self._node.bootstrap, self._targets, Isolation.READ_UNCOMMITTED)
             open_still = [one for one in self._targets if committed[one].end != everything[one].end]
             if not open_still:
                 return everything, committed
-            assert time.monotonic() < deadline, f"{self._plan}: transactions are open in {open_still}, and everybody is gone"
+            assert deadline.is_ahead, f"{self._plan}: transactions are open in {open_still}, and everybody is gone"
 
 
 def _looks_at(one: TopicPartition, isolation: Isolation, read: ReadToEnd, asked_at: int, at: int) -> Operation:

@@ -21,6 +21,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
+from tests.support.polling import Deadline
+
 BRIDGE: Final = "bridge0"
 SUBNET: Final = "10.99.0"
 _ENTERED: Final = "ODRADEK_ISOLATED_NETWORK"
@@ -28,7 +30,6 @@ _ENTERED: Final = "ODRADEK_ISOLATED_NETWORK"
 _APART: Final = ("unshare", "--net", "--mount", "--propagation", "private", "--pid", "--fork", "--kill-child", "--mount-proc")
 # How much the delay of a packet differs from that of another.
 JITTER_MS: Final = 1
-_SWITCH_SECONDS_MAX: Final = 10
 
 
 def missing_reason() -> str | None:
@@ -104,9 +105,9 @@ class Cable:
         directory = tempfile.mkdtemp(prefix="odradek-cable-")
         sockets = f"{directory}/switch"
         _start(f"{directory}/switch.log", "vde_switch", "--daemon", "--hub", "--tap", near, "--sock", sockets)
-        deadline = time.monotonic() + _SWITCH_SECONDS_MAX
+        deadline = Deadline()
         while not Path(sockets, "ctl").exists():
-            assert time.monotonic() < deadline, f"vde_switch does not listen: {Path(directory, 'switch.log').read_text()}"
+            assert deadline.is_ahead, f"vde_switch does not listen: {Path(directory, 'switch.log').read_text()}"
             time.sleep(0.01)
         # It ends with its standard input.
         filtering = f"sleep infinity | wirefilter -v {sockets}:tap://{far} -d {delay_ms}+{JITTER_MS}"

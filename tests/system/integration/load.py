@@ -16,6 +16,7 @@ from typing import Final, Protocol
 from confluent_kafka import KafkaError, KafkaException, Producer
 
 from odradek.base.identifiers import TopicPartition
+from tests.support.polling import Deadline
 from tests.system.integration.account import Account, Identity, value_of
 
 # Unacknowledged records of one producer at most; a node that is down is not to be met by a flood.
@@ -252,9 +253,9 @@ class Load:
 
 def _comes(condition: Callable[[], bool], seconds_max: float) -> bool:
     """Wait for it; False if that took too long."""
-    deadline = time.monotonic() + seconds_max
+    deadline = Deadline(seconds_max)
     while not condition():
-        if time.monotonic() > deadline:
+        if not deadline.is_ahead:
             return False
         time.sleep(0.005)
     return True

@@ -12,8 +12,9 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Final
 
+from tests.support.polling import Deadline
+
 CLUSTER_ID: Final = "5L6g3nShT-eMCtK--X86sw"
-START_SECONDS_MAX: Final = 60
 STOP_SECONDS_MAX: Final = 120
 SOURCES: Final = Path(__file__).resolve().parents[3] / "src"
 
@@ -47,10 +48,10 @@ class NodeProcess:
 
     def wait_for(self, text: str) -> None:
         """Wait until the node has logged `text`."""
-        deadline = time.monotonic() + START_SECONDS_MAX
+        deadline = Deadline()
         while text not in self.log_text():
             assert self.is_running, f"the node has ended: {self.log_tail()}"
-            assert time.monotonic() < deadline, f"the node does not say {text!r}: {self.log_tail()}"
+            assert deadline.is_ahead, f"the node does not say {text!r}: {self.log_tail()}"
             time.sleep(0.05)
 
     @property

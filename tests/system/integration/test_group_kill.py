@@ -15,6 +15,7 @@ from confluent_kafka.admin import AdminClient
 from odradek.base.identifiers import TopicPartition
 from tests.sampling import random_seed
 from tests.support.odradek_node import OdradekNode, free_port
+from tests.support.polling import Deadline
 from tests.system.conformance.clients.librdkafka import Librdkafka
 from tests.system.integration.aiokafka_member import SESSION_MS, AiokafkaMember
 from tests.system.integration.members import CLASSIC, CONSUMER, NODE_SETTINGS, LibrdkafkaMember, NotingMember, now_ms
@@ -60,12 +61,12 @@ class Group:
         self._await(lambda: self._has_read(written), READ_SECONDS_MAX)
 
     def _await(self, question: Callable[[], bool], seconds_max: float) -> None:
-        deadline = time.monotonic() + seconds_max
+        deadline = Deadline(seconds_max)
         while not question():
             failures = [f"{member.name}: {member.failure!r}" for member in self.members if member.failure is not None]
             assert failures == []
             refusals = [refusal for member in self.members for refusal in member.refusals[-5:]]
-            assert time.monotonic() < deadline, f"{self.topic}: {self.changes()}, refused: {refusals}"
+            assert deadline.is_ahead, f"{self.topic}: {self.changes()}, refused: {refusals}"
             time.sleep(0.05)
 
     def _is_shared(self) -> bool:

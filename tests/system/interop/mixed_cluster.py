@@ -11,6 +11,7 @@ from typing import Final
 from confluent_kafka.admin import AdminClient
 
 from tests.support.odradek_node import free_port
+from tests.support.polling import Deadline
 from tests.support.reference_kafka import java_command, short_run
 from tests.system.conformance.clients.client import Refused
 from tests.system.conformance.clients.librdkafka import Librdkafka
@@ -96,9 +97,9 @@ class MixedCluster:
         self.wait_until(lambda: all(map(is_in_sync, self.bootstrap.split(","))), f"{count} replicas of {name} are in sync")
 
     def wait_until(self, condition: Callable[[], bool], what: str) -> None:
-        deadline = time.monotonic() + PATIENCE_S
+        deadline = Deadline()
         while not condition():
-            assert time.monotonic() < deadline, f"not in time: {what}; {self.tails()}"
+            assert deadline.is_ahead, f"not in time: {what}; {self.tails()}"
             time.sleep(0.2)
 
     def tails(self) -> str:

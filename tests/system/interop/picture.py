@@ -7,7 +7,6 @@ asked for in plain requests, so that nothing a client remembers or makes up is i
 from __future__ import annotations
 
 import hashlib
-import time
 from collections.abc import Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass
@@ -34,9 +33,9 @@ from odradek.protocol.messages.offset_for_leader_epoch import (
     OffsetForLeaderPartition,
     OffsetForLeaderTopic,
 )
+from tests.support.polling import Deadline
 from tests.support.wire_client import WireClient
 
-READ_SECONDS_MAX: Final = 60
 LATEST, EARLIEST, MAX_TIMESTAMP = -1, -2, -3
 SET_ON_TOPIC: Final = 1
 SET_ON_BROKER: Final = frozenset({2, 3})
@@ -206,11 +205,11 @@ def _read(bootstrap: str, partitions: Sequence[TopicPartition], isolation: str) 
     )
     readings = {partition: _Reading() for partition in partitions}
     unfinished = set(partitions)
-    deadline = time.monotonic() + READ_SECONDS_MAX
+    deadline = Deadline()
     try:
         consumer.assign([ConsumedPartition(partition.topic, partition.partition, OFFSET_BEGINNING) for partition in partitions])
         while unfinished:
-            assert time.monotonic() < deadline, f"the end of {unfinished} did not come within {READ_SECONDS_MAX} s"
+            assert deadline.is_ahead, f"the end of {unfinished} did not come"
             for message in consumer.consume(2000, timeout=0.1):
                 partition = TopicPartition(message.topic() or "", message.partition() or 0)
                 error = message.error()

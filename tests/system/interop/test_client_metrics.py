@@ -3,17 +3,14 @@
 from __future__ import annotations
 
 import re
-import time
 import urllib.request
-from typing import Final
 
 from confluent_kafka import Producer
 
 from odradek.broker.metrics.address import MetricsAddress
 from odradek.cli.main import main
 from tests.support.node_in_process import NodeInProcess
-
-WAIT_S: Final = 60
+from tests.support.polling import Deadline
 
 
 def test_metrics_of_a_client_are_shown_when_somebody_subscribes_to_them() -> None:
@@ -27,8 +24,8 @@ def test_metrics_of_a_client_are_shown_when_somebody_subscribes_to_them() -> Non
         assert node.report is not None
         assert node.report.metrics_address is not None
         producer = Producer({"bootstrap.servers": at, "client.id": "anna"})
-        deadline, found = time.monotonic() + WAIT_S, set[str]()
-        while not found and time.monotonic() < deadline:
+        deadline, found = Deadline(), set[str]()
+        while not found and deadline.is_ahead:
             producer.produce("measured", b"x")
             producer.flush(5)
             with urllib.request.urlopen(node.report.metrics_address) as response:

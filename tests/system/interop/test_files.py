@@ -9,6 +9,7 @@ import pytest
 
 from tests.support import tool_server
 from tests.support.odradek_node import OdradekNode
+from tests.support.polling import Deadline
 from tests.support.reference_kafka import ToolOutcome, missing_reason
 from tests.system.conformance.clients.client import Codec, Message, Writing
 from tests.system.conformance.clients.librdkafka import Librdkafka
@@ -17,7 +18,6 @@ from tests.system.conformance.corpus import BINARY_MESSAGES, TEXT_MESSAGES
 _TOPIC = "left-on-disk"
 _WRITTEN: Sequence[Message] = [*TEXT_MESSAGES, *BINARY_MESSAGES]
 _COMPACTED = "compacted-on-disk"
-_COMPACTION_SECONDS_MAX = 60
 _DUMP_LOG_SEGMENTS = "org.apache.kafka.tools.DumpLogSegments"
 
 
@@ -56,9 +56,9 @@ def _compact(node: OdradekNode, client: Librdkafka) -> None:
         client.write(_COMPACTED, 0, values, Writing(codec=codec, is_idempotent=True))
     client.alter_topic_setting(_COMPACTED, "max.compaction.lag.ms", "1")
     checkpoint = node.data_directory / "cleaner-offset-checkpoint"
-    deadline = time.monotonic() + _COMPACTION_SECONDS_MAX
+    deadline = Deadline()
     while not checkpoint.exists() or _COMPACTED not in checkpoint.read_text():
-        assert time.monotonic() < deadline, "the topic was not compacted"
+        assert deadline.is_ahead, "the topic was not compacted"
         time.sleep(0.05)
 
 

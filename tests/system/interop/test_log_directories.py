@@ -5,7 +5,6 @@ Manual assignments are not compared: 4.3.1 accepts them on a cordoned broker, wh
 
 from __future__ import annotations
 
-import time
 from collections.abc import Callable
 from pathlib import Path
 
@@ -27,10 +26,10 @@ from odradek.protocol.messages.incremental_alter_configs import (
 )
 from odradek.storage.files.filesystem import RealFileSystem
 from tests.support.node_in_process import NodeInProcess
+from tests.support.polling import wait_until
 from tests.support.reference_kafka import ReferenceNode, missing_reason
 from tests.support.wire_client import WireClient
 
-WAIT_S_MAX = 30
 CORDONED = "cordoned.log.dirs"
 
 
@@ -98,10 +97,7 @@ class Asked:
         return response.topics[0].error_code != 0
 
     def _wait(self, is_so: Callable[[], bool]) -> None:
-        deadline = time.monotonic() + WAIT_S_MAX
-        while not is_so():
-            assert time.monotonic() < deadline, "\n".join(self.lines)
-            time.sleep(0.1)
+        wait_until(is_so, f"the change after {self.lines}")
 
     def _directories(self, version: int) -> DescribeLogDirsResponse:
         return self.client.request(DescribeLogDirsRequest(topics=None), DescribeLogDirsResponse, version)

@@ -34,6 +34,7 @@ from odradek.security.acl import Acl, AclFilter, AclOperation, PatternType, Perm
 from tests.support import reference_kafka
 from tests.support.metadata_propagation import wait_for_metadata
 from tests.support.odradek_node import free_port
+from tests.support.polling import TIMEOUT_S, Deadline
 from tests.support.reference_kafka import ReferenceNode
 
 LISTENERS: Final = ("PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL", "CONTROLLER")
@@ -119,7 +120,7 @@ async def talk(address: str, settings: Mapping[str, object], topic: str, *, is_t
         await producer.send(topic, "heard", partition=0)
     async with Consumer(address, {**given, "auto.offset.reset": "earliest"}, token=token if is_token else None) as consumer:
         await consumer.assign([TopicPartition(topic, 0)])
-        return [record.value for record in await consumer.get_many(timeout_s=10)]
+        return [record.value for record in await consumer.get_many(timeout_s=TIMEOUT_S)]
 
 
 def test_client_is_let_in_with_every_protocol_and_mechanism(node: tuple[Mapping[str, str], str]) -> None:
@@ -183,8 +184,8 @@ def administer(node: tuple[Mapping[str, str], str], work: Callable[[AdminClient]
 
 async def comes(ask: Callable[[], Awaitable[object]], expected: object) -> None:
     """What a broker says is a moment behind what the controller has taken."""
-    deadline = time.monotonic() + WAIT_S / 2
-    while (found := await ask()) != expected and time.monotonic() < deadline:
+    deadline = Deadline()
+    while (found := await ask()) != expected and deadline.is_ahead:
         await asyncio.sleep(0.02)
     assert found == expected
 
@@ -223,10 +224,10 @@ def test_acls_are_made_listed_and_deleted(node: tuple[Mapping[str, str], str]) -
 
 def printed_in_the_end(capsys: pytest.CaptureFixture[str], command: str, address: str, expected: tuple[int, str]) -> None:
     """Ask until a broker knows what the controller has taken."""
-    deadline = time.monotonic() + WAIT_S / 2
+    deadline = Deadline()
     while True:
         found = (main([*shlex.split(command), "-b", address]), capsys.readouterr().out)
-        if found == expected or time.monotonic() > deadline:
+        if found == expected or not deadline.is_ahead:
             break
     assert found == expected
 

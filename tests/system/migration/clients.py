@@ -8,6 +8,7 @@ from typing import Final
 from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient
 
+from tests.support.polling import Deadline
 from tests.system.migration.zookeeper_cluster import NODE_IDS, PATIENCE_S, ZooKeeperCluster
 
 PARTITION_COUNTS: Final = {"orders": 3, "prices": 1, "payments": 2, "secret.plans": 3}
@@ -61,9 +62,9 @@ def read_all(cluster: ZooKeeperCluster, topics: tuple[str, ...] = tuple(PARTITIO
     consumer = Consumer(settings_of(cluster, "admin") | {"group.id": "check", "enable.auto.commit": False, "enable.partition.eof": True})
     records = {(topic, index): [] for topic in topics for index in range(PARTITION_COUNTS[topic])}
     consumer.assign([TopicPartition(topic, index, OFFSET_BEGINNING) for topic, index in records])
-    unfinished, deadline = set(records), time.monotonic() + PATIENCE_S
+    unfinished, deadline = set(records), Deadline(PATIENCE_S)
     while unfinished:
-        assert time.monotonic() < deadline, unfinished
+        assert deadline.is_ahead, unfinished
         if (message := consumer.poll(1)) is None:
             continue
         key = (message.topic(), message.partition())

@@ -13,6 +13,7 @@ from typing import Final
 from tests.support.certificates import Authority
 from tests.support.kafka_generations import Release, _command, fetched
 from tests.support.odradek_node import free_port
+from tests.support.polling import Deadline
 
 NODE_IDS: Final = (1, 2, 3)
 PATIENCE_S: Final = 180
@@ -146,10 +147,10 @@ class ZooKeeperCluster:
         return done.stdout.splitlines()
 
     def wait_until(self, condition: Callable[[], bool], what: str) -> None:
-        deadline = time.monotonic() + PATIENCE_S
+        deadline = Deadline(PATIENCE_S)
         while not condition():
             assert all(process.poll() is None for process in self.nodes.values()), f"a node exited before: {what}"
-            assert time.monotonic() < deadline, f"timed out before: {what}"
+            assert deadline.is_ahead, f"timed out before: {what}"
             time.sleep(0.3)
 
     @staticmethod

@@ -5,7 +5,6 @@ loop and runs each operation on it to the end.
 """
 
 import asyncio
-import time
 from collections.abc import Callable, Coroutine, Sequence
 from typing import TypeVar
 
@@ -14,6 +13,7 @@ from aiokafka.admin import AIOKafkaAdminClient, NewPartitions, NewTopic, Records
 from aiokafka.admin.config_resource import ConfigResource, ConfigResourceType  # type: ignore[import-untyped]
 from aiokafka.errors import KafkaError, for_code  # type: ignore[import-untyped]
 
+from tests.support.polling import Deadline
 from tests.system.conformance.clients.client import (
     OPERATION_SECONDS_MAX,
     PLAIN_WRITING,
@@ -154,9 +154,9 @@ class Aiokafka:
             await self._seek(consumer, place, start)
             await asyncio.to_thread(when_positioned)
             messages: list[ReadMessage] = []
-            deadline = time.monotonic() + OPERATION_SECONDS_MAX
+            deadline = Deadline(OPERATION_SECONDS_MAX)
             while len(messages) < count:
-                if time.monotonic() > deadline:
+                if not deadline.is_ahead:
                     raise ClientBroken(f"{len(messages)} of {count} messages came")
                 polled = await consumer.getmany(place, timeout_ms=1000, max_records=count - len(messages))
                 messages += [

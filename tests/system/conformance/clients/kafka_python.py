@@ -1,13 +1,13 @@
 """kafka-python 3: a pure Python client that speaks the newest versions."""
 
 import re
-import time
 from collections.abc import Callable, Sequence
 
 from kafka import KafkaConsumer, KafkaProducer, TopicPartition  # type: ignore[import-untyped]
 from kafka.admin import ConfigResource, ConfigResourceType, KafkaAdminClient, NewTopic  # type: ignore[import-untyped]
 from kafka.errors import KafkaError, for_code  # type: ignore[import-untyped]
 
+from tests.support.polling import Deadline
 from tests.system.conformance.clients.client import (
     OPERATION_SECONDS_MAX,
     PLAIN_WRITING,
@@ -118,9 +118,9 @@ class KafkaPython:
             self._seek(consumer, place, start)
             when_positioned()
             messages: list[ReadMessage] = []
-            deadline = time.monotonic() + OPERATION_SECONDS_MAX
+            deadline = Deadline(OPERATION_SECONDS_MAX)
             while len(messages) < count:
-                if time.monotonic() > deadline:
+                if not deadline.is_ahead:
                     raise ClientBroken(f"{len(messages)} of {count} messages came")
                 polled = consumer.poll(timeout_ms=1000, max_records=count - len(messages))
                 for records in polled.values():

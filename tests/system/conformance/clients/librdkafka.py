@@ -1,6 +1,5 @@
 """librdkafka, through confluent-kafka: the client under most languages' clients."""
 
-import time
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import Future
 from typing import TypeVar
@@ -11,6 +10,7 @@ from confluent_kafka.admin import AdminClient
 from confluent_kafka.admin._config import AlterConfigOpType, ConfigEntry, ConfigResource
 from confluent_kafka.cimpl import NewPartitions, NewTopic
 
+from tests.support.polling import Deadline
 from tests.system.conformance.clients.client import (
     OPERATION_SECONDS_MAX,
     PLAIN_WRITING,
@@ -168,8 +168,8 @@ class Librdkafka:
                 return consumer.offsets_for_times(question, timeout=OPERATION_SECONDS_MAX)[0].offset
 
     def _poll(self, consumer: Consumer, *, until_end: bool) -> ReadMessage:
-        deadline = time.monotonic() + OPERATION_SECONDS_MAX
-        while time.monotonic() < deadline:
+        deadline = Deadline(OPERATION_SECONDS_MAX)
+        while deadline.is_ahead:
             polled = consumer.poll(1.0)
             if polled is None:
                 continue

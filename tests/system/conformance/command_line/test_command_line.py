@@ -16,6 +16,7 @@ from odradek.base.error_codes import ErrorCode
 from odradek.cli.main import main
 from tests.support.cluster_work import ClusterWork, member_name
 from tests.support.metadata_propagation import wait_for_metadata
+from tests.support.polling import Deadline
 from tests.support.reference_kafka import missing_reason
 from tests.support.tool_server import ToolServer
 from tests.system.conformance.nodes import COORDINATING, Node
@@ -26,7 +27,6 @@ Tool = Callable[..., str]
 Ours = Callable[..., list[dict[str, object]]]
 
 HOUR_MS = 3_600_000
-SEEN_SECONDS_MAX = 30
 VERIFICATION = "transaction.partition.verification.enable"
 
 
@@ -262,9 +262,9 @@ def test_hanging_transaction_is_found_and_aborted_as_kafkas_tool_does(topic: str
     hour_ago_ms = time.time_ns() // 1_000_000 - HOUR_MS
     work.set_broker_default(VERIFICATION, "false")
     try:
-        deadline_s = time.monotonic() + SEEN_SECONDS_MAX
+        deadline = Deadline()
         while (code := work.write_in_transaction(topic, producer, topic, 0, timestamp_ms=hour_ago_ms)) != ErrorCode.NONE:
-            assert time.monotonic() < deadline_s, code
+            assert deadline.is_ahead, code
     finally:
         work.set_broker_default(VERIFICATION, None)
 

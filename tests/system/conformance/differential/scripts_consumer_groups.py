@@ -1,11 +1,10 @@
 """Groups of the consumer protocol (KIP-848): members that join, reconcile, come back and go; and groups that change their protocol."""
 
-import time
-
 from odradek.base.identifiers import Uuid
 from odradek.protocol.messages.consumer_group_describe import ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse
 from odradek.protocol.messages.consumer_group_heartbeat import ConsumerGroupHeartbeatResponse
 from odradek.protocol.messages.join_group import JoinGroupResponse
+from tests.support.polling import Deadline
 from tests.system.conformance.differential.group_requests import (
     admitted,
     assignment,
@@ -21,7 +20,7 @@ from tests.system.conformance.differential.group_requests import (
     sync,
 )
 from tests.system.conformance.differential.scripts import coordinated_script, make_known_topic, make_topic, settle, topic_id_of
-from tests.system.conformance.differential.wire import RESPONSE_SECONDS_MAX, Exchange
+from tests.system.conformance.differential.wire import Exchange
 
 
 @coordinated_script
@@ -98,8 +97,8 @@ def consumers_subscribe_by_a_regular_expression(exchange: Exchange) -> None:
         label: str, text: str, regex: str, topics: list[str] | None = None, owned: tuple[Uuid, list[int]] | tuple[()] = ()
     ) -> None:
         nonlocal response
-        deadline = time.monotonic() + RESPONSE_SECONDS_MAX
-        while time.monotonic() < deadline:
+        deadline = Deadline()
+        while deadline.is_ahead:
             assert isinstance(response, ConsumerGroupHeartbeatResponse)
             epoch = response.member_epoch
             said = beat(group, "a", epoch, regex=regex, topics=topics, owned=owned, rebalance_timeout_ms=5_000)
@@ -108,7 +107,7 @@ def consumers_subscribe_by_a_regular_expression(exchange: Exchange) -> None:
             if text in exchange.notation.text_of(response) and response.member_epoch == epoch:
                 exchange.note(label, response, 1)
                 return
-        raise AssertionError(f"{label}: no {text} within {RESPONSE_SECONDS_MAX} s, but {exchange.notation.text_of(response)}")
+        raise AssertionError(f"{label}: no {text} within {deadline}, but {exchange.notation.text_of(response)}")
 
     ask_until("joins", "partitions=[0]", f"{name}.*")
     exchange.ask("ConsumerGroupDescribe", ConsumerGroupDescribeRequest(group_ids=[group]), 1)

@@ -10,9 +10,10 @@ from typing import Final
 from odradek.base.error_codes import ErrorCode
 from odradek.protocol.message import Message
 from odradek.protocol.messages.list_transactions import ListTransactionsRequest, ListTransactionsResponse
+from tests.support.polling import Deadline
 from tests.system.conformance.differential.scripts import coordinated_script
 from tests.system.conformance.differential.transaction_requests import await_transaction_coordinator, init
-from tests.system.conformance.differential.wire import RESPONSE_SECONDS_MAX, Exchange
+from tests.system.conformance.differential.wire import Exchange
 
 BEGINNING: Final = (ErrorCode.COORDINATOR_LOAD_IN_PROGRESS, ErrorCode.COORDINATOR_NOT_AVAILABLE, ErrorCode.NOT_COORDINATOR)
 
@@ -66,9 +67,9 @@ def matched_names(matched: Set[str]) -> str:
 
 def _response_of(exchange: Exchange, request: Message, version: int) -> Message:
     """The response of a coordinator that has begun with all its partitions."""
-    deadline = time.monotonic() + RESPONSE_SECONDS_MAX
+    deadline = Deadline()
     while True:
         response = exchange.quietly(request, version)
-        if response.error_code not in BEGINNING or time.monotonic() > deadline:  # type: ignore[attr-defined]
+        if response.error_code not in BEGINNING or not deadline.is_ahead:  # type: ignore[attr-defined]
             return response
         time.sleep(0.05)

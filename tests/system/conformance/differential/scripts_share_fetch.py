@@ -8,7 +8,7 @@ from odradek.protocol.messages.delete_records import DeleteRecordsPartition, Del
 from odradek.protocol.messages.find_coordinator import FindCoordinatorRequest
 from odradek.protocol.messages.incremental_alter_configs import AlterableConfig, AlterConfigsResource, IncrementalAlterConfigsRequest
 from odradek.protocol.messages.share_group_heartbeat import ShareGroupHeartbeatRequest
-from tests.support.polling import wait_until
+from tests.support.polling import Deadline, wait_until
 from tests.system.conformance.differential import transaction_requests as transactions
 from tests.system.conformance.differential.scripts import OTHER_ID, batch, fill, make_topic, produce, script, settle, topic_id_of
 from tests.system.conformance.differential.wire import Exchange
@@ -34,7 +34,7 @@ def prepare(exchange, *batch_sizes, partition_count=1, **settings):
     settle(exchange)
     # Within one metadata update, Kafka applies group configs after it has elected leaders. Only a second topic is in a later update.
     settle(exchange)
-    epoch, deadline = 0, time.monotonic() + 60
+    epoch, deadline = 0, Deadline()
     while True:
         exchange.quietly(FindCoordinatorRequest(coordinator_keys=[topic]), 6)
         beat = ShareGroupHeartbeatRequest(topic, "member", epoch, subscribed_topic_names=[topic] if epoch == 0 else None)
@@ -42,7 +42,7 @@ def prepare(exchange, *batch_sizes, partition_count=1, **settings):
         epoch = response.member_epoch if response.error_code == 0 else 0
         if response.assignment and response.assignment.topic_partitions:
             return topic_id_of(exchange, topic)
-        assert time.monotonic() < deadline, response
+        assert deadline.is_ahead, response
         time.sleep(0.05)
 
 

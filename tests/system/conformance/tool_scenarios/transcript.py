@@ -11,6 +11,7 @@ import time
 from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 
+from tests.support.polling import Deadline
 from tests.support.reference_kafka import ToolOutcome
 from tests.support.tool_server import ToolServer
 
@@ -23,8 +24,6 @@ TOOLS: Final[Mapping[str, str]] = {
     "topics": "org.apache.kafka.tools.TopicCommand",
     "transactions": "org.apache.kafka.tools.TransactionsCommand",
 }
-# The first group of a node of Apache Kafka has waited for half of this on a busy machine.
-SEEN_SECONDS_MAX: Final = 60.0
 
 _DAY_MS: Final = 86_400_000
 _LOG_LINE: Final = re.compile(r"\d{4}-\d\d-\d\d \d\d:\d\d:\d\d,\d+ |\s+at |Caused by: |\s+\.\.\. \d+ more")
@@ -63,12 +62,12 @@ class ToolTranscript:
         self.lines.append(f"# {line}")
 
     def _written(self, tool: str, arguments: Sequence[str], until: str, chosen: Callable[[list[str]], list[str]]) -> str:
-        deadline = time.monotonic() + SEEN_SECONDS_MAX
+        deadline = Deadline()
         while True:
             outcome = self._server.run(TOOLS[tool], ["--bootstrap-server", self.bootstrap, *arguments])
             if re.search(until, outcome.text + outcome.errors):
                 break
-            assert time.monotonic() < deadline, f"{tool} {arguments} has not said {until!r}: {outcome.text}{outcome.errors}"
+            assert deadline.is_ahead, f"{tool} {arguments} has not said {until!r}: {outcome.text}{outcome.errors}"
         self.lines.append(f"$ {tool} {' '.join(_quoted(one) for one in arguments)}")
         self.lines += chosen(_told(outcome.text))
         self.lines += [f"! {line}" for line in chosen(_told(outcome.errors))]

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import time
 from contextlib import closing
 
 import confluent_kafka
@@ -10,6 +9,7 @@ import confluent_kafka
 from odradek.base.error_codes import ErrorCode
 from tests.broker.tiering.test_node_with_store import create_topic
 from tests.support.node_in_process import NodeInProcess
+from tests.support.polling import Deadline
 
 TOPIC = "customers"
 KEYS = 20
@@ -45,9 +45,9 @@ class Follower:
 
     def read_to(self, end_offset: int) -> None:
         """The last record is the last of its key, so it is there."""
-        deadline = time.monotonic() + WAIT_S_MAX
+        deadline = Deadline()
         while not self.offsets or self.offsets[-1] < end_offset - 1:
-            assert time.monotonic() < deadline, f"offset {self.offsets[-1:]} of {end_offset} was reached"
+            assert deadline.is_ahead, f"offset {self.offsets[-1:]} of {end_offset} was reached"
             self.read(100, 0.2)
 
 

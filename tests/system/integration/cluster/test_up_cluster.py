@@ -9,7 +9,6 @@ import shutil
 import signal
 import subprocess
 import sys
-import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -22,7 +21,7 @@ from odradek.cli.main import main
 from odradek.cli.node.port_owner import owner_of
 from tests.support.metadata_propagation import wait_for_metadata
 from tests.support.odradek_node import free_port
-from tests.support.polling import wait_until
+from tests.support.polling import Deadline, wait_until
 
 SERVES = re.compile(r"Odradek serves Kafka clients at (\S+)   ")
 START_S_MAX = 60
@@ -70,10 +69,10 @@ def consumed(bootstrap: str, count: int) -> list[int]:
     configuration = {"bootstrap.servers": bootstrap, "log_level": 0, "group.id": "readers", "auto.offset.reset": "earliest"}
     consumer = Consumer(configuration | {"reconnect.backoff.max.ms": 100})
     consumer.subscribe(["orders"])
-    deadline = time.monotonic() + START_S_MAX
+    deadline = Deadline()
     numbers: list[int] = []
     while len(numbers) < count:
-        assert time.monotonic() < deadline, f"read {len(numbers)} of {count} records"
+        assert deadline.is_ahead, f"read {len(numbers)} of {count} records"
         message = consumer.poll(1)
         if message is not None and message.error() is None:
             numbers.append(int(message.value() or b""))

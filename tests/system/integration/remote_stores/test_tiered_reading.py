@@ -11,6 +11,7 @@ from confluent_kafka.admin import AdminClient
 from confluent_kafka.cimpl import NewTopic
 
 from tests.support.odradek_node import OdradekNode
+from tests.support.polling import Deadline
 
 TOPIC = "orders"
 RECORDS_COUNT = 400
@@ -51,9 +52,9 @@ def write(bootstrap: str, start_ms: int) -> None:
 
 def wait_for_tiering(node: OdradekNode) -> None:
     """Until nearly all of the topic is only in the store."""
-    deadline = time.monotonic() + WAIT_S_MAX
+    deadline = Deadline()
     while min(int(path.stem) for path in node.data_directory.glob(f"**/{TOPIC}-0/*.log")) < RECORDS_COUNT - 100:
-        assert time.monotonic() < deadline, "the local segments did not go"
+        assert deadline.is_ahead, "the local segments did not go"
         time.sleep(0.1)
 
 
@@ -64,9 +65,9 @@ def read_from(bootstrap: str, offset: int) -> list[bytes]:
     try:
         consumer.assign([confluent_kafka.TopicPartition(TOPIC, 0, offset)])
         values: list[bytes] = []
-        deadline = time.monotonic() + WAIT_S_MAX
+        deadline = Deadline()
         while len(values) < RECORDS_COUNT - offset:
-            assert time.monotonic() < deadline, f"{len(values)} records came from offset {offset}"
+            assert deadline.is_ahead, f"{len(values)} records came from offset {offset}"
             for message in consumer.consume(100, 0.5):
                 assert message.error() is None, message.error()
                 values.append(message.value() or b"")

@@ -24,6 +24,7 @@ from odradek.protocol.messages.list_offsets import ListOffsetsPartition, ListOff
 from odradek.protocol.messages.metadata import MetadataRequest, MetadataRequestTopic, MetadataResponse
 from odradek.protocol.messages.offset_fetch import OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchResponse
 from odradek.records.batch import BatchHeader, decode_records, iterate_batches
+from tests.support.polling import Deadline
 from tests.system.conformance.differential.coordinator_logs.notation import GROUP_TOPIC, TRANSACTION_TOPIC, CoordinatorNotation
 from tests.system.conformance.differential.scripts import Conversation, new_producer, register
 from tests.system.conformance.differential.wire import Exchange
@@ -31,7 +32,6 @@ from tests.system.conformance.nodes import COORDINATOR_LOGS, EXPIRING_COORDINATO
 
 Script = Callable[["Scenario"], None]
 
-WAIT_SECONDS_MAX: Final = 30
 POLL_SECONDS: Final = 0.02
 FETCH_BYTES: Final = 1 << 20
 GROUP, TRANSACTION = 0, 1
@@ -120,9 +120,9 @@ class Scenario:
         return self._topics[name][0]
 
     def wait_for(self, is_there: Callable[[], bool], what: str) -> None:
-        deadline = time.monotonic() + WAIT_SECONDS_MAX
+        deadline = Deadline()
         while not is_there():
-            assert time.monotonic() < deadline, f"{what} does not come"
+            assert deadline.is_ahead, f"{what} does not come"
             time.sleep(POLL_SECONDS)
 
     def wait_for_records(self, topic: str, count: int, what: str) -> None:
