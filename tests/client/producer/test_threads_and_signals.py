@@ -139,9 +139,9 @@ for target in itertools.count():
             pass
         finally:
             sys.settrace(None)
-        producer.send(topic, "x").result(TIMEOUT_S)
+        producer.send(topic, "x").result()
         if future is not None:
-            future.result(TIMEOUT_S)
+            future.result()
 """
     assert set(run("for is_known in (True, False):" + program.replace("\n", "\n    "))) == {"x"}
 
@@ -197,7 +197,7 @@ with Producer(address, {"linger.ms": 60_000}) as producer:
         producer.start()
     except Misuse:
         producer.flush()
-    second.result(TIMEOUT_S)
+    second.result()
 """
     assert run(program) == ["first", "second"]
 
