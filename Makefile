@@ -51,7 +51,7 @@ help:
 	@echo 'make wheel            build a wheel in dist/ that installs without a compiler'
 	@echo 'make release          build the sdist and the wheel in dist/, and run a node, SQL and Streams from the wheel'
 	@echo 'make lock             update constraints.txt after a change to the dependencies; UPGRADE=1 takes the newest versions'
-	@echo 'make dependency-range run the tests with the lowest and with the newest allowed version of each library'
+	@echo 'make dependency-range test with the lowest and with the newest allowed version of each library; SAMPLE=fixed runs the tests of CI'
 	@echo 'make audit            check the libraries in $(VENV) for known vulnerabilities'
 	@echo 'make simulate         simulate SEEDS=200 of each scenario for SECONDS=20 (FIRST= sets the first seed); keeps failing seeds'
 	@echo 'make seeds            simulate all scenarios for MINUTES=60, and add the counts to COUNTS=$(VENV)/seeds.txt'
@@ -268,7 +268,7 @@ lock: | $(BIN)/python
 
 dependency-range: $(VENV)/.development
 	@for resolution in lowest-direct highest; do \
-	  tools/dependency_range '$(abspath $(BIN)/uv)' $$resolution $(PYTEST_ARGUMENTS) $(addprefix tests/,$(FOLDER)) || failed=1; \
+	  $(if $(FOLDER),ODRADEK_SAMPLE=$(or $(SAMPLE),fixed)) tools/dependency_range '$(abspath $(BIN)/uv)' $$resolution $(PYTEST_ARGUMENTS) $(addprefix tests/,$(FOLDER)) || failed=1; \
 	done; exit $${failed:-0}
 
 pure: $(VENV)/.development
