@@ -21,6 +21,7 @@ from odradek.connect.serving import WorkerPlan, serving_worker
 from odradek.connect.worker.connectors import Connectors
 from odradek.connect.worker.membership import Place
 from odradek.testing import Kafka
+from odradek.web.host import HostSettings
 from odradek.web.refusal import HttpRefusal
 from odradek.web.serving import ServerAddress
 from tests.connect.worker_server import WorkerServer
@@ -113,7 +114,7 @@ def test_change_is_refused_with_the_way_out_when_the_leader_has_the_same_address
     """As two machines have it whose workers both listen at 127.0.0.1."""
     unused: Any = None
     member: Any = SimpleNamespace(url="http://127.0.0.1:8083", place=Place(leader_url="http://127.0.0.1:8083"))
-    connectors = Connectors(unused, unused, member, unused, unused, {}, unused)
+    connectors = Connectors(unused, unused, member, unused, unused, {}, unused, None)
 
     with pytest.raises(HttpRefusal, match=r"rest\.advertised\.host\.name"):
         asyncio.run(connectors.lead())
@@ -125,7 +126,8 @@ def test_worker_refuses_a_group_that_has_members_of_another_kind(broker: Kafka, 
     with WorkerServer(broker.bootstrap, {"group.id": "mixed", **topics}):
         monkeypatch.setattr("odradek.connect.worker.membership.PROTOCOL", "sessioned")
         plan = WorkerPlan(
-            config={"bootstrap.servers": broker.bootstrap, "group.id": "mixed", **topics}, address=ServerAddress("127.0.0.1", 0)
+            config={"bootstrap.servers": broker.bootstrap, "group.id": "mixed", **topics},
+            host=HostSettings(address=ServerAddress("127.0.0.1", 0)),
         )
 
         async def ended() -> None:

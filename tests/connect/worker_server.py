@@ -6,6 +6,7 @@ import asyncio
 import json
 from collections.abc import Collection, Mapping
 from concurrent.futures import Future
+from dataclasses import replace
 from threading import Thread
 from types import TracebackType
 from typing import Any, Self
@@ -14,6 +15,7 @@ import httpx
 
 from odradek.connect.plugin.catalog import Catalog, ConnectorClass
 from odradek.connect.serving import WorkerPlan, serving_worker
+from odradek.web.host import HostSettings
 from odradek.web.serving import ServerAddress
 from tests.support.polling import wait_until
 
@@ -33,14 +35,19 @@ class WorkerServer:
         is_alone: bool = False,
         connectors: Collection[ConnectorClass] = (),
         port: int = 0,
+        auth: tuple[str, str] | None = None,
+        **plan: Any,
     ) -> None:
         quick = {
             "offset.flush.interval.ms": "100", "heartbeat.interval.ms": "200", "task.shutdown.graceful.timeout.ms": "2000",
             "tasks.isolation": "thread",
         }  # fmt: skip
         self._plan = WorkerPlan(
-            config={"bootstrap.servers": bootstrap, **quick, **(config or {})}, address=ServerAddress("127.0.0.1", port), is_alone=is_alone
+            config={"bootstrap.servers": bootstrap, **quick, **(config or {})},
+            host=HostSettings(address=ServerAddress("127.0.0.1", port)),
+            is_alone=is_alone,
         )
+        self._plan, self._auth = replace(self._plan, **plan), auth
         self._catalog = Catalog.installed(connectors)
         self._served: Future[str] = Future()
         self._thread = Thread(target=self._run, name="connect worker")
@@ -56,7 +63,7 @@ class WorkerServer:
     def __enter__(self) -> Self:
         self._thread.start()
         self._served.result(WAIT_S)
-        self._client = httpx.Client(base_url=self.url, timeout=60)
+        self._client = httpx.Client(base_url=self.url, timeout=60, auth=self._auth, verify=self._plan.peer_tls or True)
         wait_until(lambda: self._client.get("/health").status_code == 200)
         return self
 
@@ -83,9 +90,9 @@ class WorkerServer:
             if worker.ended.done():
                 worker.ended.result()
 
-    def __call__(self, what: str, body: Any = None) -> tuple[int, Any]:
+    def __call__(self, what: str, body: Any = None, **options: Any) -> tuple[int, Any]:
         method, path = what.split(" ", 1)
-        response = self._client.request(method, path, content=None if body is None else json.dumps(body))
+        response = self._client.request(method, path, content=None if body is None else json.dumps(body), **options)
         return response.status_code, response.json() if response.content else None
 
     def states(self, connector: str) -> list[str]:

@@ -13,6 +13,7 @@ from odradek.config.client.admin_settings import ADMIN_SETTINGS
 from odradek.config.client.consumer_settings import CONSUMER_SETTINGS
 from odradek.config.client.producer_settings import PRODUCER_SETTINGS
 from odradek.connect.config_providers import ConfigProviders
+from odradek.connect.core.override_policy import check_overrides
 
 _TABLES: Final[Mapping[str, Collection[str]]] = {"producer": PRODUCER_SETTINGS, "consumer": CONSUMER_SETTINGS, "admin": ADMIN_SETTINGS}
 
@@ -37,18 +38,34 @@ class ClientSettings:
         return self._of("admin", {})
 
     def of_connector(self, config: Mapping[str, str]) -> ClientSettings:
-        """Add a connector's overrides. Raises SettingError if a config provider reference cannot be resolved."""
+        """Add a connector's overrides. Raises SettingError if one is forbidden, or a reference cannot be resolved."""
+        check_overrides(self.worker, config)
         return ClientSettings(self.worker, self.providers.resolved(config), self.providers)
 
     def _of(self, kind: str, needed: Mapping[str, str]) -> dict[str, str]:
         table = _TABLES[kind]
         plain = {name: text for name, text in self.worker.items() if name in table and name not in _NOT_FOR_CLIENTS}
         beside = {name: text for name, text in _below(f"{kind}.", self.worker).items() if name in table}
-        return plain | dict(needed) | beside | _without_monitoring(_below(f"{kind}.override.", self.connector))
+        return _layered(plain, needed, beside, _without_monitoring(_below(f"{kind}.override.", self.connector)))
 
 
 # Worker settings that share their names with unrelated client settings.
 _NOT_FOR_CLIENTS: Final = frozenset({"group.id", "session.timeout.ms", "heartbeat.interval.ms", "client.id"})
+# Alternative ways to specify the same thing. A layer that uses one replaces the other.
+_ALTERNATIVES: Final = (
+    ({"sasl.jaas.config"}, {"sasl.username", "sasl.password"}),
+    ({"sasl.jaas.config"}, {f"sasl.oauthbearer.client.credentials.client.{part}" for part in ("id", "secret")}),
+    ({"ssl.truststore.location"}, {"ssl.truststore.certificates"}),
+    ({"ssl.keystore.location"}, {"ssl.keystore.key", "ssl.keystore.certificate.chain"}),
+)
+
+
+def _layered(*layers: Mapping[str, str]) -> dict[str, str]:
+    merged: dict[str, str] = {}
+    for layer in layers:
+        replaced = {name for pair in _ALTERNATIVES for used, other in (pair, pair[::-1]) if used & layer.keys() for name in other}
+        merged = {name: text for name, text in merged.items() if name not in replaced} | dict(layer)
+    return merged
 
 
 def _without_monitoring(settings: Mapping[str, str]) -> dict[str, str]:

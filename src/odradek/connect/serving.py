@@ -9,10 +9,11 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import ssl
 import time
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from contextlib import AbstractAsyncContextManager, AsyncExitStack, asynccontextmanager, suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 from itertools import chain
 from pathlib import Path
@@ -35,11 +36,13 @@ from odradek.connect.client_settings import ClientSettings
 from odradek.connect.config_providers import ConfigProviders
 from odradek.connect.core.configs import session_key_record
 from odradek.connect.core.group_messages import Claim
+from odradek.connect.core.override_policy import policy_of
 from odradek.connect.core.worker_settings import WorkerSettings
-from odradek.connect.error_redaction import redacted_trace
+from odradek.connect.error_redaction import error_redactor, redacted_trace
 from odradek.connect.plugin.catalog import Catalog
 from odradek.connect.plugin.settings import settings_from
 from odradek.connect.routes.connectors import ConnectorRoutes
+from odradek.connect.routes.guard import Guard
 from odradek.connect.routes.letters import LetterRoutes
 from odradek.connect.routes.offsets import OffsetRoutes
 from odradek.connect.routes.server import ServerRoutes
@@ -63,7 +66,7 @@ from odradek.web.application import JsonApplication
 from odradek.web.host import HostSettings, hosting
 from odradek.web.metrics import HttpMetrics
 from odradek.web.refusal import HttpRefusal
-from odradek.web.serving import Served, ServerAddress, TlsFiles
+from odradek.web.serving import Served
 
 log = logging.getLogger("odradek")
 
@@ -77,10 +80,11 @@ class WorkerPlan:
     """`config` is the complete worker configuration. A standalone worker (`is_alone`) keeps its connectors in memory."""
 
     config: Mapping[str, str]
-    address: ServerAddress
+    host: HostSettings
     is_alone: bool = False
     access: AccessSettings = field(default_factory=AccessSettings)
-    tls: TlsFiles | None = None
+    # Verifies the other workers. None trusts the system's CAs.
+    peer_tls: ssl.SSLContext | None = None
 
 
 @final
@@ -145,6 +149,7 @@ async def serving_worker(plan: WorkerPlan, catalog: Catalog) -> AsyncIterator[Se
     providers = ConfigProviders.of(plan.config)
     config = providers.resolved(plan.config)
     settings = settings_from(WorkerSettings, config)
+    policy_of(config)
     if settings.is_exactly_once and plan.is_alone:
         raise StartRefused(
             "exactly.once.source.support=enabled needs offsets in a topic, but a standalone worker stores them in a file: start the "
@@ -153,7 +158,7 @@ async def serving_worker(plan: WorkerPlan, catalog: Catalog) -> AsyncIterator[Se
     client = ClientSettings(config, providers=providers)
     starting = _StartingApplication()
     logs = RecentLogs()
-    host = HostSettings(address=plan.address, tls=plan.tls, allowed_hosts=[settings.rest_advertised_host_name or "localhost"])
+    host = replace(plan.host, allowed_hosts=[*plan.host.allowed_hosts, settings.rest_advertised_host_name or "localhost"])
     async with AsyncExitStack() as stack:
         access = await stack.enter_async_context(open_access("connect", plan.access, config))
         served = await stack.enter_async_context(hosting(starting, host, access))
@@ -221,7 +226,10 @@ async def _assembled(
             access = await stack.enter_async_context(_group_access(settings, client, url))
             membership = GroupMember(settings, state.configs, access, store.catch_up)
         statuses = StatusWriter(store, url.partition("://")[2], partial(redacted_trace, catalog, providers))
-        connectors = Connectors(catalog, store, membership, statuses, lambda name, task: worker.restart_task(name, task), config, providers)
+        logs.redact = lambda name, line: error_redactor(None, state.configs.connectors.get(name, {}), providers)(line)
+        connectors = Connectors(
+            catalog, store, membership, statuses, lambda name, task: worker.restart_task(name, task), config, providers, plan.peer_tls
+        )
         fencing = Fencing(connectors, settings, client)
         worker = Worker(settings, config, providers, catalog, store, membership, statuses, Publisher(connectors).publish, fencing.fence)
         offsets = ConnectorOffsets(connectors, client, settings)
@@ -243,13 +251,14 @@ async def _assembled(
         started_s = time.monotonic()
         admin = await stack.enter_async_context(Admin(settings=client.admin()))
         health = await stack.enter_async_context(ServiceHealth("connect", admin.requester, positions, other_problems=other_problems))
+        endpoints = [
+            *ConnectorRoutes(connectors).routes(),
+            *OffsetRoutes(connectors, offsets, statuses, settings).routes(),
+            *LetterRoutes(LetterBox(connectors, client)).routes(),
+            *ServerRoutes(connectors, logs, worker.log_levels, fencing).routes(),
+        ]
         application = JsonApplication(
-            [
-                *ConnectorRoutes(connectors).routes(),
-                *OffsetRoutes(connectors, offsets, statuses, settings).routes(),
-                *LetterRoutes(LetterBox(connectors, client)).routes(),
-                *ServerRoutes(connectors, logs, worker.log_levels, fencing).routes(),
-            ],
+            list(map(Guard(connectors).route, endpoints)),
             problems=lambda: health.problems() or membership_problems(),
             metrics=HttpMetrics(
                 metrics.PREFIX,

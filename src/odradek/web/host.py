@@ -72,6 +72,8 @@ class HostSettings:
     always_checks_host: bool = False
     # The web pages of other origins that may call the service, or `*` for all, which then cannot use the browser's saved credentials.
     origins: Collection[str] = ()
+    # The methods that those pages may use, or `*` for all.
+    origin_methods: Collection[str] = ("*",)
     origin_option: str = "access.control.allow.origin"
     # Whether another site may link to the service. It must be off if a GET changes anything.
     allows_links: bool = True
@@ -163,6 +165,10 @@ class Host:
         origin, origins = headers.get("origin"), self._settings.origins
         if origin is None or (origin not in origins and "*" not in origins):
             raise HttpRefusal(403, f"web pages of another origin are not allowed, unless {self._settings.origin_option} lists it")
+        method = scope.get("method", "GET")
+        method = headers.get("access-control-request-method", method) if method == "OPTIONS" else method
+        if {method, "*"}.isdisjoint(self._settings.origin_methods):
+            raise HttpRefusal(403, "web pages of another origin may not use this method, unless access.control.allow.methods lists it")
         credentials = [(b"access-control-allow-credentials", b"true")] if origin in origins else []
         return [(b"access-control-allow-origin", origin.encode("latin-1")), (b"vary", b"origin"), *credentials]
 

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Final
 
 from odradek.cli.common.chosen_cluster import add_bootstrap_arguments
+from odradek.cli.common.service_options import add_access_arguments, add_host_arguments
 from odradek.cli.connect import PORT_DEFAULT
 from odradek.cli.node.properties import port_number
 from odradek.cli.node.run import add_log_arguments, start_logging
@@ -31,7 +32,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--host", help="address to listen on; default: 127.0.0.1, this machine only")
     parser.add_argument("--port", type=port_number, help=f"default: {PORT_DEFAULT}; 0 picks a free port")
     parser.add_argument("--set", action="append", default=[], metavar="NAME=VALUE", help="a worker setting, such as group.id=billing")
-    parser.add_argument("--users", type=Path, metavar="FILE", help="require Basic or Bearer authentication; default: off")
+    add_host_arguments(parser, ca_of="the other workers")
+    add_access_arguments(parser)
     add_log_arguments(parser, level_default="WARN")
 
 

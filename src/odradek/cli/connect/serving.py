@@ -8,30 +8,28 @@ import gc
 import os
 import sys
 import threading
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from typing import Final
-from urllib.parse import urlsplit
 
-from odradek.cli.connect import PORT_DEFAULT
+from odradek.cli.common.service_options import access_settings
 from odradek.cli.connect.connector_file import ConnectorFile, read_configuration, read_connector_file
+from odradek.cli.connect.listener import listener_of
 from odradek.cli.node.run import print_line
 from odradek.cli.problems import CommandFailed, ExitCode
 from odradek.config.properties import parse_properties
+from odradek.connect.config_providers import ConfigProviders
 from odradek.connect.plugin.catalog import Catalog
 from odradek.connect.serving import ServingWorker, WorkerPlan, serving_worker
 from odradek.connect.worker.recent_logs import THREAD_PREFIX
-from odradek.web.access.settings import AccessSettings
 from odradek.web.refusal import HttpRefusal
-from odradek.web.serving import ServerAddress, stopped_by_signal
+from odradek.web.serving import stopped_by_signal
 
-HOST_DEFAULT: Final = "127.0.0.1"
 OFFSETS_FILE: Final = "offset.storage.file.filename"
 OFFSETS_FILE_DEFAULT: Final = "connect.offsets"
 GROUP: Final = "group.id"
 # The GC threshold for generation 0. Records are allocated by the thousand, so Python's default of 700 would scan each several times and
 # free nothing.
 YOUNG_OBJECTS: Final = 20_000
-LISTENERS: Final = "listeners"
 
 
 def run_worker(options: argparse.Namespace, on_serving: Callable[[str], None] | None = None) -> int:
@@ -48,12 +46,8 @@ def run_worker(options: argparse.Namespace, on_serving: Callable[[str], None] | 
     is_alone = GROUP not in config and (bool(connectors) or OFFSETS_FILE in config)
     if is_alone:
         config.setdefault(OFFSETS_FILE, OFFSETS_FILE_DEFAULT)
-    plan = WorkerPlan(
-        config=config,
-        address=_address(options, config),
-        is_alone=is_alone,
-        access=AccessSettings(users=options.users),
-    )
+    host, peer_tls = listener_of(options, ConfigProviders.of(config).resolved(config))
+    plan = WorkerPlan(config=config, host=host, is_alone=is_alone, access=access_settings(options), peer_tls=peer_tls)
     try:
         asyncio.run(_serve(plan, connectors, on_serving))
     finally:
@@ -80,13 +74,6 @@ def _config(options: argparse.Namespace) -> dict[str, str]:
         config[name.strip()] = value
     chosen = {"bootstrap.servers": options.bootstrap, **options.client_settings}
     return chosen | config if options.config is not None and not options.is_cluster_given else config | chosen
-
-
-def _address(options: argparse.Namespace, config: Mapping[str, str]) -> ServerAddress:
-    """Return the REST address from the options, or else from the first entry of `listeners`."""
-    listener = urlsplit(config.get(LISTENERS, "").split(",")[0].strip())
-    host = options.host if options.host is not None else (listener.hostname or "") if listener.scheme else HOST_DEFAULT
-    return ServerAddress(host, options.port if options.port is not None else listener.port or PORT_DEFAULT)
 
 
 async def _serve(plan: WorkerPlan, files: list[ConnectorFile], on_serving: Callable[[str], None] | None) -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping
 from typing import Final
 
@@ -23,6 +24,8 @@ _IGNORED: Final = {
         "only one version of each plugin is installed",
     ),
 }
+# If these were ignored, the connector would run with the worker's credentials instead of its own.
+_CLIENT_SECURITY: Final = re.compile(r"(producer|consumer|admin)\.(ssl|sasl|security)\.|principal\.service\.")
 
 
 def findings_of(connector: ConnectorClass, config: Mapping[str, str], chain_settings: tuple[str, ...]) -> Findings:
@@ -34,4 +37,7 @@ def findings_of(connector: ConnectorClass, config: Mapping[str, str], chain_sett
     for name, text in config.items():
         if ".override.confluent.monitoring." in name or (name.endswith(".interceptor.classes") and "io.confluent.monitoring." in text):
             findings.warnings[name] = f"{name} has no effect: Confluent's monitoring interceptors are not run; use the worker's /metrics"
+        elif name in findings.warnings and _CLIENT_SECURITY.match(name):
+            del findings.warnings[name]
+            findings.errors[name] = f"{name} is not enforced: use the prefixes producer.override., consumer.override. and admin.override."
     return findings

@@ -154,6 +154,13 @@ class Catalog:
         found = {canonical_name(one): one for one in loaded}
         return sorted(found.values(), key=lambda one: (not issubclass(one, SinkConnector), canonical_name(one)))
 
+    def of(self, config: Mapping[str, str]) -> ConnectorClass | None:
+        """The class of a configuration, or None if this worker does not have it."""
+        try:
+            return self.find(config.get("connector.class", ""))
+        except UnknownConnector:
+            return None
+
     def find(self, name: str) -> ConnectorClass:
         """Return the connector class for a `connector.class` value.
 

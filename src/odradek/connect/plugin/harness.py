@@ -14,6 +14,7 @@ The harness parses settings and retries calls as a worker does. Async tests use 
 from __future__ import annotations
 
 import asyncio
+import time
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final, final
@@ -28,6 +29,9 @@ TOPIC: Final = "topic"
 # These limits stop a test whose connector always retries or never returns records.
 ATTEMPTS_MAX: Final = 10
 EMPTY_POLLS_MAX: Final = 100
+# A dry run ends when its source has been idle this long after a record, or before the first one.
+DRY_RUN_IDLE_S: Final = 2.0
+DRY_RUN_EMPTY_S: Final = 15.0
 NAME: Final = "try"
 
 
@@ -152,7 +156,7 @@ async def read_from(
     try:
         await source.open()
         run.has_debezium_format = source.has_debezium_format
-        empty = 0
+        empty, active_s = 0, time.monotonic()
         while len(run.records) < count and empty < EMPTY_POLLS_MAX:
             try:
                 found = await source.poll()
@@ -163,6 +167,10 @@ async def read_from(
             run.idle_offsets = [one for one in run.idle_offsets if all(one[0] != record.source_partition for record in found)]
             if not found:
                 run.idle_offsets += source.idle_offsets()
+                if is_dry_run and time.monotonic() - active_s > (DRY_RUN_IDLE_S if run.records else DRY_RUN_EMPTY_S):
+                    break
+            else:
+                active_s = time.monotonic()
         if not is_dry_run:
             await source.on_stored(run.next_offsets)
     finally:

@@ -6,14 +6,14 @@ from contextlib import suppress
 from typing import final
 
 from starlette.requests import Request
-from starlette.routing import Route
 
 from odradek.base.json_value import compact_json
 from odradek.connect.core.configs import TargetState, TaskId
-from odradek.connect.routes.route import body_of, config_in, route, texts_in
+from odradek.connect.routes.route import Endpoint, body_of, config_in, texts_in
 from odradek.connect.worker.connectors import NAME, Connectors
 from odradek.web.access.caller import Need
 from odradek.web.application import Reply
+from odradek.web.host import caller_of
 from odradek.web.paths import quoted_segment
 from odradek.web.query import flag, whole_number
 from odradek.web.refusal import HttpRefusal
@@ -26,24 +26,24 @@ class ConnectorRoutes:
     def __init__(self, connectors: Connectors) -> None:
         self._connectors = connectors
 
-    def routes(self) -> list[Route]:
+    def routes(self) -> list[Endpoint]:
         one = "/connectors/{connector:segment}"
         return [
-            route("GET", "/connectors", self.all, Need.READ),
-            route("POST", "/connectors", self.create, Need.WRITE),
-            route("GET", one, self.info, Need.READ),
-            route("DELETE", one, self.delete, Need.WRITE),
-            route("GET", f"{one}/config", self.config, Need.READ),
-            route("PUT", f"{one}/config", self.put_config, Need.WRITE),
-            route("PATCH", f"{one}/config", self.patch_config, Need.WRITE),
-            route("GET", f"{one}/status", self.status, Need.READ),
-            route("PUT", f"{one}/pause", self.pause, Need.WRITE),
-            route("PUT", f"{one}/resume", self.resume, Need.WRITE),
-            route("PUT", f"{one}/stop", self.stop, Need.WRITE),
-            route("POST", f"{one}/restart", self.restart, Need.WRITE),
-            route("GET", f"{one}/tasks", self.tasks, Need.READ),
-            route("GET", f"{one}/tasks/{{task}}/status", self.task_status, Need.READ),
-            route("POST", f"{one}/tasks/{{task}}/restart", self.restart_task, Need.WRITE),
+            Endpoint("GET", "/connectors", self.all, Need.READ),
+            Endpoint("POST", "/connectors", self.create, Need.WRITE),
+            Endpoint("GET", one, self.info, Need.READ),
+            Endpoint("DELETE", one, self.delete, Need.WRITE),
+            Endpoint("GET", f"{one}/config", self.config, Need.READ),
+            Endpoint("PUT", f"{one}/config", self.put_config, Need.WRITE),
+            Endpoint("PATCH", f"{one}/config", self.patch_config, Need.WRITE),
+            Endpoint("GET", f"{one}/status", self.status, Need.READ),
+            Endpoint("PUT", f"{one}/pause", self.pause, Need.WRITE),
+            Endpoint("PUT", f"{one}/resume", self.resume, Need.WRITE),
+            Endpoint("PUT", f"{one}/stop", self.stop, Need.WRITE),
+            Endpoint("POST", f"{one}/restart", self.restart, Need.WRITE),
+            Endpoint("GET", f"{one}/tasks", self.tasks, Need.READ),
+            Endpoint("GET", f"{one}/tasks/{{task}}/status", self.task_status, Need.READ),
+            Endpoint("POST", f"{one}/tasks/{{task}}/restart", self.restart_task, Need.WRITE),
         ]
 
     async def all(self, request: Request) -> object:
@@ -52,12 +52,14 @@ class ConnectorRoutes:
             return self._connectors.names
         if "status" in expanded:
             await self._connectors.settled(self._connectors.names)
-        found: dict[str, dict[str, object]] = {}
+        found: dict[str, object] = {}
         for name in self._connectors.names:
             # Omit a connector that has no status yet, because clients expect every expansion that they requested.
             with suppress(HttpRefusal):
                 status = {"status": self._connectors.status(name)} if "status" in expanded else {}
                 found[name] = {**status, **({"info": self._connectors.info(name)} if "info" in expanded else {})}
+                if (view := self._connectors.view(name, caller_of(request))) is not None:
+                    found[name] = view.response(found[name])
         return found
 
     async def create(self, request: Request) -> object:

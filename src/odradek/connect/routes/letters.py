@@ -5,9 +5,8 @@ from __future__ import annotations
 from typing import final
 
 from starlette.requests import Request
-from starlette.routing import Route
 
-from odradek.connect.routes.route import body_of, route
+from odradek.connect.routes.route import Endpoint, body_of
 from odradek.connect.worker.letters import LetterBox
 from odradek.web.access.caller import Need
 from odradek.web.refusal import HttpRefusal
@@ -20,11 +19,11 @@ class LetterRoutes:
     def __init__(self, letters: LetterBox) -> None:
         self._letters = letters
 
-    def routes(self) -> list[Route]:
+    def routes(self) -> list[Endpoint]:
         handlers = (("GET", "", self.waiting), ("POST", "/retry", self.retry), ("POST", "/discard", self.discard))
         # `letters` is the former name.
         return [
-            route(method, f"/connectors/{{connector:segment}}/{name}{action}", handler, Need.READ if method == "GET" else Need.WRITE)
+            Endpoint(method, f"/connectors/{{connector:segment}}/{name}{action}", handler, Need.READ if method == "GET" else Need.WRITE)
             for name in ("dlq", "letters")
             for method, action, handler in handlers
         ]

@@ -6,11 +6,10 @@ from collections.abc import Mapping
 from typing import Any, final
 
 from starlette.requests import Request
-from starlette.routing import Route
 
 from odradek.base.json_value import JsonObject
 from odradek.connect.core.worker_settings import WorkerSettings
-from odradek.connect.routes.route import body_of, route
+from odradek.connect.routes.route import Endpoint, body_of
 from odradek.connect.worker.connectors import Connectors
 from odradek.connect.worker.offsets import ConnectorOffsets
 from odradek.connect.worker.status_writer import StatusWriter
@@ -29,14 +28,14 @@ class OffsetRoutes:
         self._statuses = statuses
         self._settings = settings
 
-    def routes(self) -> list[Route]:
+    def routes(self) -> list[Endpoint]:
         one = "/connectors/{connector:segment}"
         return [
-            route("GET", f"{one}/offsets", self.read, Need.READ),
-            route("PATCH", f"{one}/offsets", self.alter, Need.WRITE),
-            route("DELETE", f"{one}/offsets", self.reset, Need.WRITE),
-            route("GET", f"{one}/topics", self.topics, Need.READ),
-            route("PUT", f"{one}/topics/reset", self.reset_topics, Need.WRITE),
+            Endpoint("GET", f"{one}/offsets", self.read, Need.READ),
+            Endpoint("PATCH", f"{one}/offsets", self.alter, Need.WRITE),
+            Endpoint("DELETE", f"{one}/offsets", self.reset, Need.WRITE),
+            Endpoint("GET", f"{one}/topics", self.topics, Need.READ),
+            Endpoint("PUT", f"{one}/topics/reset", self.reset_topics, Need.WRITE),
         ]
 
     async def read(self, request: Request) -> object:

@@ -2,46 +2,35 @@
 
 from __future__ import annotations
 
-from contextlib import suppress
+import ssl
 from http.client import HTTPException
-from typing import Final
+from typing import Final, NamedTuple
 from urllib.parse import urlencode
 
 from starlette.requests import Request
-from starlette.routing import Route
 
 from odradek.base.json_value import JsonObject, JsonValue
-from odradek.connect.store.errors import StoreFailed
-from odradek.connect.worker.refusals import LedElsewhere
-from odradek.web.access.caller import Need
-from odradek.web.application import REQUEST_ID, Handler, Reply, json_route
+from odradek.web.access.caller import OWNER_HEADER, Need
+from odradek.web.application import REQUEST_ID, Handler, Reply
 from odradek.web.exchange import TIMEOUT_S, exchanged
 from odradek.web.json_body import object_in
 from odradek.web.refusal import HttpRefusal
 
-HANDED_ON: Final = ("content-type", "accept", "authorization")
+HANDED_ON: Final = ("content-type", "accept", "authorization", OWNER_HEADER)
 # Kafka's parameter: `true` for the first hop, `false` for the second, which is the last.
 FORWARD: Final = "forward"
 
 
-def route(method: str, path: str, handler: Handler, need: Need) -> Route:
-    """A route whose handler may raise `LedElsewhere`."""
+class Endpoint(NamedTuple):
+    """A route, whose handler may raise `LedElsewhere`. `routes.guard` authorizes the connector in its path."""
 
-    async def leading(request: Request) -> object:
-        try:
-            return await handler(request)
-        except LedElsewhere as elsewhere:
-            reply = await forwarded(request, elsewhere.url)
-            # Catch up, so that the client's next request to this worker sees the change.
-            with suppress(StoreFailed):
-                await elsewhere.catch_up()
-            return reply
-
-    leading.__name__ = getattr(handler, "__name__", "route")
-    return json_route(method, path, leading, need)
+    method: str
+    path: str
+    handler: Handler
+    need: Need
 
 
-async def forwarded(request: Request, url: str, *, timeout_s: float = TIMEOUT_S) -> Reply:
+async def forwarded(request: Request, url: str, tls: ssl.SSLContext | None, *, timeout_s: float = TIMEOUT_S) -> Reply:
     """Forward a request and return the response. Raises HttpRefusal if the worker is unreachable or the request has made two hops."""
     hop = request.query_params.get(FORWARD)
     if hop == "false":
@@ -53,7 +42,7 @@ async def forwarded(request: Request, url: str, *, timeout_s: float = TIMEOUT_S)
     headers[REQUEST_ID] = request.state.request_id
     try:
         return await exchanged(
-            url, request.method, target, getattr(request.state, "body", b""), headers, timeout_s=timeout_s, handed_on=("Location",)
+            url, request.method, target, getattr(request.state, "body", b""), headers, timeout_s=timeout_s, handed_on=("Location",), tls=tls
         )
     except (OSError, HTTPException) as error:
         raise HttpRefusal(

@@ -6,21 +6,20 @@ import asyncio
 from typing import Final, final
 
 from starlette.requests import Request
-from starlette.routing import Route
 
 from odradek.base.json_value import JsonObject
 from odradek.client.connection.broker_connection import VERSION
-from odradek.connect.config_providers import ConfigProviders
 from odradek.connect.connectors.files import FileSource
 from odradek.connect.core.config_infos import definitions_json
 from odradek.connect.core.configs import LevelRequest, level_record
 from odradek.connect.core.connector_settings import SinkSettings, SourceSettings
 from odradek.connect.dry_run import preview_rows
+from odradek.connect.error_redaction import with_texts_changed
 from odradek.connect.plugin.catalog import ConnectorClass, UnknownConnector, canonical_name
 from odradek.connect.plugin.connector import SinkConnector
 from odradek.connect.plugin.settings import definitions_of
 from odradek.connect.routes.plugins import other_definitions, other_plugins
-from odradek.connect.routes.route import FORWARD, body_of, forwarded, route, texts_in
+from odradek.connect.routes.route import FORWARD, Endpoint, body_of, forwarded, texts_in
 from odradek.connect.worker import signing
 from odradek.connect.worker.connectors import Connectors
 from odradek.connect.worker.fencing import Fencing
@@ -41,15 +40,6 @@ DRY_RUN_S: Final = 30.0
 DRY_RUN_RECORDS: Final = 10
 
 
-def _without_secrets(data: object, providers: ConfigProviders) -> object:
-    """Replace resolved secrets in JSON types with their references. A transformation can copy a setting into a record."""
-    if isinstance(data, dict):
-        return {providers.hidden(str(name)): _without_secrets(one, providers) for name, one in data.items()}
-    if isinstance(data, list):
-        return [_without_secrets(one, providers) for one in data]
-    return providers.hidden(data) if isinstance(data, str) else data
-
-
 @final
 class ServerRoutes:
     """The routes that are not part of connector management."""
@@ -60,23 +50,23 @@ class ServerRoutes:
         self._logs = logs
         self._levels = levels
 
-    def routes(self) -> list[Route]:
+    def routes(self) -> list[Endpoint]:
         plugin = "/connector-plugins/{plugin:segment}/config"
         return [
-            route("GET", "/", self.root, Need.READ),
-            route("GET", "/health", self.health, Need.READ),
-            route("GET", "/connector-plugins", self.plugins, Need.READ),
-            route("GET", plugin, self.definitions, Need.READ),
-            route("PUT", f"{plugin}/validate", self.validate, Need.WRITE),
+            Endpoint("GET", "/", self.root, Need.READ),
+            Endpoint("GET", "/health", self.health, Need.READ),
+            Endpoint("GET", "/connector-plugins", self.plugins, Need.READ),
+            Endpoint("GET", plugin, self.definitions, Need.READ),
+            Endpoint("PUT", f"{plugin}/validate", self.validate, Need.WRITE),
             # An Odradek extension.
-            route("POST", f"{plugin}/try", self.dry_run, Need.WRITE),
-            route("GET", "/admin/loggers", self.loggers, Need.READ),
-            route("GET", "/admin/loggers/{logger:segment}", self.logger, Need.READ),
-            route("PUT", "/admin/loggers/{logger:segment}", self.set_level, Need.WRITE),
-            route("POST", "/connectors/{connector:segment}/tasks", self.publish, Need.WRITE),
-            route("PUT", "/connectors/{connector:segment}/fence", self.fence, Need.WRITE),
+            Endpoint("POST", f"{plugin}/try", self.dry_run, Need.WRITE),
+            Endpoint("GET", "/admin/loggers", self.loggers, Need.MONITOR),
+            Endpoint("GET", "/admin/loggers/{logger:segment}", self.logger, Need.MONITOR),
+            Endpoint("PUT", "/admin/loggers/{logger:segment}", self.set_level, Need.ADMIN),
+            Endpoint("POST", "/connectors/{connector:segment}/tasks", self.publish, Need.OWN_CHECK),
+            Endpoint("PUT", "/connectors/{connector:segment}/fence", self.fence, Need.OWN_CHECK),
             # An Odradek extension. Kafka users have to search the log of every worker instead.
-            route("GET", "/connectors/{connector:segment}/logs", self.recent, Need.READ),
+            Endpoint("GET", "/connectors/{connector:segment}/logs", self.recent, Need.READ),
         ]
 
     async def root(self, _: Request) -> object:
@@ -142,7 +132,8 @@ class ServerRoutes:
                 rows = await preview_rows(connector, self._connectors.defaults, providers.resolved(config), DRY_RUN_RECORDS)
         except Exception as error:  # any error of the connector
             raise HttpRefusal(400, providers.hidden(f"The dry run failed: {str(error) or type(error).__name__}")) from error
-        return [{name: _without_secrets(one, providers) for name, one in row.items()} for row in rows]
+        # A transformation can copy a setting into a record.
+        return [{name: with_texts_changed(one, providers.hidden) for name, one in row.items()} for row in rows]
 
     # Logging
 
@@ -171,7 +162,7 @@ class ServerRoutes:
     async def _recent_of(self, worker: str, request: Request) -> list[JsonObject]:
         """Fetch another worker's log lines. An unreachable worker contributes none."""
         try:
-            reply = await forwarded(request, self._connectors.address_of(worker), timeout_s=OTHERS_LOGS_S)
+            reply = await forwarded(request, self._connectors.address_of(worker), self._connectors.peer_tls, timeout_s=OTHERS_LOGS_S)
             found = parsed(reply.body) if reply.status == 200 else None
             return [one for one in found if isinstance(one, dict)] if isinstance(found, list) else []
         except HttpRefusal:
@@ -200,7 +191,11 @@ class ServerRoutes:
         configs = parsed(body)
         if not isinstance(configs, list):
             raise HttpRefusal(400, "the request must be a list of configurations")
-        await self._connectors.publish(request.path_params["connector"], [texts_in(one) for one in configs])
+        name, tasks = request.path_params["connector"], [texts_in(one) for one in configs]
+        # The signature does not cover the path.
+        if any(one.get("name", name) != name for one in tasks):
+            raise HttpRefusal(403, "Internal request was signed for another connector.")
+        await self._connectors.publish(name, tasks)
         return Reply(status=200)
 
     async def fence(self, request: Request) -> object:

@@ -9,6 +9,7 @@ from typing import Any
 
 from odradek.connect.core.connector_settings import SinkSettings, SourceSettings
 from odradek.connect.core.error_handling import ErrorRules
+from odradek.connect.core.override_policy import check_overrides
 from odradek.connect.core.setting_findings import findings_of
 from odradek.connect.data.losses import counting_losses
 from odradek.connect.error_redaction import error_redactor
@@ -37,6 +38,7 @@ async def run_task(plan: TaskPlan, host: Host, signals: Signals, rng: random.Ran
 
 async def _run_task(plan: TaskPlan, host: Host, signals: Signals, rng: random.Random) -> None:
     connector = plan.connector
+    check_overrides(plan.defaults, plan.config)
     # An earlier release may have stored a configuration that no longer passes validation. An upgrade must not stop that connector.
     for error in findings_of(connector, plan.config, ()).errors.values():
         log.warning("a connector setting is ignored", extra={"task": str(plan.id), "reason": error})

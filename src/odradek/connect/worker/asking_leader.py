@@ -23,7 +23,9 @@ async def ask_leader(connectors: Connectors, method: str, connector: str, what: 
         raise RetriableError(f"there is currently no leader to handle the {what} of the connector")
     headers = {"Content-Type": "application/json", **signing.signed(key, body)}
     try:
-        reply = await exchanged(place.leader_url, method, f"/connectors/{quoted_segment(connector)}/{what}", body, headers)
+        reply = await exchanged(
+            place.leader_url, method, f"/connectors/{quoted_segment(connector)}/{what}", body, headers, tls=connectors.peer_tls
+        )
     except (OSError, HTTPException) as error:
         raise RetriableError(f"cannot reach the leader at {place.leader_url}: {error}") from error
     if reply.status >= 300:

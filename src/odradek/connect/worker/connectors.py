@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import ssl
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from typing import Final, final
@@ -28,6 +29,7 @@ from odradek.connect.core.configs import (
     task_records,
 )
 from odradek.connect.core.statuses import State, Status
+from odradek.connect.error_redaction import ReaderView
 from odradek.connect.plugin.catalog import Catalog, UnknownConnector
 from odradek.connect.plugin.connector import SinkConnector
 from odradek.connect.store.errors import StoreFailed
@@ -36,6 +38,7 @@ from odradek.connect.worker.membership import Membership
 from odradek.connect.worker.refusals import LedElsewhere, invalid, no_leader, not_found, one_address, unknown
 from odradek.connect.worker.status_writer import StatusWriter
 from odradek.connect.worker.validation import CLASS, validated
+from odradek.web.access.caller import Caller, Need
 from odradek.web.refusal import HttpRefusal
 
 log = logging.getLogger("odradek.connect")
@@ -60,10 +63,12 @@ class Connectors:
         restart: Callable[[str, int], bool],
         defaults: Config,
         providers: ConfigProviders,
+        peer_tls: ssl.SSLContext | None,
     ) -> None:
         """`defaults` is the complete worker configuration."""
         self.defaults = defaults
         self.providers = providers
+        self.peer_tls = peer_tls
         self.catalog = catalog
         self.store = store
         self.membership = membership
@@ -94,6 +99,12 @@ class Connectors:
             return self.providers.resolved(self.config(name))
         except SettingError as error:
             raise HttpRefusal(500, str(error)) from error
+
+    def view(self, name: str, caller: Caller) -> ReaderView | None:
+        """None if the caller may see the connector's secrets."""
+        if caller.meets(Need.WRITE):
+            return None
+        return ReaderView(self.catalog, self.providers, self.store.state.configs.connectors.get(name, {}))
 
     def info(self, name: str) -> JsonObject:
         config = self.config(name)

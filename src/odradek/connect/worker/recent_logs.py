@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import logging
 from collections import deque
+from collections.abc import Callable
 from typing import Final, final
 
 from odradek.base.json_value import JsonObject
@@ -23,6 +24,8 @@ class RecentLogs(logging.Handler):
     def __init__(self) -> None:
         super().__init__(logging.INFO)
         self.setFormatter(HumanFormatter())
+        # Takes a connector's name and a line. Lines are redacted when they are stored, because the secrets may change later.
+        self.redact: Callable[[str, str], str] = lambda _, line: line
         self._by_connector: dict[str, deque[JsonObject]] = {}
 
     def emit(self, record: logging.LogRecord) -> None:
@@ -31,7 +34,7 @@ class RecentLogs(logging.Handler):
             return
         if connector not in self._by_connector and len(self._by_connector) >= CONNECTORS_MAX:
             self._by_connector.pop(next(iter(self._by_connector)))
-        line = self.format(record)
+        line = self.redact(connector, self.format(record))
         self._by_connector.setdefault(connector, deque(maxlen=LINES_MAX)).append(
             {"time_ms": round(record.created * _MILLISECOND), "level": level_name(record.levelno), "logger": record.name, "line": line}
         )

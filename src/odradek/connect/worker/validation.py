@@ -8,6 +8,7 @@ from typing import Any, Final, final
 
 from odradek.base.errors import SettingError
 from odradek.base.json_value import JsonObject
+from odradek.config.client.admin_settings import ADMIN_SETTINGS
 from odradek.config.client.consumer_settings import CONSUMER_SETTINGS
 from odradek.config.client.load import load_client_settings
 from odradek.config.client.producer_settings import PRODUCER_SETTINGS
@@ -18,6 +19,7 @@ from odradek.connect.core.config_infos import config_infos
 from odradek.connect.core.configs import Config
 from odradek.connect.core.connector_settings import SinkSettings, SourceSettings, problems_in
 from odradek.connect.core.isolation import isolation_warnings
+from odradek.connect.core.override_policy import override_problems
 from odradek.connect.core.setting_findings import findings_of
 from odradek.connect.plugin.catalog import Catalog, ConnectorClass, UnknownConnector
 from odradek.connect.plugin.connector import SinkConnector, SourceConnector
@@ -76,7 +78,7 @@ async def validated(catalog: Catalog, config: Config, worker: Config, providers:
 async def _problems(connector: ConnectorClass, config: Config, worker: Config, unsupported: Mapping[str, str]) -> dict[str, list[str]]:
     is_sink = issubclass(connector, SinkConnector)
     found = problems_in(config, is_sink=is_sink) | problems_of(definitions_of(connector.settings_class), config)
-    problems = {name: [problem] for name, problem in {**found, **unsupported}.items()}
+    problems = {name: [problem] for name, problem in {**found, **unsupported, **override_problems(worker, config)}.items()}
     if not is_sink:
         for name, problem in _exactness_problems(connector, config, worker):
             problems.setdefault(name, []).append(problem)
@@ -112,7 +114,8 @@ def _with_others(found: Mapping[str, list[str]], config: Config, worker: Config,
         ("header.converter", lambda: header_converter_for(config, worker)),
         ("transforms", lambda: chain_of(config, is_sink=is_sink)),
         ("producer.override.", lambda: load_client_settings(PRODUCER_SETTINGS, client.producer({}))),
-        ("consumer.override.", lambda: load_client_settings(CONSUMER_SETTINGS, client.consumer({})) if is_sink else None),
+        ("consumer.override.", lambda: load_client_settings(CONSUMER_SETTINGS, client.consumer({}))),
+        ("admin.override.", lambda: load_client_settings(ADMIN_SETTINGS, client.admin())),
     )
     for name, check in checks:
         try:
