@@ -5,8 +5,8 @@ VENV ?= .venv
 DATA ?= $(CURDIR)/data
 HOST ?= 127.0.0.1
 PORT ?= 9092
-# Workers get files in the order that tests/conftest.py sets. Tests that start processes wait half of the time, so three workers suit two cores.
-PYTEST_ARGUMENTS ?= -n 3 --dist loadfile --no-loadscope-reorder
+# Workers get files in the order that tests/conftest.py sets. Tests that start processes wait half of the time, so there are more workers than cores.
+PYTEST_ARGUMENTS ?= -n $(if $(SAMPLE),4,3) --dist loadfile --no-loadscope-reorder
 
 ifeq ($(MAKECMDGOALS),test)
 MAKEFLAGS += --jobs=2
