@@ -42,7 +42,6 @@ def test_cluster_keeps_its_promises_for_any_seed(scenario: str, first: int) -> N
     assert sum(counts[kind] for kind in FAULTS) >= SEEDS_PER_TEST, "the seeds were too kind"
 
 
-@pytest.mark.sampled(one_in=3)
 @pytest.mark.parametrize(
     ("scenario", "kept"),
     [(scenario, kept) for scenario, path in KEPT_SEEDS.items() for kept in read_kept_seeds(path)],

@@ -45,7 +45,6 @@ def test_coordinators_keep_their_promises_for_any_seed(first: int) -> None:
     assert sum(reported[kind] for kind in ("process crash", "power cut", "crash in an operation")) >= SEEDS_PER_TEST // 2
 
 
-@pytest.mark.sampled(one_in=3)
 @pytest.mark.parametrize("kept", read_kept_seeds(KEPT_SEEDS), ids=lambda kept: f"{kept.seed}-{kept.seconds}")
 def test_seed_that_has_failed_once_fails_no_more(kept: KeptSeed) -> None:
     outcome = simulate_coordinators(kept.seed, CoordinatedPlan(seconds=kept.seconds))

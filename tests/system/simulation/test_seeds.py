@@ -31,7 +31,6 @@ def test_node_keeps_its_promises_for_any_seed(first: int) -> None:
     assert crashes_count >= SEEDS_PER_TEST // 2, "the seeds were too kind to show anything"
 
 
-@pytest.mark.sampled(one_in=3)
 @pytest.mark.parametrize("kept", read_kept_seeds(KEPT_SEEDS), ids=lambda kept: f"{kept.seed}-{kept.seconds}")
 def test_seed_that_has_failed_once_fails_no_more(kept: KeptSeed) -> None:
     outcome = simulate(kept.seed, SimulationPlan(seconds=kept.seconds))

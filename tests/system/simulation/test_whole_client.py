@@ -43,7 +43,6 @@ def test_guarantees_hold_for_applications_that_misbehave() -> None:
     assert outcome.counts["blocking applications"] > 0
 
 
-@pytest.mark.sampled(one_in=3)
 def test_new_partition_is_not_reported_as_missing_because_its_leader_is_isolated() -> None:
     seed = 81003008
     outcome = simulate_application(seed, plan_of(seed, 20))
@@ -52,7 +51,6 @@ def test_new_partition_is_not_reported_as_missing_because_its_leader_is_isolated
 
 
 # Each takes seconds.
-@pytest.mark.sampled(one_in=3)
 @pytest.mark.parametrize("kept", read_kept_seeds(KEPT_SEEDS), ids=lambda kept: f"{kept.seed}-{kept.seconds}")
 def test_seed_that_has_failed_once_fails_no_more(kept: KeptSeed) -> None:
     outcome = simulate_client(kept.seed, plan_of(kept.seed, kept.seconds))
