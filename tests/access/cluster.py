@@ -110,6 +110,7 @@ def secured_cluster(directory, broker="odradek", settings=None):
     node.start()
     try:
         cluster = SecuredCluster(f"127.0.0.1:{port}")
+        cluster.node = node
         with cluster.admin:
             yield cluster
     finally:

@@ -12,17 +12,14 @@ import pytest
 from odradek.client import Header, TopicPartition
 from odradek.client.blocking import Consumer, Producer
 from odradek.config.redaction import redacted_config, redacted_text, secrets_of
-from odradek.console.cluster.access import OAUTH, Access, Credentials
 from odradek.console.errors import Failure
 from odradek.console.http.fields import Fields
 from odradek.console.pages import connect, groups
 from odradek.console.pages.schemas import _indented
-from odradek.console.settings import ClusterSettings
 from odradek.testing import Kafka
 from tests.connect.worker_server import WorkerServer
 from tests.console.core_pages import write
 from tests.console.harness import Session, console
-from tests.support.odradek_node import free_port
 from tests.support.shared_broker import NO_RETENTION
 
 
@@ -141,24 +138,11 @@ def test_invalid_prefix_is_rejected(session, prefix):
     assert session.client.get("topics", headers={"x-forwarded-prefix": prefix}).status_code == 400
 
 
-def test_unreachable_cluster_does_not_revoke_a_session():
-    async def is_revoked():
-        cluster = ClusterSettings(name="c", bootstrap=f"127.0.0.1:{free_port()}", client={"security.protocol": "SASL_PLAINTEXT"})
-        await (access := Access(cluster, Credentials("PLAIN", "user", "password"))).open()
-        try:
-            return await access.is_revoked()
-        finally:
-            await access.close()
+def test_form_works_behind_a_proxy_that_replaces_the_host_header(session):
+    def status(site):
+        return session.post("topics/create", {"name": site}, **{"origin": "https://console.example", "sec-fetch-site": site}).status_code
 
-    assert asyncio.run(is_revoked()) is False
-
-
-def test_oauth_users_do_not_share_the_session_limit_of_one_user():
-    cluster = ClusterSettings(name="c", bootstrap="127.0.0.1:9092", client={"security.protocol": "SASL_SSL"})
-    first, again, other = (Access(cluster, Credentials(OAUTH, "OAuth token", token)) for token in "aab")
-
-    assert first.is_same_user(again)
-    assert not first.is_same_user(other)
+    assert [status(site) for site in ("same-origin", "same-site", "cross-site")] == [200, 403, 403]
 
 
 def test_reset_rejects_the_preview_of_other_fields(kafka, session):

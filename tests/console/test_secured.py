@@ -11,10 +11,10 @@ from playwright.sync_api import expect
 from odradek.client import NewTopic
 from odradek.client.blocking import Admin
 from odradek.config.properties import parse_properties
-from odradek.console.cluster.access import Credentials
 from odradek.console.http.sessions import Sessions
 from odradek.console.navigation import AREAS
 from odradek.console.settings import ClusterSettings
+from odradek.web.kafka_credentials import Credentials
 from tests.console.harness import Session, chromium, click, console, done, fill, started, tab
 from tests.console.pipeline import until
 from tests.support.odradek_node import free_port
@@ -113,7 +113,9 @@ def test_reauthentication_ends_only_the_session_whose_password_was_changed_elsew
     async def scenario(admin):
         async with AsyncExitStack() as stack:
             stack.push_async_callback((sessions := Sessions()).close)
-            ids = [await sessions.sign_in("", cluster, [Credentials("SCRAM-SHA-512", name, "first")], "") for name in ("changed", "kept")]
+            ids = [
+                (await sessions.sign_in("", cluster, [Credentials("SCRAM-SHA-512", name, "first")], ""))[0] for name in ("changed", "kept")
+            ]
             accesses = [await sessions.access(one, cluster) for one in ids]
             admin.post("security/users/save", {"name": "changed", "password": "second", "exists": "1"}).raise_for_status()
             signed_in(secured.url, "changed", "second")

@@ -15,6 +15,18 @@ from tests.support.odradek_node import free_port
 from tests.support.polling import wait_until
 
 APP = "https://app.example.com"
+CONFLUENT_SECURITY = (
+    "listeners=https://127.0.0.1:0",
+    "ssl.keystore.location=server.p12",
+    "ssl.enabled.protocols=TLSv1.3",
+    "ssl.client.authentication=REQUIRED",
+    "client.ssl.truststore.location=ca.pem",
+    "authentication.method=BASIC",
+    "access.control.allow.methods=GET",
+    "resource.extension.classes=a.B",
+    "rest.servlet.initializor.classes=a.B",
+    "producer.security.protocol=SSL",
+)
 
 
 @pytest.fixture(scope="module")
@@ -97,6 +109,7 @@ def test_proxy_without_brokers_is_live_but_not_ready(proxy):
         ("--set=client.sasl.jaas.config=x", "their own"),
         ("--set=access.control.allow.origin=*", "takes origins"),
         ("--tls-ca=ca.pem", "--registry"),
+        *((f"--set={one}", one.partition("=")[0]) for one in CONFLUENT_SECURITY),
     ],
 )
 def test_unsafe_or_unknown_option_fails_the_start(kafka, option, message):

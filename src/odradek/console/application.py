@@ -1,4 +1,4 @@
-"""The ASGI application. Every request passes the same steps: guards, session, CSRF token, sign-in, read-only mode and confirmation.
+"""The ASGI application. After `web.host`, a request passes these steps: session, CSRF token, sign-in, read-only mode and confirmation.
 
 Forms are posted as JSON by static/console.js. The response is JSON with the next URL, or an HTML fragment to show in the form.
 """
@@ -9,12 +9,13 @@ import json
 import logging
 import re
 import zlib
+from collections import Counter
 from functools import partial
 from pathlib import Path
 from typing import Final, final
 from urllib.parse import quote
 
-from starlette.datastructures import Headers, MutableHeaders
+from starlette.datastructures import MutableHeaders
 from starlette.exceptions import HTTPException
 from starlette.requests import ClientDisconnect, Request
 from starlette.responses import JSONResponse, PlainTextResponse, RedirectResponse, Response
@@ -24,37 +25,43 @@ from starlette.types import Message, Receive, Scope, Send
 
 from odradek.base.errors import OdradekError
 from odradek.client import BrokerError, ClientError
-from odradek.console.errors import Failure
+from odradek.console.errors import Failure, failure_of
 from odradek.console.http.fields import Fields
-from odradek.console.http.guards import RESPONSE_HEADERS, check_request
+from odradek.console.http.guards import RESPONSE_HEADERS
 from odradek.console.http.page import Action, Endpoint, Page, cluster_url
 from odradek.console.http.prefix import PREFIX_KEY, without_prefix
 from odradek.console.http.sessions import Sessions
+from odradek.console.http.sign_in import SignIn, sign_in_page
 from odradek.console.http.streaming import Stream
 from odradek.console.navigation import AREAS, Area
-from odradek.console.settings import ConsoleSettings
-from odradek.web.kafka_credentials import MECHANISMS, OAUTH, Credentials, password_mechanisms
+from odradek.console.settings import OIDC_CALLBACK, ConsoleSettings
+from odradek.security.client_identity import ANONYMOUS
+from odradek.web.access.audit import Audit
+from odradek.web.access.caller import Caller, Need
+from odradek.web.host import attach_caller
+from odradek.web.refusal import HttpRefusal
 
 log = logging.getLogger("odradek.console")
 
 # Each search, tail, export or query holds a few fetch responses.
-STREAMS_MAX: Final = 32
-SIGN_IN_BYTES_MAX: Final = 64 << 10
+USER_STREAMS_MAX: Final = 32
+STREAMS_MAX: Final = 256
 FIELDS_MAX: Final = 20_000
 _SESSION_ID: Final = re.compile(r"[\w-]{43}", re.ASCII)
 
 
 @final
 class Console:
-    def __init__(self, settings: ConsoleSettings, sessions: Sessions) -> None:
+    def __init__(self, settings: ConsoleSettings, sessions: Sessions, audit: Audit) -> None:
         self._settings = settings
         self._sessions = sessions
         self._clusters = {cluster.name: cluster for cluster in settings.clusters}
-        self._hosts = {host.lower() for host in (settings.address.host, *settings.allowed_hosts)}
-        self._stream_count = 0
+        self._audit = audit
+        # By cluster and principal.
+        self._streams: Counter[tuple[str, str]] = Counter()
+        sign_in = SignIn(sessions)
         endpoints: list[tuple[Area | None, Endpoint]] = [
-            (None, Endpoint("POST", "/sign-in", view=self._sign_in, body_bytes_max=SIGN_IN_BYTES_MAX)),
-            (None, Endpoint("POST", "/sign-out", view=self._sign_out, body_bytes_max=SIGN_IN_BYTES_MAX)),
+            *((None, endpoint) for endpoint in sign_in.endpoints),
             *((area, endpoint) for area in AREAS for routes in area.routes for endpoint in routes.endpoints),
             (None, Endpoint("GET", "/{rest:path}", view=_not_found)),
         ]
@@ -63,12 +70,24 @@ class Console:
                 Route("/", self._to_overview),
                 Route("/c/{cluster}", self._to_overview),
                 *(Route(path, PlainTextResponse("ok\n")) for path in ("/health", "/health/")),
+                Route(OIDC_CALLBACK, partial(self._handle, None, sign_in.callback)),
                 Mount("/static", StaticFiles(directory=Path(__file__).parent / "static")),
                 *(Route(f"/c/{{cluster}}{one.path}", partial(self._handle, area, one), methods=[one.method]) for area, one in endpoints),
             ],
             # Those redirects would lose the prefix, and the scheme of a TLS proxy.
             redirect_slashes=False,
         )
+
+    def need(self, scope: Scope) -> Need:
+        """Every endpoint requires a session unless it is declared public."""
+        return Need.OWN_CHECK
+
+    def problems(self) -> list[str]:
+        """The console stays ready during an outage, which its pages explain."""
+        return []
+
+    async def reject(self, scope: Scope, receive: Receive, send: Send, refusal: HttpRefusal) -> None:
+        await PlainTextResponse(f"{refusal.message}\n", refusal.status, RESPONSE_HEADERS | refusal.headers)(scope, receive, send)
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         async def send_guarded(message: Message) -> None:
@@ -79,8 +98,8 @@ class Console:
                     headers["cache-control"] = "no-cache"
             await send(message)
 
+        attach_caller(scope, Caller(ANONYMOUS, self._audit))
         try:
-            check_request(scope["method"], Headers(scope=scope), self._hosts)
             scope = without_prefix(scope, self._settings.base_path)
         except Failure as failure:
             await PlainTextResponse(f"{failure}\n", failure.status)(scope, receive, send_guarded)
@@ -90,7 +109,7 @@ class Console:
         except HTTPException as error:
             await PlainTextResponse(f"{error.detail}\n", error.status_code)(scope, receive, send_guarded)
         finally:
-            self._stream_count -= scope.get("odradek.streams", 0)
+            self._streams -= Counter(scope.get("odradek.streams", ()))
 
     async def _to_overview(self, request: Request) -> Response:
         name = request.path_params.get("cluster", self._settings.clusters[0].name)
@@ -99,7 +118,8 @@ class Console:
     async def _handle(self, area: Area | None, endpoint: Endpoint, request: Request) -> Response:
         given = request.cookies.get(_cookie_name(request), "")
         request.state.session_id = given if _SESSION_ID.fullmatch(given) else self._sessions.new_id()
-        cluster = self._clusters.get(request.path_params["cluster"])
+        request.state.is_secure = self._settings.tls is not None or request.headers.get("origin", "").startswith("https:")
+        cluster = self._clusters.get(request.path_params.get("cluster", self._settings.clusters[0].name))
         frame = {
             "areas": AREAS,
             "area": area,
@@ -112,7 +132,7 @@ class Console:
         try:
             if cluster is None:
                 raise Failure("Unknown cluster", "Choose one from the list of clusters.", status=404)
-            response = await self._respond(page, endpoint, needs_access=area is not None or endpoint.method == "GET")
+            response = await self._respond(page, endpoint)
         except OdradekError as error:
             response = _failed(page, await self._failure(page, error))
         except ClientDisconnect:
@@ -121,7 +141,7 @@ class Console:
             log.exception("a console page failed", extra={"path": request.scope["path"]})
             response = _failed(page, Failure("The console failed", "This is a bug. The console's log has the details.", status=500))
         if request.state.session_id != given:
-            is_secure = self._settings.tls is not None or request.headers.get("origin", "").startswith("https:")
+            is_secure = request.state.is_secure
             response.set_cookie(
                 _cookie_name(request), request.state.session_id, path=page.prefix or "/", httponly=True, samesite="lax", secure=is_secure
             )
@@ -136,29 +156,37 @@ class Console:
         page.signed_in = None
         return failure
 
-    async def _respond(self, page: Page, endpoint: Endpoint, *, needs_access: bool) -> Response:
+    async def _respond(self, page: Page, endpoint: Endpoint) -> Response:
         request = page.request
         if endpoint.method == "POST":
             self._sessions.check_csrf(request.state.session_id, request.headers.get("x-csrf-token", ""))
-        if needs_access:
+        if not endpoint.is_public:
             page.signed_in = await self._sessions.access(request.state.session_id, page.cluster)
             if page.signed_in is None:
                 if _wants_fragment(request):
                     raise Failure("You are signed out", "Reload the page to sign in.", status=401)
-                chosen = page.cluster.client.get("sasl.mechanism", "").upper()
-                return page.render("sign_in.html", status=401, mechanisms=MECHANISMS, mechanism=OAUTH if chosen == OAUTH else "auto")
+                return sign_in_page(page)
+            page.caller.principal = page.access.principal
         if endpoint.method == "POST":
             page.form = await _read_form(request, endpoint.body_bytes_max)
+            if page.signed_in is not None and page.access.interrupted.is_set():
+                raise Failure("You were signed out during the upload", "Reload the page to sign in.", status=401)
         if endpoint.action is not None:
             return await self._act(page, endpoint.action)
         assert endpoint.view is not None
         response = await endpoint.view(page)
         if isinstance(response, Stream):
-            if self._stream_count >= STREAMS_MAX:
-                raise Failure(f"The console is already running {STREAMS_MAX} searches, tails and queries", "Stop one of them.", status=429)
-            self._stream_count += 1
-            request.scope["odradek.streams"] = 1
+            self._count_stream(page)
         return response
+
+    def _count_stream(self, page: Page) -> None:
+        user = page.cluster.name, page.access.principal
+        if self._streams[user] >= USER_STREAMS_MAX:
+            raise Failure(f"You are already running {USER_STREAMS_MAX} searches, tails and queries", "Stop one of them.", status=429)
+        if self._streams.total() >= STREAMS_MAX:
+            raise Failure(f"The console is already running {STREAMS_MAX} searches, tails and queries", "Try again later.", status=429)
+        self._streams[user] += 1
+        page.request.scope["odradek.streams"] = [user]
 
     async def _act(self, page: Page, action: Action) -> Response:
         if page.form.is_draft:
@@ -167,31 +195,20 @@ class Console:
         change = action(page)
         if change.confirm is not None and page.form.exact("confirm") != change.confirm:
             raise Failure("The name does not match", f"Type {change.confirm} to confirm.")
+        is_allowed = True
         try:
             message = await change.run()
+        except OdradekError as error:
+            is_allowed = failure_of(error).status != 403
+            raise
         finally:
+            # A change that fails otherwise may have taken effect in part.
+            page.caller.audit(*change.audit, allowed=is_allowed)
             page.access.monitor.invalidate()
         log.info("changed through the console", extra={"cluster": page.cluster.name, "user": page.access.user, "result": message})
         if change.revoked_user is not None:
             await self._sessions.sign_out_user(change.revoked_user, page.cluster)
         return JSONResponse({"message": message, "command": change.command, "location": change.next_url})
-
-    async def _sign_in(self, page: Page) -> Response:
-        if not page.cluster.requires_sign_in:
-            raise Failure("This cluster has no authentication")
-        request, mechanism = page.request, page.form.choice("mechanism", ("auto", *MECHANISMS))
-        if mechanism == OAUTH:
-            credentials = [Credentials(mechanism, "OAuth token", page.form.required("token").strip())]
-        else:
-            mechanisms = password_mechanisms(page.cluster.client) if mechanism == "auto" else [mechanism]
-            credentials = [Credentials(one, page.form.required("user"), page.form.required("password")) for one in mechanisms]
-        address = request.client.host if request.client else ""
-        request.state.session_id = await self._sessions.sign_in(request.state.session_id, page.cluster, credentials, address)
-        return JSONResponse({})
-
-    async def _sign_out(self, page: Page) -> Response:
-        await self._sessions.sign_out(page.request.state.session_id, page.cluster)
-        return JSONResponse({"location": page.url()})
 
 
 async def _not_found(page: Page) -> Response:

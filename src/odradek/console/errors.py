@@ -7,7 +7,7 @@ from typing import Final, final
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import OdradekError
 from odradek.client import BrokerError, ConnectionLost, NoBrokersAvailable, OperationTimedOut, UnsupportedByBroker
-from odradek.serde import RegistryUnreachable
+from odradek.serde.errors import RegistryRefused, RegistryUnreachable
 
 _MISSING: Final = frozenset({ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, ErrorCode.INVALID_TOPIC_EXCEPTION, ErrorCode.GROUP_ID_NOT_FOUND})
 
@@ -32,6 +32,8 @@ def failure_of(error: OdradekError, doctor_command: str = "") -> Failure:
         return Failure("The cluster is not responding", str(error), status=503, command=doctor_command)
     if isinstance(error, RegistryUnreachable):
         return Failure("The schema registry is not responding", str(error), status=503)
+    if isinstance(error, RegistryRefused) and error.refusal.status in (401, 403):
+        return Failure("The schema registry denied access", str(error), status=403)
     if isinstance(error, UnsupportedByBroker):
         return Failure("The cluster does not support this", str(error), status=501)
     if isinstance(error, BrokerError):

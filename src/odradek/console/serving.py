@@ -2,35 +2,46 @@
 
 from __future__ import annotations
 
-import asyncio
 import logging
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
-from typing import Final
 
 from odradek.console.application import Console
 from odradek.console.http.sessions import Sessions
 from odradek.console.settings import ConsoleSettings
 from odradek.net.loopback import is_loopback
-from odradek.web.serving import Served, serving
+from odradek.web.access.access import Access
+from odradek.web.access.audit import Audit
+from odradek.web.access.kafka_logins import VERIFY_S
+from odradek.web.host import HostSettings, hosting
+from odradek.web.periodic import repeating
+from odradek.web.serving import Served
 
 log = logging.getLogger("odradek.console")
 
-# How long a session can outlive its password or token.
-EXPIRY_INTERVAL_S: Final = 15
-
 
 @asynccontextmanager
-async def serving_console(settings: ConsoleSettings) -> AsyncIterator[Served]:
+async def serving_console(settings: ConsoleSettings, audit: Audit | None = None) -> AsyncIterator[Served]:
     """Serve for the duration of the `async with` block. The clusters do not have to be up.
 
     Raises:
         StartRefused: the settings are unsafe or invalid, or the address cannot be bound.
     """
     settings.check()
-    sessions = Sessions()
-    async with serving(Console(settings, sessions), settings.address, tls=settings.tls) as served:
-        expiry = asyncio.create_task(_expire(sessions), name="console session expiry")
+    sessions, access = Sessions(), Access(audit)
+    if settings.clusters[0].oidc is not None:
+        # Its libraries are optional.
+        from odradek.console.http.oidc import Provider
+
+        sessions.provider = Provider(settings.clusters[0].oidc)
+    host = HostSettings(
+        address=settings.address, tls=settings.tls, allowed_hosts=settings.allowed_hosts, always_checks_host=True, origin_option=""
+    )
+    async with (
+        repeating(sessions.expire, VERIFY_S),
+        repeating(sessions.reauthenticate, VERIFY_S),
+        hosting(Console(settings, sessions, access.audit), host, access) as served,
+    ):
         try:
             if not settings.clusters[0].requires_sign_in:
                 await sessions.shared_access(settings.clusters[0], is_always_sampled=True)
@@ -38,13 +49,5 @@ async def serving_console(settings: ConsoleSettings) -> AsyncIterator[Served]:
                 log.warning("the console has no TLS, so passwords cross the network in clear text unless a proxy encrypts them")
             yield served
         finally:
-            expiry.cancel()
             # This ends the open streams, which the server would otherwise wait for.
             await sessions.close()
-
-
-async def _expire(sessions: Sessions) -> None:
-    while True:
-        await asyncio.sleep(EXPIRY_INTERVAL_S)
-        await sessions.expire()
-        await sessions.reauthenticate()

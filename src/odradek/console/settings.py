@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import final
+from typing import Final, final
 from urllib.parse import urlsplit
 
 from odradek.base.errors import StartRefused
@@ -12,6 +12,21 @@ from odradek.console.http.prefix import PREFIX_RULE, is_valid_prefix
 from odradek.net.loopback import is_loopback
 from odradek.web.kafka_credentials import CONNECTION_SETTINGS
 from odradek.web.serving import ServerAddress, TlsFiles
+
+OIDC_CALLBACK: Final = "/oidc/callback"
+
+
+@final
+@dataclass(frozen=True, slots=True, kw_only=True)
+class OidcSettings:
+    """An OpenID Connect provider whose access tokens the cluster accepts. A public client has no secret."""
+
+    issuer: str
+    client_id: str
+    client_secret: str | None = field(default=None, repr=False)
+    scope: str = "openid"
+    audience: str | None = None
+    ca: str | None = None
 
 
 @final
@@ -33,6 +48,8 @@ class ClusterSettings:
     streams: Sequence[str] = field(default=(), repr=False)
     mirrors: Sequence[str] = field(default=(), repr=False)
     services_ca: str | None = None
+    # Only the first cluster can have a provider.
+    oidc: OidcSettings | None = None
 
     @property
     def requires_sign_in(self) -> bool:
@@ -69,6 +86,8 @@ class ConsoleSettings:
         if not is_valid_prefix(self.base_path):
             raise StartRefused(f"--base-path is not a valid prefix. {PREFIX_RULE}")
         for cluster in self.clusters:
+            if cluster.oidc is not None and not cluster.requires_sign_in:
+                raise StartRefused("single sign-on needs a SASL listener with OAUTHBEARER; set security.protocol=SASL_SSL")
             if not cluster.requires_sign_in and not is_loopback(self.address.host) and not self.allows_anonymous:
                 raise StartRefused(
                     f"the console would give the whole network access to {cluster.name}, which has no SASL authentication; "

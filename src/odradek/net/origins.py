@@ -6,12 +6,15 @@ from collections.abc import Collection, Mapping
 from ipaddress import ip_address
 from urllib.parse import urlsplit
 
+# No web site can own these. Containers reach their machine by the last two.
+_LOCAL_NAMES = ("localhost", "host.docker.internal", "host.containers.internal")
+
 
 def is_allowed_host(authority: str, allowed_hosts: Collection[str]) -> bool:
     """Checking the Host header defeats DNS rebinding. An IP address is always allowed, because rebinding needs a DNS name."""
     try:
         host = urlsplit(f"//{authority}").hostname or ""
-        if host != "localhost" and host not in allowed_hosts:
+        if host not in _LOCAL_NAMES and not host.endswith(".localhost") and host not in allowed_hosts:
             ip_address(host)
     except ValueError:
         return False
@@ -21,12 +24,12 @@ def is_allowed_host(authority: str, allowed_hosts: Collection[str]) -> bool:
 def is_cross_origin(headers: Mapping[str, str], *, is_link: bool = False) -> bool:
     """Check the Origin and Fetch Metadata headers. With `is_link`, a navigation from another site passes."""
     # A page cannot set this header, and it survives a reverse proxy that replaces the Host header.
-    if headers.get("sec-fetch-site") == "same-origin":
+    if headers.get("sec-fetch-site") == "same-origin" or is_link:
         return False
     authority, origin = headers.get("host", "").lower(), headers.get("origin")
     if origin is not None and origin.lower() not in (f"http://{authority}", f"https://{authority}"):
         return True
-    return headers.get("sec-fetch-site", "none") != "none" and not is_link
+    return headers.get("sec-fetch-site", "none") != "none"
 
 
 def is_from_browser(headers: Mapping[str, str], *, is_websocket: bool = False) -> bool:

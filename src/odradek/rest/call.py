@@ -13,6 +13,7 @@ from starlette.requests import ClientDisconnect
 from starlette.types import Receive, Scope, Send
 
 from odradek.base.byte_order_mark import ENCODING_BY_MARK
+from odradek.rest.access import ProxyUser
 from odradek.rest.callers import Caller, Callers
 from odradek.rest.errors import RestError
 from odradek.rest.settings import BODY_BYTES, STALL_MS
@@ -33,6 +34,9 @@ class Call:
 
     caller: Caller
     path: dict[str, str]
+    # Both are set once the request has reached its route.
+    user: ProxyUser | None = None
+    is_change = False
 
     def __init__(self, callers: Callers, scope: Scope, receive: Receive, send: Send) -> None:
         self.callers, self.settings, self.scope, self._receive, self._send = callers, callers.settings, scope, receive, send
@@ -83,7 +87,22 @@ class Call:
     async def json(self, kind: type[T]) -> T:
         return parse((await self.body()).strip() or b"{}", kind)
 
+    def audit(self, status: int, *, has_written: bool = False) -> None:
+        """Record a denial, once per request, or a change that may have taken effect."""
+        if (user := self.user) is None or not self.path:
+            return
+        kind, method = "topic" if "topic" in self.path else "group", self.scope["method"]
+        operation = "DELETE" if method == "DELETE" else "WRITE" if self.is_change else "READ"
+        if user.audited is None:
+            # Otherwise the host would add its own entry.
+            user.audited = True
+        if status in (401, 403) and user.audited:
+            user.audit(operation, kind.upper(), self.path[kind], allowed=False)
+        elif has_written or (self.is_change and kind == "group" and status < 400):
+            user.audit_change(operation, kind.upper(), self.path[kind])
+
     async def start(self, status: int, length: int | None = None) -> None:
+        self.audit(status)
         self.status, headers = status, self.response_headers
         if status != 204:
             headers.append((b"content-type", self.media_type.encode()))
@@ -103,17 +122,21 @@ class Call:
     async def while_connected(self, work: Coroutine[Any, Any, T], *, reads_body: bool = False) -> T:
         """Cancel `work` if the caller disconnects, its credentials are revoked, or the proxy stops."""
         task = asyncio.create_task(work)
-        tasks = [task, asyncio.create_task(self.caller.closed.wait()), *([] if reads_body else [asyncio.create_task(self._disconnect())])]
+        ends = [self.caller.closed, *([] if self.caller.login is None else [self.caller.login.lapsed])]
+        waits: list[Coroutine[Any, Any, object]] = [*(one.wait() for one in ends), *([] if reads_body else [self._disconnect()])]
+        tasks = [task, *map(asyncio.create_task, waits)]
         try:
             await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
         finally:
             for one in tasks:
                 one.cancel()
             await asyncio.wait(tasks)
-        if not task.cancelled():
+        is_ended = any(one.is_set() for one in ends)
+        # The next chunk of a fast upload is always ready, so it must not take precedence.
+        if not task.cancelled() and not (is_ended and reads_body):
             return task.result()
-        if self.caller.closed.is_set():
-            raise RestError(503, "the proxy is stopping, or the credentials are no longer valid")
+        if is_ended:
+            raise RestError(503, "the proxy is stopping, or the credentials are no longer confirmed")
         raise ClientDisconnect
 
     async def _disconnect(self) -> None:

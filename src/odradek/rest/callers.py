@@ -7,24 +7,28 @@ one caller. Brokers keep a connection open after its password has changed, so `C
 from __future__ import annotations
 
 import asyncio
-import ssl
 import time
-from base64 import b64decode
 from collections import Counter
 from collections.abc import Callable
 from typing import Final, Protocol, final
 
 from odradek.base.error_codes import ErrorCode
-from odradek.base.errors import OdradekError
 from odradek.client import Admin, Consumer, Producer
 from odradek.client.connection.core.cluster import TopicDescription
 from odradek.client.connection.requester import Deadline
 from odradek.client.errors import BrokerError
-from odradek.rest.errors import NOT_AUTHENTICATED, TOPIC_NOT_FOUND, RestError, rest_error
+from odradek.rest.errors import TOPIC_NOT_FOUND, RestError, rest_error
 from odradek.rest.schemas import Schemas
 from odradek.rest.settings import CONSUMERS, IDLE_MS, KAFKA_TIMEOUT_S, USER_CONSUMERS, USERS, ProxySettings
-from odradek.web.kafka_credentials import OAUTH, Credentials, connector_as, is_revoked, password_mechanisms, rejection
+from odradek.security.client_identity import ANONYMOUS
+from odradek.web.access.access import parse_authorization, unauthorized
+from odradek.web.access.user_login import UserLogin, log_in
+from odradek.web.kafka_credentials import (
+    connector_as,
+    credential_candidates,
+)
 from odradek.web.limits import RequestRate
+from odradek.web.refusal import HttpRefusal
 
 CALLER_IDLE_S: Final = 300
 LOGINS_PER_SECOND: Final = 10
@@ -47,10 +51,14 @@ class Instance(Protocol):
 
 @final
 class Caller:
-    def __init__(self, settings: ProxySettings, credentials: Credentials | None, now_s: Callable[[], float]) -> None:
+    def __init__(self, settings: ProxySettings, login: UserLogin | None, now_s: Callable[[], float]) -> None:
         self.settings, self.now_s, self.used_s = settings, now_s, now_s()
-        self.connector = connector_as(credentials, settings.client)
-        self.schemas = Schemas(settings, credentials, now_s)
+        self.login, self.principal = login, ANONYMOUS if login is None else login.principal
+        self.connector = connector_as(None, settings.client) if login is None else login.connector
+        self.schemas = Schemas(settings, login, now_s)
+        # For the audit log: whether the login is still to be recorded, and when each address last had a request recorded.
+        self.is_new = True
+        self.audited_s: dict[tuple[str | None, str | None], float] = {}
         self.admin = Admin(settings.bootstrap, {"default.api.timeout.ms": KAFKA_TIMEOUT_S * 1_000}, connector=self.connector)
         self.producer = self.new_producer()
         # By group and name.
@@ -108,11 +116,16 @@ class Callers:
         self._login_rate = RequestRate(LOGINS_PER_SECOND, burst_s=10)
 
     async def authenticate(self, authorization: str, address: str) -> Caller:
-        login = _login_in(authorization) if self.settings.has_sasl else None
+        """Raises HttpRefusal."""
+        login = parse_authorization(authorization) if self.settings.has_sasl else None
+        if self.settings.has_sasl and (login is None or not login[1]):
+            raise unauthorized("send your Kafka user and password with Basic authentication, or an OAuth token with Bearer")
+        if (caller := self.open.get(login)) is not None and caller.login is not None:
+            await caller.login.require()
         while (caller := self.open.get(login)) is None:
             if login not in self._opening:
                 if self._login_rate.wait_s(address, self.now_s()):
-                    raise RestError(429, "too many authentication attempts from this address; retry in a second")
+                    raise HttpRefusal(429, "too many authentication attempts from this address; retry in a second")
                 self._opening[login] = asyncio.create_task(self._open(login))
             await asyncio.shield(self._opening[login])
         caller.used_s = self.now_s()
@@ -120,10 +133,12 @@ class Callers:
 
     async def _open(self, login: Login | None) -> None:
         try:
-            caller = Caller(self.settings, None if login is None else await self._accepted(*login), self.now_s)
+            client, addresses = self.settings.client, self.settings.addresses
+            accepted = None if login is None else await log_in(credential_candidates(*login, client), client, addresses)
+            caller = Caller(self.settings, accepted, self.now_s)
             while len(self.open) >= self.settings[USERS]:
                 if not (idle := self._idle()):
-                    raise RestError(429, f"{len(self.open)} users are active ({USERS.name}); retry later")
+                    raise HttpRefusal(429, f"{len(self.open)} users are active ({USERS.name}); retry later")
                 await self.open.pop(min(idle, key=idle.__getitem__)).close()
             await caller.admin.start()
             await caller.producer.start()
@@ -131,28 +146,11 @@ class Callers:
         finally:
             del self._opening[login]
 
-    async def _accepted(self, user: str, secret: str) -> Credentials:
-        client, failure = self.settings.client, ""
-        for address in self.settings.addresses:
-            reasons = []
-            try:
-                for mechanism in password_mechanisms(client) if user else [OAUTH]:
-                    credentials = Credentials(mechanism, user, secret)
-                    if (rejected := await rejection(connector_as(credentials, client), address)) is None:
-                        return credentials
-                    if isinstance(rejected.__cause__, ssl.SSLError):
-                        raise rejected
-                    reasons.append(str(rejected))
-            except (OSError, EOFError, OdradekError) as error:
-                failure = str(error) or "the broker did not respond"
-            else:
-                raise RestError(NOT_AUTHENTICATED, min(reasons, key=lambda reason: "does not support" in reason))
-        raise RestError(503, f"no broker is available to check the credentials: {failure}")
-
     def check_consumer_limit(self, caller: Caller) -> None:
+        own = sum(len(one.instances) + one.streams for one in self.open.values() if one.principal == caller.principal)
         if sum(len(one.instances) + one.streams for one in self.open.values()) >= self.settings[CONSUMERS]:
             limit = CONSUMERS
-        elif self.settings.has_sasl and len(caller.instances) + caller.streams >= self.settings[USER_CONSUMERS]:
+        elif self.settings.has_sasl and own >= self.settings[USER_CONSUMERS]:
             limit = USER_CONSUMERS
         else:
             return
@@ -171,24 +169,9 @@ class Callers:
         await asyncio.gather(*closing)
 
     async def reauthenticate(self) -> None:
-        async def check(login: Login, caller: Caller) -> None:
-            brokers = filter(None, map(caller.admin.broker, caller.admin.requester.pool.node_ids))
-            if await is_revoked(caller.connector, [*self.settings.addresses, *(one.address for one in brokers)]):
-                if self.open.get(login) is caller:
-                    del self.open[login]
-                await caller.close()
+        async def check(key: Login | None, caller: Caller, login: UserLogin) -> None:
+            await login.confirm(one.address for one in map(caller.admin.broker, caller.admin.requester.pool.node_ids) if one)
+            if login.is_revoked and self.open.get(key) is caller:
+                await self.open.pop(key).close()
 
-        await asyncio.gather(*(check(login, caller) for login, caller in self.open.items() if login is not None))
-
-
-def _login_in(authorization: str) -> Login:
-    scheme, _, text = authorization.partition(" ")
-    if scheme.lower() == "bearer" and text.strip():
-        return "", text.strip()
-    try:
-        user, _, password = b64decode(text.strip(), validate=True).decode().partition(":")
-    except ValueError:
-        user = password = ""
-    if scheme.lower() != "basic" or not user or not password or "\0" in user + password:
-        raise RestError(NOT_AUTHENTICATED, "send your Kafka user and password with Basic authentication, or an OAuth token with Bearer")
-    return user, password
+        await asyncio.gather(*(check(key, one, one.login) for key, one in self.open.items() if one.login is not None))

@@ -6,8 +6,7 @@ from typing import Final, final
 
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import OdradekError
-from odradek.client.connection.sasl import AuthenticationFailed
-from odradek.client.errors import BrokerError, ClientError
+from odradek.client.errors import AuthenticationFailed, BrokerError, ClientError, CredentialsRejected
 from odradek.serde.errors import RegistryRefused, RegistryUnreachable, SerdeError
 
 KAFKA_BAD_REQUEST: Final = 40002
@@ -63,11 +62,11 @@ def rest_error(error: OdradekError) -> RestError:
     match error:
         case RestError():
             return error
-        case AuthenticationFailed():
+        case CredentialsRejected():
             code = NOT_AUTHENTICATED
         case BrokerError() if error.code in _BY_KAFKA_CODE:
             code = _BY_KAFKA_CODE[error.code]
-        case RegistryUnreachable():
+        case RegistryUnreachable() | AuthenticationFailed():
             code = 503
         case RegistryRefused():
             status = error.refusal.status

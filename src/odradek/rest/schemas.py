@@ -15,6 +15,7 @@ from typing import Final, NamedTuple, TypeVar, final
 from odradek.base import long_numbers
 from odradek.base.errors import OdradekError
 from odradek.client.serialization import WouldWait, without_waiting
+from odradek.config.client.registry_settings import OWNER
 from odradek.rest.errors import INVALID_SCHEMA, SERIALIZATION_FAILED, RestError
 from odradek.rest.settings import ProxySettings
 from odradek.schema.parsed_schema import SchemaType
@@ -25,7 +26,8 @@ from odradek.serde.registry_client import RegistryClient
 from odradek.serde.schema_choice import serde_settings_of
 from odradek.serde.subject_names import NamedSubjects, subject_name
 from odradek.serde.writer import RecordWriter, latest_schema
-from odradek.web.kafka_credentials import Credentials
+from odradek.web.access.identity import Identity
+from odradek.web.access.user_login import UserLogin
 from odradek.web.limits import RequestRate
 
 T = TypeVar("T")
@@ -99,10 +101,13 @@ class SchemaWriter:
 class Schemas:
     """Reads with the proxy's registry credentials if it has any, and otherwise with the caller's. Only the caller's register schemas."""
 
-    def __init__(self, settings: ProxySettings, credentials: Credentials | None, now_s: Callable[[], float]) -> None:
+    def __init__(self, settings: ProxySettings, login: UserLogin | None, now_s: Callable[[], float]) -> None:
         self._urls, self._now_s = settings.registry_urls, now_s
-        self._as_caller = settings.registry if credentials is None else credentials.registry_settings(self._urls, settings.registry)
-        self._as_reader = settings.registry if any(".auth." in one or ".keystore." in one for one in settings.registry) else self._as_caller
+        self._as_caller = settings.registry if login is None else login.credentials.registry_settings(self._urls, settings.registry)
+        self._as_reader = self._as_caller
+        if login is not None and any(".auth." in one or ".keystore." in one for one in settings.registry):
+            # A registry with Kafka's ACLs then decides as for the caller.
+            self._as_reader = settings.registry | {OWNER.name: Identity(login.principal).encode()}
         self._writers: dict[object, SchemaWriter] = {}
         self._latest: dict[Choice, asyncio.Future[RegisteredSchema | None]] = {}
         self._lookup_rate = RequestRate(LOOKUPS_PER_SECOND, burst_s=5)

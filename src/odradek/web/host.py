@@ -87,6 +87,11 @@ def caller_of(scope: Mapping[str, Any]) -> Caller:
     return caller
 
 
+def attach_caller(scope: Scope, caller: Caller) -> None:
+    """Name the caller of a route that has its own check, for `caller_of` and the audit log."""
+    scope[_CALLER] = _described(caller, scope)
+
+
 def hosting(
     service: Service, settings: HostSettings, access: Access, *, fast_path: FastPath | None = None
 ) -> AbstractAsyncContextManager[Served]:
@@ -164,7 +169,8 @@ class Host:
             return []
         origin, origins = headers.get("origin"), self._settings.origins
         if origin is None or (origin not in origins and "*" not in origins):
-            raise HttpRefusal(403, f"web pages of another origin are not allowed, unless {self._settings.origin_option} lists it")
+            option = self._settings.origin_option
+            raise HttpRefusal(403, "web pages of another origin are not allowed" + (f", unless {option} lists it" if option else ""))
         method = scope.get("method", "GET")
         method = headers.get("access-control-request-method", method) if method == "OPTIONS" else method
         if {method, "*"}.isdisjoint(self._settings.origin_methods):

@@ -3,16 +3,14 @@
 from __future__ import annotations
 
 import asyncio
-import ssl
 from collections.abc import Iterable, Mapping, Sequence
-from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Final, final
 
 from odradek.base.errors import OdradekError
-from odradek.client.connection.connector import Connector, connector_for
+from odradek.client.connection.connector import Connector, TokenSource, connector_for
 from odradek.client.connection.core.address import Address
-from odradek.client.connection.sasl import AuthenticationFailed
+from odradek.client.errors import CredentialsRejected
 from odradek.config.client.load import load_client_settings
 from odradek.config.client.security_settings import SECURITY_SETTINGS
 from odradek.net.loopback import is_loopback as is_loopback
@@ -52,14 +50,14 @@ class Credentials:
         return public | {"basic.auth.credentials.source": "USER_INFO", "basic.auth.user.info": f"{self.user}:{self.secret}"}
 
 
-def connector_as(credentials: Credentials | None, client: Mapping[str, str]) -> Connector:
+def connector_as(credentials: Credentials | None, client: Mapping[str, str], token: TokenSource | None = None) -> Connector:
     """Use the protocol and TLS settings in `client`, but never its SASL credentials. Raises SettingError or Misuse."""
     settings = {name: value for name, value in client.items() if name in CONNECTION_SETTINGS}
     if credentials is not None:
         settings["sasl.mechanism"] = credentials.mechanism
         if credentials.mechanism != OAUTH:
             settings |= {"sasl.username": credentials.user, "sasl.password": credentials.secret}
-    token = (lambda: credentials.secret) if credentials is not None and credentials.mechanism == OAUTH else None
+    token = (token or (lambda: credentials.secret)) if credentials is not None and credentials.mechanism == OAUTH else None
     return connector_for(load_client_settings({one.name: one for one in SECURITY_SETTINGS}, settings), token)
 
 
@@ -84,8 +82,6 @@ async def accepted_credentials(candidates: Sequence[Credentials], client: Mappin
             for credentials in candidates:
                 if (rejected := await rejection(connector_as(credentials, client), address)) is None:
                     return credentials
-                if isinstance(rejected.__cause__, ssl.SSLError):
-                    raise rejected
                 reasons.append(str(rejected))
         except (OSError, EOFError, OdradekError) as error:
             failure = str(error) or "the broker did not respond"
@@ -94,21 +90,12 @@ async def accepted_credentials(candidates: Sequence[Credentials], client: Mappin
     raise HttpRefusal(503, f"no broker is available to check the credentials: {failure}")
 
 
-async def rejection(connector: Connector, address: Address) -> AuthenticationFailed | None:
+async def rejection(connector: Connector, address: Address) -> CredentialsRejected | None:
     """Authenticate on a new connection. Raises OSError, EOFError or OdradekError if the broker is unreachable."""
     try:
         async with asyncio.timeout(CONNECT_TIMEOUT_S):
             _, writer = await connector(address)
-    except AuthenticationFailed as error:
+    except CredentialsRejected as error:
         return error
     writer.close()
     return None
-
-
-async def is_revoked(connector: Connector, addresses: Iterable[Address]) -> bool:
-    """Whether a broker rejects the credentials on a new connection. An unreachable cluster revokes nothing."""
-    for address in dict.fromkeys(addresses):
-        with suppress(OSError, EOFError, OdradekError):
-            # A broker that stops during the exchange also fails it, so only a repeated failure counts.
-            return bool(await rejection(connector, address) and await rejection(connector, address))
-    return False

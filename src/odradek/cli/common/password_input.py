@@ -37,11 +37,7 @@ def given_password(options: argparse.Namespace, whose: str, *, is_new: bool = Tr
         CommandFailed: the password is missing or is not a single line. The message never contains it.
     """
     if options.password_file is not None:
-        try:
-            with options.password_file.open("rb") as file:
-                return _only_line(file.read(PASSWORD_BYTES_MAX + 1), str(options.password_file))
-        except OSError as error:
-            raise CommandFailed(f"{options.password_file} cannot be read: {(error.strerror or str(error)).lower()}") from error
+        return password_in_file(options.password_file)
     if sys.stdin.isatty():
         return _typed(whose, is_new=is_new)
     if not options.password_stdin:
@@ -51,6 +47,15 @@ def given_password(options: argparse.Namespace, whose: str, *, is_new: bool = Tr
             code=ExitCode.WRONG_USAGE,
         )
     return _only_line(sys.stdin.buffer.read(PASSWORD_BYTES_MAX + 1), "standard input")
+
+
+def password_in_file(path: Path) -> str:
+    """Raises CommandFailed unless the file has a single line."""
+    try:
+        with path.open("rb") as file:
+            return _only_line(file.read(PASSWORD_BYTES_MAX + 1), str(path))
+    except OSError as error:
+        raise CommandFailed(f"{path} cannot be read: {(error.strerror or str(error)).lower()}") from error
 
 
 def _typed(whose: str, *, is_new: bool) -> str:

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import argparse
+from collections.abc import Mapping
+from contextlib import AbstractAsyncContextManager, nullcontext
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -11,6 +13,7 @@ from odradek.base.errors import Misuse, StartRefused
 if TYPE_CHECKING:
     import ssl
 
+    from odradek.web.access.audit import Audit
     from odradek.web.access.settings import AccessSettings
     from odradek.web.serving import TlsFiles
 
@@ -27,6 +30,10 @@ def add_access_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--kafka-acls", action="store_true", help="require a Kafka password or token, and apply that user's ACLs")
     parser.add_argument("--super-users", metavar="LIST", help="the brokers' super.users; default: detected at login")
     parser.add_argument("--users", type=Path, metavar="FILE", help="require a user of this file instead")
+    add_audit_arguments(parser)
+
+
+def add_audit_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--audit-file", default="", metavar="FILE", help="append the audit log to this file")
     parser.add_argument("--audit-topic", default="", metavar="TOPIC", help="write the audit log to this topic")
 
@@ -70,3 +77,17 @@ def access_settings(options: argparse.Namespace) -> AccessSettings:
         audit_file=options.audit_file,
         audit_topic=options.audit_topic,
     )
+
+
+def audit_log(service: str, options: argparse.Namespace, connection: Mapping[str, str]) -> AbstractAsyncContextManager[Audit]:
+    """The audit log of a service that connects as its users. Only the audit topic is written with the context's credentials."""
+    from odradek.cli.common.chosen_cluster import BOOTSTRAP_SERVERS
+    from odradek.web.access.audit import Audit, writing_audit
+
+    if not options.audit_file and not options.audit_topic:
+        return nullcontext(Audit())
+    login = {name: text for name, text in options.client_settings.items() if name.startswith("sasl.")}
+    client = {**connection, **login, BOOTSTRAP_SERVERS: options.bootstrap}
+    if options.audit_topic and not login and connection.get("security.protocol", "").upper().startswith("SASL"):
+        raise StartRefused("--audit-topic needs a context whose user may write that topic; add --context NAME, or use --audit-file")
+    return writing_audit(service, options.audit_file, options.audit_topic, client)

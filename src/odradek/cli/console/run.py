@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import argparse
 from importlib.util import find_spec
-from pathlib import Path
 from typing import Final
 
 from odradek.base.install_hint import install_command
 from odradek.cli.common.chosen_cluster import add_bootstrap_arguments
+from odradek.cli.common.service_options import add_audit_arguments, add_host_arguments
 from odradek.cli.common.service_url import service_url, service_urls
 from odradek.cli.node.client_listener import HOST_DEFAULT
 from odradek.cli.node.properties import port_number
@@ -22,7 +22,7 @@ PORT_DEFAULT: Final = 8080
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     add_bootstrap_arguments(parser)
     add = parser.add_argument
-    add("--set", action="append", default=[], metavar="NAME=VALUE", help="a security.protocol, ssl.* or sasl.mechanism setting")
+    add("--set", action="append", default=[], metavar="NAME=VALUE", help="security.protocol, sasl.mechanism, ssl.* or oidc.*")
     add("--host", default=HOST_DEFAULT, help=f"address to listen on; default: {HOST_DEFAULT}")
     add("--port", type=port_number, default=PORT_DEFAULT, help=f"default: {PORT_DEFAULT}; 0 picks a free port")
     add("--registry", type=service_urls, metavar="URL,...", help="the schema registry; default: the context's")
@@ -32,12 +32,10 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     add("--mirror", type=service_url, action="append", default=[], metavar="URL", help="a mirror's metrics port; can be repeated")
     add("--read-only", action="store_true", help="reject every change")
     add("--allow-anonymous", action="store_true", help="serve a cluster without SASL beyond loopback")
-    add("--allowed-host", action="append", default=[], metavar="NAME", help="a DNS name of the console; can be repeated")
     add("--base-path", default="", metavar="PATH", help="serve under this prefix, such as /kafka")
     add("--all-contexts", action="store_true", help="offer the saved contexts also beyond loopback")
-    add("--tls-certificate", type=Path, metavar="FILE", help="serve HTTPS with this certificate (PEM)")
-    add("--tls-key", type=Path, metavar="FILE", help="its private key, if in a separate file")
-    add("--tls-ca", type=Path, metavar="FILE", help="the CAs of the services; default: the system's")
+    add_host_arguments(parser, ca_of="the services")
+    add_audit_arguments(parser)
     add_log_arguments(parser, level_default="WARN")
 
 

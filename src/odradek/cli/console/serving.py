@@ -5,14 +5,15 @@ from __future__ import annotations
 import argparse
 import asyncio
 import os
-import ssl
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 
-from odradek.base.errors import Misuse, StartRefused
+from odradek.base.errors import Misuse
 from odradek.cli.common.assignments import parse_assignments
-from odradek.cli.common.chosen_cluster import BOOTSTRAP_SERVERS, ENVIRONMENT
+from odradek.cli.common.chosen_cluster import BOOTSTRAP_SERVERS, CONNECT_URL, ENVIRONMENT, SQL_URL
 from odradek.cli.common.cluster_registry import PREFIX, URL, is_of_registry
+from odradek.cli.common.service_options import audit_log, peer_tls, tls_files
+from odradek.cli.console.oidc_options import oidc_settings
 from odradek.cli.context.store import Contexts, contexts_path, read_contexts
 from odradek.cli.node.run import print_line
 from odradek.cli.problems import CommandFailed, ExitCode
@@ -20,17 +21,17 @@ from odradek.client.connection.core.address import parse_addresses
 from odradek.console.serving import serving_console
 from odradek.console.settings import ClusterSettings, ConsoleSettings
 from odradek.net.loopback import is_loopback
-from odradek.web.serving import ServerAddress, TlsFiles, stopped_by_signal
+from odradek.web.serving import ServerAddress, stopped_by_signal
 
 
 def run_console(options: argparse.Namespace, on_serving: Callable[[str], None] | None = None) -> int:
     """Run the console and return the exit code. If `on_serving` is set, it receives the URL and no startup line is printed."""
-    asyncio.run(_serve(console_settings(options, os.environ), on_serving))
+    asyncio.run(_serve(options, console_settings(options, os.environ), on_serving))
     return ExitCode.DONE
 
 
-async def _serve(settings: ConsoleSettings, on_serving: Callable[[str], None] | None) -> None:
-    async with serving_console(settings) as served:
+async def _serve(options: argparse.Namespace, settings: ConsoleSettings, on_serving: Callable[[str], None] | None) -> None:
+    async with audit_log("console", options, settings.clusters[0].client) as audit, serving_console(settings, audit) as served:
         if on_serving is None:
             url = served.url + settings.base_path
             print_line(f"Odradek console is ready at {url}   cluster: {settings.clusters[0].bootstrap}   stop: Ctrl-C")
@@ -41,8 +42,6 @@ async def _serve(settings: ConsoleSettings, on_serving: Callable[[str], None] | 
 
 def console_settings(options: argparse.Namespace, environment: Mapping[str, str]) -> ConsoleSettings:
     """Raises StartRefused or CommandFailed if the options are invalid."""
-    if options.tls_key is not None and options.tls_certificate is None:
-        raise StartRefused("--tls-key needs --tls-certificate")
     try:
         contexts = read_contexts(contexts_path(environment))
     except CommandFailed:
@@ -57,11 +56,10 @@ def console_settings(options: argparse.Namespace, environment: Mapping[str, str]
         for name in (contexts.body_by_name if is_personal or options.all_contexts else ())
         if name != chosen.name and "/" not in name and (settings := contexts.settings(name)).get(BOOTSTRAP_SERVERS)
     ]
-    key = None if options.tls_key is None else str(options.tls_key)
     return ConsoleSettings(
         clusters=[chosen, *others],
         address=ServerAddress(options.host, options.port),
-        tls=None if options.tls_certificate is None else TlsFiles(certificate=str(options.tls_certificate), key=key),
+        tls=tls_files(options),
         is_read_only=options.read_only,
         allows_anonymous=options.allow_anonymous,
         allowed_hosts=options.allowed_host,
@@ -73,6 +71,7 @@ def _chosen_cluster(options: argparse.Namespace, contexts: Contexts, environment
     wanted = options.context or (None if options.is_cluster_given else environment.get(ENVIRONMENT) or contexts.current)
     context = contexts.spelt(wanted) if wanted else None
     given = parse_assignments(options.set, option="--set")
+    oidc = {name: given.pop(name) for name in list(given) if name.startswith("oidc.")}
     try:
         first = parse_addresses(options.bootstrap)[0]
     except Misuse as error:
@@ -80,21 +79,23 @@ def _chosen_cluster(options: argparse.Namespace, contexts: Contexts, environment
     name = context or ("local" if is_loopback(first.host) else first.host)
     if context is None and contexts.spelt(name) is not None:
         name = f"{first.host}-{first.port}"
-    cluster = _cluster(name, options.bootstrap, {**options.client_settings, **given}, context=context)
+    cluster = _cluster(name, options.bootstrap, {**options.context_settings, **options.client_settings, **given}, context=context)
     if unused := given.keys() - cluster.connection_settings.keys() - {"sasl.mechanism"}:
-        help_line = "it takes security.protocol, sasl.mechanism and ssl.*; users enter their credentials in the browser"
+        help_line = "it takes security.protocol, sasl.mechanism, ssl.* and oidc.*; users enter their credentials in the browser"
         raise CommandFailed(f"the console does not use the setting {min(unused)}", help_line=help_line, code=ExitCode.WRONG_USAGE)
     if options.registry is not None and options.registry != cluster.registry:
         # Saved credentials are used only for the address that they were saved with.
         cluster = replace(cluster, registry=options.registry, registry_client={})
-    if options.tls_ca is not None:
-        try:
-            ssl.create_default_context(cafile=options.tls_ca)
-        except OSError as error:
-            raise StartRefused(f"--tls-ca {options.tls_ca} cannot be used: {error.strerror or error}") from error
+    peer_tls(options)
     services_ca = None if options.tls_ca is None else str(options.tls_ca)
     return replace(
-        cluster, connect=options.connect, sql=options.sql, streams=options.streams, mirrors=options.mirror, services_ca=services_ca
+        cluster,
+        connect=options.connect or cluster.connect,
+        sql=options.sql or cluster.sql,
+        oidc=oidc_settings(oidc, environment) if oidc else None,
+        streams=options.streams,
+        mirrors=options.mirror,
+        services_ca=services_ca,
     )
 
 
@@ -106,9 +107,16 @@ def _cluster(name: str, bootstrap: str, settings: Mapping[str, str], *, context:
         context=context,
         client={key: value for key, value in settings.items() if not is_of_registry(key)},
         registry=",".join(url if "://" in url else f"http://{url}" for url in urls) or None,
+        connect=_saved_url(settings, CONNECT_URL),
+        sql=_saved_url(settings, SQL_URL),
         registry_client={
             key.removeprefix(PREFIX) if ".auth." in key else key: value
             for key, value in settings.items()
             if is_of_registry(key) and key != URL
         },
     )
+
+
+def _saved_url(settings: Mapping[str, str], name: str) -> str | None:
+    url = settings.get(name) or None
+    return url if url is None or "://" in url else f"http://{url}"

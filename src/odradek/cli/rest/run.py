@@ -4,12 +4,12 @@ from __future__ import annotations
 
 import argparse
 from importlib.util import find_spec
-from pathlib import Path
 from typing import Final
 
 from odradek.base.install_hint import install_command
 from odradek.cli.common.chosen_cluster import add_bootstrap_arguments
 from odradek.cli.common.cluster_registry import add_registry_argument
+from odradek.cli.common.service_options import add_audit_arguments, add_host_arguments
 from odradek.cli.node.client_listener import HOST_DEFAULT
 from odradek.cli.node.properties import port_number
 from odradek.cli.node.run import add_log_arguments, start_logging
@@ -29,10 +29,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     add_registry_argument(parser, "the schema registry")
     add("--set", action="append", default=[], metavar="NAME=VALUE", help="a setting from docs/rest.md; can be repeated")
     add("--allow-anonymous", action="store_true", help="serve a cluster without SASL beyond loopback")
-    add("--allowed-host", action="append", default=[], metavar="NAME", help="a DNS name of the proxy; can be repeated")
-    add("--tls-certificate", type=Path, metavar="FILE", help="serve HTTPS with this certificate (PEM)")
-    add("--tls-key", type=Path, metavar="FILE", help="its private key, if in a separate file")
-    add("--tls-ca", type=Path, metavar="FILE", help="the CAs of the registry; default: the system's")
+    add_host_arguments(parser, ca_of="the registry")
+    add_audit_arguments(parser)
     add_log_arguments(parser, level_default="WARN")
 
 

@@ -6,13 +6,15 @@ import argparse
 import asyncio
 import gc
 import logging
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from contextlib import AsyncExitStack
 from functools import partial
 
 from odradek.base.errors import Misuse, SettingError, StartRefused
 from odradek.cli.common.assignments import parse_assignments
 from odradek.cli.common.cluster_registry import URL, is_of_registry
+from odradek.cli.common.context_services import ContextServices
+from odradek.cli.common.service_options import audit_log, tls_files
 from odradek.cli.node.companion_choice import REST
 from odradek.cli.node.run import print_line
 from odradek.cli.problems import ExitCode
@@ -21,7 +23,7 @@ from odradek.rest.callers import Callers
 from odradek.rest.serving import serving_rest
 from odradek.rest.settings import ProxySettings, is_connection_setting
 from odradek.storage.files.descriptors import raise_descriptor_limit
-from odradek.web.serving import ServerAddress, TlsFiles, stopped_by_signal
+from odradek.web.serving import ServerAddress, stopped_by_signal
 
 log = logging.getLogger("odradek.rest")
 
@@ -35,8 +37,6 @@ def run_proxy(options: argparse.Namespace, on_serving: Callable[[str], None] | N
 
 def proxy_settings(options: argparse.Namespace) -> ProxySettings:
     """Raises StartRefused if the options are invalid, or would expose the cluster."""
-    if options.tls_key is not None and options.tls_certificate is None:
-        raise StartRefused("--tls-key needs --tls-certificate")
     context, given = options.client_settings, parse_assignments(options.set, option="--set")
     for name, value in ((URL, options.registry), ("schema.registry.ssl.truststore.location", options.tls_ca)):
         if value is not None and given.setdefault(name, str(value)) != str(value):
@@ -44,10 +44,14 @@ def proxy_settings(options: argparse.Namespace) -> ProxySettings:
     # Saved credentials are used only for the address that they were saved with.
     is_saved_registry = URL in context and given.get(URL, context[URL]) == context[URL]
     saved = {name: one for name, one in context.items() if is_connection_setting(name) or (is_saved_registry and is_of_registry(name))}
+    has_registry_ca = any(name.startswith("schema.registry.ssl.truststore.") for name in saved | given)
+    if is_saved_registry and not has_registry_ca and (certificates := ContextServices(options).certificates(URL, context[URL])):
+        saved["schema.registry.ssl.truststore.certificates"] = certificates
     try:
         settings = ProxySettings(options.bootstrap, saved | given)
     except Misuse as error:
         raise SettingError(str(error)) from error
+    _reject_listener_tls(given, settings)
     if not settings.has_sasl and not options.allow_anonymous:
         if not is_loopback(options.host):
             raise SettingError("the proxy would open a cluster without SASL to the network; listen on 127.0.0.1, or add --allow-anonymous")
@@ -56,11 +60,22 @@ def proxy_settings(options: argparse.Namespace) -> ProxySettings:
     return settings
 
 
+def _reject_listener_tls(given: Mapping[str, str], settings: ProxySettings) -> None:
+    """In Confluent's proxy, `ssl.*` configures HTTPS and `client.ssl.*` the connection to Kafka. Here both configure the latter."""
+    has_tls = settings.client.get("security.protocol", "").upper().endswith("SSL")
+    is_confluent_style = any(name.startswith("client.ssl.") for name in given)
+    prefixes = ("ssl.", "client.ssl.") if not has_tls else ("ssl.",) if is_confluent_style else ()
+    if names := sorted(name for name in given if name.startswith(prefixes)):
+        raise SettingError(
+            f"{', '.join(names)} would not be enforced: HTTPS needs --tls-certificate, and TLS to Kafka needs security.protocol=SSL or "
+            "SASL_SSL with either ssl.* or client.ssl.*"
+        )
+
+
 async def _serve(options: argparse.Namespace, settings: ProxySettings, on_serving: Callable[[str], None] | None) -> None:
-    key = None if options.tls_key is None else str(options.tls_key)
-    tls = None if options.tls_certificate is None else TlsFiles(certificate=str(options.tls_certificate), key=key)
-    serving_at = partial(serving_rest, Callers(settings), tls=tls, allowed_hosts=[options.host, *options.allowed_host])
     async with AsyncExitStack() as stack:
+        audit = await stack.enter_async_context(audit_log("rest", options, settings.client))
+        serving_at = partial(serving_rest, Callers(settings), tls=tls_files(options), allowed_hosts=options.allowed_host, audit=audit)
         try:
             served = await stack.enter_async_context(serving_at(ServerAddress(options.host, options.port)))
         except StartRefused as error:

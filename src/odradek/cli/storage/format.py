@@ -17,6 +17,7 @@ from odradek.base.errors import Misuse, SettingError
 from odradek.broker.formatting import FormatRequest, InitialQuorum, format_directories
 from odradek.broker.quorum.voters import initial_voters
 from odradek.cli.common.assignments import parse_assignments
+from odradek.cli.common.password_input import password_in_file
 from odradek.cli.node.properties import read_properties_file
 from odradek.cli.problems import CommandFailed, ExitCode
 from odradek.cli.storage.scram_argument import scram_record
@@ -60,7 +61,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         action="append",
         default=[],
         metavar="MECHANISM=[...]",
-        help="an initial SCRAM user: 'SCRAM-SHA-256=[name=alice,password=SECRET]'; can be repeated",
+        help="an initial SCRAM user: 'SCRAM-SHA-256=[name=alice,password=SECRET]' or @FILE; repeatable",
     )
 
 
@@ -88,7 +89,7 @@ def run(options: argparse.Namespace) -> int:
 
 def _user(text: str) -> UserScramCredentialRecord:
     try:
-        return scram_record(text, secrets.token_bytes)
+        return scram_record(password_in_file(Path(text[1:])) if text.startswith("@") else text, secrets.token_bytes)
     except Misuse as error:
         raise _wrong(f"--add-scram: {error}") from error
 

@@ -13,8 +13,8 @@ from typing import Final, final
 import httpx
 
 from odradek.client import Admin, AdminClient, Producer
-from odradek.client.connection.core.address import Address, parse_addresses
-from odradek.client.connection.sasl import AuthenticationFailed
+from odradek.client.connection.core.address import Address
+from odradek.client.errors import AuthenticationFailed
 from odradek.console.cluster.counters import Counters
 from odradek.console.cluster.job import Job
 from odradek.console.cluster.monitor import Monitor
@@ -22,8 +22,10 @@ from odradek.console.cluster.services import Service
 from odradek.console.flow.watcher import Watcher
 from odradek.console.settings import ClusterSettings
 from odradek.net.renewing_tls import trusting_context
+from odradek.security.client_identity import ANONYMOUS
 from odradek.serde import RegistryClient
-from odradek.web.kafka_credentials import OAUTH, Credentials, connector_as, is_revoked
+from odradek.web.access.user_login import UserLogin
+from odradek.web.kafka_credentials import connector_as
 
 # A page reports an unreachable broker after this long.
 READ_TIMEOUT_S: Final = 4
@@ -45,10 +47,11 @@ class Access:
     patient_admin: AdminClient
     monitor: Monitor
 
-    def __init__(self, cluster: ClusterSettings, credentials: Credentials | None = None) -> None:
-        assert (credentials is not None) == cluster.requires_sign_in
+    def __init__(self, cluster: ClusterSettings, login: UserLogin | None = None) -> None:
+        assert (login is not None) == cluster.requires_sign_in
         self.cluster = cluster
-        self.user = None if credentials is None else credentials.user
+        self.login, self.principal = login, ANONYMOUS if login is None else login.principal
+        self.user = None if login is None else login.principal.removeprefix("User:")
         # Why the latest connection failed to authenticate, if it did.
         self.rejection: str | None = None
         self.closed = asyncio.Event()
@@ -57,19 +60,17 @@ class Access:
         self.counters: dict[str, Counters] = {}
         # By the title and URL of the service.
         self.watchers: dict[tuple[str, str], Watcher] = {}
-        self.credentials = credentials
         self._task: asyncio.Task[None] | None = None
         self._http: httpx.AsyncClient | None = None
 
-    def is_same_user(self, other: Access) -> bool:
-        """The console does not know the principal of an OAuth token, so each token counts as a user."""
-        if self.credentials is not None and self.credentials.mechanism == OAUTH:
-            return self.credentials == other.credentials
-        return self.user == other.user
+    @property
+    def interrupted(self) -> asyncio.Event:
+        """The event that ends the streams."""
+        return self.closed if self.login is None else self.login.lapsed
 
     async def open(self, *, is_always_sampled: bool = False) -> None:
         """Create the clients, without connecting. Raises SettingError or Misuse for invalid settings."""
-        self._connector = connector_as(self.credentials, self.cluster.client)
+        self._connector = connector_as(None, self.cluster.client) if self.login is None else self.login.connector
         admin = Admin(
             self.cluster.bootstrap, {"client.id": CLIENT_ID, "default.api.timeout.ms": READ_TIMEOUT_S * 1_000}, connector=self._connect
         )
@@ -77,12 +78,11 @@ class Access:
         self._task = asyncio.create_task(self._run(admin, opened, is_always_sampled), name=f"access to {self.cluster.name}")
         await opened.wait()
 
-    async def is_revoked(self) -> bool:
-        return await is_revoked(self._connector, [*self.monitor.broker_addresses, *parse_addresses(self.cluster.bootstrap)])
-
     async def close(self) -> None:
         """End the streams of this identity and close its connections."""
         self.closed.set()
+        if self.login is not None:
+            self.login.revoke()
         if self._task is not None:
             await self._task
 
@@ -111,19 +111,24 @@ class Access:
         if self._http is None:
             trusted = trusting_context(self.cluster.services_ca, trusts_intermediates=True)
             self._http = httpx.AsyncClient(verify=trusted, trust_env=False)
-        return Service(title, url, self._http, None if self.credentials is None else self.credentials.authorization)
+        return Service(title, url, self._http, None if self.login is None else self.login.credentials.authorization)
 
     @cached_property
     def registry(self) -> RegistryClient | None:
         """The blocking registry client, or None if the cluster has no registry."""
-        cluster, credentials = self.cluster, self.credentials
+        cluster, login = self.cluster, self.login
         if cluster.registry is None:
             return None
         urls = cluster.registry.split(",")
         settings = {**_REGISTRY_PATIENCE, **cluster.registry_client}
         if cluster.services_ca is not None:
             settings["schema.registry.ssl.truststore.location"] = cluster.services_ca
-        return RegistryClient(urls, settings if credentials is None else credentials.registry_settings(urls, settings))
+        if login is None:
+            return RegistryClient(urls, settings)
+        settings = login.credentials.registry_settings(urls, settings)
+        # A token can be renewed while the client is in use.
+        token = (lambda: login.credentials.secret) if settings.pop("bearer.auth.token", None) else None
+        return RegistryClient(urls, settings, token=token)
 
     async def _connect(self, address: Address) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
         """Clients report a failed authentication like any other unreachable broker, so it is recorded here."""

@@ -11,6 +11,7 @@ from odradek.client.tracing.calls import stalled_tables
 from odradek.config.redaction import redacted_text
 from odradek.console.cluster.access import Access
 from odradek.console.cluster.services import Service
+from odradek.console.cluster.visibility import may_monitor
 from odradek.console.errors import Failure
 
 REASONS_MAX: Final = 3
@@ -32,12 +33,14 @@ async def unready_services(access: Access, broker_ids: Iterable[int]) -> list[Un
         "The Streams instance": cluster.streams,
         "The mirror": cluster.mirrors,
     }
-    probes = [_probe(access.service(title, url)) for title, some in urls.items() for url in some if url]
+    # The reasons name the topics of every team.
+    shows_reasons = await may_monitor(access)
+    probes = [_probe(access.service(title, url), shows_reasons) for title, some in urls.items() for url in some if url]
     results = await asyncio.gather(*probes, *(_probe_tables(access, one) for one in sorted(broker_ids)))
     return [one for one in results if one is not None]
 
 
-async def _probe(service: Service) -> Unready | None:
+async def _probe(service: Service, shows_reasons: bool) -> Unready | None:
     try:
         async with asyncio.timeout(WAIT_S_MAX):
             reasons = await service.readiness_problems()
@@ -46,6 +49,8 @@ async def _probe(service: Service) -> Unready | None:
         return None
     if not reasons:
         return None
+    if not shows_reasons:
+        reasons = ["seeing the reason needs Describe on the cluster"]
     more = f"; and {len(reasons) - REASONS_MAX} more" if len(reasons) > REASONS_MAX else ""
     return Unready(f"{service.title} is not ready", redacted_text(f"{service.url}: {'; '.join(reasons[:REASONS_MAX])}{more}"))
 

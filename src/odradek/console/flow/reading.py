@@ -8,6 +8,7 @@ from typing import NamedTuple
 
 from odradek.console.cluster.access import Access
 from odradek.console.cluster.sample import Sample
+from odradek.console.cluster.visibility import limited_view
 from odradek.console.errors import Failure
 from odradek.console.flow.model import Step
 from odradek.console.flow.services import application_steps, connector_steps, mirror_steps, query_steps
@@ -24,11 +25,12 @@ class Flow(NamedTuple):
 
 async def read_flow(access: Access, sample: Sample) -> Flow:
     cluster, cluster_id = access.cluster, sample.listing.cluster_id if sample.listing else None
+    view = await limited_view(access, sample)
     configured: list[tuple[str, str | None, Reader]] = [
         ("Connect", cluster.connect, connector_steps),
         ("The SQL server", cluster.sql, query_steps),
-        *(("The Streams instance", url, application_steps) for url in cluster.streams),
-        *(("The mirror", url, partial(mirror_steps, cluster_id=cluster_id)) for url in cluster.mirrors),
+        *(("The Streams instance", url, partial(application_steps, view=view)) for url in cluster.streams),
+        *(("The mirror", url, partial(mirror_steps, cluster_id=cluster_id, view=view)) for url in cluster.mirrors),
     ]
     await asyncio.gather(
         *(

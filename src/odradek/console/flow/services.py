@@ -14,6 +14,7 @@ from typing import Any, Final, TypeVar
 
 from odradek.config.redaction import redacted_text
 from odradek.console.cluster.services import Metric, Service
+from odradek.console.cluster.visibility import Visibility
 from odradek.console.errors import Failure
 from odradek.console.flow.model import DLQ, EXPRESSION_ERROR, LATE_RECORDS, PROCESSING_LOG, Drop, Kind, Step
 from odradek.console.view.formats import counted
@@ -114,9 +115,11 @@ def _query(query: Mapping[str, Any], topics: Mapping[str, str]) -> Step:
     return replace(step, processed=counts["processed"])
 
 
-async def application_steps(instance: Service) -> list[Step]:
+async def application_steps(instance: Service, view: Visibility | None = None) -> list[Step]:
     """One instance's share of its application."""
     status = await instance.call("GET", "status", accepted=(HTTPStatus.SERVICE_UNAVAILABLE,))
+    if view is not None and not await view.has_application(status):
+        return []
     name, state, tasks = status["application"], status["state"], status["tasks"]
     failure = f"The log of the instance at {instance.url} has the error." if state.endswith("ERROR") else ""
     step = Step(kind=Kind.STREAMS, name=name, state=state, group_id=name, failure=failure)
@@ -138,11 +141,13 @@ async def application_steps(instance: Service) -> list[Step]:
     return [step]
 
 
-async def mirror_steps(mirror: Service, cluster_id: str | None) -> list[Step]:
+async def mirror_steps(mirror: Service, cluster_id: str | None, view: Visibility | None = None) -> list[Step]:
     """Each flow is linked to the topics that it reads or writes in the cluster with this ID."""
-    flows = _by_label(await mirror.metrics(), "flow")
+    flows = _by_label(reported := await mirror.metrics(), "flow")
     if not flows:
         raise Failure("The mirror reports no flow", f"Check that {mirror.url} is its metrics port.", status=502)
+    if view is not None:
+        flows = _by_label(view.mirror_metrics(reported), "flow")
     return [_mirror(name, metrics, cluster_id) for name, metrics in flows.items()]
 
 

@@ -91,4 +91,5 @@ class Watcher:
                 unknown=f"{failure.title}. The topics are those that it last reported.",
             )
             for one in self.steps
+            if failure.status != 403
         ]

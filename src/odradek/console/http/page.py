@@ -24,6 +24,7 @@ from odradek.console.http.prefix import PREFIX_KEY
 from odradek.console.http.streaming import Event, Stream, encoded_events
 from odradek.console.settings import ClusterSettings
 from odradek.console.view.templates import render
+from odradek.web.host import caller_of
 
 BOOTSTRAP_DEFAULT: Final = "127.0.0.1:9092"
 BODY_BYTES_MAX: Final = 2 << 20
@@ -37,9 +38,11 @@ class Change:
     """`run` makes the change and returns a sentence about it. The browser then opens `next_url`, or reloads the page.
 
     A destructive change sets `confirm` to the name that the user has to type. The sessions of `revoked_user` end after the change.
+    `audit` has the operation, the resource type and the name for the audit log.
     """
 
     command: str
+    audit: tuple[str, str, str | None]
     run: Callable[[], Awaitable[str]]
     next_url: str | None = None
     confirm: str | None = None
@@ -67,6 +70,7 @@ class Page:
 
     def __init__(self, request: Request, cluster: ClusterSettings, frame: Mapping[str, object]) -> None:
         self.request = request
+        self.caller = caller_of(request)
         self.cluster = cluster
         self.prefix: str = request.scope[PREFIX_KEY]
         self.query = Fields(request.query_params.multi_items())
@@ -118,16 +122,21 @@ class Page:
         return Response(self.html(template, **values).encode(errors="backslashreplace"), status, media_type="text/html")
 
     def failure(self, error: OdradekError) -> Failure:
-        return failure_of(error, self.command("doctor"))
+        """Describe an error for the user, and audit it if it is a denial."""
+        failure = failure_of(error, self.command("doctor"))
+        if failure.status == 403 and self.caller.audited is None:
+            names = _query_string({name: self.query.exact(name) for name in ("id", "name", "subject", "topic")})
+            self.caller.audit(self.request.method, "ROUTE", self.request.scope["path"] + names, allowed=False)
+        return failure
 
     def events(self, events: AsyncGenerator[Event]) -> Response:
         """Stream server-sent events."""
         chunks = encoded_events(events, lambda error: self.html("parts/failure.html", failure=self.failure(error)))
-        return Stream(chunks, self.access.closed, "text/event-stream", {"x-accel-buffering": "no"})
+        return Stream(chunks, self.access.interrupted, "text/event-stream", {"x-accel-buffering": "no"})
 
     def download(self, chunks: AsyncGenerator[bytes], file_name: str) -> Response:
         headers = {"content-disposition": f"attachment; filename*=UTF-8''{quote(file_name, safe='')}"}
-        return Stream(chunks, self.access.closed, "application/octet-stream", headers)
+        return Stream(chunks, self.access.interrupted, "application/octet-stream", headers)
 
 
 View = Callable[[Page], Awaitable[Response]]
@@ -137,13 +146,14 @@ Action = Callable[[Page], Change]
 @final
 @dataclass(frozen=True, slots=True)
 class Endpoint:
-    """Exactly one of `view` and `action` is set."""
+    """Exactly one of `view` and `action` is set. A public endpoint needs no sign-in."""
 
     method: Literal["GET", "POST"]
     path: str
     view: View | None = None
     action: Action | None = None
     body_bytes_max: int = BODY_BYTES_MAX
+    is_public: bool = False
 
 
 @final

@@ -12,13 +12,18 @@ import time
 from collections import deque
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from typing import Final, final
+from typing import TYPE_CHECKING, Final, final
 
-from odradek.client import ClientError
+from odradek.client.connection.core.address import parse_addresses
 from odradek.console.cluster.access import Access
 from odradek.console.errors import Failure
 from odradek.console.settings import ClusterSettings
+from odradek.web.access.user_login import UserLogin, log_in
 from odradek.web.kafka_credentials import Credentials
+from odradek.web.refusal import HttpRefusal
+
+if TYPE_CHECKING:
+    from odradek.console.http.oidc import Grant, Provider
 
 IDLE_S_MAX: Final = 3_600
 AGE_S_MAX: Final = 12 * 3_600
@@ -32,8 +37,10 @@ FAILURES_KEPT_MAX: Final = 10_000
 
 
 @dataclass(slots=True)
-class _SignIn:
+class SignedIn:
     access: Access
+    login: UserLogin
+    grant: Grant | None
     started_s: float
     used_s: float
 
@@ -41,10 +48,11 @@ class _SignIn:
 @final
 class Sessions:
     def __init__(self, now_s: Callable[[], float] = time.monotonic) -> None:
+        self.provider: Provider | None = None
         self._now_s = now_s
         self._key = secrets.token_bytes(32)
         # By session id and cluster name.
-        self._sign_ins: dict[tuple[str, str], _SignIn] = {}
+        self._sign_ins: dict[tuple[str, str], SignedIn] = {}
         self._shared: dict[str, Access] = {}
         self._opening = asyncio.Lock()
         self._attempts: deque[tuple[float, str]] = deque(maxlen=FAILURES_KEPT_MAX)
@@ -68,6 +76,12 @@ class Sessions:
         found = self._sign_ins.get((session_id, cluster.name))
         if found is None:
             return None
+        try:
+            await found.login.require()
+        except HttpRefusal as refusal:
+            if refusal.status == 401:
+                return None
+            raise _failure(refusal) from refusal
         found.used_s = self._now_s()
         return found.access
 
@@ -79,23 +93,28 @@ class Sessions:
                 self._shared[cluster.name] = access
         return self._shared[cluster.name]
 
-    async def sign_in(self, session_id: str, cluster: ClusterSettings, candidates: Sequence[Credentials], address: str) -> str:
+    async def sign_in(
+        self, session_id: str, cluster: ClusterSettings, candidates: Sequence[Credentials], address: str, grant: Grant | None = None
+    ) -> tuple[str, Access]:
         """Authenticate to the cluster. Returns a new session id, so an id that was known before the sign-in gains nothing.
 
         Raises:
-            Failure: the broker rejects the credentials, or a limit is reached.
-            ClientError: the cluster is unreachable.
+            Failure: the broker rejects the credentials or is unreachable, or a limit is reached.
         """
         now_s = self._now_s()
         if sum(one == address and now_s - at_s < FAILURE_WINDOW_S for at_s, one in self._attempts) >= FAILURES_MAX:
             raise Failure("Too many failed sign-ins", "Wait a minute and try again.", status=429)
         # An attempt counts until it succeeds, so concurrent attempts cannot exceed the limit.
         self._attempts.append(attempt := (now_s, address))
-        access = await _authenticated(cluster, candidates)
+        try:
+            login = await log_in(candidates, cluster.client, parse_addresses(cluster.bootstrap))
+        except HttpRefusal as refusal:
+            raise _failure(refusal) from refusal
+        await (access := Access(cluster, login)).open()
         if attempt in self._attempts:
             self._attempts.remove(attempt)
         await self.sign_out(session_id, cluster)
-        own = [key for key, one in self._sign_ins.items() if key[1] == cluster.name and one.access.is_same_user(access)]
+        own = [key for key, one in self._sign_ins.items() if key[1] == cluster.name and one.login.principal == login.principal]
         if len(own) >= SIGN_INS_PER_USER_MAX:
             await self._sign_ins.pop(own[0]).access.close()
         if len(self._sign_ins) >= SIGN_INS_MAX:
@@ -103,34 +122,44 @@ class Sessions:
             raise Failure(f"The console already has {SIGN_INS_MAX} signed-in sessions", "Try again later.", status=503)
         new_id = self.new_id()
         self._sign_ins = {(new_id if one == session_id else one, name): found for (one, name), found in self._sign_ins.items()}
-        self._sign_ins[new_id, cluster.name] = _SignIn(access, now_s, now_s)
-        return new_id
+        self._sign_ins[new_id, cluster.name] = SignedIn(access, login, grant, now_s, now_s)
+        return new_id, access
 
-    async def sign_out(self, session_id: str, cluster: ClusterSettings) -> None:
+    async def sign_out(self, session_id: str, cluster: ClusterSettings) -> SignedIn | None:
         if (found := self._sign_ins.pop((session_id, cluster.name), None)) is not None:
             await found.access.close()
+        return found
 
     async def sign_out_user(self, user: str, cluster: ClusterSettings) -> None:
         """End every session of a user, with its tails, exports and queries."""
         await self._end(lambda one: one.access.cluster is cluster and one.access.user == user)
 
     async def reauthenticate(self) -> None:
-        """End the sessions whose credentials the cluster now rejects. Brokers keep the connections of such users open."""
+        """Renew the tokens that are due, and end the sessions whose credentials the provider or the cluster now rejects."""
+        results = await asyncio.gather(*map(self._reauthenticate, self._sign_ins.values()), return_exceptions=True)
+        if errors := [one for one in results if one is not None]:
+            raise errors[0]
 
-        async def check(accesses: list[Access]) -> None:
-            if await accesses[0].is_revoked():
-                await self._end(lambda one: one.access in accesses)
-
-        by_identity: dict[tuple[str, Credentials | None], list[Access]] = {}
-        for (_, name), one in self._sign_ins.items():
-            by_identity.setdefault((name, one.access.credentials), []).append(one.access)
-        await asyncio.gather(*map(check, by_identity.values()))
+    async def _reauthenticate(self, signed_in: SignedIn) -> None:
+        login, grant = signed_in.login, signed_in.grant
+        try:
+            if grant is not None and self.provider is not None:
+                await self.provider.renew(grant)
+                if grant.access_token != login.credentials.secret:
+                    await login.replace_token(grant.access_token)
+        except (Failure, HttpRefusal) as error:
+            # After any other failure, the session lasts while the brokers accept its token.
+            if error.status in (401, 403):
+                login.revoke()
+        await login.confirm(signed_in.access.monitor.broker_addresses)
+        if login.is_revoked:
+            await self._end(lambda one: one is signed_in)
 
     async def expire(self) -> None:
         now_s = self._now_s()
         await self._end(lambda one: now_s - one.used_s > IDLE_S_MAX or now_s - one.started_s > AGE_S_MAX)
 
-    async def _end(self, is_ended: Callable[[_SignIn], bool]) -> None:
+    async def _end(self, is_ended: Callable[[SignedIn], bool]) -> None:
         ended = [key for key, one in self._sign_ins.items() if is_ended(one)]
         await asyncio.gather(*[self._sign_ins.pop(key).access.close() for key in ended])
 
@@ -140,19 +169,7 @@ class Sessions:
         await asyncio.gather(*(one.close() for one in accesses))
 
 
-async def _authenticated(cluster: ClusterSettings, candidates: Sequence[Credentials]) -> Access:
-    """The access of the first credentials that the broker accepts."""
-    reasons = []
-    for credentials in candidates:
-        access = Access(cluster, credentials)
-        await access.open()
-        try:
-            await access.admin.describe_cluster()
-        except BaseException as error:
-            await access.close()
-            if access.rejection is None or not isinstance(error, ClientError):
-                raise
-            reasons.append(access.rejection)
-        else:
-            return access
-    raise Failure("Sign-in failed", min(reasons, key=lambda reason: "does not support" in reason), status=403)
+def _failure(refusal: HttpRefusal) -> Failure:
+    if refusal.status == 401:
+        return Failure("Sign-in failed", refusal.message.removeprefix("Unauthorized: "), status=403)
+    return Failure("The cluster is not responding", refusal.message, status=refusal.status)

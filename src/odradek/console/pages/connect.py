@@ -15,6 +15,7 @@ from starlette.responses import Response
 from odradek.config.redaction import HIDDEN, redacted_config, redacted_text, secrets_of
 from odradek.console.cluster.connector_secrets import password_settings
 from odradek.console.cluster.services import Service
+from odradek.console.cluster.visibility import limited_view
 from odradek.console.errors import Failure
 from odradek.console.http.page import Change, Page, Routes, command_line
 from odradek.console.records.config_topics import reject_config_topics
@@ -167,7 +168,12 @@ def save(page: Page) -> Change:
             await asyncio.sleep(0.25)
         return f"Saved the connector {name}."
 
-    return Change(command=_command(page, "create", "connector.json"), run=run, next_url=page.url("connector", name=name))
+    return Change(
+        command=_command(page, "create", "connector.json"),
+        audit=("ALTER" if page.form.flag("exists") else "CREATE", "CONNECTOR", name),
+        run=run,
+        next_url=page.url("connector", name=name),
+    )
 
 
 @routes.action("/connector/control")
@@ -180,7 +186,7 @@ def control(page: Page) -> Change:
             await _worker(page).call(method, "connectors", name, verb, query="includeTasks=true" if verb == "restart" else "")
         return f"{done} {name}."
 
-    return Change(command=_command(page, verb, name), run=run)
+    return Change(command=_command(page, verb, name), audit=(verb.upper(), "CONNECTOR", name), run=run)
 
 
 @routes.action("/connector/delete")
@@ -191,7 +197,9 @@ def delete(page: Page) -> Change:
         await _worker(page).call("DELETE", "connectors", name)
         return f"Deleted the connector {name}."
 
-    return Change(command=_command(page, "delete", name), run=run, confirm=name, next_url=page.url("connect"))
+    return Change(
+        command=_command(page, "delete", name), audit=("DELETE", "CONNECTOR", name), run=run, confirm=name, next_url=page.url("connect")
+    )
 
 
 @routes.action("/connector/dlq")
@@ -213,12 +221,13 @@ def resolve(page: Page) -> Change:
         return f"Delivered {done['written']} of {len(ids)} records." + (" Retry again for the rest." if done["untried"] else "")
 
     command = _command(page, "dlq", verb, name, record_id or "--all")
-    return Change(command=command, run=run, confirm=name if verb == "discard" else None)
+    return Change(command=command, audit=(verb.upper(), "CONNECTOR", name), run=run, confirm=name if verb == "discard" else None)
 
 
 @routes.get("/connect/mirrors")
 async def mirrors(page: Page) -> Response:
     services = [page.access.service("The mirror", url) for url in page.cluster.mirrors]
+    view = await limited_view(page.access)
     failures, flows = [], {}
     totals: defaultdict[tuple[str, str], Counter[str]] = defaultdict(Counter)
     for found in await asyncio.gather(*(one.metrics() for one in services), return_exceptions=True):
@@ -227,7 +236,7 @@ async def mirrors(page: Page) -> Response:
             continue
         if isinstance(found, BaseException):
             raise found
-        for name, labels, value in found:
+        for name, labels, value in found if view is None else view.mirror_metrics(found):
             if name == "odradek_mirror_flow_up":
                 flows[labels["flow"]] = bool(value)
             elif name.startswith("odradek_mirror_") and "topic" in labels:

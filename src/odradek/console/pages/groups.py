@@ -18,7 +18,7 @@ from odradek.client.admin.core.group_lag import total_lag
 from odradek.client.admin.core.offset_plan import ResetTarget, ShiftBy, ToEarliest, ToLatest, ToOffset, ToTimestamp
 from odradek.console.cluster.rebalances import partitions_text, rebalance_waits
 from odradek.console.cluster.sample import GroupSample
-from odradek.console.errors import Failure
+from odradek.console.errors import Failure, failure_of
 from odradek.console.http.fields import INT64_MAX, Fields
 from odradek.console.http.page import Change, Page, Routes, option
 from odradek.console.view.charts import line_chart
@@ -143,10 +143,10 @@ def reset(page: Page) -> Change:
         commit = page.admin.share_groups.set_starts if group.type == SHARE else page.admin.commit_offsets
         errors = [error for error in (await commit(group_id, offsets)).values() if error is not None]
         if errors:
-            raise Failure(f"{len(errors)} of {len(offsets)} partitions were not reset", str(errors[0]))
+            raise Failure(f"{len(errors)} of {len(offsets)} partitions were not reset", str(errors[0]), status=failure_of(errors[0]).status)
         return f"Reset {counted(len(offsets), 'partition')} of {group_id}."
 
-    return Change(command=command, run=run, confirm=group_id)
+    return Change(command=command, audit=("RESET_OFFSETS", "GROUP", group_id), run=run, confirm=group_id)
 
 
 @routes.action("/group/delete")
@@ -157,4 +157,10 @@ def delete(page: Page) -> Change:
         (await page.admin.delete_groups([group_id])).single()
         return f"Deleted the group {group_id}."
 
-    return Change(command=page.command("group", "delete", group_id), run=run, confirm=group_id, next_url=page.url("groups"))
+    return Change(
+        command=page.command("group", "delete", group_id),
+        audit=("DELETE", "GROUP", group_id),
+        run=run,
+        confirm=group_id,
+        next_url=page.url("groups"),
+    )

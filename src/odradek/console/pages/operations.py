@@ -63,7 +63,9 @@ def start(page: Page) -> Change:
         page.access.job = Job(title, command, page.admin, operation, plan, limits)
         return f"Started: {title.lower()}."
 
-    return Change(command=command, run=run, confirm=page.cluster.name, next_url=page.url("operations"))
+    return Change(
+        command=command, audit=("ALTER", "CLUSTER", page.cluster.name), run=run, confirm=page.cluster.name, next_url=page.url("operations")
+    )
 
 
 @routes.action("/operations/stop")
@@ -73,7 +75,7 @@ def stop(page: Page) -> Change:
             await page.access.job.stop()
         return "Stopped starting new moves."
 
-    return Change(command="", run=run)
+    return Change(command="", audit=("ALTER", "CLUSTER", page.cluster.name), run=run)
 
 
 @routes.get("/operations/transactions")
@@ -93,7 +95,12 @@ def abort(page: Page) -> Change:
         await page.admin.fence_producer(name)
         return f"Fenced the producer of {name} and ended its transaction."
 
-    return Change(command=page.command("transaction", "force-terminate", *option("--transactional-id", name)), run=run, confirm=name)
+    return Change(
+        command=page.command("transaction", "force-terminate", *option("--transactional-id", name)),
+        audit=("ABORT", "TRANSACTIONAL_ID", name),
+        run=run,
+        confirm=name,
+    )
 
 
 @routes.get("/operations/tiering")

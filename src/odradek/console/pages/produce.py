@@ -134,7 +134,7 @@ def produce(page: Page) -> Change:
         command = f"printf '%s\\n' {shlex.quote(text)} | {page.command('produce', topic, *words)}"
     else:
         command = f"printf '%s\\n' {shlex.quote(line)} | {page.command('produce', topic, '--format', 'records', *words)}"
-    return Change(command=command, run=run, next_url=page.url("topic", topic, "records"))
+    return Change(command=command, audit=("WRITE", "TOPIC", topic), run=run, next_url=page.url("topic", topic, "records"))
 
 
 def _headers(page: Page) -> list[Header]:
@@ -176,7 +176,7 @@ def import_file(page: Page) -> Change:
 
     words = [*option("--key-from", key_field), *["--infer-types"] * infers_types, *_encoding_options(page, key_encoding, encoding)]
     command = page.command("produce", topic, form.text("file.name", "FILE"), "--format", file_format, *words)
-    return Change(command=command, run=run, next_url=page.url("topic", topic, "records"))
+    return Change(command=command, audit=("WRITE", "TOPIC", topic), run=run, next_url=page.url("topic", topic, "records"))
 
 
 async def _check_target(page: Page, partition: int | None) -> None:

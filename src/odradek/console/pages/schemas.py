@@ -209,7 +209,7 @@ def register(page: Page) -> Change:
 
     file = f"schema.{EXTENSIONS[page.form.choice('type', EXTENSIONS)]}"
     command = command_line("schema", "register", file, *option("--subject", subject), *registry_option(page))
-    return Change(command=command, run=run, next_url=page.url("schema", subject=subject))
+    return Change(command=command, audit=("WRITE", "SUBJECT", subject), run=run, next_url=page.url("schema", subject=subject))
 
 
 @routes.action("/schema/delete")
@@ -221,4 +221,4 @@ def delete(page: Page) -> Change:
         return f"Deleted the subject {subject}."
 
     command = command_line("schema", "delete", subject, *registry_option(page))
-    return Change(command=command, run=run, confirm=subject, next_url=page.url("schemas"))
+    return Change(command=command, audit=("DELETE", "SUBJECT", subject), run=run, confirm=subject, next_url=page.url("schemas"))

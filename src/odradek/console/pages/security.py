@@ -66,7 +66,12 @@ def save_user(page: Page) -> Change:
         await page.admin.users.set_password(name, page.form.required("password"), mechanism=mechanisms)
         return f"Created the user {name}." if is_new else f"Changed the password of {name}."
 
-    return Change(command=page.command("user", "create" if is_new else "password", name), run=run, revoked_user=None if is_new else name)
+    return Change(
+        command=page.command("user", "create" if is_new else "password", name),
+        audit=("CREATE" if is_new else "ALTER", "USER", name),
+        run=run,
+        revoked_user=None if is_new else name,
+    )
 
 
 @routes.action("/security/users/delete")
@@ -80,7 +85,7 @@ def delete_user(page: Page) -> Change:
         await page.admin.users.delete_password(name, [ScramMechanism(one) for one in existing])
         return f"Deleted the user {name}."
 
-    return Change(command=page.command("user", "delete", name), run=run, confirm=name, revoked_user=name)
+    return Change(command=page.command("user", "delete", name), audit=("DELETE", "USER", name), run=run, confirm=name, revoked_user=name)
 
 
 # ACLs
@@ -133,6 +138,10 @@ def _acl_of(fields: Fields) -> Acl:
     )
 
 
+def _acl_text(acl: Acl) -> str:
+    return f"{acl.permission.name} {acl.principal} {acl.operation.name} {acl.resource.name}:{acl.pattern.name}:{acl.name} from {acl.host}"
+
+
 def _acl_command(page: Page, verb: str, acl: Acl) -> str:
     values = _values_of(acl)
     target = (
@@ -168,7 +177,7 @@ def create_acl(page: Page) -> Change:
         await page.admin.acls.create([acl])
         return f"Created the ACL: {sentence(acl)}"
 
-    return Change(command=_acl_command(page, "create", acl), run=run)
+    return Change(command=_acl_command(page, "create", acl), audit=("CREATE", "ACL", _acl_text(acl)), run=run)
 
 
 @routes.action("/security/acls/delete")
@@ -189,7 +198,7 @@ def delete_acl(page: Page) -> Change:
             raise Failure("This ACL does not exist", status=404)
         return f"Deleted the ACL: {sentence(acl)}"
 
-    return Change(command=_acl_command(page, "delete", acl), run=run, confirm=acl.principal)
+    return Change(command=_acl_command(page, "delete", acl), audit=("DELETE", "ACL", _acl_text(acl)), run=run, confirm=acl.principal)
 
 
 # Quotas
@@ -224,7 +233,11 @@ def set_quota(page: Page) -> Change:
         (await page.admin.quotas.alter({target: {name: limit}})).single()
         return f"Set {name} to {text}."
 
-    return Change(command=page.command("quota", "set", *words, *option(f"--{name.replace('_', '-')}", text)), run=run)
+    return Change(
+        command=page.command("quota", "set", *words, *option(f"--{name.replace('_', '-')}", text)),
+        audit=("ALTER", "QUOTA", " ".join([name, *words])),
+        run=run,
+    )
 
 
 @routes.action("/security/quotas/remove")
@@ -235,4 +248,8 @@ def remove_quota(page: Page) -> Change:
         (await page.admin.quotas.alter({target: {name: None}})).single()
         return f"Removed {name}."
 
-    return Change(command=page.command("quota", "remove", *words, f"--{name.replace('_', '-')}"), run=run)
+    return Change(
+        command=page.command("quota", "remove", *words, f"--{name.replace('_', '-')}"),
+        audit=("DELETE", "QUOTA", " ".join([name, *words])),
+        run=run,
+    )

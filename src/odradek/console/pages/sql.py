@@ -235,5 +235,9 @@ def execute(page: Page) -> Change:
         return " ".join(filter(None, messages)) or f"Ran {counted(len(statements), 'statement')}."
 
     return Change(
-        command=_command(page, statements, properties), run=run, confirm=_name_to_confirm(page, statements), next_url=page.url("sql")
+        command=_command(page, statements, properties),
+        audit=("EXECUTE", "SQL", ", ".join(f"{type(one).__name__} {getattr(one, 'name', '')}".strip() for one in statements)),
+        run=run,
+        confirm=_name_to_confirm(page, statements),
+        next_url=page.url("sql"),
     )

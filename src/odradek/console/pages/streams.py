@@ -12,6 +12,7 @@ from starlette.responses import Response
 
 from odradek.console.cluster.counters import Counters
 from odradek.console.cluster.services import Service
+from odradek.console.cluster.visibility import limited_view
 from odradek.console.errors import Failure
 from odradek.console.http.page import Page, Routes
 from odradek.console.view.graphs import layout
@@ -50,6 +51,8 @@ async def _instance(page: Page, url: str) -> Instance:
 async def applications(page: Page) -> Response:
     instances = await asyncio.gather(*(_instance(page, url) for url in page.cluster.streams))
     sample = await page.access.monitor.recent()
+    if (view := await limited_view(page.access, sample)) is not None:
+        instances = [one for one in instances if one.failure is not None or await view.has_application(one.status)]
     names = sorted({one.status["application"] for one in instances if one.failure is None})
     name = page.query.exact("application", names[0] if names else "")
     own = [one for one in instances if one.status.get("application") == name]

@@ -172,7 +172,12 @@ def create(page: Page) -> Change:
         return f"Created the topic {name}."
 
     words = [*option("--partitions", count), *option("--replication-factor", factor), *_set_options(settings)]
-    return Change(command=page.command("topic", "create", name, *words), run=run, next_url=page.url("topic", name, "records"))
+    return Change(
+        command=page.command("topic", "create", name, *words),
+        audit=("CREATE", "TOPIC", name),
+        run=run,
+        next_url=page.url("topic", name, "records"),
+    )
 
 
 @routes.action("/topic/{topic}/configure")
@@ -185,7 +190,7 @@ def configure(page: Page) -> Change:
         return f"Reverted {setting} of {name} to the default." if value is None else f"Set {setting} of {name}."
 
     words = ["--unset", setting] if value is None else _set_options({setting: value})
-    return Change(command=page.command("topic", "alter", name, *words), run=run)
+    return Change(command=page.command("topic", "alter", name, *words), audit=("ALTER_CONFIGS", "TOPIC", name), run=run)
 
 
 @routes.action("/topic/{topic}/grow")
@@ -197,7 +202,7 @@ def grow(page: Page) -> Change:
         await _propagated(page, name, lambda topic: len(topic.partitions) >= count)
         return f"{name} now has {counted(count, 'partition')}."
 
-    return Change(command=page.command("topic", "grow", name, count), run=run)
+    return Change(command=page.command("topic", "grow", name, count), audit=("ALTER", "TOPIC", name), run=run)
 
 
 @routes.action("/topic/{topic}/truncate")
@@ -220,7 +225,12 @@ def truncate(page: Page) -> Change:
     if index is None and page.form.text("before_offset"):
         raise Failure("An offset needs a partition")
     target = name if index is None else f"{name}:{index}"
-    return Change(command=page.command("topic", "truncate", target, *option("--before", before)), run=run, confirm=name)
+    return Change(
+        command=page.command("topic", "truncate", target, *option("--before", before)),
+        audit=("DELETE_RECORDS", "TOPIC", name),
+        run=run,
+        confirm=name,
+    )
 
 
 @routes.action("/topic/{topic}/delete")
@@ -232,7 +242,9 @@ def delete(page: Page) -> Change:
         await _propagated(page, name, lambda topic: not topic.partitions)
         return f"Deleted the topic {name}."
 
-    return Change(command=page.command("topic", "delete", name), run=run, confirm=name, next_url=page.url("topics"))
+    return Change(
+        command=page.command("topic", "delete", name), audit=("DELETE", "TOPIC", name), run=run, confirm=name, next_url=page.url("topics")
+    )
 
 
 def _set_options(settings: Mapping[str, str]) -> list[str]:

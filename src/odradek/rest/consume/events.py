@@ -7,6 +7,7 @@ retention has passed them, or the log was rewound or replaced, the stream fails,
 from __future__ import annotations
 
 import asyncio
+import re
 from contextlib import suppress
 from functools import partial
 from typing import Final, final
@@ -48,10 +49,25 @@ async def follow(call: Call) -> None:
     except OdradekError as error:
         if not call.status:
             raise
+        call.audit(rest_error(error).status)
         last = _event(b"error", rest_error(error).as_json())
     finally:
         call.caller.streams -= 1
     await call.write(last, is_last=True)
+
+
+def should_reconnect(call: Call, failure: RestError) -> bool:
+    is_temporary = failure.status == 429 or failure.status >= 500
+    return is_temporary and call.scope["method"] == "GET" and MEDIA_TYPE in call.headers.get("accept", "")
+
+
+async def request_reconnect(call: Call, failure: RestError) -> None:
+    """Report the failure in a stream that ends, because `EventSource` never reconnects after a status other than 200."""
+    call.media_type, last_id = MEDIA_TYPE, call.headers.get("last-event-id", "")
+    # By the specification, a new stream's event without an id resets the client's last id.
+    position = f"id: {last_id}\n" if re.fullmatch(r"[\w.-]+", last_id, re.ASCII) else ""
+    await call.start(200)
+    await call.write(position.encode() + _event(b"error", failure.as_json()), is_last=True)
 
 
 @final

@@ -67,13 +67,17 @@ async def first_invalid(call: Call, records: Sequence[Record]) -> tuple[int, Res
 
 async def send(call: Call, records: Sequence[Record]) -> list[Result]:
     """Raises only before it has sent anything."""
+    if call.caller.login is not None and call.caller.login.lapsed.is_set():
+        raise RestError(503, "the credentials are no longer confirmed; no record was written")
     count = await call.caller.writable_partitions(call.path["topic"])
     results, failures = await _send(call.caller.producer, call.path["topic"], records)
     if rejected := {position for position, error in failures.items() if _is_batch_rejection(error)}:
         await _resend_singly(call, records, results, rejected, count)
     errors = [one for position in failures if isinstance(one := results[position], RestError)]
     call.callers.records["written"] += len(results) - len(errors)
+    call.audit(200, has_written=len(errors) < len(results) or any(map(_is_unknown, errors)))
     for one in errors:
+        call.audit(one.status)
         call.callers.records["unknown" if _is_unknown(one) else "failed"] += 1
     return results
 
