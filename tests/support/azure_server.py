@@ -7,28 +7,25 @@ used: an empty package takes their place. A machine without npm has no such serv
 from __future__ import annotations
 
 import base64
-import json
 import os
 import re
-import shutil
 import subprocess
-import tempfile
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from functools import cache
-from pathlib import Path
 from typing import Final
 
 from pyarrow.fs import AzureFileSystem
+
+from tests.support.npm_cache import install, package_home
 
 VERSION: Final = "3.37.0"
 CONTAINER: Final = "archive"
 ACCOUNT: Final = "test"
 KEY: Final = base64.b64encode(b"a secret of this account").decode()
 _NOT_NEEDED: Final = ("applicationinsights", "mysql2", "tedious")
-_INSTALL: Final = ("npm", "install", "--ignore-scripts", "--no-package-lock", "--no-audit", "--no-fund", "--loglevel=error")
 _ADDRESS: Final = re.compile(r"successfully listens on (http://\S+)")
-_HOME: Final = Path.home() / ".cache" / "odradek" / "azurite" / VERSION
+_HOME: Final = package_home("azurite", VERSION)
 
 
 class ServerFailure(Exception):
@@ -38,28 +35,7 @@ class ServerFailure(Exception):
 @cache
 def missing_reason() -> str | None:
     """Why there is no Azurite on this machine, or None where there is one."""
-    for tool in ("node", "npm"):
-        if shutil.which(tool) is None:
-            return f"there is no {tool} on the path"
-    return None if _HOME.exists() else _fetch()
-
-
-def _fetch() -> str | None:
-    """Azurite into the cache. Safe when several processes do it at one time: the first rename wins."""
-    _HOME.parent.mkdir(parents=True, exist_ok=True)
-    with tempfile.TemporaryDirectory(dir=_HOME.parent) as work:
-        made = Path(work, "made")
-        (made / "empty").mkdir(parents=True)
-        (made / "empty" / "package.json").write_text('{"name": "empty", "version": "1.0.0"}')
-        (made / "empty" / "index.js").write_text("")
-        overrides = dict.fromkeys(_NOT_NEEDED, "file:./empty")
-        (made / "package.json").write_text(json.dumps({"dependencies": {"azurite": VERSION}, "overrides": overrides}))
-        done = subprocess.run(_INSTALL, cwd=made, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False)
-        if done.returncode != 0:
-            return f"npm could not install azurite: {done.stderr[-500:]}"
-        if not _HOME.exists():
-            os.replace(made, _HOME)
-    return None
+    return install("azurite", VERSION, _NOT_NEEDED)
 
 
 @contextmanager
