@@ -147,6 +147,12 @@ class SharePartitionLeader:
             extra = {"group": self.key.group_id, "partition": str(self.partition.topic_partition), **ends}
             log.warning("share group state is beyond the log end; new records may be skipped until its offsets are reset", extra=extra)
 
+    def _report_default_start(self, start_offset: int) -> None:
+        skipped = start_offset - self.partition.log.log_start_offset
+        if skipped > 0 and not self._parts.sets_offset_reset(self.key.group_id):
+            extra = {"group": self.key.group_id, "partition": str(self.partition.topic_partition), "skipped_offsets": skipped}
+            log.warning("a new share group skips existing records, because share.auto.offset.reset is not set", extra=extra)
+
     async def _stored_state(self) -> SharePartition:
         parts = self._parts
         try:
@@ -158,6 +164,7 @@ class SharePartitionLeader:
         start_offset = stored.start_offset
         if start_offset == UNSET:
             start_offset = await initial_start_offset(parts, self.partition, parts.rules_of(self.key.group_id).offset_reset)
+            self._report_default_start(start_offset)
         if stored.start_offset == UNSET or kept:
             complete_count = sum(it.last_offset - it.first_offset + 1 for it in kept if it.delivery_state in (ACKNOWLEDGED, ARCHIVED))
             written: Later[Refusal | None] = Later()

@@ -62,6 +62,9 @@ class ShareParts:
             rules = cache[group_id] = _rules(group_setting.effective_group_values(configs.of(ResourceType.GROUP, group_id), broker))
         return rules
 
+    def sets_offset_reset(self, group_id: str) -> bool:
+        return group_setting.SHARE_AUTO_OFFSET_RESET.name in self.node.metadata.image.configs.of(ResourceType.GROUP, group_id)
+
 
 def _rules(values: Settings) -> DeliveryRules:
     return DeliveryRules(
