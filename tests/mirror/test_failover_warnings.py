@@ -1,10 +1,16 @@
 """A failover reports the partitions in which a group may not continue at its next record."""
 
+import asyncio
 from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 from odradek.base.identifiers import TopicPartition
+from odradek.client import ClientError
+from odradek.mirror import failover
 from odradek.mirror.core.copied_offsets import CopiedOffsets, Run
-from odradek.mirror.core.group_places import places_in_copy, translation_warnings
+from odradek.mirror.core.group_places import GroupPlace, places_in_copy, translation_warnings
+from odradek.testing import Kafka
+from tests.mirror.mirrored import flow
 
 FLOW = SimpleNamespace(copies=lambda topic: topic == "orders", naming=SimpleNamespace(in_target=lambda topic: f"east.{topic}"))
 
@@ -26,5 +32,21 @@ def test_early_and_omitted_partitions_are_named():
     committed = {TopicPartition("orders", index): SimpleNamespace(offset=offset, metadata="") for index, offset in enumerate((25, 5, 55))}
     places = places_in_copy(FLOW, committed, dict.fromkeys(committed, offsets))
     early, omitted = translation_warnings(FLOW, "g", [*committed, TopicPartition("local", 0)], places)
+    assert "records of east.orders-0 again" in early
+    assert "no offset for east.orders-1, because" in omitted
+
+
+def test_same_partitions_are_named_when_only_checkpoints_are_available(monkeypatch):
+    offsets = CopiedOffsets(runs_max=4)
+    offsets.add([Run(10 * number, 11 * number, 10) for number in range(1, 6)])
+    checkpoints = [GroupPlace(TopicPartition("east.orders", index), one, offsets.translated(one), "") for index, one in ((0, 25), (2, 55))]
+    monkeypatch.setattr(failover, "_places_by_source", AsyncMock(side_effect=ClientError("unreachable")))
+    monkeypatch.setattr(failover, "_places_by_checkpoints", AsyncMock(return_value={"g": checkpoints}))
+    monkeypatch.setattr(failover, "has_run", AsyncMock(return_value=True))
+    monkeypatch.setattr(failover, "copied_offsets_of", AsyncMock(return_value={TopicPartition("orders", n): offsets for n in range(3)}))
+
+    with Kafka() as kafka:
+        early, omitted = asyncio.run(failover.plan_moves(flow((kafka, kafka)), ["g"])).warnings
+
     assert "records of east.orders-0 again" in early
     assert "no offset for east.orders-1, because" in omitted

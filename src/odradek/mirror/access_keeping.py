@@ -9,8 +9,9 @@ from typing import final
 from odradek.base.error_codes import ErrorCode
 from odradek.client.admin.admin_client import AdminClient
 from odradek.client.errors import Refused
-from odradek.mirror.core.access import OF_TOPICS, entries_for_copies
+from odradek.mirror.core.access import OF_TOPICS, entries_for_copies, may_be_copied
 from odradek.mirror.core.flow import Flow
+from odradek.security.acl import Acl
 
 log = logging.getLogger("odradek.mirror")
 
@@ -24,7 +25,7 @@ class AccessKeeping:
         self._source = source
         self._target = target
         self._told = ""
-        self._wanted: AbstractSet[object] = frozenset()
+        self._wanted: AbstractSet[Acl] | None = None
 
     async def step(self) -> None:
         """Create the ACLs that are missing in the target.
@@ -34,9 +35,8 @@ class AccessKeeping:
         """
         try:
             wanted = entries_for_copies(self._flow, await self._source.acls.list(OF_TOPICS))
-            present = set(await self._target.acls.list(OF_TOPICS)) if wanted or self._wanted else set()
-            for entry in sorted(map(str, self._wanted & (present - wanted))):
-                log.warning("an ACL was deleted in the source, but remains in the target", extra={"flow": str(self._flow), "acl": entry})
+            present = set(await self._target.acls.list(OF_TOPICS))
+            self._report_surplus(present - wanted)
             self._wanted = wanted
             if missing := wanted - present:
                 await self._target.acls.create(sorted(missing, key=str))
@@ -45,3 +45,12 @@ class AccessKeeping:
             if error.code != ErrorCode.SECURITY_DISABLED and self._told != str(error):
                 self._told = str(error)
                 log.warning("ACLs are not being replicated", extra={"flow": str(self._flow), "reason": str(error)})
+
+    def _report_surplus(self, surplus: AbstractSet[Acl]) -> None:
+        """The first step cannot distinguish an ACL that was deleted while the mirror was stopped from one that the target's owner added."""
+        for entry in sorted(surplus, key=str):
+            details = {"flow": str(self._flow), "acl": str(entry)}
+            if self._wanted is None and may_be_copied(self._flow, entry):
+                log.warning("a replicated topic has an ACL that its source lacks", extra=details)
+            elif self._wanted is not None and entry in self._wanted:
+                log.warning("an ACL was deleted in the source, but remains in the target", extra=details)

@@ -18,7 +18,7 @@ from odradek.client.admin.core.group_description import DEAD, EMPTY
 from odradek.client.admin.core.offset_calls import Committed
 from odradek.client.errors import ClientError, Refused
 from odradek.mirror.core.flow import Flow
-from odradek.mirror.core.group_places import GroupPlace, places_in_copy, places_in_original, translation_warnings
+from odradek.mirror.core.group_places import GroupPlace, checkpoint_warnings, places_in_copy, places_in_original, translation_warnings
 from odradek.mirror.core.internal_records import read_checkpoint
 from odradek.mirror.reading import copied_offsets_of, has_run, whole_topic
 
@@ -65,8 +65,10 @@ async def plan_moves(flow: Flow, groups: Collection[str]) -> MovePlan:
     try:
         places, used_in_source, warnings = await _places_by_source(flow, groups)
     except ClientError as error:
-        lost, used_in_source, warnings = str(error), set(), []
+        lost, used_in_source = str(error), set()
         places = await _places_by_checkpoints(flow)
+        offsets = await copied_offsets_of(flow) if await has_run(flow) else {}
+        warnings = [text for name in groups for text in checkpoint_warnings(flow, name, places.get(name, ()), offsets)]
     async with Admin(settings=flow.target.admin()) as target:
         there = (await target.committed_offsets(groups)).all()
         used = {flow.source.alias: used_in_source, flow.target.alias: await _used(target)}

@@ -26,3 +26,9 @@ def entries_for_copies(flow: Flow, entries: Iterable[Acl]) -> set[Acl]:
         operation = AclOperation.READ if is_allowed and entry.operation is AclOperation.ALL else entry.operation
         found.add(replace(entry, name=flow.naming.in_target(entry.name), operation=operation))
     return found
+
+
+def may_be_copied(flow: Flow, entry: Acl) -> bool:
+    """Whether the flow could have created this ACL of the target."""
+    topic = flow.naming.in_source(entry.name)
+    return topic is not None and entry in entries_for_copies(flow, [replace(entry, name=topic)])

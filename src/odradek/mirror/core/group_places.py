@@ -7,7 +7,7 @@ forward, so a group that has advanced in the target is never rewound.
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import final
 
 from odradek.base.identifiers import TopicPartition
@@ -64,9 +64,22 @@ def translation_warnings(flow: Flow, group: str, committed: Iterable[TopicPartit
     copies = {TopicPartition(flow.naming.in_target(one.topic), one.partition) for one in committed if flow.copies(one.topic)}
     if places and (omitted := sorted(copies - {one.copy for one in places})):
         yield (
-            f"the group {group} gets no offset for {', '.join(map(str, omitted))}, because no earlier record was replicated; "
+            f"the group {group} gets no offset for {', '.join(map(str, omitted))}, because no replicated record precedes a commit; "
             "it skips records there unless its auto.offset.reset is earliest"
         )
+
+
+def checkpoint_warnings(
+    flow: Flow, group: str, checkpoints: Sequence[GroupPlace], offsets: Mapping[TopicPartition, CopiedOffsets]
+) -> Iterator[str]:
+    """`translation_warnings` for an unreachable source. The group is assumed to read every partition of its topics."""
+    by_copy = {TopicPartition(flow.naming.in_target(one.topic), one.partition): known for one, known in offsets.items()}
+    places = [
+        replace(one, may_be_early=one.copy in by_copy and by_copy[one.copy].may_be_early(one.source_offset, one.copy_offset))
+        for one in checkpoints
+    ]
+    topics = {one.copy.topic for one in checkpoints}
+    return translation_warnings(flow, group, [one for one in offsets if flow.naming.in_target(one.topic) in topics], places)
 
 
 def ahead_of(places: Iterable[GroupPlace], there: Mapping[TopicPartition, Committed]) -> dict[TopicPartition, int]:
