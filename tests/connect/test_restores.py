@@ -79,6 +79,26 @@ def test_a_sink_resumes_where_the_histories_diverge(kafka, tmp_path, caplog):
         eventually(written, set(range(16)))
 
 
+def test_a_sink_that_was_stopped_during_a_restore_warns_once(kafka, tmp_path, caplog):
+    topic = kafka.create_topic("numbers")
+
+    def warned_offsets():
+        caplog.clear()
+        topic.send(b"1")
+        with WorkerServer(kafka.bootstrap, is_alone=True) as worker:
+            worker("PUT /connectors/c/config", {"connector.class": "FileStreamSink", "topics": "numbers", "file": str(tmp_path / "out")})
+            stored = [{"kafka_offset": len(topic.records())}]
+            eventually(lambda: [one["offset"] for one in worker("GET /connectors/c/offsets")[1].get("offsets", ())], stored)
+        return [one.first_offset for one in caplog.records if "Kafka was restored" in one.getMessage()]
+
+    assert warned_offsets() == []
+    backup = back_up(kafka)
+    assert warned_offsets() == []
+    copy_back(kafka, backup, is_new_history=True)
+    assert warned_offsets() == [1]
+    assert warned_offsets() == []
+
+
 class Hanging(SinkConnector[NoSettings]):
     async def write(self, records):
         await asyncio.to_thread(IS_UP.wait, 100)

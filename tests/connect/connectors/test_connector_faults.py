@@ -117,6 +117,22 @@ def test_redis_rejects_the_transaction_of_a_task_that_was_overtaken(redis, multi
     assert stream_ids(redis, "t") == [0]
 
 
+def test_redis_warns_once_of_a_crash_before_a_rejection_was_reported(redis, multiexec, caplog):
+    async def crash(*_):
+        raise asyncio.CancelledError
+
+    try_sink(RedisSink, multiexec, [record(0)])
+    # The stream has the right type, but no id is left for another entry.
+    redis.xadd("full", {"id": 0}, id=f"{2**64 - 1}-{2**64 - 1}")
+    records = [record(1), record(2).with_topic("full")]
+    with pytest.raises(asyncio.CancelledError):
+        write_with_reporter(multiexec, records, crash)
+    try_sink(RedisSink, multiexec, records, [record(3)], [record(4)])
+
+    assert [(one.first_offset, one.last_offset) for one in caplog.records if "missing from the DLQ" in one.getMessage()] == [(1, 2)]
+    assert stream_ids(redis, "t") == [0, 1, 3, 4]
+
+
 def test_redis_does_not_skip_the_records_of_a_recreated_topic(redis, multiexec):
     redis.set("odradek:connect:try:t:0", 2)  # as the last release stored it, without a timestamp
     try_sink(RedisSink, multiexec, *([record(n, timestamp=100 + n)] for n in range(3)))

@@ -30,6 +30,11 @@ async def counter(instance, name):
     return sum(getattr(worker.counters, name) for worker in await instance.status())
 
 
+async def warnings(instance):
+    """The warnings in the status of all workers, as one text."""
+    return " ".join(text for worker in await instance.status() for text in worker.warnings)
+
+
 class Harness:
     """`source` and `sink` are topic names that only this application uses."""
 

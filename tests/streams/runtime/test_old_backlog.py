@@ -1,6 +1,7 @@
 """Brokers delete window changelogs by record time, which must not cost the open windows of an old backlog."""
 
 import shutil
+import time
 
 import pytest
 
@@ -20,12 +21,12 @@ def broker():
         yield started
 
 
-async def count_across_a_lost_disk(kafka, windows, settings, meanwhile):
+async def count_across_a_lost_disk(kafka, windows, settings, meanwhile, time_ms=LONG_AGO_MS):
     await kafka.create(**{"retention.ms": "-1"})
     for run in (1, 2):
         app = kafka.app(settings)
         app.stream(kafka.source).group_by_key().windowed_by(windows).count("counts").to_stream().map_values(str).to(kafka.sink)
-        await kafka.write([b"view"], keys=["page"], timestamps_ms=[LONG_AGO_MS])
+        await kafka.write([b"view"], keys=["page"], timestamps_ms=[time_ms])
         async with app.start():
             counts = await kafka.values(run)
         if run == 1:
@@ -66,3 +67,18 @@ async def test_changelog_that_expired_while_the_application_was_stopped_is_repor
 
     assert await count_across_a_lost_disk(kafka, tumbling(60_000, grace=0), {}, two_days) == ["1", "1"]
     assert "retention has emptied a window changelog" in caplog.text
+
+
+@pytest.mark.parametrize("is_old", [True, False])
+@in_loop
+async def test_partly_expired_changelog_is_reported_if_stream_time_lags(broker, tmp_path, caplog, is_old):
+    kafka = Harness(broker.bootstrap, "views", tmp_path / "state")
+
+    async def expire_the_first_record():
+        await kafka.write([None], "views-counts-changelog", keys=[bytes(20)])
+        async with kafka.admin() as admin:
+            (await admin.delete_records({TopicPartition("views-counts-changelog", 0): 1})).all()
+
+    time_ms = LONG_AGO_MS if is_old else time.time_ns() // 1_000_000
+    await count_across_a_lost_disk(kafka, tumbling(60_000, grace=0), {}, expire_the_first_record, time_ms)
+    assert ("open windows may have expired" in caplog.text) == is_old

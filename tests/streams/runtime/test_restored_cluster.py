@@ -7,7 +7,7 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from odradek.client import NewTopic
+from odradek.client import Consumer, NewTopic, OffsetAndMetadata
 from odradek.client.services import health
 from odradek.client.services.core.progress import ProgressWatch
 from odradek.streams.runtime import history_guard, idle_mode
@@ -16,7 +16,7 @@ from odradek.streams.runtime.instance import Instance
 from odradek.streams.settings import StreamsSettings
 from odradek.testing import Kafka
 from odradek.web.exchange import exchanged
-from tests.streams.runtime.harness import EXACTLY_ONCE, Harness, counter, in_loop
+from tests.streams.runtime.harness import EXACTLY_ONCE, Harness, counter, in_loop, warnings
 from tests.support.backups import back_up, copy_back
 from tests.support.odradek_node import free_port
 from tests.support.polling import until
@@ -130,6 +130,39 @@ async def test_results_are_written_again_when_a_restore_keeps_the_input_and_the_
     async with app.start():
         records = await kafka.read(lambda records: records and records[-1].value == b"b")
     assert {record.value for record in records} == {b"-", b"a", b"b"}
+
+
+@pytest.mark.parametrize("new_keys", ["b", "bbbbb"])
+@in_loop
+async def test_input_that_was_truncated_while_the_application_was_stopped_is_reported(node, kafka, new_keys):
+    await kafka.create()
+    await kafka.write(["a"], keys=["a"])
+    backup = back_up(node)
+    app = kafka.app()
+    app.stream(kafka.source).to(kafka.sink)
+    await kafka.write(list("aaa"))
+    async with app.start():
+        await kafka.read(4)
+    committed = await kafka.committed()
+    # As after an unclean election, the input has a new leader epoch, and the group keeps its commit.
+    copy_back(node, backup, is_new_history=True)
+    async with Consumer(node.bootstrap, {"group.id": "shop"}) as consumer:
+        await consumer.commit(
+            {partition: OffsetAndMetadata(one.offset, one.metadata, one.leader_epoch) for partition, one in committed.items()}
+        )
+    await kafka.write(list(new_keys), keys=list(new_keys))
+    async with app.start() as instance:
+        assert await kafka.values(len(new_keys)) == list(new_keys)
+        await until(lambda: warnings(instance), accept=lambda text: "results include records that topic in.shop has lost" in text)
+
+
+@pytest.mark.parametrize("settings", [{}, {"acks": "1"}, {"producer.acks": 0}])
+@in_loop
+async def test_start_warns_unless_acks_is_all(kafka, settings, caplog):
+    await kafka.create()
+    async with counting(kafka, settings).start() as instance:
+        await instance.wait_until_running()
+        assert ("acks is not all" in await warnings(instance)) == ("acks is not all" in caplog.text) == bool(settings)
 
 
 @in_loop

@@ -138,6 +138,7 @@ class PositionFinder:
                 "records that were read are lost",
                 extra={"partition": str(partition), "position": state.position, "next_offset": truncation.offset},
             )
+            state.truncated_count += max((state.position or 0) - truncation.offset, 0)
             state.truncate(truncation.offset, truncation.leader_epoch)
         self._on_found()
 

@@ -66,6 +66,18 @@ class ConsumerHistory:
         count, state.skipped_count = state.skipped_count, 0
         return count
 
+    def take_truncated(self, partition: TopicPartition) -> int:
+        """Return how many offsets the log had lost before a position that has only a leader epoch, since the previous call."""
+        if (state := self._positions.get(partition)) is None:
+            return 0
+        count, state.truncated_count = state.truncated_count, 0
+        return count
+
+    def leader_epoch(self, partition: TopicPartition) -> int | None:
+        """The partition's current leader epoch, if it is known."""
+        epoch = self._leaders.leader_epoch(partition)
+        return None if epoch < 0 else epoch
+
     def _state(self, partition: TopicPartition) -> PartitionState:
         if (state := self._positions.get(partition)) is None:
             raise Misuse(f"{partition} is not assigned to this consumer")

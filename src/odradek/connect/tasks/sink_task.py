@@ -18,6 +18,7 @@ from odradek.base.backoff import Backoff
 from odradek.base.errors import CorruptRecords
 from odradek.base.identifiers import TopicPartition
 from odradek.base.java.regex import compile_subscription
+from odradek.base.restored_history import is_restored_between
 from odradek.client.consumer.consumer import Consumer
 from odradek.client.consumer.core.fetched_part import ConsumerRecord
 from odradek.client.consumer.core.offsets import OffsetAndMetadata
@@ -86,6 +87,8 @@ class SinkTask:
         # The offset after the last record passed to the connector, and the committed offset, for each partition.
         self._written: dict[TopicPartition, int] = {}
         self._committed: dict[TopicPartition, int] = {}
+        # The commits at which partitions were assigned, until their leader epochs have been compared with the current ones.
+        self._starts: dict[TopicPartition, OffsetAndMetadata] = {}
         self._rewound: dict[TopicPartition, int] = {}
         # The current batch. The index by topic, partition and offset is built when the connector first reports a record.
         self._originals: Sequence[ConsumerRecord] = ()
@@ -147,6 +150,7 @@ class SinkTask:
             except LogDiverged as divergence:
                 await self._resume_after(divergence)
                 continue
+            self._report_restores()
             self._check_flushed()
             if records:
                 await self._write(records)
@@ -179,6 +183,19 @@ class SinkTask:
         except RetriableError as error:
             self._stall.on_failure(error)
             await self._busy(self._signals.pause_s(error.retry_s or RETRY_S))
+
+    def _report_restores(self) -> None:
+        """A restore rewinds a stopped sink's offsets together with the log, so only the jump of the leader epoch reveals it."""
+        for partition, start in list(self._starts.items()):
+            if (epoch := self._history.leader_epoch(partition)) is None:
+                continue
+            del self._starts[partition]
+            # Release 0.2.0 committed no leader epoch.
+            if is_restored_between(start.leader_epoch or 0, epoch):
+                log.warning(
+                    "Kafka was restored after a sink's last commit, so its target may have records that Kafka has lost",
+                    extra={"task": str(self._plan.id), "partition": str(partition), "first_offset": start.offset},
+                )
 
     async def _resume_after(self, divergence: LogDiverged) -> None:
         """To the connector, the partition is lost and assigned again, so that it drops what it has buffered."""
@@ -374,7 +391,10 @@ class SinkTask:
         new = {one: min(safe[one], offset) for one, offset in offsets.items() if one in safe and self._committed.get(one) != safe[one]}
         try:
             await self._consumer.commit(
-                {one: OffsetAndMetadata(offset, self._history.position(one, offset).history) for one, offset in new.items()}
+                {
+                    one: OffsetAndMetadata(offset, self._history.position(one, offset).history, self._history.leader_epoch(one))
+                    for one, offset in new.items()
+                }
             )
         except ClientError as error:
             log.warning("offset commit failed; retrying with the next commit", extra={"task": str(self._plan.id), "reason": str(error)})
@@ -387,6 +407,8 @@ class SinkTask:
         if self._is_holding:
             self._consumer.pause(partitions)
         for partition, committed in (await self._consumer.committed_offsets(partitions)).items():
+            if committed.metadata:
+                self._starts[partition] = committed
             # Other tools commit no metadata, or their own.
             with suppress(CorruptRecords):
                 if committed.metadata:

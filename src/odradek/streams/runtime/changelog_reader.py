@@ -164,8 +164,12 @@ class ChangelogReader:
         if (reason := _mismatch(state, topic_ids, starts, replica.ends)) is not None:
             self._wipe(replica, reason)
         for one, spec in state.changelogs.items():
-            if spec.has_expiring_changelog and state.positions.get(one, 0) < starts[one] == ends[one]:
-                log.warning("retention has emptied a window changelog; windows that were open start again", extra={"partition": str(one)})
+            if spec.has_expiring_changelog and state.positions.get(one, 0) < starts[one]:
+                state.trimmed_stores.add(spec.name)
+                if starts[one] == ends[one]:
+                    log.warning(
+                        "retention has emptied a window changelog; windows that were open start again", extra={"partition": str(one)}
+                    )
         state.topic_ids = topic_ids
         state.positions = {one: max(start, state.positions.get(one, 0)) for one, start in starts.items()}
         replica.starts = dict(state.positions)

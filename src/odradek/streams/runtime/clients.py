@@ -61,6 +61,10 @@ class Clients:
     def producer_settings(self) -> dict[str, object]:
         return self.settings.producer(f"{self.name}-producer", f"{self.settings.application_id}-{self.process_id}-{self.worker_number}")
 
+    @property
+    def waits_for_replicas(self) -> bool:
+        return str(self.producer_settings.get("acks", "all")) in ("all", "-1")
+
     def producer(self) -> Producer:
         """The producer of output and changelog records."""
         given = self.environment

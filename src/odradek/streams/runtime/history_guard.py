@@ -39,7 +39,7 @@ class HistoryGuard:
     def __init__(self, clients: Clients, admin: AdminClient, membership: Membership, tasks: TaskSet) -> None:
         self._admin, self._membership, self._tasks = admin, membership, tasks
         # With other settings, an acknowledged offset can be past the high watermark, and would look lost.
-        self._waits_for_replicas = str(clients.producer_settings.get("acks", "all")) in ("all", "-1")
+        self._waits_for_replicas = clients.waits_for_replicas
         self._clock = asyncio.get_running_loop().time
         self._checked_s = self._clock()
         self._output_due_s = self._checked_s

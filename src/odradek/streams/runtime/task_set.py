@@ -35,7 +35,7 @@ from odradek.streams.runtime.state_directory import StateDirectory
 from odradek.streams.runtime.status import TaskStatus
 from odradek.streams.runtime.task_factory import TaskFactory
 from odradek.streams.runtime.task_state import TaskState
-from odradek.streams.settings import BUFFERED_RECORDS, MAX_TASK_IDLE_MS
+from odradek.streams.settings import ADDITIONAL_RETENTION_MS, BUFFERED_RECORDS, MAX_TASK_IDLE_MS
 from odradek.streams.stores.signatures import update_signatures
 from odradek.streams.watermarks.plan import metadata_key
 from odradek.streams.watermarks.task_progress import TaskProgress
@@ -77,6 +77,9 @@ class TaskSet:
         self._is_changed = False
         self._partitioner_check = PartitionerCheck(factory.topology, self._consumer)
         self.growth_guard = GrowthGuard(factory.topology, self.running, self._partitioner_check.sample)
+        if not clients.waits_for_replicas:
+            self._warnings.add("acks is not all, so results and state can be lost without notice; remove the setting")
+            log.warning("acks is not all, so a leader change or a restore can lose results and state", extra={"worker": clients.name})
 
     # Rebalances
 
@@ -249,9 +252,21 @@ class TaskSet:
         if task.is_ahead_of_commit and not self._clients.settings.is_exactly_once:
             self._warnings.add(f"records were processed again after a failure. {_REPEATED}")
             log.warning("the state of a task includes records that it will process again: %s", _REPEATED, extra={"task": str(task_id)})
+        self._check_expired_windows(task)
         task.start()
         if (plan := self._factory.watermarks) is not None and not plan.needed.isdisjoint(task.core.nodes):
             task.progress = TaskProgress(task.core, plan, partitions, self._clients.settings)
+
+    def _check_expired_windows(self, task: RunningTask) -> None:
+        """A changelog expires by the wall clock and its store by stream time. The additional retention covers the lag between them."""
+        covered_from_ms = self._clients.environment.now_ms() - self._clients.settings[ADDITIONAL_RETENTION_MS]
+        for name in sorted(task.state.trimmed_stores):
+            if min(task.core.context.stream_time, task.core.stores[name].time_limit) < covered_from_ms:
+                self._warnings.add(
+                    f"open windows of the store {name} may have expired from its changelog; raise {ADDITIONAL_RETENTION_MS.name}"
+                )
+                log.warning("open windows may have expired from a changelog", extra={"task": str(task.id), "store": name})
+        task.state.trimmed_stores.clear()
 
     def _seek(self, partition: TopicPartition, committed: OffsetAndMetadata | None) -> None:
         # What was skipped since the commit will be skipped and counted again.
@@ -266,8 +281,11 @@ class TaskSet:
         else:
             self._history.seek(partition, divergence.resume.at(min(start.offset, divergence.resume.offset)))
             if committed is not None and divergence.resume.offset < committed.offset:
-                self._warnings.add(f"results include records that topic {partition.topic} has lost; reset the application to remove them")
-                log.warning("an input has lost records that are already part of the results", extra={"reason": str(divergence)})
+                self._report_lost_input(partition, str(divergence))
+
+    def _report_lost_input(self, partition: TopicPartition, reason: str) -> None:
+        self._warnings.add(f"results include records that topic {partition.topic} has lost; reset the application to remove them")
+        log.warning("an input has lost records that are already part of the results", extra={"reason": reason})
 
     def _share_cache(self) -> None:
         cores = [task.core for task in self.running.values() if task.core.stores]
@@ -288,6 +306,8 @@ class TaskSet:
             if count := self._history.take_skipped(partition):
                 values = task.core.context.offset_metadata
                 values[SKIPPED] = values.get(SKIPPED, 0) + count
+            if count := self._history.take_truncated(partition):
+                self._report_lost_input(partition, f"{partition} has lost {count} offsets before the position of its task")
 
     def limit_input(self, task: RunningTask) -> None:
         """Pause the task's partitions that have more than `buffered.records.per.partition` waiting, and resume the others."""

@@ -68,6 +68,8 @@ class TaskState:
         # Whether the stores may have updates that `positions` does not cover, or that Kafka has not committed.
         self.is_dirty = False
         self.is_open = False
+        # The window stores that were restored from a changelog whose start had expired, until the task starts.
+        self.trimmed_stores: set[str] = set()
         self._persistent = persistent
         self._try_lock = try_lock
         self._open_database = open_database

@@ -80,6 +80,7 @@ class PartitionState:
         "source_id",
         "start_offset",
         "topic_id",
+        "truncated_count",
         "window",
     )
 
@@ -101,7 +102,7 @@ class PartitionState:
         # The epoch of the newest leader that is known to have everything that was fetched.
         self.checked_epoch = NO_EPOCH
         # The offsets that were deleted before they were read.
-        self.skipped_count = 0
+        self.skipped_count = self.truncated_count = 0
         # With `Consumer.track_history`: the history of what was fetched, and the `FetchSource` that is known to have it.
         self.history: LogPosition | None = None
         self.checked_source: object = None

@@ -7,6 +7,7 @@ applied exactly once, even after a crash.
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Awaitable, Collection, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, ClassVar, Final, final
@@ -35,6 +36,10 @@ _KEY_TYPES: Final = {
     "TSADD": b"TSDB-TYPE",
 }  # fmt: skip
 _NEWEST: Final = ":timestamp"
+# The offset up to which the task has seen the results of its commands, and has reported the rejected records.
+_CHECKED: Final = ":checked"
+
+log = logging.getLogger("odradek.connect")
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -110,7 +115,9 @@ class RedisSink(SinkConnector[RedisSinkSettings]):
             results = await _answered(pipeline.execute(raise_on_error=False))
         # Several commands of one record can fail.
         rejected = {id(record): (record, one) for (record, _), one in zip(writes, results, strict=False) if isinstance(one, Exception)}
-        await self._report(list(rejected.values()))
+        await self._report(list(rejected.values()), records)
+        if self._counts_once:
+            await self._mark_checked(records)
         if self.settings.redis_wait_replicas and results:
             await self._wait()
 
@@ -124,7 +131,7 @@ class RedisSink(SinkConnector[RedisSinkSettings]):
         partitions: dict[str, list[ConnectRecord]] = {}
         for key, record in zip(keys, records, strict=True):
             partitions.setdefault(key, []).append(record)
-        names = [key + suffix for key in partitions for suffix in ("", _NEWEST)]
+        names = [key + suffix for key in partitions for suffix in ("", _NEWEST, _CHECKED)]
         await _answered(pipeline.watch(*partitions))
         stored = {name: int(one) for name, one in zip(names, await _answered(pipeline.mget(names)), strict=True) if one is not None}
         commands: list[Command] = []
@@ -135,7 +142,12 @@ class RedisSink(SinkConnector[RedisSinkSettings]):
                     f"the partition has records before offset {start} that are newer than all written ones, so its topic was recreated "
                     f"or restored. Delete the Redis keys {key} and {key}{_NEWEST}."
                 )
-            commands.append(("SET", key, max(start, end)))
+            if (checked := stored.get(key + _CHECKED, start)) < start:
+                log.warning(
+                    "the results of a Redis transaction were lost; any record that Redis rejected in it is missing from the DLQ",
+                    extra={"key": key, "first_offset": checked, "last_offset": start - 1},
+                )
+            commands += [("SET", key, max(start, end)), ("SET", key + _CHECKED, max(start, group[0].offset or 0))]
             if end >= start:
                 commands.append(("SET", key + _NEWEST, max(newest_ms or -1, *(one.timestamp or -1 for one in group))))
         return [record for key, record in zip(keys, records, strict=True) if (record.offset or 0) >= stored.get(key, 0)], commands
@@ -173,8 +185,8 @@ class RedisSink(SinkConnector[RedisSinkSettings]):
                 pipeline.type(key)
             return dict(zip(keys, await _answered(pipeline.execute()), strict=True))
 
-    async def _report(self, rejected: Sequence[tuple[ConnectRecord, Exception]]) -> None:
-        """Report the records that Redis rejected. Raises RetriableError or ConnectError if the server is at fault, not the record."""
+    async def _report(self, rejected: Sequence[tuple[ConnectRecord, Exception]], records: Sequence[ConnectRecord]) -> None:
+        """Report the `records` that Redis rejected. Raises RetriableError or ConnectError if the server is at fault, not the record."""
         for index, (record, error) in enumerate(rejected):
             try:
                 if isinstance(failure := failure_of(error), RetriableError) or rejects_command(error):
@@ -185,7 +197,14 @@ class RedisSink(SinkConnector[RedisSinkSettings]):
                     # The transaction has marked these records as written, so rewind each partition to the first of them.
                     firsts = {self._offset_key(one): one.offset or 0 for one, _ in reversed(rejected[index:])}
                     await _answered(self._client.mset(firsts))
+                    await self._mark_checked(records)
                 raise
+
+    async def _mark_checked(self, records: Sequence[ConnectRecord]) -> None:
+        async with self._client.pipeline(transaction=False) as pipeline:
+            for key, end in {self._offset_key(one): (one.offset or 0) + 1 for one in records}.items():
+                pipeline.set(key + _CHECKED, end)
+            await _answered(pipeline.execute())
 
     async def _wait(self) -> None:
         """Send WAIT on the connection that wrote the batch, because WAIT covers only the writes of its own connection."""
