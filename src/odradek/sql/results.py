@@ -49,6 +49,7 @@ class Rows:
         self.warnings = [] if warnings is None else warnings
         # PRINT has a single column, whose values are lines of text.
         self.is_text = False
+        self.may_have_tombstones = False
         # All rows, if they were known from the start.
         self.complete: list[Row] | None = None
         # The text with which ksqlDB's HTTP API ends this query's result, if any.

@@ -6,6 +6,7 @@ import re
 from collections import Counter
 from itertools import islice
 
+import httpx
 import psycopg
 import pytest
 
@@ -168,7 +169,19 @@ def test_a_topic_keeps_its_columns_and_its_warnings_through_a_restart(broker, se
             sql.execute("CREATE MATERIALIZED VIEW other AS SELECT * FROM s")
 
 
-def test_a_view_warns_when_only_its_source_offsets_were_reset(broker, service, topic, tmp_path):
+def test_query_stream_warns_only_where_it_omits_deletions(server, sql):
+    def warning(path, source):
+        with httpx.stream("POST", server.url + path, json={"sql": f"SELECT * FROM {source} EMIT CHANGES;"}, timeout=90) as response:
+            return response.raise_for_status().headers.get("x-odradek-warning", "")
+
+    sql.execute(TOTALS)
+    refreshed(sql, "totals")
+    assert "omits the rows that are deleted" in warning("/query-stream", "t")
+    assert warning("/query", "t") == warning("/query-stream", "totals") == ""
+
+
+@pytest.mark.parametrize("change", ["reset", "deleted"])
+def test_a_view_warns_when_only_its_source_offsets_were_changed(broker, service, topic, tmp_path, change):
     settings = service | {"state.dir": str(tmp_path)}
     produce(broker, topic, (None, {"n": 1}), (None, {"n": 2}))
     with connect(bootstrap=broker.bootstrap, settings=settings) as sql:
@@ -178,11 +191,13 @@ def test_a_view_warns_when_only_its_source_offsets_were_reset(broker, service, t
         (group,) = (one.group_id for one in admin.list_groups() if re.search(f"{service['ksql.service.id']}.*VIEW_TOTAL", one.group_id))
         source = TopicPartition(topic, 0)
         # The broker rejects this until the member has left.
-        eventually(lambda: admin.commit_offsets(group, {source: 0}), {source: None})
+        eventually(
+            lambda: admin.commit_offsets(group, {source: 0}) if change == "reset" else admin.delete_offsets(group, [source]), {source: None}
+        )
 
     with connect(bootstrap=broker.bootstrap, settings=settings) as sql:
         assert refreshed(sql, "total") == {(6,): 1}
-        eventually(lambda: "offsets were reset, so records may be missing or counted twice: 1" in warnings(sql, "total"), True)
+        eventually(lambda: re.findall(r"offsets were (\w+), so .*? counted twice: (\d+)", warnings(sql, "total")), [(change, "1")])
 
 
 def test_a_truncate_fails_every_reader_of_a_debezium_table(server, broker, topic):

@@ -7,19 +7,20 @@ from __future__ import annotations
 
 import re
 from collections.abc import Collection, Iterator
-from typing import Final, final
+from typing import final
 
+from odradek.sql.adhoc.conditions import is_volatile
 from odradek.sql.expressions.text_order import MISSING, NUMBER, operand_text, warning_for
-from odradek.sql.syntax.expressions import Between, ColumnRef, Comparison, Dereference, Expression, FunctionCall, Literal, Subscript, walk
-from odradek.sql.syntax.queries import AnalyticCall, FieldText, InSubquery
-
-_PROBED_FUNCTIONS: Final = ("COALESCE", "EXTRACTJSONFIELD", "IFNULL", "NULLIF", "REPLACE", "SPLIT", "SUBSTRING", "TRIM")
+from odradek.sql.functions.registry import Functions
+from odradek.sql.syntax.expressions import Between, ColumnRef, Comparison, Expression, FunctionCall, Literal, walk
+from odradek.sql.syntax.queries import AnalyticCall, Exists, InSubquery, ScalarSubquery
 
 
 @final
 class NumericText:
     def __init__(self) -> None:
         self._numbers: dict[str, int] = {}
+        self._suspects: set[str] = set()
 
     @property
     def sequences(self) -> list[str]:
@@ -33,14 +34,23 @@ class NumericText:
             f"WHEN regexp_full_match({name}, '{NUMBER}') THEN nextval('numbers{number}') ELSE nextval('words{number}') END > 0"
         )
 
+    def suspect(self, expression: Expression) -> None:
+        """Warn about this operand also if no value reaches its probe."""
+        self._suspects.add(operand_text(expression))
+
     def warnings(self, used: Collection[str]) -> Iterator[str]:
         """`used` are the sequences that have advanced."""
         for text, number in self._numbers.items():
             if f"numbers{number}" in used and f"words{number}" not in used:
                 yield warning_for(text)
+            elif text in self._suspects and f"words{number}" not in used:
+                yield (
+                    f"{text} is text, so it was compared alphabetically with a number in quotes. "
+                    f"If it holds numbers, write CAST({text} AS DOUBLE)."
+                )
 
 
-def compared_operands(expression: Expression) -> Iterator[Expression]:
+def compared_operands(expression: Expression, *, needs_literal: bool = False) -> Iterator[Expression]:
     """Yield what an expression sorts or compares by order, unless it is compared with a literal that is not a number."""
     for node in walk(expression):
         match node:
@@ -56,16 +66,12 @@ def compared_operands(expression: Expression) -> Iterator[Expression]:
                 operands = tuple(item.expression for item in (*node.order_by, *(node.over.order_by if node.over else ())))
             case _:
                 continue
-        if all(re.fullmatch(NUMBER, str(one.value)) for one in operands if isinstance(one, Literal)):
+        literals = [one for one in operands if isinstance(one, Literal)]
+        if (literals or not needs_literal) and all(re.fullmatch(NUMBER, str(one.value)) for one in literals):
             yield from operands
 
 
-def can_probe(operand: Expression) -> bool:
-    """A probe evaluates its operand again, also for rows that the query would skip, so the operand may only extract or clean text."""
-    nodes = list(walk(operand))
-    return any(isinstance(node, ColumnRef) for node in nodes) and all(
-        node.name in _PROBED_FUNCTIONS
-        if isinstance(node, FunctionCall)
-        else isinstance(node, ColumnRef | Dereference | FieldText | Literal | Subscript)
-        for node in nodes
-    )
+def can_probe(operand: Expression, functions: Functions) -> bool:
+    """A probe evaluates its operand again, also for rows that the query would skip, so the operand must have no side effects."""
+    kinds = set(map(type, walk(operand)))
+    return ColumnRef in kinds and kinds.isdisjoint((ScalarSubquery, InSubquery, Exists)) and not is_volatile(operand, functions)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any, final
 
@@ -38,6 +38,8 @@ class Scalars:
     is_standard: bool = True
     # Declared sources sort and group text as text, as their persistent queries do.
     has_text_times: bool = True
+    # The failures of a probe are not those of the query.
+    is_probe: bool = False
 
     def scope(self) -> tuple[Scope, list[Sql]]:
         """Return a scope, and the list in which it collects the values that it resolves."""
@@ -85,8 +87,8 @@ class Scalars:
         for operand in dict.fromkeys(operands):
             # An operand inside an aggregate or a lambda has no value here.
             with suppress(SqlError):
-                if can_probe(operand) and self.type(operand) == STRING:
-                    found.append(once(self.value(operand).text, partial(self.program.numeric_text.probe, operand)))
+                if can_probe(operand, self.program.functions) and self.type(operand) == STRING:
+                    found.append(once(replace(self, is_probe=True).value(operand).text, partial(self.program.numeric_text.probe, operand)))
         return found
 
     def comparable(self, value: Sql) -> str:
@@ -132,7 +134,7 @@ class Scalars:
             return Sql(literal(None, target), target)
         if target is not None and target != result:
             expression, result = Cast(expression, target, position=expression.position), target
-        on_error = self.program.run.on_expression_error
+        on_error = (lambda *_: None) if self.is_probe else self.program.run.on_expression_error
         return self._written(expression, scope, inputs, result, lambda: compile_value(expression, scope, on_error), as_test=False)
 
     def _test(self, test: Expression, clause: str) -> str:

@@ -139,7 +139,12 @@ class SelectTranslator:
         scalars = self._scalars("WHERE")
         tests = [scalars.condition(all_of(conditions), "WHERE")] if conditions else []
         own, others = (scalars.probes(one for each in group for one in compared_operands(each)) for group in (conditions, later))
-        if own and not self._program.has_joins:
+        if self._program.has_joins:
+            # These probes see only the rows that pass, and a comparison in the wrong order may reject them all.
+            for condition in (*conditions, *(one for leaf in self._sources.leaves.values() for one in leaf.conditions)):
+                for operand in compared_operands(condition, needs_literal=True):
+                    self._program.numeric_text.suspect(operand)
+        elif own:
             # This shows the probes the rejected rows too, but DuckDB could not join on such a condition.
             tests, own = [f"CASE WHEN {' AND '.join(own)} THEN {tests[0]} END"], []
         self._steps += [("*", f"WHERE {' AND '.join(group)}") for group in (tests, own + others) if group]

@@ -24,6 +24,7 @@ from odradek.sql.types.sql_types import Field, Row, StructType
 _LOOK_AHEAD_S: Final = 2.0
 _WARNING_HEADERS_MAX: Final = 5
 _WARNING_LENGTH_MAX: Final = 600
+_DELETIONS: Final = "This format omits the rows that are deleted from a table. Use /query, or follow a materialized view."
 
 
 def row_object(values: Row) -> dict[str, Any]:
@@ -118,6 +119,8 @@ async def stream_rows(exchange: Exchange, rows: Rows, media_type: str, progress:
     if accepts_arrow and rows.use_arrow is not None:
         rows.use_arrow()
         stream = ArrowStream(rows, media_type)
+    if rows.may_have_tombstones and media_type not in (KSQL_JSON, PROTOBUF):
+        rows.warnings.append(_DELETIONS)
     in_headers = [] if has_notes else await _add_warning_headers(exchange, rows)
     if rows.complete is not None:
         await exchange.respond(stream.head() + stream.batch(rows.complete) + stream.tail(None, with_warnings=has_notes), 200, media_type)

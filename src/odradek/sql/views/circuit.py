@@ -21,7 +21,9 @@ from odradek.sql.views.operators.top import TopPeers, TopRows
 from odradek.sql.views.plan import AggregateStep, ExplodeStep, JoinStep, ReadStep, ResultStep, Step, TableStep, TopStep
 from odradek.sql.views.problems import PENDING, Problems
 from odradek.sql.views.scheduling import Scheduler
+from odradek.sql.views.source_starts import note_starts
 from odradek.sql.views.state import ViewState
+from odradek.sql.views.time_zones import check_zone_rules
 from odradek.streams.errors import FatalError
 from odradek.streams.processors.node import NodeContext
 from odradek.streams.records import RawRecord
@@ -50,6 +52,8 @@ class Circuit:
                 "the view has state, but its committed offsets have expired or were reset, so it would count records twice; "
                 "drop the view and create it again"
             )
+        self._starts = state.section(0, 2)
+        check_zone_rules(view.plan, node.context.offset_metadata)
         self._schedulers: dict[Step, Scheduler] = {}
         for step in view.plan.steps:
             if not isinstance(step, ReadStep):
@@ -72,6 +76,7 @@ class Circuit:
             if items := self._schedulers[plan.steps[number - 1]].operator.decoders[side](record.value):
                 self._exchange.inboxes[number][side] += items
             else:
+                note_starts(record.headers, self._starts, self._context.offset_metadata)
                 # Stored work is waiting, and should not wait for the commit interval too.
                 self._context.commit_requested = True
             if not self._has_progress:

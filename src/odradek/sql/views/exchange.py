@@ -6,11 +6,12 @@ The key of a repartition record has the plan's fingerprint, the step and its inp
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final, final
 from zlib import crc32
 
+from odradek.records.record import Header
 from odradek.sql.planner.environment import Environment
 from odradek.sql.planner.processing_log import ProcessingFailure
 from odradek.sql.views.encoding import Change, consolidator, key_getter, pack
@@ -104,6 +105,6 @@ class Exchange:
         elif items:
             self.send(partition, step, side, items)
 
-    def send(self, partition: int, step: Step, side: int, items: list[Any]) -> None:
+    def send(self, partition: int, step: Step, side: int, items: list[Any], headers: Sequence[Header] = ()) -> None:
         key, now_ms = pack((self._view.plan.fingerprint, step.number, side)), self._context.now_ms()
-        self._context.output.extend([(self._topic, partition, key, data, now_ms, (), None) for data in packed_batches(items)])
+        self._context.output.extend([(self._topic, partition, key, data, now_ms, headers, None) for data in packed_batches(items)])

@@ -16,16 +16,21 @@ FAILED: Final = "view:failed"
 UNREADABLE: Final = "view:unreadable"
 UNWRITABLE: Final = "view:unwritable"
 LATE: Final = "view:late"
+REREAD: Final = "view:reread"
+ZONES_CHANGED: Final = "view:zones-changed"
 # 1 if a compute task has stored work, and otherwise 0.
 PENDING: Final = "view:pending"
 _COUNT_MAX: Final = (1 << 63) - 1
 _SEE_LOG: Final = "The processing log has the details."
+_RECREATE: Final = "Drop the view and create it again."
 _TEXTS: Final = {
     FAILED: ("Expressions that failed and became NULL", _SEE_LOG),
     UNREADABLE: ("Records that cannot be read and were skipped", _SEE_LOG),
     UNWRITABLE: ("Changes that cannot be serialized and are missing from the view's topic", _SEE_LOG),
     SKIPPED: ("Offsets that were deleted before the view could read them", "Increase the retention of its source topics."),
-    RESET: ("Partitions whose offsets were reset, so records may be missing or counted twice", "Drop the view and create it again."),
+    RESET: ("Partitions whose offsets were reset, so records may be missing or counted twice", _RECREATE),
+    REREAD: ("Partitions that were read again after their offsets were deleted, so records may be counted twice", _RECREATE),
+    ZONES_CHANGED: ("Tasks whose time zone rules have changed, so rows at the affected times may be wrong", _RECREATE),
     LATE: ("Records that arrived after the retention had deleted their window", "A longer retention would keep those windows."),
 }
 

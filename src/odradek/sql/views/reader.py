@@ -13,6 +13,7 @@ from odradek.sql.views.encoding import Change, key_getter, pack
 from odradek.sql.views.exchange import Exchange, View
 from odradek.sql.views.plan import ReadStep
 from odradek.sql.views.problems import UNREADABLE, Problems
+from odradek.sql.views.source_starts import start_headers
 from odradek.streams.processors.node import NodeContext
 from odradek.streams.records import RawRecord
 
@@ -33,6 +34,8 @@ class Reader:
         self._row_count = self._size_bytes = 0
 
     def process(self, records: Sequence[RawRecord]) -> None:
+        if records and self._step.source.key is None and (headers := start_headers(records[0], self._context.offset_metadata)):
+            self._exchange.send(0, self._view.plan.steps[-1], 0, [], headers)
         self._read(records)
         self._row_count += len(records)
         self._size_bytes += sum(map(len, filter(None, map(attrgetter("value"), records))))

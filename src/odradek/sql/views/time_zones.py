@@ -1,0 +1,68 @@
+"""Detects that the time zone rules of a view have changed. A row would then be removed from another bucket than it was added to."""
+
+from __future__ import annotations
+
+import zoneinfo
+from bisect import bisect_left
+from collections.abc import Iterator, MutableMapping
+from contextlib import suppress
+from functools import lru_cache
+from importlib import metadata
+from pathlib import Path
+from typing import Final
+from zlib import crc32
+
+from odradek.base.java.calendar import DAY_MS, offset_ms, time_zone
+from odradek.sql.syntax.expressions import Expression, FunctionCall, Literal, walk
+from odradek.sql.views.plan import ViewPlan
+from odradek.sql.views.problems import ZONES_CHANGED
+
+_CHECKSUM: Final = "view:zones"
+_FIRST_ZONE_ARGUMENT: Final = {"CONVERT_TZ": 1, "FORMAT_TIMESTAMP": 2, "PARSE_TIMESTAMP": 2, "TIMESTAMPTOSTRING": 2, "STRINGTOTIMESTAMP": 2}
+_WEEK_MS: Final = 7 * DAY_MS
+# Distributions package the rules before 1970 differently, and later rules repeat those of 2037.
+_WEEK_STARTS_MS: Final = range(0, 68 * 365 * DAY_MS, _WEEK_MS)
+
+
+def check_zone_rules(plan: ViewPlan, offset_metadata: MutableMapping[str, int]) -> None:
+    """Record a permanent warning if a task has committed its offsets under other rules."""
+    if zones := list(_zone_arguments(plan)):
+        rules = [_transitions(str(zone.value)) if isinstance(zone, Literal) else _database_version() for zone in zones]
+        checksum = crc32(repr(rules).encode())
+        if offset_metadata.setdefault(_CHECKSUM, checksum) != checksum:
+            offset_metadata[ZONES_CHANGED] = 1
+
+
+def _zone_arguments(plan: ViewPlan) -> Iterator[Expression]:
+    """The zones that apply to rows which can be removed."""
+    flows = (flow for step in plan.steps for rows in step.inputs if not rows.is_append_only for flow in rows.flows)
+    for node in (node for flow in flows for stage in flow.stages for node in walk(stage.expression)):
+        if isinstance(node, FunctionCall) and node.name in _FIRST_ZONE_ARGUMENT:
+            yield from node.arguments[_FIRST_ZONE_ARGUMENT[node.name] :]
+
+
+@lru_cache(maxsize=64)
+def _transitions(name: str) -> list[tuple[int, int]]:
+    """The times at which a zone's offset changes, with the new offsets. Unlike its file, these are equal on all systems."""
+    try:
+        zone = time_zone(name)
+    except ValueError:
+        return []
+    found = [(0, offset_ms(0, zone))]
+
+    def has_changed(ms: int) -> bool:
+        return offset_ms(ms, zone) != found[-1][1]
+
+    for start_ms in _WEEK_STARTS_MS:
+        if has_changed(start_ms + _WEEK_MS):
+            change_ms = start_ms + bisect_left(range(start_ms, start_ms + _WEEK_MS), True, key=has_changed)
+            found.append((change_ms, offset_ms(change_ms, zone)))
+    return found
+
+
+def _database_version() -> str:
+    """A zone that comes from a column can be any zone. As in `zoneinfo`, the system's database precedes the package."""
+    for directory in zoneinfo.TZPATH:
+        with suppress(OSError), Path(directory, "tzdata.zi").open(encoding="utf-8") as rules:
+            return rules.readline()
+    return metadata.version("tzdata")
