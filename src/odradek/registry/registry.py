@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import asyncio
+import logging
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, replace
 from typing import Final, Protocol, TypeVar, final
 
-from odradek.registry.core.compatibility_check import compared_with, level_of, messages_for, told
+from odradek.registry.core.compatibility_check import compared_with, level_of, messages_for, told, unchecked_paths
 from odradek.registry.core.refusal import Code, Refusal, incompatible, schema_not_found, subject_not_found
 from odradek.registry.core.registration import (
     SchemaRequest,
@@ -40,6 +41,8 @@ Response = TypeVar("Response")
 
 # An attempt fails only if another registry wrote a conflicting record first.
 _ATTEMPTS_MAX: Final = 10
+
+log = logging.getLogger("odradek.registry")
 
 
 @final
@@ -157,6 +160,8 @@ class Registry:
             messages = await self._incompatible(self.state.versions(subject), content, parsed, config)
             if messages:
                 raise incompatible(self.rules.incompatible_code, subject, messages)
+            if paths := unchecked_paths(self.state.versions(subject), content, config):
+                log.warning("a JSON Schema changes keywords whose compatibility is not checked", extra={"subject": subject, "paths": paths})
         version = new_version(self.state, subject, content, request, is_import=is_import)
         await self._topic.write(list(records_of(self.state, version)))
         kept = self.state.version(subject, version.version)

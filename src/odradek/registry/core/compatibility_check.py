@@ -2,16 +2,20 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Iterable, Sequence
+from contextlib import suppress
 from typing import Final
 
 from odradek.registry.core.contracts import Metadata
 from odradek.registry.core.schema_version import AVRO, Content, SchemaVersion
 from odradek.registry.core.subject_config import SubjectConfig
 from odradek.schema.compatibility import CompatibilityLevel, compared_versions
+from odradek.schema.json_schema.unchecked import unchecked_changes
 from odradek.schema.parsed_schema import Difference
 
 OLD_SCHEMA_LENGTH_MAX: Final = 10 * 1024
+UNCHECKED_PATHS_LENGTH_MAX: Final = 1_000
 
 
 def compared_with(versions: Sequence[SchemaVersion], content: Content, config: SubjectConfig) -> Sequence[SchemaVersion]:
@@ -21,6 +25,17 @@ def compared_with(versions: Sequence[SchemaVersion], content: Content, config: S
         wanted = _property(content.metadata, group)
         versions = [one for one in versions if _property(one.content.metadata, group) == wanted]
     return compared_versions(level_of(config), versions)
+
+
+def unchecked_paths(versions: Sequence[SchemaVersion], content: Content, config: SubjectConfig) -> str:
+    """List what a JSON Schema changes since the previous version without a compatibility check. Empty if there is nothing."""
+    compared = compared_with(versions, content, config)
+    if compared and compared[0].content.schema_type == content.schema_type == "JSON":
+        # Another registry may have stored text that only its own parser accepts.
+        with suppress(ValueError, RecursionError):
+            changes = unchecked_changes(json.loads(compared[0].content.schema), json.loads(content.schema))
+            return " ".join(sorted(changes))[:UNCHECKED_PATHS_LENGTH_MAX]
+    return ""
 
 
 def level_of(config: SubjectConfig) -> CompatibilityLevel:
