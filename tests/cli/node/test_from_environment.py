@@ -10,6 +10,7 @@ from odradek.base.clock import SystemClock
 from odradek.base.errors import SettingError, StartRefused
 from odradek.broker.formatting import InitialQuorum, format_directories
 from odradek.cli.main import main
+from odradek.cli.node.container import start
 from odradek.cli.node.container.environment import read_environment
 from odradek.cli.node.container.first_start import CLUSTER_ID_DEFAULT, plan_format
 from odradek.config.broker.settings_file import load_broker_settings
@@ -324,3 +325,17 @@ def test_log_dirs_in_the_installation_directory_does_not_bypass_the_bitnami_volu
     assert read(BITNAMI, KAFKA_CFG_LOG_DIRS="/data").properties["log.dirs"] == "/data"
     mount(tmp_path, "opt/bitnami/kafka/config/server.properties", f"log.dirs={tmp_path}/bitnami/kafka/data")
     assert read(BITNAMI).properties["log.dirs"] == f"{tmp_path}/bitnami/kafka/data"
+
+
+@pytest.mark.parametrize("setting", ["VOTERS=1@localhost:9093", "BOOTSTRAP_SERVERS=localhost:9093"])
+@pytest.mark.parametrize("is_alone", [True, False])
+def test_only_voter_warns_when_it_formats_its_storage(read, setting, is_alone, tmp_path, monkeypatch, caplog):
+    name, own = setting.split("=")
+    quorum = {f"KAFKA_CONTROLLER_QUORUM_{name}": own if is_alone else f"{own},{own.replace('1@', '2@').replace('9093', '9094')}"}
+    variables = {key: value for key, value in APACHE.items() if "QUORUM" not in key} | quorum
+    monkeypatch.setattr(start, "read_environment", lambda *_: read(variables, KAFKA_LOG_DIRS=str(tmp_path / "data")))
+    for step in ("start_logging", "check_start", "run_node"):
+        monkeypatch.setattr(start, step, lambda *_, **__: 0)
+
+    assert [main(["start", "--from-env"]) for _ in range(2)] == [0, 0]
+    assert caplog.text.count("creating a new, empty cluster") == is_alone

@@ -17,7 +17,7 @@ from odradek.broker.quorum.voters import initial_voters
 from odradek.cli.node.container.variables import ContainerNode
 from odradek.cli.storage.scram_argument import SALT_SIZE, password_record
 from odradek.config.broker.listeners import LOCALHOST, WILDCARD_HOSTS, controller_listeners
-from odradek.config.broker.node_settings import CONTROLLER_QUORUM_BOOTSTRAP_SERVERS, CONTROLLER_QUORUM_VOTERS
+from odradek.config.broker.node_settings import CONTROLLER_QUORUM_BOOTSTRAP_SERVERS, CONTROLLER_QUORUM_VOTERS, NODE_ID
 from odradek.config.broker.quorum_addresses import parse_bootstrap_servers
 from odradek.config.settings import Settings
 from odradek.storage.files.filesystem import FileSystem
@@ -49,6 +49,13 @@ def plan_format(node: ContainerNode, settings: Settings, filesystem: FileSystem)
         voters=None if node.initial_controllers is None else initial_voters(settings, node.initial_controllers),
         users=[password_record(user.mechanism, user.name, user.password, secrets.token_bytes(SALT_SIZE)) for user in node.scram_users],
     )
+
+
+def creates_cluster_alone(request: FormatRequest, settings: Settings) -> bool:
+    """Whether the node is the only voter, so that no other node can give it the metadata of a lost volume."""
+    if request.quorum is InitialQuorum.STATIC:
+        return [voter.partition("@")[0].strip() for voter in settings[CONTROLLER_QUORUM_VOTERS]] == [str(settings[NODE_ID])]
+    return request.quorum is InitialQuorum.STANDALONE or (request.voters is not None and len(request.voters.by_node_id) == 1)
 
 
 def _initial_quorum(node: ContainerNode, settings: Settings) -> InitialQuorum:

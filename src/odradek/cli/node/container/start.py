@@ -13,7 +13,7 @@ from odradek.base.structured_log import LEVEL_BY_NAME
 from odradek.broker.formatting import format_directories
 from odradek.cli.common.assignments import parse_assignments
 from odradek.cli.node.container.environment import read_environment
-from odradek.cli.node.container.first_start import plan_format
+from odradek.cli.node.container.first_start import creates_cluster_alone, plan_format
 from odradek.cli.node.exposure import exposure_notice
 from odradek.cli.node.run import check_start, run_node, start_logging, take_metrics_setting
 from odradek.config.broker.settings_file import load_broker_settings
@@ -46,6 +46,11 @@ def start_from_environment(options: argparse.Namespace) -> int:
     if request is not None:
         format_directories(settings, request, filesystem=filesystem, clock=SystemClock(), rng=random.SystemRandom())
         log.info("formatted empty storage", extra={"cluster_id": request.cluster_id, "voters": request.quorum.value})
+        if creates_cluster_alone(request, settings):
+            log.warning(
+                "creating a new, empty cluster; if this node has run before, stop it and restore its volume",
+                extra={"cluster_id": request.cluster_id},
+            )
     if (notice := exposure_notice(settings)) is not None:
         log.warning(notice)
     return run_node(settings, options.metrics_port or metrics, health=options.health_port)
