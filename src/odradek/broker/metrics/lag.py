@@ -45,7 +45,7 @@ CURRENT_OFFSET_SUM: Final = Metric(
 LAG_SUM: Final = Metric(
     "kafka_consumergroup_lag_sum",
     ("consumergroup", "topic"),
-    "Total lag of a consumer group in a topic, for groups that this node coordinates.",
+    "Total lag of a consumer group in a topic's partitions with a committed offset, for groups that this node coordinates.",
 )
 MEMBERS: Final = Metric(
     "kafka_consumergroup_members",

@@ -10,10 +10,10 @@ from typing import Final
 from odradek.cli.common.cluster_command import Report, add_cluster_arguments, add_watch_argument, broker_data, broker_name, glance
 from odradek.cli.group.arguments import add_group_arguments, described_groups
 from odradek.cli.output.table import JSON, flowing_lines, table_lines, terminal_width
-from odradek.client.admin.any_type import group_lags
+from odradek.client.admin.any_type import group_lags, omitted_partitions
 from odradek.client.admin.cluster_view import ClusterView
 from odradek.client.admin.core.group_description import SHARE, GroupDescription
-from odradek.client.admin.core.group_lag import PartitionLag, total_lag
+from odradek.client.admin.core.group_lag import PartitionLag, omission_notes, total_lag
 
 _COLUMNS: Final = ("topic", "partition", "current_offset", "log_end_offset", "lag", "member", "client_id", "host")
 _SHARE_COLUMNS: Final = ("topic", "partition", "start_offset", "log_end_offset", "lag")
@@ -31,6 +31,7 @@ def run(options: argparse.Namespace) -> int:
         if not groups and not described.failures and options.output != JSON:
             described.notes.append("none: no consumer groups")
         lags = await group_lags(cluster, groups)
+        described.notes += omission_notes(await omitted_partitions(cluster, lags))
         for number, group in enumerate(groups):
             rows = lags[group.group_id]
             if options.output == JSON:

@@ -33,18 +33,22 @@ def run(options: argparse.Namespace) -> int:
         groups = await cluster.list_groups(states=options.state, types=options.type)
         rows = [_row(cluster, group, options.output) for group in groups]
         columns = list(_COLUMNS)
+        notes = []
         if options.lag:
             columns += ["members", "lag"]
-            await _add_lag(cluster, rows)
+            notes = await _add_lag(cluster, rows)
         none = "no group matches" if options.state or options.type else "no groups yet"
-        return listing(options.output, columns, rows, none=none, dispensable=("coordinator", "protocol"))
+        listed = listing(options.output, columns, rows, none=none, dispensable=("coordinator", "protocol"))
+        listed.notes += notes
+        return listed
 
     return glance(options, report)
 
 
-async def _add_lag(cluster: ClusterView, rows: list[dict[str, object]]) -> None:
-    from odradek.client.admin.any_type import describe_groups, group_lags
-    from odradek.client.admin.core.group_lag import total_lag
+async def _add_lag(cluster: ClusterView, rows: list[dict[str, object]]) -> list[str]:
+    """Return the notes about omitted partitions."""
+    from odradek.client.admin.any_type import describe_groups, group_lags, omitted_partitions
+    from odradek.client.admin.core.group_lag import omission_notes, total_lag
 
     # A group that was deleted meanwhile has no lag.
     described = (await describe_groups(cluster, [str(row["group"]) for row in rows])).done
@@ -53,6 +57,7 @@ async def _add_lag(cluster: ClusterView, rows: list[dict[str, object]]) -> None:
         group: GroupDescription | None = described.get(str(row["group"]))
         row["members"] = None if group is None else len(group.members)
         row["lag"] = None if group is None else total_lag(one.lag for one in lags[group.group_id])
+    return omission_notes(await omitted_partitions(cluster, lags))
 
 
 def _row(cluster: ClusterView, group: GroupListing, output: str) -> dict[str, object]:

@@ -6,7 +6,7 @@ offsets.
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING
 
 from odradek.base.error_codes import ErrorCode
@@ -188,3 +188,20 @@ def _group(
         assignment_epoch=group.assignment_epoch,
         members=members,
     )
+
+
+async def omitted_partitions(
+    cluster: ClusterView | AdminClient, lags: Mapping[str, Sequence[PartitionLag]]
+) -> dict[str, list[TopicPartition]]:
+    """For each group, the partitions of its topics that may have records, but lack the commit or the leader to compute a lag."""
+    if not (names := {row.partition.topic for rows in lags.values() for row in rows}):
+        return {group: [] for group in lags}
+    topics = (await cluster.describe_topics(sorted(names))).topics
+    uncounted = {}
+    for group, rows in lags.items():
+        counted = {row.partition for row in rows if row.lag is not None}
+        # Without any known lag, no total is shown.
+        own = topics.keys() & {row.partition.topic for row in rows} if counted else ()
+        uncounted[group] = {TopicPartition(name, index) for name in own for index in topics[name].partitions} - counted
+    ends = await cluster.log_end_offsets({one for partitions in uncounted.values() for one in partitions})
+    return {group: sorted(one for one in partitions if ends.get(one) != 0) for group, partitions in uncounted.items()}

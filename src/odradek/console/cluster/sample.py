@@ -39,6 +39,8 @@ class GroupSample:
     # The topics that the current members read, and how many of the members have partitions.
     subscribed: frozenset[str] = frozenset()
     assigned_members: int = 0
+    # Whether the lag omits a partition that has records but no commit, or a commit but no leader.
+    omits_partitions: bool = False
 
     @property
     def topics(self) -> frozenset[str]:
@@ -90,6 +92,7 @@ async def take_sample(admin: AdminClient, time_ms: int, applications: Collection
         for directory in by_path.values():
             for partition, files in directory.replicas.items():
                 sizes[partition.topic] += files.size
+    written = Counter(partition.topic for partition, end in ends.items() if end)
     return Sample(
         time_ms=time_ms,
         cluster=cluster,
@@ -98,7 +101,7 @@ async def take_sample(admin: AdminClient, time_ms: int, applications: Collection
         ends=ends,
         directories=directories,
         size_by_topic=sizes,
-        groups={one.listing.group_id: one.against(ends) for one in committed or ()},
+        groups={one.listing.group_id: one.against(ends, written) for one in committed or ()},
         silent_ids=silent_ids,
         are_groups_known=committed is not None,
     )
@@ -159,14 +162,18 @@ class _Committed:
     lags: Mapping[TopicPartition, int | None]
     is_streams: bool
 
-    def against(self, ends: Mapping[TopicPartition, int]) -> GroupSample:
+    def against(self, ends: Mapping[TopicPartition, int], written: Counter[str]) -> GroupSample:
+        """`written` counts the partitions of each topic whose end offset is above 0."""
         by_topic: dict[str, int] = {}
         for partition, offset in self.offsets.items():
             if partition in ends:
                 lag = self.lags.get(partition)
                 by_topic[partition.topic] = by_topic.get(partition.topic, 0) + max(0, ends[partition] - offset if lag is None else lag)
+        counted = sum(bool(ends.get(partition)) for partition in self.offsets)
+        is_partial = counted < sum(written[topic] for topic in self.members.subscribed.union(by_topic))
+        omits = bool(by_topic) and (is_partial or not self.offsets.keys() <= ends.keys())
         members, position = self.members, sum(self.offsets.values())
-        return GroupSample(self.listing, members.total, by_topic, position, self.is_streams, members.subscribed, members.assigned)
+        return GroupSample(self.listing, members.total, by_topic, position, self.is_streams, members.subscribed, members.assigned, omits)
 
 
 async def _groups(admin: AdminClient, applications: Collection[str]) -> list[_Committed]:

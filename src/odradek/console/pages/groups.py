@@ -64,6 +64,7 @@ async def group_page(page: Page) -> Response:
         group=group,
         lags=page.sliced(lags, PARTITIONS_PER_PAGE),
         total=total_lag(one.lag for one in lags),
+        omitted=(await any_type.omitted_partitions(page.admin, {group.group_id: lags}))[group.group_id],
         topics=sorted({one.partition.topic for one in lags}),
         waits=rebalance_waits(group),
         chart=line_chart({"Lag": history}),

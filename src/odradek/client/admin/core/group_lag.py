@@ -6,13 +6,15 @@ of open transactions and markers count. It is unknown if no offset is committed,
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
-from typing import final
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Final, final
 
 from odradek.base.identifiers import TopicPartition
 from odradek.base.quick_dataclass import dataclass
 from odradek.client.admin.core.group_description import GroupDescription, MemberDescription
 from odradek.client.admin.core.offset_calls import Committed
+
+_NAMED_MAX: Final = 5
 
 
 @final
@@ -59,3 +61,14 @@ def total_lag(lags: Iterable[int | None]) -> int | None:
     """The sum of the known lags; None where none is known."""
     known = [lag for lag in lags if lag is not None]
     return sum(known) if known else None
+
+
+def omission_notes(omitted: Mapping[str, Sequence[TopicPartition]]) -> list[str]:
+    """A note for each group whose total lag omits partitions."""
+    notes = []
+    for group, partitions in omitted.items():
+        if partitions:
+            more = f" and {len(partitions) - _NAMED_MAX:,} more" if len(partitions) > _NAMED_MAX else ""
+            named = ", ".join(map(str, partitions[:_NAMED_MAX]))
+            notes.append(f"note: the lag of {group} omits partitions without a committed offset or a leader: {named}{more}")
+    return notes
