@@ -5,8 +5,8 @@ from http.server import BaseHTTPRequestHandler, HTTPServer
 
 import pytest
 
-from odradek.client.connection.sasl import AuthenticationFailed
 from odradek.client.connection.token_endpoint import fetch_token
+from odradek.client.errors import AuthenticationFailed
 
 
 def test_client_secret_does_not_follow_a_redirect():

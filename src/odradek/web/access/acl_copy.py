@@ -9,7 +9,7 @@ from typing import Final, final
 
 from odradek.base.error_codes import ErrorCode
 from odradek.client import Admin, BrokerError, ClientError
-from odradek.client.connection.sasl import AuthenticationFailed
+from odradek.client.errors import AuthenticationFailed
 from odradek.security.service_authorizer import ServiceAuthorizer
 
 log = logging.getLogger("odradek.web")
