@@ -10,9 +10,9 @@ from typing import Any, Final
 from odradek.client import Header
 from odradek.config.redaction import HIDDEN, is_secret, redacted_config, redacted_text
 from odradek.console.errors import Failure
+from odradek.web.connect_topics import CONFIG_KEYS, STATUS_KEYS, is_config_record
 
-_CONFIG_KEYS: Final = (b"connector-", b"task-", b"session-key")
-_CONNECT_KEYS: Final = (*_CONFIG_KEYS, b"status-connector-", b"status-task-")
+_CONNECT_KEYS: Final = (*CONFIG_KEYS, *STATUS_KEYS)
 
 
 @contextmanager
@@ -38,15 +38,7 @@ def redacted_json(data: object, secrets: Collection[str] = ()) -> object:
 
 def is_redacted(key: bytes | None, value: bytes | None) -> bool:
     """Whether a record is a copy of one whose secrets `redacted_value` has hidden."""
-    return key is not None and value is not None and key.startswith(_CONFIG_KEYS) and HIDDEN.encode() in value
-
-
-def is_config_record(key: bytes | None, value: bytes | None) -> bool:
-    """Whether a record has the form of a configuration or a session key in Connect's config topic, which can have any name."""
-    data = _json_object(value) if key is not None and key.startswith(_CONFIG_KEYS) else {}
-    if key == b"session-key":
-        return "algorithm" in data
-    return isinstance(properties := data.get("properties"), dict) and ("connector.class" in properties or "task.class" in properties)
+    return key is not None and value is not None and key.startswith(CONFIG_KEYS) and HIDDEN.encode() in value
 
 
 def redacted_value(key: bytes | None, value: bytes | None) -> bytes | None:

@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
+from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Final, Protocol, Self, final
 
 from odradek.sql.errors import SqlError
 from odradek.sql.types.schema import Column
-from odradek.sql.types.sql_types import Row
+from odradek.sql.types.sql_types import Row, SqlType
 
 if TYPE_CHECKING:
     from odradek.sql.catalog.catalog import Catalog
@@ -26,6 +26,10 @@ class Tombstone(tuple[Any, ...]):
     """A row of a push query that deletes its key from a table. Its other columns are None."""
 
     __slots__ = ()
+
+
+class _Stopped(SqlError):
+    """Ends the work on a batch of a push query that was stopped without an error."""
 
 
 @final
@@ -62,9 +66,11 @@ class Rows:
         self.interrupt: Callable[[], None] = lambda: None
         # Also for an ad hoc query: computes the start of the result, and returns the warnings up to there.
         self.look_ahead: Callable[[], Awaitable[list[str]]] | None = None
+        # Raises SqlError once the user may no longer read the result.
+        self.authorize: Callable[[], None] = lambda: None
         self._batches = batches
         self._taken_warnings = 0
-        self._is_stopped = self._is_reading = False
+        self.is_stopped = self._is_reading = False
         self._error: Exception | None = None
 
     @classmethod
@@ -97,32 +103,51 @@ class Rows:
 
     async def __anext__(self) -> list[Row]:
         try:
-            if self._is_stopped:
+            if self.is_stopped:
                 raise self._error or StopAsyncIteration
             self._is_reading = True
             try:
-                return await anext(self._batches)
+                batch = await anext(self._batches)
+                self.authorize()
+                return batch
             except SqlError as error:
-                raise self._error or error from error.__cause__
+                raise self._error or (StopAsyncIteration if isinstance(error, _Stopped) else error) from error.__cause__
             finally:
                 self._is_reading = False
         except BaseException:
             await self.close()
             raise
 
+    def check(self) -> None:
+        """Raise the error with which the result was stopped. Stop it first if its user has lost access."""
+        try:
+            if self._error is None:
+                self.authorize()
+        except SqlError as error:
+            self.stop(error)
+        if self._error is not None:
+            raise self._error
+
+    def check_running(self) -> None:
+        """A query calls this during a long batch, to end it early."""
+        if self.is_stopped:
+            raise _Stopped("The query was stopped.")
+
     def stop(self, error: Exception | None = None) -> None:
         """End the result after the current batch, with `error` if that is given. Any task may call this."""
-        self._is_stopped, self._error = True, error
+        self.is_stopped, self._error = True, error
         self.interrupt()
 
     async def close(self) -> None:
         """Cancel the query and release its resources. If another task is waiting for a batch, that task releases them."""
-        self._is_stopped = True
+        self.is_stopped = True
         if self._is_reading:
             return
+        self._is_reading = True
         try:
             await self._batches.aclose()
         finally:
+            self._is_reading = False
             while self.on_close:
                 self.on_close.pop()()
 
@@ -153,6 +178,9 @@ class Session(Protocol):
 
     @property
     def catalog(self) -> Catalog: ...
+
+    @property
+    def types(self) -> Mapping[str, SqlType]: ...
 
     async def execute(self, statement: Statement) -> Rows | Answer:
         """Run a statement. A statement whose tree was changed after parsing must have an empty `text`."""

@@ -12,21 +12,17 @@ from __future__ import annotations
 
 import asyncio
 import base64
-import binascii
 import hashlib
 import hmac
 import json
 import re
-from collections import OrderedDict
 from pathlib import Path
 from typing import Final, final
 
 from odradek.base.errors import StartRefused
 from odradek.base.json_value import JsonObject
 from odradek.base.quick_dataclass import dataclass
-from odradek.web.refusal import HttpRefusal
 
-REMEMBERED_MAX: Final = 1_000
 PBKDF2_ROUNDS: Final = 5_000
 ALGORITHMS: Final = ("scrypt", "sha1", "sha256", "sha512")
 # The patterns that Karapace users write to match all resources.
@@ -75,9 +71,8 @@ class Rights:
 class UserFile:
     """The users and their permissions. `has_resources` means that the server authorizes individual resources."""
 
-    def __init__(self, data: JsonObject, *, realm: str = "Odradek", has_resources: bool = False) -> None:
+    def __init__(self, data: JsonObject, *, has_resources: bool = False) -> None:
         """Raises StartRefused if the file's content is invalid."""
-        self._realm = realm
         self._passwords: dict[str, _Password] = {}
         self._user_by_token: dict[str, str] = {}
         for user in _rows(data, "users"):
@@ -105,12 +100,6 @@ class UserFile:
         self._credentials: dict[str, frozenset[object]] = {name: frozenset({one}) for name, one in self._passwords.items()}
         for digest, name in self._user_by_token.items():
             self._credentials[name] = self.credentials_of(name) | {digest}
-        self._remembered: OrderedDict[bytes, str] = OrderedDict()
-
-    @classmethod
-    def read(cls, path: Path, *, has_resources: bool = False) -> UserFile:
-        """Raises StartRefused if the file is missing or invalid."""
-        return cls.parse(read_users_file(path), path, has_resources=has_resources)
 
     @classmethod
     def parse(cls, content: bytes, path: Path, *, has_resources: bool = False) -> UserFile:
@@ -122,41 +111,6 @@ class UserFile:
         if not isinstance(data, dict):
             raise StartRefused(f"the users file {path} must be a JSON object")
         return cls(data, has_resources=has_resources)
-
-    async def check(self, authorization: str | None, *, is_reading: bool) -> Rights:
-        """Authenticate a request and return its user's permissions.
-
-        Raises:
-            HttpRefusal: 401 for an unknown user, and 403 for a user with no permission for this kind of operation.
-        """
-        rights = self._rights.get(await self._user(authorization or ""), Rights())
-        if not (rights.readable if is_reading else rights.writable):
-            raise HttpRefusal(403, "Forbidden: this user is not authorized for this operation")
-        return rights
-
-    async def _user(self, authorization: str) -> str:
-        digest = hashlib.sha256(authorization.encode()).digest()
-        user = self._remembered.get(digest)
-        if user is None:
-            scheme, _, credentials = authorization.partition(" ")
-            match scheme.lower():
-                case "bearer":
-                    user = self._user_by_token.get(hashlib.sha256(credentials.strip().encode()).hexdigest())
-                case "basic":
-                    user = await self._with_password(credentials)
-            if user is None:
-                raise HttpRefusal(401, "Unauthorized", headers={"WWW-Authenticate": f'Basic realm="{self._realm}", charset="UTF-8"'})
-            self._remembered[digest] = user
-            if len(self._remembered) > REMEMBERED_MAX:
-                self._remembered.popitem(last=False)
-        return user
-
-    async def _with_password(self, credentials: str) -> str | None:
-        try:
-            name, colon, password = base64.b64decode(credentials.strip(), validate=True).decode().partition(":")
-        except (binascii.Error, ValueError):
-            return None
-        return name if await self.has_password(name, password) and colon else None
 
     async def has_password(self, name: str, password: str) -> bool:
         """Return whether the user exists and this is their password."""

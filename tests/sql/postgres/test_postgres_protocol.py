@@ -2,6 +2,7 @@
 
 import asyncio
 import datetime
+import json
 import logging
 import os
 import random
@@ -22,7 +23,10 @@ from odradek.sql.results import Rows
 from odradek.sql.syntax.statements import QueryStatement
 from odradek.sql.types.schema import Column
 from odradek.sql.types.sql_types import BIGINT, BOOLEAN, STRING
-from odradek.web.login import UserFile, password_hash
+from odradek.web.access.access import Access
+from odradek.web.access.caller import Need
+from odradek.web.access.file_access import FileAccess
+from odradek.web.login import password_hash
 from odradek.web.serving import ServerAddress, TlsFiles
 from tests.sampling import random_seed
 
@@ -36,13 +40,14 @@ class EndlessSession:
     """Every query returns rows without end, or none after `is_idle` is set."""
 
     catalog = Catalog()
+    types = catalog.types
 
     def __init__(self):
         self.variables, self.properties, self.may_write = {}, {}, []
         self.batch_count, self.is_idle, self.started, self.closed = 0, False, threading.Event(), threading.Event()
 
-    def open(self, may_write):
-        self.may_write.append(may_write)
+    def open(self, caller):
+        self.may_write.append(caller.meets(Need.WRITE))
         return self
 
     async def execute(self, statement):
@@ -62,12 +67,12 @@ class EndlessSession:
 
 
 @contextmanager
-def serving(session, **options):
+def serving(session, users=None, **options):
     loop, stack = asyncio.new_event_loop(), AsyncExitStack()
     thread = threading.Thread(target=loop.run_forever, daemon=True)
     thread.start()
     try:
-        server = serving_postgres(session.open, ServerAddress("127.0.0.1", 0), **options)
+        server = serving_postgres(session.open, ServerAddress("127.0.0.1", 0), users or Access(), **options)
         yield asyncio.run_coroutine_threadsafe(stack.enter_async_context(server), loop).result(30)
     finally:
         asyncio.run_coroutine_threadsafe(stack.aclose(), loop).result(30)
@@ -108,7 +113,7 @@ def execute(count=0):
     return message(b"E", b"\0" + struct.pack("!i", count))
 
 
-def users(algorithm):
+def users(algorithm, tmp_path):
     names = ("ada", "reader", "nobody")
     entries = [
         {"username": name, "algorithm": algorithm, "salt": name, "password_hash": password_hash("pw", name, algorithm)} for name in names
@@ -116,7 +121,8 @@ def users(algorithm):
     permissions = [
         {"username": name, "operation": operation, "resource": ".*"} for name, operation in (("ada", "Write"), ("reader", "Read"))
     ]
-    return UserFile({"users": entries, "permissions": permissions})
+    (tmp_path / "users.json").write_text(json.dumps({"users": entries, "permissions": permissions}))
+    return FileAccess(tmp_path / "users.json")
 
 
 def test_portal_is_suspended_and_continued(port):
@@ -174,9 +180,9 @@ def test_connections_are_limited():
 
 
 @pytest.mark.parametrize(("algorithm", "method"), [("sha256", "scram-sha-256"), ("scrypt", "password")])
-def test_users_authenticate_and_get_their_permissions(algorithm, method):
+def test_users_authenticate_and_get_their_permissions(algorithm, method, tmp_path):
     session = EndlessSession()
-    with serving(session, users=users(algorithm)) as port:
+    with serving(session, users=users(algorithm, tmp_path)) as port:
         options = {"host": "127.0.0.1", "port": port, "require_auth": method}
         for name in ("ada", "reader"):
             psycopg.connect(user=name, password="pw", **options).close()
@@ -198,7 +204,7 @@ def test_tls_is_required_once_it_is_configured(tmp_path):
     authority_key, authority = new_authority(now)
     (tmp_path / "ca.pem").write_text(authority)
     (tmp_path / "server.pem").write_text("".join(issued((authority_key + authority).encode(), ["127.0.0.1"], now)))
-    with serving(EndlessSession(), users=users("sha256"), tls=TlsFiles(certificate=str(tmp_path / "server.pem"))) as port:
+    with serving(EndlessSession(), users=users("sha256", tmp_path), tls=TlsFiles(certificate=str(tmp_path / "server.pem"))) as port:
         options = {"host": "127.0.0.1", "port": port, "user": "ada", "password": "pw"}
         with psycopg.connect(sslmode="verify-full", sslrootcert=tmp_path / "ca.pem", **options) as connection:
             assert connection.execute("SELECT current_user").fetchone() == ("ada",)

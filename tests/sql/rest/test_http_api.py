@@ -17,6 +17,7 @@ from odradek.base.errors import StartRefused
 from odradek.client.blocking import Producer
 from odradek.sql import SqlError, connect
 from odradek.testing import Kafka
+from odradek.web.access.settings import AccessSettings
 from odradek.web.login import password_hash
 from odradek.web.serving import TlsFiles
 from tests.support.certificates import Authority
@@ -72,7 +73,7 @@ def test_disconnect_stops_a_query_whose_columns_are_not_final(server, broker):
     with Producer(broker.bootstrap) as producer:
         producer.send_many("numbers", [b'{"n": %d}' % n for n in range(3000)])
     body = json.dumps({"ksql": "SELECT MAX(a.n * b.n * c.n * d.n) FROM numbers a, numbers b, numbers c, numbers d"}).encode()
-    running = server.engine.client_queries._counts
+    running = server.engine.client_queries.open.counts
 
     with socket.create_connection(("127.0.0.1", urlsplit(server.url).port)) as client:
         client.sendall(b"POST /query HTTP/1.1\r\nHost: 127.0.0.1\r\nContent-Length: %d\r\n\r\n%s" % (len(body), body))
@@ -155,7 +156,7 @@ def test_the_small_routes_and_their_errors(http):
         http.get("/info", headers={"Host": "page.invalid"}),
         http.post("/ksql", json={"ksql": "SHOW STREAMS;"}, headers={"Origin": "http://page.invalid"}),
     ]
-    assert [one.json()["error_code"] for one in failures] == [40400, 40500, 40000, 40002, 41700, 40000, 42100, 40300]
+    assert [one.json()["error_code"] for one in failures] == [40400, 40500, 40000, 40002, 41700, 40000, 40300, 40300]
 
 
 def test_an_http2_client_that_does_not_read_stops_its_query(broker, server):
@@ -173,7 +174,7 @@ def test_an_http2_client_that_does_not_read_stops_its_query(broker, server):
             client.receive_data(connection.recv(1 << 16))
         time.sleep(1)
         (push,) = server.engine.client_queries.push.values()
-        assert max(push.query.query.counts().values()) < count / 4
+        assert max(push.query.counts().values()) < count / 4
     eventually(lambda: len(server.engine.client_queries.push), 0)
 
 
@@ -188,7 +189,9 @@ def test_secured_servers_authenticate_users_and_each_other(broker, tmp_path):
     settings = {"ksql.service.id": "secured_", "ksql.output.topic.name.prefix": "secured_"}
 
     def start(name):
-        return sql_server(broker.bootstrap, tmp_path / name, settings, users=tmp_path / "users.json", tls=tls, tls_ca=ca)
+        return sql_server(
+            broker.bootstrap, tmp_path / name, settings, access=AccessSettings(users=tmp_path / "users.json"), tls=tls, tls_ca=ca
+        )
 
     with start("one") as one, start("two") as two:
         writer, reader = (connect(server.url, user=(name, "secret"), tls_ca=ca) for server, name in ((one, "w"), (two, "r")))

@@ -2,6 +2,7 @@
 
 import gc
 import weakref
+from functools import partial
 
 import httpx
 from hypercorn.asyncio.tcp_server import TCPServer
@@ -11,6 +12,7 @@ from odradek.sql import connect
 from odradek.sql.rest import serving
 from odradek.streams.runtime.running_task import RunningTask
 from odradek.testing import Kafka
+from odradek.web.connection_limits import ConnectionLimits
 from tests.support.polling import eventually, wait_until
 from tests.support.sql_server import BROKER_SETTINGS, sql_server
 
@@ -37,7 +39,7 @@ def test_stalled_query_and_lost_broker_fail_readiness_but_not_liveness(tmp_path,
 
 
 def test_dropped_query_and_closed_connections_are_released(tmp_path, monkeypatch):
-    monkeypatch.setattr(serving, "IDLE_S_MAX", 3_600)
+    monkeypatch.setattr(serving, "HostSettings", partial(serving.HostSettings, connections=ConnectionLimits(100, 3_600)))
     with Kafka(BROKER_SETTINGS) as kafka, sql_server(kafka.bootstrap, tmp_path) as server, connect(server.url) as sql:
         sql.execute("CREATE STREAM s (k STRING KEY, n INT) WITH (KAFKA_TOPIC='s', VALUE_FORMAT='JSON', PARTITIONS=1)")
         sql.execute("CREATE TABLE t AS SELECT k, COUNT(*) c FROM s GROUP BY k")

@@ -10,6 +10,7 @@ from typing import Final
 
 from odradek.base.install_hint import install_command
 from odradek.cli.common.chosen_cluster import add_bootstrap_arguments
+from odradek.cli.common.service_options import add_access_arguments, add_host_arguments
 from odradek.cli.node.client_listener import HOST_DEFAULT
 from odradek.cli.node.properties import port_number
 from odradek.cli.node.run import add_log_arguments, start_logging
@@ -27,10 +28,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--postgres-port", type=port_number, metavar="PORT", help="also accept PostgreSQL clients")
     add_engine_arguments(parser)
     parser.add_argument("--queries", metavar="FILE", help="run only these statements (headless mode)")
-    parser.add_argument("--users", type=Path, metavar="FILE", help="require Basic or Bearer authentication")
-    parser.add_argument("--tls-certificate", type=Path, metavar="FILE", help="serve HTTPS with this certificate (PEM)")
-    parser.add_argument("--tls-key", type=Path, metavar="FILE", help="its private key, if in a separate file")
-    parser.add_argument("--tls-ca", type=Path, metavar="FILE", help="the CAs of the other servers (PEM)")
+    add_access_arguments(parser)
+    add_host_arguments(parser, ca_of="the other servers")
     parser.add_argument("--advertised-host", metavar="HOST", help="where the other servers reach this one")
     add_log_arguments(parser, level_default="WARN")
 

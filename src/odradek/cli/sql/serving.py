@@ -5,9 +5,11 @@ from __future__ import annotations
 import argparse
 import asyncio
 from collections.abc import Callable
+from typing import Final
 from urllib.parse import urlsplit
 
 from odradek.base.errors import SettingError, StartRefused
+from odradek.cli.common.service_options import access_settings, tls_files
 from odradek.cli.node.client_listener import HOST_DEFAULT
 from odradek.cli.node.run import print_line
 from odradek.cli.problems import ExitCode
@@ -18,23 +20,28 @@ from odradek.streams.assignment.task_id import HostInfo
 from odradek.streams.runtime.launcher import tune_garbage_collector
 from odradek.web.serving import ServerAddress, TlsFiles, stopped_by_signal
 
+# ksqlDB applies these to its listener too.
+_LISTENER_TLS: Final = ("ssl.enabled.protocols", "ssl.cipher.suites")
+
 
 def run_server(options: argparse.Namespace, on_serving: Callable[[str], None] | None = None) -> int:
     """Return the exit code. If `on_serving` is set, it receives the addresses and no startup line is printed."""
-    settings = SqlSettings(engine_settings(options, read_settings(options.file)))
-    asyncio.run(_serve(settings, server_options(options, settings), on_serving))
+    from_file = read_settings(options.file)
+    settings = SqlSettings(engine_settings(options, from_file))
+    server, given = server_options(options, settings), {**from_file, **dict(options.set)}
+    if server.tls is not None and (names := [name for name in _LISTENER_TLS if given.get(name)]):
+        raise SettingError(
+            f"{', '.join(names)}: the HTTPS listener does not enforce this. To apply it only to Kafka, add the prefix ksql.streams."
+        )
+    asyncio.run(_serve(settings, server, on_serving))
     return ExitCode.DONE
 
 
 def server_options(options: argparse.Namespace, settings: SqlSettings) -> ServerOptions:
     """The options override `listeners` and `ksql.advertised.listener`."""
     is_tls, listener = _listener(LISTENERS.name, settings[LISTENERS] or f"http://{HOST_DEFAULT}:{PORT_DEFAULT}")
-    tls = None
-    if options.tls_certificate is not None:
-        tls = TlsFiles(certificate=str(options.tls_certificate), key=options.tls_key and str(options.tls_key))
-    elif options.tls_key is not None:
-        raise StartRefused("--tls-key needs --tls-certificate")
-    elif is_tls:
+    tls = tls_files(options)
+    if tls is None and is_tls:
         if settings.given.get("ssl.keystore.type", "").upper() != "PEM" or "ssl.keystore.location" not in settings.given:
             raise StartRefused("an https listener needs --tls-certificate, or ssl.keystore.location with ssl.keystore.type=PEM")
         tls = TlsFiles(certificate=settings.given["ssl.keystore.location"], password=settings.given.get("ssl.key.password"))
@@ -43,7 +50,8 @@ def server_options(options: argparse.Namespace, settings: SqlSettings) -> Server
         address=ServerAddress(options.host or listener.host, listener.port if options.port is None else options.port),
         advertised=HostInfo(options.advertised_host, 0) if options.advertised_host else advertised,
         postgres_port=options.postgres_port,
-        users=options.users,
+        access=access_settings(options),
+        allowed_hosts=options.allowed_host,
         tls=tls,
         tls_ca=options.tls_ca,
     )

@@ -7,7 +7,7 @@ from collections import deque
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Generator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Final, TypeVar, final
 
 import pyarrow as pa
@@ -47,6 +47,16 @@ HELD_ROWS: Final = 100_000
 HELD_BYTES: Final = 16 << 20
 
 
+class TopicGuard:
+    """Limits a query to the topics of its user. This class allows all of them."""
+
+    def sees_topic(self, topic: str) -> bool:
+        return True
+
+    async def read(self, topic: str) -> None:
+        """Raises SqlError unless the user may read the topic."""
+
+
 @final
 @dataclass(frozen=True, slots=True, kw_only=True)
 class QueryContext:
@@ -59,6 +69,7 @@ class QueryContext:
     formats: Formats
     functions: Functions
     admin: AdminClient
+    guard: TopicGuard = field(default_factory=TopicGuard)
     scan_table: Callable[[str, Sequence[Row] | None], AsyncIterator[Batch] | None] = lambda name, keys: None
     memory_bytes: int = MEMORY_BYTES_DEFAULT
     spill_bytes: int = SPILL_BYTES_DEFAULT
@@ -91,12 +102,17 @@ async def explain_query(query: Query, context: QueryContext, analyze: bool = Fal
         running.close()
 
 
-def infer_stream(name: str, admin: AdminClient, formats: Formats, loop: asyncio.AbstractEventLoop) -> model.Source | None:
+def infer_stream(
+    name: str, admin: AdminClient, formats: Formats, loop: asyncio.AbstractEventLoop, guard: TopicGuard
+) -> model.Source | None:
     """Return a stream with the columns of a topic's sample, or None if there is no such topic. Call this outside the loop's thread."""
     run = Run()
-    topics = Topics(admin, LoopBridge(loop, run), run)
-    topic = _find_topic(name, topics.names(), None)
-    return None if topic is None else TopicSource(topic, topics, formats, run).as_stream()
+    bridge = LoopBridge(loop, run)
+    topics = Topics(admin, bridge, run)
+    if (topic := _find_topic(name, list(filter(guard.sees_topic, topics.names())), None)) is None:
+        return None
+    bridge.call(guard.read(topic))
+    return TopicSource(topic, topics, formats, run).as_stream()
 
 
 def _find_topic(written: str, names: Sequence[str], position: Position | None) -> str | None:
@@ -265,10 +281,11 @@ class _RunningQuery:
         declared = context.catalog.sources
         if name not in declared:
             if self._topic_names is None:
-                self._topic_names = self._topics.names()
+                self._topic_names = list(filter(context.guard.sees_topic, self._topics.names()))
             topic = _find_topic(written, self._topic_names, reference.position)
             if topic is not None and not context.catalog.is_view_topic(topic, name):
                 if topic not in self._topic_sources:
+                    self._bridge.call(context.guard.read(topic))
                     self._topic_sources[topic] = TopicSource(topic, self._topics, context.formats, self._run)
                 return self._topic_sources[topic]
             if len(similar := matching(name, declared)) != 1:
@@ -277,6 +294,7 @@ class _RunningQuery:
                 )
                 raise UnknownSource(f"{name} does not exist.", reference.position, hint)
             name = similar[0]
+        self._bridge.call(context.guard.read(declared[name].topic))
         return DeclaredSource(
             declared[name], lambda: context.scan_table(name, None), self._topics, context.formats, self._bridge, self._run
         )

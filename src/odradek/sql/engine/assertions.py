@@ -6,19 +6,22 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from typing import Final
 
+from odradek.security.acl import AclOperation
 from odradek.sql.answers import Entity
 from odradek.sql.engine.cluster import Cluster
 from odradek.sql.engine.errors import AssertionFailed
+from odradek.sql.engine.permissions import Permissions
 from odradek.sql.engine.settings import ASSERT_SCHEMA_MS, ASSERT_TOPIC_MS, SqlSettings
 from odradek.sql.syntax.statements import AssertSchema, AssertTopic
 
 _RETRY_S: Final = 0.1
 
 
-async def assert_topic(cluster: Cluster, statement: AssertTopic, settings: SqlSettings) -> Entity:
+async def assert_topic(cluster: Cluster, statement: AssertTopic, settings: SqlSettings, permissions: Permissions) -> Entity:
     name = statement.topic
 
     async def failure() -> str:
+        permissions.require(AclOperation.DESCRIBE, name)
         topic = await cluster.topic(name)
         if topic is None or not statement.exists:
             return _mismatch(f"Topic {name}", exists=topic is not None, should_exist=statement.exists)
@@ -36,15 +39,20 @@ async def assert_topic(cluster: Cluster, statement: AssertTopic, settings: SqlSe
     return {"@type": "assert_topic", "topicName": name, "exists": statement.exists}
 
 
-async def assert_schema(cluster: Cluster, statement: AssertSchema, settings: SqlSettings) -> Entity:
+async def assert_schema(cluster: Cluster, statement: AssertSchema, settings: SqlSettings, permissions: Permissions) -> Entity:
     subject, schema_id = statement.subject, statement.id
     what = "Schema with" + (f" subject name {subject}" if subject else "") + (f" id {schema_id}" if schema_id is not None else "")
 
     async def failure() -> str:
+        caller = permissions.caller
+        if subject is not None and not caller.allows_subject(AclOperation.READ, subject):
+            raise permissions.denial("READ", "SUBJECT", subject, f"read the subject {subject}, which needs Read on its topic")
         if schema_id is None:
             exists = await cluster.ask_registry("GET", "subjects", subject or "", "versions", "latest") is not None
         else:
             subjects = await cluster.ask_registry("GET", "schemas", "ids", str(schema_id), "subjects")
+            if caller.has_acls:
+                subjects = [one for one in subjects or () if caller.allows_subject(AclOperation.READ, one)] or None
             exists = subjects is not None and (subject is None or subject in subjects)
         return _mismatch(what, exists=exists, should_exist=statement.exists)
 

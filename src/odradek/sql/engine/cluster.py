@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Collection, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from typing import Any, Final, Self, final
 
@@ -13,10 +13,11 @@ from odradek.base.errors import OdradekError
 from odradek.base.identifiers import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP, ZERO_UUID
 from odradek.client import Admin, AdminClient, BrokerError, ClientError, Consumer, NewTopic, Producer, TopicPartition
 from odradek.client.history.core.divergence import LogDiverged
+from odradek.client.services.state_topics import REPLICAS_WANTED
 from odradek.serde.registered_schema import Refusal
 from odradek.serde.registry_client import RegistryClient, registry_path
 from odradek.sql.engine.errors import KafkaDenied, Unavailable
-from odradek.sql.engine.settings import COMMAND_TIMEOUT_MS, REGISTRY_URL, SERVICE_ID, SqlSettings
+from odradek.sql.engine.settings import COMMAND_REPLICAS, COMMAND_TIMEOUT_MS, REGISTRY_URL, SERVICE_ID, SqlSettings
 from odradek.sql.errors import SqlError, nearest
 from odradek.sql.planner.environment import TopicInfo
 from odradek.streams.settings import StreamsSettings
@@ -107,12 +108,12 @@ class Cluster:
         found = (await self.admin.describe_topics(sorted(set(topics)))).topics
         return {name: topic.topic_id.hex() for name, topic in found.items() if topic.topic_id != ZERO_UUID}
 
-    async def existing_partitions(self, topics: Collection[str]) -> list[TopicPartition]:
+    async def existing_partitions(self, topics: Collection[str], is_visible: Callable[[str], bool]) -> list[TopicPartition]:
         """Raises SqlError if a topic is missing."""
         found = await self.partitions(topics)
         for name in sorted(set(topics) - {one.topic for one in found}):
             await self.topic(name)
-            hint = nearest(name, await self.topic_names())
+            hint = nearest(name, filter(is_visible, await self.topic_names()))
             raise SqlError(f"Could not find topic '{name}', or the KSQL user does not have permissions to list the topic.", hint=hint)
         return found
 
@@ -130,6 +131,12 @@ class Cluster:
         with ignoring(ErrorCode.GROUP_ID_NOT_FOUND):
             return [member.client_id for member in (await self.admin.describe_groups([group_id])).single().members]
         return []
+
+    async def internal_replicas(self) -> int:
+        if (replicas := self.settings[COMMAND_REPLICAS]) > 0:
+            return replicas
+        brokers = (await self.admin.describe_cluster()).brokers.values()
+        return min(REPLICAS_WANTED, sum(not one.is_fenced for one in brokers))
 
     async def create_topic(self, name: str, topic: NewTopic) -> None:
         """Create a topic unless it exists, and wait until the cluster lists it."""

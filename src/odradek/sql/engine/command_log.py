@@ -19,9 +19,9 @@ from odradek.base.errors import StartRefused
 from odradek.base.identifiers import LATEST_TIMESTAMP
 from odradek.client import ClientError, ConsumerRecord, NewTopic, Producer, TopicPartition
 from odradek.client.history.core.divergence import LogDiverged
-from odradek.client.services.state_topics import REPLICAS_WANTED, StateTopics
+from odradek.client.services.state_topics import StateTopics
 from odradek.sql.engine.cluster import Cluster
-from odradek.sql.engine.settings import COMMAND_MIN_ISR, COMMAND_REPLICAS, SERVICE_ID
+from odradek.sql.engine.settings import COMMAND_MIN_ISR, SERVICE_ID
 
 log = logging.getLogger("odradek.sql")
 
@@ -117,10 +117,7 @@ class CommandLog:
 
     async def _create(self) -> None:
         settings = self._cluster.settings
-        replicas = settings[COMMAND_REPLICAS]
-        if replicas < 1:
-            brokers = (await self._cluster.admin.describe_cluster()).brokers.values()
-            replicas = min(REPLICAS_WANTED, sum(not one.is_fenced for one in brokers))
+        replicas = await self._cluster.internal_replicas()
         given = _KEEPS_EVERYTHING | {"unclean.leader.election.enable": "false"}
         if settings[COMMAND_MIN_ISR] > 0:
             given["min.insync.replicas"] = str(settings[COMMAND_MIN_ISR])

@@ -13,8 +13,11 @@ from typing import Any, final
 from urllib.parse import quote, urlsplit
 
 from odradek.config.properties import parse_properties
+from odradek.config.redaction import HIDDEN
+from odradek.net.loopback import is_loopback
 from odradek.sql.answers import Entity
 from odradek.sql.engine.errors import ConnectFailed, Unavailable
+from odradek.sql.engine.permissions import Permissions
 from odradek.sql.engine.settings import (
     CONNECT_CA,
     CONNECT_TIMEOUT_MS,
@@ -34,7 +37,8 @@ from odradek.web.exchange import exchanged
 class Connectors:
     """The methods raise SqlError."""
 
-    def __init__(self, settings: SqlSettings) -> None:
+    def __init__(self, settings: SqlSettings, permissions: Permissions) -> None:
+        self._permissions = permissions
         self._settings = settings
 
     async def create(self, statement: CreateConnector) -> Entity:
@@ -52,6 +56,7 @@ class Connectors:
             if name | await self._call("create connector", "GET", "connectors", statement.name, "config") != name | config:
                 raise
             return {"@type": "warning_entity", "message": f"Connector {statement.name} is unchanged."}
+        self._permissions.caller.audit("CREATE", "CONNECTOR", statement.name)
         info["config"] = {name: hidden(name.lower(), text or "") for name, text in info["config"].items()}
         return {"@type": "connector_info", "info": info}
 
@@ -62,6 +67,7 @@ class Connectors:
             if error.status != HTTPStatus.NOT_FOUND or not statement.if_exists:
                 raise
             return {"@type": "warning_entity", "message": f"Connector '{statement.name}' does not exist."}
+        self._permissions.caller.audit("DELETE", "CONNECTOR", statement.name)
         return {"@type": "drop_connector", "connectorName": statement.name}
 
     async def list(self, scope: str | None) -> Entity:
@@ -87,6 +93,10 @@ class Connectors:
         status = await self._call("query connector status", "GET", "connectors", name, "status")
         info = await self._call("describe connector", "GET", "connectors", name)
         topics = (await self._call("list the connector's topics", "GET", "connectors", name, "topics"))[name]["topics"]
+        for part in (status["connector"], *status["tasks"]):
+            # The worker has answered for the server's user, and a trace can quote any setting.
+            if part.get("trace") and self._permissions.is_read_only:
+                part["trace"] = HIDDEN
         return {
             "@type": "connector_description",
             "connectorClass": info["config"].get("connector.class"),
@@ -115,6 +125,13 @@ class Connectors:
         return answer
 
     def _authorization(self) -> Mapping[str, str]:
+        if (caller := self._permissions.caller).has_acls:
+            url = urlsplit(self._settings[CONNECT_URL])
+            if url.scheme != "https" and not is_loopback(url.hostname or ""):
+                raise SqlError(f"Your credentials go to Connect only over TLS or loopback, so {CONNECT_URL.name} must use https.")
+            if caller.authorization is None:
+                raise self._permissions.denial("DESCRIBE", "CONNECTOR", None, "use connector statements through another service")
+            return {"Authorization": caller.authorization}
         settings, user = self._settings, self._settings[CONNECT_USER]
         if path := settings[CONNECT_USER_FILE]:
             found = parse_properties(Path(path).read_text(encoding="utf-8"))

@@ -8,13 +8,15 @@ from collections.abc import Iterable
 from typing import Any, final
 
 from odradek.client.admin.any_type import describe_reading_groups
-from odradek.sql.adhoc.running import explain_query
+from odradek.security.acl import AclOperation, ResourceKind
 from odradek.sql.answers import Entity
 from odradek.sql.catalog.model import Source
 from odradek.sql.catalog.plan import QueryPlan
 from odradek.sql.engine.client_queries import ClientQueries
 from odradek.sql.engine.connectors import Connectors
+from odradek.sql.engine.open_queries import OpenQuery
 from odradek.sql.engine.peers import Peers
+from odradek.sql.engine.permissions import Permissions, Reads
 from odradek.sql.engine.persistent import PersistentQueries
 from odradek.sql.engine.runner import Running
 from odradek.sql.engine.services import Services
@@ -30,16 +32,20 @@ from odradek.sql.syntax.statements import CreateAsSelect, CreateView, Describe, 
 from odradek.streams.assignment.task_id import HostInfo
 from odradek.streams.query.model import StoreUnavailable
 from odradek.streams.runtime.status import dropped_by_reason, input_records
+from odradek.web.access.identity import Identity
 
 
 @final
 class Descriptions:
     """Describes the engine for one statement. The methods raise SqlError and ClientError."""
 
-    def __init__(self, services: Services, queries: PersistentQueries, clients: ClientQueries, peers: Peers | None) -> None:
+    def __init__(
+        self, services: Services, queries: PersistentQueries, clients: ClientQueries, peers: Peers | None, permissions: Permissions
+    ) -> None:
         self._services = services
-        self._state = services.state
-        self._catalog = services.state.catalog
+        self._state = permissions.visible()
+        self._catalog = self._state.catalog
+        self._permissions = permissions
         self._queries = queries
         self._clients = clients
         self._peers = peers
@@ -81,7 +87,9 @@ class Descriptions:
             case "TOPICS":
                 return await self._topics(statement, settings)
             case "QUERIES":
-                return await self._all_queries(is_extended=statement.extended) | await self._warnings(self._queries.runners)
+                return await self._all_queries(is_extended=statement.extended) | await self._warnings(
+                    self._queries.runners.keys() & self._state.deployments.keys()
+                )
             case "TYPES":
                 return {"@type": "type_list", "types": {name: type_json(one) for name, one in sorted(self._catalog.types.items())}}
             case "FUNCTIONS":
@@ -89,9 +97,9 @@ class Descriptions:
                 listed = [{"name": one.name, "type": one.kind.name, "category": one.category} for one in functions]
                 return {"@type": "function_names", "functions": listed}
             case "CONNECTORS":
-                return await Connectors(settings).list(statement.scope)
+                return await Connectors(settings, self._permissions).list(statement.scope)
             case "CONNECTOR PLUGINS":
-                return await Connectors(settings).plugins()
+                return await Connectors(settings, self._permissions).plugins()
         return self._properties(settings)
 
     async def describe(self, statement: Describe, settings: SqlSettings) -> Entity:
@@ -101,7 +109,7 @@ class Descriptions:
         if statement.what == "FUNCTION":
             return _function(self._services.functions.get(name))
         if statement.what == "CONNECTOR":
-            entity = await Connectors(settings).describe(name)
+            entity = await Connectors(settings, self._permissions).describe(name)
             sources = [one for one in self._catalog.sources.values() if one.topic in entity["topics"]]
             return entity | {"sources": [await self._source(one, is_extended=False) for one in sources]}
         if name not in self._catalog.sources:
@@ -112,33 +120,44 @@ class Descriptions:
 
     async def explain(self, statement: Explain, settings: SqlSettings) -> Entity:
         described = await self._explained(statement, settings)
-        return {"@type": "queryDescription", "queryDescription": described} | await self._warnings([described["id"]])
+        return {"@type": "queryDescription", "queryDescription": described} | await self._warnings(
+            [described["id"]] if statement.query_id else []
+        )
 
     async def _warnings(self, query_ids: Iterable[str]) -> Entity:
         """The warnings of persistent queries, in the field that ksqlDB's clients print."""
         names = sorted(query_ids)
-        found = await asyncio.gather(*map(self._clients.warnings.of_query, names))
+        found = await asyncio.gather(*map(self._query_warnings, names))
         return {"warnings": [{"message": f"{name}: {one}"} for name, warnings in zip(names, found, strict=True) for one in warnings]}
 
+    async def _query_warnings(self, query_id: str) -> list[str]:
+        """Warnings and errors quote records, so they need Read on the query's sources."""
+        if (deployment := self._state.deployments.get(query_id)) is None:
+            return []
+        runner, found = self._queries.runners.get(query_id), await self._clients.warnings.of_query(query_id)
+        if found and await self._permissions.may_read(deployment.query.plan.topics):
+            return found
+        return [runner.denial] if runner and runner.denial else []
+
     async def _explained(self, statement: Explain, settings: SqlSettings) -> Entity:
-        inner, environment = statement.statement, self._services.environment(settings)
+        inner, environment, reads = statement.statement, self._permissions.environment(settings), Reads(self._permissions)
         if (query_id := statement.query_id) is not None:
-            if query_id in self._clients.push:
-                return self._push(query_id)
+            if (found := self._clients.open.visible(self._permissions).get(query_id)) is not None:
+                return self._open(found)
             if (deployment := find_deployment(self._state, query_id)) is None:
                 message = f"Query with id:{query_id} does not exist, use SHOW QUERIES to view the full set of queries."
                 raise SqlError(message, hint=nearest(query_id, self._state.deployments))
             await self.poll_servers()
             return await self._persistent(deployment)
         if isinstance(inner, QueryStatement) and inner.query.emit is None:
-            columns = await self._clients.columns(inner.query, settings)
-            text = await explain_query(inner.query, self._clients.adhoc_context(settings, None), statement.analyze)
+            columns = await self._clients.columns(inner.query, settings, reads)
+            text = await self._clients.explain(inner.query, settings, reads, analyze=statement.analyze)
             return _description("", inner.text, None) | {"fields": list(map(field_json, columns)), "executionPlan": text}
         if isinstance(inner, QueryStatement):
-            return _description("", inner.text, (await self._clients.push_query(inner.query, settings, is_bounded=False)).plan)
+            return _description("", inner.text, (await self._clients.push_query(inner.query, settings, reads, is_bounded=False)).plan)
         if isinstance(inner, CreateAsSelect | CreateView | InsertSelect):
             text = inner.text or format_statement(inner)
-            if query := (await asyncio.to_thread(plan_command, inner, text, self._catalog, environment, 0)).start:
+            if query := (await self._permissions.thread.run(plan_command, inner, text, self._catalog, environment, 0)).start:
                 return _description(query.id, text, query.plan) | {"sinks": [query.sink], "queryType": "PERSISTENT"}
         raise SqlError("The provided statement does not run a ksql query", statement.position)
 
@@ -150,7 +169,7 @@ class Descriptions:
         return {"@type": "source_descriptions", "sourceDescriptions": described}
 
     async def _source(self, source: Source, *, is_extended: bool) -> Entity:
-        topic = await self._services.cluster.topic(source.topic) if is_extended else None
+        topic = await self._services.cluster.topic(source.topic) if is_extended and self._permissions.sees_topic(source.topic) else None
         readers, writers = (
             [self._state.deployments[query.id] for query in queries]
             for queries in (self._catalog.readers(source.name), self._catalog.writers(source.name))
@@ -177,7 +196,7 @@ class Descriptions:
 
     async def _offsets(self, deployment: Deployment) -> Entity:
         cluster = self._services.cluster
-        partitions = await cluster.partitions(deployment.query.plan.topics)
+        partitions = await cluster.partitions(filter(self._permissions.sees_topic, deployment.query.plan.topics))
         starts, ends = await cluster.start_offsets(partitions), await cluster.end_offsets(partitions)
         committed = await cluster.committed_offsets(deployment.application_id)
         by_topic: dict[str, list[Entity]] = {}
@@ -192,12 +211,14 @@ class Descriptions:
         topics: dict[str, Entity] = {
             name: {"name": name, "replicaInfo": [len(one.replica_ids) for one in topic.partitions.values()]}
             for name, topic in sorted((await admin.describe_topics(None)).topics.items())
-            if statement.scope == "ALL" or not settings.matches(HIDDEN_TOPICS, name)
+            if self._permissions.sees_topic(name) and (statement.scope == "ALL" or not settings.matches(HIDDEN_TOPICS, name))
         }
         if not statement.extended:
             return {"@type": "kafka_topics", "topics": list(topics.values())}
         consumers, groups = Counter[str](), Counter[str]()
         for group in await describe_reading_groups(admin):
+            if not self._permissions.caller.allows(AclOperation.DESCRIBE, ResourceKind.GROUP, group.group_id):
+                continue
             read = [topic for member in group.members for topic in {one.topic for one in member.assignment}]
             consumers.update(read)
             groups.update(set(read))
@@ -222,12 +243,12 @@ class Descriptions:
 
     async def _all_queries(self, *, is_extended: bool) -> Entity:
         await self.poll_servers()
-        deployments = self._state.deployments.values()
+        deployments, opened = self._state.deployments.values(), self._clients.open.visible(self._permissions)
         if is_extended:
             persistent = [await self._persistent(one) for one in deployments]
-            return {"@type": "query_descriptions", "queryDescriptions": [*persistent, *map(self._push, self._clients.push)]}
-        constant = {"sinks": [], "sinkKafkaTopics": [], "statusCount": {"RUNNING": 1}, "queryType": "PUSH", "state": "RUNNING"}
-        pushes = [{"id": query_id, "queryString": one.text, **constant} for query_id, one in self._clients.push.items()]
+            return {"@type": "query_descriptions", "queryDescriptions": [*persistent, *map(self._open, opened.values())]}
+        constant = {"sinks": [], "sinkKafkaTopics": [], "statusCount": {"RUNNING": 1}, "state": "RUNNING"}
+        pushes = [{"id": query_id, "queryString": one.text, **constant, **self._origin(one)} for query_id, one in opened.items()]
         return {"@type": "queries", "queries": [*map(self._listed, deployments), *pushes]}
 
     def _statuses(self, deployment: Deployment) -> dict[str, str]:
@@ -246,7 +267,8 @@ class Descriptions:
         return {
             "queryString": query.statement,
             "sinks": sinks,
-            "sinkKafkaTopics": [self._catalog.sources[name].topic for name in sinks],
+            "sinkKafkaTopics": [topic for operation, topic in deployment.needs if operation is AclOperation.WRITE],
+            **_owner(deployment),
             "id": query.id,
             "statusCount": dict(Counter(self._statuses(deployment).values())),
             "queryType": "PERSISTENT",
@@ -257,14 +279,16 @@ class Descriptions:
         query = deployment.query
         runner = self._queries.runners.get(query.id)
         running = None if runner is None else runner.running
+        may_read = await self._permissions.may_read(query.plan.topics)
         return _description(query.id, query.statement, query.plan, running and running.query.counts()) | {
             "sinks": [query.sink] if query.sink else [],
             "topology": running.query.app.describe() if running else "",
             "overriddenProperties": deployment.record.streams_properties,
             "ksqlHostQueryStatus": self._statuses(deployment),
             "queryType": "PERSISTENT",
-            "queryErrors": list(runner.errors) if runner else [],
-            "queryWarnings": await self._clients.warnings.of_query(query.id),
+            "queryErrors": [one for one in runner.errors if may_read or one["errorMessage"] == runner.denial] if runner else [],
+            **_owner(deployment),
+            "queryWarnings": await self._query_warnings(query.id),
             "state": self._state_of(deployment),
             "consumerGroupId": deployment.application_id,
             "recordCounts": None if running is None else await self._record_counts(query.id, running),
@@ -278,7 +302,7 @@ class Descriptions:
             return None
         runner, state = self._queries.runners.get(query.id), self._state_of(deployment)
         progress = (runner and runner.view) or ViewProgress(cluster, group, plan)
-        lag, percent = await progress.measure()
+        lag, percent = await progress.measure() if all(map(self._permissions.sees_topic, plan.topics)) else (0, 0)
         if state == "RUNNING" and runner is None and not await cluster.member_client_ids(group):
             state = "STOPPED"
         elif state == "RUNNING" and runner is not None and progress.is_backfilling:
@@ -298,11 +322,19 @@ class Descriptions:
             **(await runner.view.record_counts() if runner and runner.view else {}),
         }
 
-    def _push(self, query_id: str) -> Entity:
-        transient = self._clients.push[query_id]
-        built = transient.query.query
-        described = _description(query_id, transient.text, transient.query.plan, built and built.counts())
-        return described | {"state": "RUNNING", "ksqlHostQueryStatus": {self._host: "RUNNING"}}
+    def _open(self, query: OpenQuery) -> Entity:
+        push = self._clients.push.get(query.rows.query_id)
+        built = push.query if push else None
+        described = _description(query.rows.query_id, query.text, push.plan if push else None, built and built.counts())
+        return described | self._origin(query) | {"state": "RUNNING", "ksqlHostQueryStatus": {self._host: "RUNNING"}}
+
+    def _origin(self, query: OpenQuery) -> Entity:
+        owner = {"owner": query.principal} if self._services.access.needs_login else {}
+        return {"queryType": "PUSH" if query.rows.is_push else "PULL", **owner}
+
+
+def _owner(deployment: Deployment) -> Entity:
+    return {} if deployment.record.owner is None else {"owner": Identity.decode(deployment.record.owner).principal}
 
 
 def _summary(source: Source) -> Entity:

@@ -10,6 +10,7 @@ import asyncio
 import logging
 import re
 from contextlib import AsyncExitStack, suppress
+from dataclasses import replace
 from pathlib import Path
 from typing import Final, Self, final
 
@@ -18,9 +19,12 @@ from odradek.base.errors import OdradekError, StartRefused
 from odradek.base.java.regex import compile_pattern
 from odradek.client.services.core.progress import PartPositions
 from odradek.client.services.health import ServiceHealth
+from odradek.security.acl import AclOperation
 from odradek.sql.engine.client_queries import ClientQueries
 from odradek.sql.engine.cluster import as_sql_errors
+from odradek.sql.engine.peer_keys import PeerKeys
 from odradek.sql.engine.peers import Peers
+from odradek.sql.engine.permissions import Permissions
 from odradek.sql.engine.persistent import PersistentQueries
 from odradek.sql.engine.services import Services
 from odradek.sql.engine.session import EngineSession, Parts
@@ -32,11 +36,15 @@ from odradek.sql.errors import SqlError
 from odradek.sql.planner.commands import COMMAND_STATEMENTS
 from odradek.sql.syntax.parser import parse, parse_statement
 from odradek.sql.syntax.statements import ControlQuery, Define, SetProperty
+from odradek.web.access.access import Access
+from odradek.web.access.caller import Caller
+from odradek.web.periodic import repeating
 
 log = logging.getLogger("odradek.sql")
 
 # How long a statement waits for the cleanup of the queries that it has terminated.
 _CLEANUP_WAIT_S: Final = 15.0
+_ACCESS_CHECK_S: Final = 1.0
 _RELOAD_RETRIES_S: Final = Backoff(0.5, 10.0)
 
 
@@ -47,11 +55,13 @@ class Engine:
     Unless `runs_all` is set, an embedded engine runs only the persistent queries that feed its own queries.
     """
 
-    def __init__(self, settings: SqlSettings, peers: Peers | None = None, *, runs_all: bool = False) -> None:
+    def __init__(self, settings: SqlSettings, peers: Peers | None = None, access: Access | None = None, *, runs_all: bool = False) -> None:
         """Call this in the event loop. Raises SettingError."""
         self.settings = settings
         self.is_headless = bool(settings[QUERIES_FILE])
-        self.services = services = Services(settings, lambda: self.queries.reconcile(), self._on_written)
+        self.services = services = Services(settings, access or Access(), lambda: self.queries.reconcile(), self._on_written)
+        if peers is not None and services.access.needs_login:
+            peers = replace(peers, keys=PeerKeys(services.cluster, peers.endpoint))
         endpoint = None if peers is None else peers.endpoint
         self.queries: PersistentQueries = PersistentQueries(services, endpoint, runs_all=runs_all or peers is not None)
         self.tables = Tables(services, self.queries, peers)
@@ -84,10 +94,11 @@ class Engine:
             await self.queries.start()
             if is_server and not self.is_headless and not services.state.command_count:
                 await self._create_log_stream()
-            stack.callback(self.client_queries.stop_all)
+            stack.callback(self.client_queries.open.stop_all)
             self.health = ServiceHealth("sql", services.cluster.admin.requester, self._positions, other_problems=self._problems)
             if is_server:
                 await stack.enter_async_context(self.health)
+                await stack.enter_async_context(repeating(self._check_access, _ACCESS_CHECK_S))
             reloading = asyncio.create_task(self._reload_after_restores(), name="sql restores")
             stack.push_async_callback(asyncio.wait, [reloading])
             stack.callback(reloading.cancel)
@@ -97,8 +108,13 @@ class Engine:
     async def __aexit__(self, *_: object) -> None:
         await self._stack.aclose()
 
-    def session(self, may_write: bool = True, *, shows_tombstones: bool = True) -> EngineSession:
-        return EngineSession(self.parts, may_write=may_write, shows_tombstones=shows_tombstones)
+    def session(self, caller: Caller | None = None, *, shows_tombstones: bool = True) -> EngineSession:
+        """Without `caller`, the session has the engine's own permissions, and is not audited."""
+        return EngineSession(self.parts, caller or Access().owner(None), shows_tombstones=shows_tombstones)
+
+    async def _check_access(self) -> None:
+        self.client_queries.open.sweep()
+        await self.queries.check_owners()
 
     async def _positions(self) -> PartPositions:
         running = [(name, runner.running.instance) for name, runner in self.queries.runners.items() if runner.running is not None]
@@ -107,8 +123,11 @@ class Engine:
 
     def _problems(self) -> list[str]:
         services = self.services
+        # One user's query must not take the server out of service for all users.
         failed = [
-            f"query {name} has failed: {one.errors[-1]['errorMessage']}" for name, one in self.queries.runners.items() if one.has_failed
+            f"query {name} has failed: {one.errors[-1]['errorMessage']}"
+            for name, one in self.queries.runners.items()
+            if one.has_failed and one.deployment.record.owner is None
         ]
         states = {
             "the service was terminated": services.state.is_terminated,
@@ -121,7 +140,7 @@ class Engine:
         services = self.services
         while (divergence := await services.commands.diverged()) and not services.state.is_terminated:
             log.warning("the command topic was restored or replaced; loading its definitions again", extra={"reason": str(divergence)})
-            self.client_queries.stop_all("The cluster was restored")
+            self.client_queries.open.stop_all("The cluster was restored")
             await self.queries.close()
             for delay_s in _RELOAD_RETRIES_S.delays():
                 try:
@@ -151,11 +170,17 @@ class Engine:
                 is_repair = isinstance(statement, ControlQuery) and statement.action == "REPARTITION"
                 if not (isinstance(statement, COMMAND_STATEMENTS) or is_repair) or getattr(statement, "delete_topic", False):
                     raise SqlError("A queries file can only define sources, types and persistent queries.", statement.position)
-                change = Change(statement=statement, text=statement.text, settings=session.settings, overrides=session.properties)
-                state, environment = services.state, services.environment(change.settings)
+                change = Change(
+                    statement=statement,
+                    text=statement.text,
+                    settings=session.settings,
+                    permissions=session.permissions,
+                    overrides=session.properties,
+                )
+                state, environment = services.state, session.permissions.environment(change.settings)
                 with as_sql_errors():
                     _, outcome = await asyncio.to_thread(plan_change, state, change, len(state.deployments), environment)
-                    await perform(services, state, outcome, change.settings)
+                    await perform(services, state, outcome, change)
                 services.adopt(outcome)
         except (OSError, UnicodeError, SqlError) as error:
             raise StartRefused(
@@ -173,19 +198,25 @@ class Engine:
             except SqlError as error:
                 raise SqlError(f"The source was dropped, but its topic {topic} or its schemas could not be deleted: {error}") from error
 
-    async def terminate_cluster(self, topic_patterns: list[str]) -> Outcome:
+    async def terminate_cluster(self, topic_patterns: list[str], permissions: Permissions) -> Outcome:
         """End all queries on all servers, and delete the command topic and the matching topics that queries wrote. Raises SqlError."""
         try:
             patterns = [compile_pattern(one) for one in topic_patterns]
         except re.error as error:
             raise SqlError(f"Invalid pattern in deleteTopicList: {error}") from error
         services = self.services
-        written = await self.parts.writer.write(Change(statement=None, text="", settings=self.settings))
         derived = {one.topic for one in services.state.catalog.sources.values() if one.is_derived}
         topics = [name for name in derived if any(one.fullmatch(name) for one in patterns)]
         topics = [name for name in topics if not self.settings.matches(READ_ONLY_TOPICS, name)]
+        deleted = [*topics, services.commands.topic]
+        for name in deleted:
+            permissions.require(AclOperation.DELETE, name)
+        written = await self.parts.writer.write(Change(statement=None, text="", settings=self.settings, permissions=permissions))
+        for name in deleted:
+            permissions.caller.audit("DELETE", "TOPIC", name)
         with as_sql_errors():
-            await services.cluster.delete_topics([*topics, services.commands.topic])
+            keys = {one.topic for one in await services.cluster.partitions([self.settings.peer_topic])}
+            await services.cluster.delete_topics([*deleted, *keys])
         with suppress(SqlError):
             await services.cluster.delete_subjects([f"{name}-{part}" for name in topics for part in ("key", "value")])
         return written.outcome

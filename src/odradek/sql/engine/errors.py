@@ -9,6 +9,10 @@ class Forbidden(SqlError):
     """The user may not run this statement."""
 
 
+class Unauthenticated(SqlError):
+    """The credentials of an open connection or query were revoked."""
+
+
 class KafkaDenied(SqlError):
     """The cluster's ACLs deny the engine an operation."""
 

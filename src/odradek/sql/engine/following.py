@@ -11,7 +11,7 @@ import pickle
 import re
 import sqlite3
 import sys
-from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator
+from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator, Sequence
 from contextlib import aclosing, closing
 from dataclasses import replace
 from typing import Final, final
@@ -23,6 +23,7 @@ from odradek.sql.catalog.catalog import Catalog
 from odradek.sql.catalog.model import ROWTIME, Source
 from odradek.sql.codegen.compiler import compile_predicate
 from odradek.sql.engine.cluster import as_sql_errors
+from odradek.sql.engine.permissions import Permissions
 from odradek.sql.engine.pull import compile_projection, pull_source
 from odradek.sql.engine.push import IDLE_S, LIMIT_REACHED, QUERY_COMPLETED
 from odradek.sql.engine.services import Services
@@ -53,6 +54,7 @@ class Follower:
     def __init__(
         self,
         services: Services,
+        permissions: Permissions,
         select: Select,
         source: Source,
         settings: SqlSettings,
@@ -61,6 +63,7 @@ class Follower:
     ) -> None:
         assert isinstance(select.source, SourceRef)
         self._services, self._source, self._settings = services, source, settings
+        self._permissions = permissions
         self._source_warnings = source_warnings
         self._problems: set[str] = set()
         alias, (select, weight) = select.source.alias or source.name, _without_weight(select, source)
@@ -75,7 +78,7 @@ class Follower:
         if self._weight is not None:
             columns.insert(self._weight[0], Column(self._weight[1], INTEGER))
         used = {one.name for root in (*projection.expressions, select.where) if root for one in walk(root) if isinstance(one, ColumnRef)}
-        self._read, self._read_key = record_reader(source, services.formats, used), key_reader(source, services.formats)
+        self._read, self._read_key = record_reader(source, permissions.formats, used), key_reader(source, permissions.formats)
         stored = (*source.schema.keys, *(one for one in source.schema.columns if one.part != "key"), ROWTIME)
         self._as_stored = picker([source_columns(source).index(one) for one in stored])
         self.plan = replace(plan_source_table(source), columns=tuple(columns))
@@ -117,7 +120,7 @@ class Follower:
 
     async def _changes(self, database: sqlite3.Connection) -> AsyncGenerator[list[Row], None]:
         cluster, settings = self._services.cluster, self._settings
-        partitions = await cluster.existing_partitions([self._source.topic])
+        partitions = await cluster.existing_partitions([self._source.topic], self._permissions.sees_topic)
         async with cluster.new_consumer(settings) as consumer:
             consumer.track_history()
             await consumer.assign(partitions)
@@ -125,11 +128,10 @@ class Follower:
             yield []
             while len(done := [one for one, position in consumer.positions().items() if position >= ends[one]]) < len(ends):
                 consumer.pause(done)
+                snapshot: list[ConsumerRecord] = []
                 for record in await consumer.get_many(_BATCH_ROWS, timeout_s=_SNAPSHOT_POLL_S):
-                    if record.offset < ends[TopicPartition(record.topic, record.partition)]:
-                        self._apply(database, record)
-                    else:
-                        later.append(record)
+                    (snapshot if record.offset < ends[TopicPartition(record.topic, record.partition)] else later).append(record)
+                await self._apply(database, snapshot)
                 yield []
             consumer.resume(partitions)
             if not (settings.starts_at_latest and "auto.offset.reset" in settings.given):
@@ -137,7 +139,7 @@ class Follower:
                 while found := cursor.fetchmany(_BATCH_ROWS):
                     yield [row for (data,) in found for row in self._shown(None, pickle.loads(data))]
             while True:
-                yield [row for record in later for row in self._shown(*self._apply(database, record))]
+                yield [row for change in await self._apply(database, later) for row in self._shown(*change)]
                 later = await consumer.get_many(_BATCH_ROWS, timeout_s=IDLE_S)
                 await self._check_source()
 
@@ -148,8 +150,13 @@ class Follower:
         found, shown = await self._source_warnings(), {_NUMBER.sub("", one) for one in self.rows.warnings}
         self.rows.warnings += [one for one in found if _NUMBER.sub("", one) not in shown]
 
-    def _apply(self, database: sqlite3.Connection, record: ConsumerRecord) -> tuple[Row | None, Row | None]:
-        """Return the result row of the record's key before and after it."""
+    async def _apply(self, database: sqlite3.Connection, records: Sequence[ConsumerRecord]) -> list[tuple[Row | None, Row | None]]:
+        """Return the result row of each record's key before and after it."""
+        results: list[tuple[str, int, Row | None] | None] = []
+        await self._permissions.thread.in_slices(lambda chunk: results.extend(map(self._evaluate, chunk)), records, self.rows.check_running)
+        return [self._store(database, *one) for one in results if one is not None]
+
+    def _evaluate(self, record: ConsumerRecord) -> tuple[str, int, Row | None] | None:
         try:
             row = self._read(record)
             if record.key is None:
@@ -157,16 +164,18 @@ class Follower:
             key = repr(self._read_key(record.key, record.headers))
         except FormatError as error:
             self._warn_once("At least one record could not be processed", error.message)
-            return None, None
+            return None
         row = row and self._as_stored(row)
-        new = self._project(row) if row and (self._matches is None or self._matches(row)) else None
+        return key, record.partition, self._project(row) if row and (self._matches is None or self._matches(row)) else None
+
+    def _store(self, database: sqlite3.Connection, key: str, partition: int, new: Row | None) -> tuple[Row | None, Row | None]:
         old = database.execute("SELECT partition, row FROM sent WHERE key = ?", [key]).fetchone()
-        if old is not None and old[0] != record.partition:
+        if old is not None and old[0] != partition:
             self._warn_once("A key is in several partitions, so its changes may be out of order", key)
         if new is None:
             database.execute("DELETE FROM sent WHERE key = ?", [key])
         else:
-            database.execute("REPLACE INTO sent VALUES (?, ?, ?)", [key, record.partition, pickle.dumps(new)])
+            database.execute("REPLACE INTO sent VALUES (?, ?, ?)", [key, partition, pickle.dumps(new)])
         return old and pickle.loads(old[1]), new
 
     def _shown(self, old: Row | None, new: Row | None) -> Iterator[Row]:

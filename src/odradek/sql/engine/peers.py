@@ -3,29 +3,28 @@
 from __future__ import annotations
 
 import asyncio
+import hmac
 import ssl
-from contextlib import suppress
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from http.client import HTTPException
-from ipaddress import ip_address
 from typing import Final, TypeVar
 
 import msgspec
 
+from odradek.client import ClientError
+from odradek.net.loopback import is_loopback
+from odradek.sql.engine.peer_keys import PeerKeys
 from odradek.streams.assignment.task_id import HostInfo, parse_host
 from odradek.streams.query.model import Query, StoreUnavailable
+from odradek.web.application import Reply
 from odradek.web.exchange import exchanged
 
 T = TypeVar("T")
 
 PEER_HEADER: Final = "x-odradek-peer"
+KEY_HEADER: Final = "x-odradek-peer-key"
 _TIMEOUT_S: Final = 5.0
-
-
-def is_loopback(host: str) -> bool:
-    with suppress(ValueError):
-        return ip_address(host).is_loopback
-    return host == "localhost"
 
 
 class TableRead(msgspec.Struct, frozen=True):
@@ -38,31 +37,50 @@ class TableRead(msgspec.Struct, frozen=True):
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Peers:
-    """`endpoint` is this server's advertised address. `token` proves that a request comes from a server with the same users file.
+    """`endpoint` is this server's advertised address. A server that requires authentication has `keys`.
 
-    Any member of a query's group can advertise any address, so the token goes only to loopback or to a server that `--tls-ca` verifies.
+    Earlier releases know only `token`, which is derived from the users file. It is accepted while `is_token_current`.
+    Any member of a query's group can advertise any address, so requests go only to loopback or to a server that `--tls-ca` verifies.
     """
 
     endpoint: HostInfo
     token: str | None = None
     tls: ssl.SSLContext | None = None
     has_ca: bool = False
+    keys: PeerKeys | None = None
+    is_token_current: Callable[[], bool] = lambda: True
+
+    async def admits(self, headers: Mapping[str, str]) -> bool:
+        """Whether a request comes from a server of this service. Raises ClientError and TimeoutError."""
+        if self.token and self.is_token_current() and hmac.compare_digest(headers.get(PEER_HEADER, "").encode(), self.token.encode()):
+            return True
+        return self.keys is None or (KEY_HEADER in headers and await self.keys.accepts(headers[KEY_HEADER]))
+
+    async def _send(self, host: HostInfo, route: str, body: object) -> Reply:
+        headers = {"Content-Type": "application/json", **({PEER_HEADER: self.token} if self.token else {})}
+        if self.keys is not None and host in self.keys.published_s:
+            headers[KEY_HEADER] = self.keys.key_for(host)
+        url = f"{'https' if self.tls else 'http'}://{host}"
+        return await exchanged(url, "POST", f"/internal/{route}", msgspec.json.encode(body), headers, timeout_s=_TIMEOUT_S, tls=self.tls)
 
     async def post(self, host: HostInfo, route: str, body: object, kind: type[T]) -> T:
         """Call one of the routes under `/internal`, which never forward. Raises StoreUnavailable."""
         if parse_host(str(host)) != host:
             raise StoreUnavailable(f"a group member advertises the invalid address {str(host)!r}")
-        if self.token and not is_loopback(host.host) and not (self.tls and self.has_ca):
+        if (self.token or self.keys) and not is_loopback(host.host) and not (self.tls and self.has_ca):
             raise StoreUnavailable(f"the server at {host} cannot be verified, so it gets no token; pass --tls-certificate and --tls-ca")
-        url = f"{'https' if self.tls else 'http'}://{host}"
-        headers = {"Content-Type": "application/json", **({PEER_HEADER: self.token} if self.token else {})}
         try:
             async with asyncio.timeout(_TIMEOUT_S):
-                reply = await exchanged(
-                    url, "POST", f"/internal/{route}", msgspec.json.encode(body), headers, timeout_s=_TIMEOUT_S, tls=self.tls
-                )
+                if self.keys is not None and self.token is None and host not in self.keys.published_s:
+                    await self.keys.publish(host)
+                reply = await self._send(host, route, body)
+                if self.keys is not None and reply.status == 403:
+                    await self.keys.publish(host)
+                    reply = await self._send(host, route, body)
             if reply.status != 200:
                 raise StoreUnavailable(f"the server at {host} answered {reply.status}: {reply.body[:300].decode(errors='replace')}")
             return msgspec.json.decode(reply.body, type=kind)
+        except ClientError as error:
+            raise StoreUnavailable(f"the key for the server at {host} cannot be published: {error}") from error
         except (OSError, HTTPException, msgspec.DecodeError) as error:
             raise StoreUnavailable(f"the server at {host} did not answer: {str(error) or 'timed out'}") from error

@@ -14,6 +14,7 @@ from typing import Any, Final, final
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import OdradekError
 from odradek.sql.engine.cluster import ignoring
+from odradek.sql.engine.permissions import Permissions
 from odradek.sql.engine.runner import QueryRunner
 from odradek.sql.engine.services import Services
 from odradek.sql.engine.state import Deployment
@@ -94,6 +95,13 @@ class PersistentQueries:
             self._cleaned.add(application_id)
             self._spawn(application_id, self._clean_up(application_id))
 
+    async def check_owners(self) -> None:
+        for runner in list(self.runners.values()):
+            runner.check_owner()
+            if runner.denial is not None and runner.running is not None:
+                # Cached results must not be written long after a revocation.
+                await runner.running.instance.call(Worker.request_commit)
+
     async def _run(self, runner: QueryRunner) -> None:
         watching = asyncio.create_task(self._watch_view(runner), name=f"sql progress of {runner.deployment.query.id}")
         try:
@@ -162,7 +170,7 @@ class PersistentQueries:
             if runner is not None and not deployment.is_paused:
                 await self._catch_up(runner)
 
-    async def refresh(self, view: str) -> None:
+    async def refresh(self, view: str, permissions: Permissions) -> None:
         """Like `catch_up`, but raise SqlError if a query cannot catch up. A failed one is retried, as its cause may be gone."""
         self.demand([view])
         started_s = asyncio.get_running_loop().time()
@@ -173,7 +181,12 @@ class PersistentQueries:
                 if runner.is_active:
                     break
             if runner is None or not runner.is_active:
-                reason = f"failed: {runner.errors[-1]['errorMessage']}" if runner and runner.has_failed else "is paused or stopped."
+                if not await permissions.may_read([topic for _, topic in runner.deployment.needs] if runner else query.plan.topics):
+                    raise SqlError(
+                        f"The view {view} cannot catch up, because a query that feeds it is not running.",
+                        hint="Its owner sees the reason in SHOW QUERIES.",
+                    )
+                reason = f"failed: {runner.errors[-1]['errorMessage']}" if runner and runner.status == "ERROR" else "is paused or stopped."
                 raise SqlError(f"The view {view} cannot catch up, because {query.id} {reason}")
 
     async def _await_preloaded(self, runner: QueryRunner) -> None:

@@ -17,8 +17,10 @@ from odradek.client import ConsumerRecord, Header
 from odradek.serde.frame import find_frame
 from odradek.serde.registered_schema import Schema
 from odradek.sql.engine.cluster import as_sql_errors
+from odradek.sql.engine.permissions import Permissions
 from odradek.sql.engine.push import IDLE_S
 from odradek.sql.engine.services import Services
+from odradek.sql.formats.codecs import Formats
 from odradek.sql.formats.registered_formats import FORMAT_NAMES
 from odradek.sql.formats.spec import FormatSpec
 from odradek.sql.json_values import encode, row_to_json
@@ -32,17 +34,17 @@ _SCHEMAS_MAX: Final = 100
 _INTEGERS: Final = {4: "KAFKA_INT", 8: "KAFKA_BIGINT"}
 
 
-async def print_topic(services: Services, statement: Print, query_id: str) -> Rows:
+async def print_topic(services: Services, permissions: Permissions, statement: Print, query_id: str) -> Rows:
     """Return once the start offsets are fixed."""
-    batches = _lines(services, statement)
+    batches = _lines(services, permissions, statement)
     await anext(batches)
     rows = Rows([Column("RECORD", STRING)], batches, query_id, is_push=True)
     rows.is_text = True
     return rows
 
 
-async def _lines(services: Services, statement: Print) -> AsyncGenerator[list[Row], None]:
-    keys, values = (_Guesser(services, statement.topic, is_key) for is_key in (True, False))
+async def _lines(services: Services, permissions: Permissions, statement: Print) -> AsyncGenerator[list[Row], None]:
+    keys, values = (_Guesser(permissions.formats, statement.topic, is_key) for is_key in (True, False))
 
     def formatted(records: list[ConsumerRecord]) -> list[Row]:
         lines = [
@@ -52,7 +54,7 @@ async def _lines(services: Services, statement: Print) -> AsyncGenerator[list[Ro
         return [(line,) for line in (*keys.news(), *values.news(), *lines)]
 
     with as_sql_errors():
-        partitions = await services.cluster.existing_partitions([statement.topic])
+        partitions = await services.cluster.existing_partitions([statement.topic], permissions.sees_topic)
         async with services.cluster.new_consumer() as consumer:
             consumer.track_history()
             await consumer.assign(partitions)
@@ -81,8 +83,8 @@ def _time(timestamp_ms: int) -> str:
 class _Guesser:
     """Formats the keys or the values of a topic. This can block on the registry."""
 
-    def __init__(self, services: Services, topic: str, is_key: bool) -> None:
-        self._services = services
+    def __init__(self, formats: Formats, topic: str, is_key: bool) -> None:
+        self._formats = formats
         self._topic = topic
         self._is_key = is_key
         self._format = "unknown, no data processed"
@@ -119,12 +121,12 @@ class _Guesser:
         if schema_id not in self._readers and schema_id and len(self._readers) < _SCHEMAS_MAX:
             self._readers[schema_id] = None
             with suppress(OdradekError):
-                if (registry := self._services.formats.registry) and (schema := registry.schema(schema_id)):
+                if (registry := self._formats.registry) and (schema := registry.schema(schema_id)):
                     self._readers[schema_id] = FORMAT_NAMES[schema.schema_type], self._new_reader(schema)
         return self._readers.get(schema_id)
 
     def _new_reader(self, schema: Schema) -> Callable[[bytes, Sequence[Header]], str]:
-        formats = self._services.formats
+        formats = self._formats
         columns, spec = formats.infer(FormatSpec(FORMAT_NAMES[schema.schema_type]), self._topic, self._is_key, schema)
         read, convert = formats.reader(spec, columns, self._topic, self._is_key), row_to_json(columns)
 

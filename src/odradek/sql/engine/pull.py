@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, Callable, Iterator, Sequence
+import asyncio
+import threading
+from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from itertools import product
 from math import prod
@@ -24,6 +26,7 @@ from odradek.sql.results import Rows
 from odradek.sql.syntax.batch_features import BATCH_AGGREGATES, batch_feature
 from odradek.sql.syntax.expressions import (
     Between,
+    Cast,
     ColumnRef,
     Comparison,
     Dereference,
@@ -39,13 +42,37 @@ from odradek.sql.syntax.formatting import format_expression
 from odradek.sql.syntax.queries import AllColumns, AllFields, Exists, InSubquery, Query, ScalarSubquery, Select, SelectExpression, SourceRef
 from odradek.sql.types.schema import Column
 from odradek.sql.types.sql_types import BIGINT, Row, StructType
+from odradek.sql.user_threads import UserThread
 
 # A WHERE clause that selects more keys than this is answered by a scan.
 _KEYS_MAX: Final = 10_000
+_SIMPLE_NODES_MAX: Final = 200
 _CACHED_MAX: Final = 256
 _FAILED: Final = "An expression failed and became NULL"
 _WINDOW_COLUMNS: Final = (Column("WINDOWSTART", BIGINT, "key"), Column("WINDOWEND", BIGINT, "key"))
 _MIRRORED: Final = {"=": "=", "<": ">", "<=": ">=", ">": "<", ">=": "<="}
+
+
+def is_simple(query: Query) -> bool:
+    """Whether a query only selects and compares a few columns, so that the event loop can afford to plan it."""
+    if not isinstance(query, Select) or not isinstance(query.source, SourceRef) or query.ctes:
+        return False
+    pending: list[object] = [*query.items, query.where]
+    for _ in range(_SIMPLE_NODES_MAX):
+        if not pending:
+            return True
+        match pending.pop():
+            case None | ColumnRef() | Literal() | AllColumns():
+                pass
+            case Comparison(_, left, right) | Logical(_, left, right):
+                pending += (left, right)
+            case SelectExpression(inner) | Dereference(inner) | IsNull(inner) | Cast(inner):
+                pending.append(inner)
+            case InList(operand, values):
+                pending += (operand, *values)
+            case _:
+                break
+    return False
 
 
 def pull_source(query: Query, catalog: Catalog, functions: Functions) -> Source | None:
@@ -79,6 +106,14 @@ class Projection:
     expressions: tuple[Expression, ...]
 
 
+class _Problems(threading.local):
+    """The first failure and the warnings of the rows that a thread is projecting."""
+
+    def __init__(self) -> None:
+        self.failure: str | None = None
+        self.warnings: list[str] = []
+
+
 @final
 class TablePulls:
     """Projections are cached, so a lookup by key compiles nothing."""
@@ -87,17 +122,15 @@ class TablePulls:
         self._tables = tables
         self._functions = functions
         self._projections: dict[object, Projection] = {}
-        # The first failure in the rows that are being projected. No other query runs meanwhile.
-        self._failure: str | None = None
-        self._warnings: list[str] = []
+        self._problems = _Problems()
 
     def columns(self, query: Select, source: Source) -> tuple[Column, ...]:
         return self._projection(query, source).columns
 
-    async def run(self, query: Select, source: Source, settings: SqlSettings, query_id: str) -> Rows:
-        """Raises SqlError."""
+    def _plan(self, query: Select, source: Source, warnings: list[str]) -> tuple[Projection, Callable[[Row], Row | None], _Keys | None]:
+        self._problems.warnings = warnings
         projection, where = self._projection(query, source), query.where
-        scope, project, warnings = projection.scope, projection.project, list[str]()
+        scope, project = projection.scope, projection.project
         try:
             found = None if where is None else _KeyFinder(source.schema.keys, scope, self._functions).find(where)
         except SqlError:
@@ -111,10 +144,26 @@ class TablePulls:
             def project(row: Row) -> Row | None:
                 return only_project(row) if matches(row) else None
 
+        return projection, project, found
+
+    async def run(self, query: Select, source: Source, settings: SqlSettings, query_id: str, thread: UserThread | None) -> Rows:
+        """Without `thread`, the query must be simple. Raises SqlError."""
+        where, warnings = query.where, list[str]()
+        projection, project, found = (
+            await thread.run(self._plan, query, source, warnings) if thread else self._plan(query, source, warnings)
+        )
+
+        async def projected(stored: list[Row], check: Callable[[], None] = lambda: None) -> list[Row]:
+            if thread is None:
+                return self._projected(stored, project, warnings)
+            result: list[Row] = []
+            await thread.in_slices(lambda chunk: result.extend(self._projected(chunk, project, warnings)), stored, check)
+            return result
+
         if found is not None and where is not None:
             times = _window_starts(where) if source.window is not None else (None, None)
-            stored = await self._tables.lookup(source.name, found.keys, settings, times)
-            rows = Rows.of(projection.columns, self._projected(stored, project, warnings)[: query.limit], query_id)
+            stored = await self._tables.lookup(source, found.keys, settings, times)
+            rows = Rows.of(projection.columns, (await projected(stored))[: query.limit], query_id)
             rows.warnings = warnings
             return rows
         if not (settings[TABLE_SCANS] or (settings[RANGE_SCANS] and _is_key_range(where, source.schema.keys))):
@@ -122,31 +171,34 @@ class TablePulls:
                 "WHERE clause missing key column for disjunct." if where else "Missing WHERE clause.",
                 hint=f"Pull queries require a WHERE clause that includes a key equality expression, unless {TABLE_SCANS.name}=true.",
             )
-        return Rows(projection.columns, self._scan(query, source, project, settings, warnings), query_id, warnings=warnings)
+        pages = self._scan(query, source, settings, lambda stored: projected(stored, rows.check_running))
+        rows = Rows(projection.columns, pages, query_id, warnings=warnings)
+        return rows
 
     def _on_error(self, message: str, cause: BaseException, row: Row) -> None:
         if not isinstance(cause, NumericTextWarning):
-            self._failure = self._failure or message
-        elif message not in self._warnings:
-            self._warnings.append(message)
+            self._problems.failure = self._problems.failure or message
+        elif message not in self._problems.warnings:
+            self._problems.warnings.append(message)
             # A compiled projection warns only once, and the next query needs the warning too.
             self._projections.clear()
 
-    def _projected(self, stored: list[Row], project: Callable[[Row], Row | None], warnings: list[str]) -> list[Row]:
-        self._failure, self._warnings = None, warnings
+    def _projected(self, stored: Sequence[Row], project: Callable[[Row], Row | None], warnings: list[str]) -> list[Row]:
+        self._problems.failure, self._problems.warnings = None, warnings
         rows = [row for row in map(project, stored) if row is not None]
-        if self._failure is not None and not any(one.startswith(_FAILED) for one in warnings):
-            warnings.append(f"{_FAILED}: {self._failure}")
+        if self._problems.failure is not None and not any(one.startswith(_FAILED) for one in warnings):
+            warnings.append(f"{_FAILED}: {self._problems.failure}")
         return rows
 
     async def _scan(
-        self, query: Select, source: Source, project: Callable[[Row], Row | None], settings: SqlSettings, warnings: list[str]
+        self, query: Select, source: Source, settings: SqlSettings, projected: Callable[[list[Row]], Awaitable[list[Row]]]
     ) -> AsyncGenerator[list[Row], None]:
         # The stored keys of a view are not in the order of their values.
         limit, keys = query.limit, () if source.view else source.schema.keys
-        async for stored in self._tables.scan(source.name, settings, key_range(query.where, keys[0]) if len(keys) == 1 else None):
-            rows = self._projected(stored, project, warnings)[:limit]
+        async for stored in self._tables.scan(source, settings, key_range(query.where, keys[0]) if len(keys) == 1 else None):
+            rows = (await projected(stored))[:limit]
             yield rows
+            await asyncio.sleep(0)
             if limit is not None and (limit := limit - len(rows)) == 0:
                 return
 

@@ -9,17 +9,21 @@ from __future__ import annotations
 import asyncio
 import tempfile
 import time
-from collections.abc import AsyncGenerator, Collection, Sequence
+from collections import deque
+from collections.abc import AsyncGenerator, Callable, Collection, Sequence
 from contextlib import AsyncExitStack, ExitStack
 from dataclasses import replace
 from functools import partial
+from itertools import groupby
+from operator import attrgetter
 from pathlib import Path
 from typing import Final, final
 
 from odradek.base.identifiers import LATEST_TIMESTAMP
 from odradek.client import Consumer, ConsumerRecord, TopicPartition
-from odradek.sql.catalog.plan import QueryPlan
+from odradek.sql.catalog.plan import QueryPlan, Read
 from odradek.sql.engine.cluster import as_sql_errors
+from odradek.sql.engine.permissions import Permissions
 from odradek.sql.engine.private_registry import PrivateRegistry
 from odradek.sql.engine.runner import LATE_RECORDS
 from odradek.sql.engine.services import Services
@@ -31,6 +35,7 @@ from odradek.sql.planner.topology import RunnableQuery, build
 from odradek.sql.results import Rows, Tombstone
 from odradek.sql.types.schema import Column
 from odradek.sql.types.sql_types import Row
+from odradek.sql.user_threads import UserThread
 from odradek.streams.backends.sqlite import SqliteDatabase
 from odradek.streams.processors.node import TaskEnvironment
 from odradek.streams.processors.task import Task
@@ -151,43 +156,51 @@ class _Input:
     def is_finished(self) -> bool:
         return self._ends is not None and not self._queues.count and len(self._finished()) == len(self._ends)
 
-    async def advance(self) -> None:
+    async def advance(self, thread: UserThread, check: Callable[[], None]) -> None:
         """Process the next records, or wait up to `IDLE_S` for some."""
-        queues, ends = self._queues, self._ends
+        queues, ends, taken = self._queues, self._ends, list[ConsumerRecord]()
         timeout_s = 0.0 if self._is_busy else _WAITING_POLL_S if queues.count or ends is not None else IDLE_S
         for partition, records in by_partition(await self._consumer.get_many(_RECORDS_PER_BATCH, timeout_s=timeout_s)):
             if ends is not None and records[-1].offset >= ends[partition]:
                 records = [record for record in records if record.offset < ends[partition]]
             if not self._local.task.stores:
                 # Without state, the order between partitions does not matter.
-                self._local.process(partition.topic, records)
+                taken += records
             elif records:
                 queues.add(partition, records)
         finished, count = self._finished(), queues.count
         lags = self._consumer.lag() | dict.fromkeys(finished, 0)
         self._join_order.check(queues)
-        for topic, run in queues.take(_RECORDS_PER_BATCH, lags.get, _now_ms()):
-            self._local.process(topic, run)
+        taken += [record for _, run in queues.take(_RECORDS_PER_BATCH, lags.get, _now_ms()) for record in run]
+        await thread.in_slices(self._process, taken, check)
         self._is_busy = 0 < queues.count < count
         full = finished | {one for one in self._partitions if queues.size(one) > self._local.settings[BUFFERED_RECORDS]}
         paused = self._consumer.paused()
         self._consumer.pause(full - paused)
         self._consumer.resume(paused - full)
-        self._local.flush()
+        await thread.run_if(bool(self._local.task.stores), self._local.flush)
+
+    def _process(self, records: Sequence[ConsumerRecord]) -> None:
+        for (topic, _), run in groupby(records, attrgetter("topic", "partition")):
+            self._local.process(topic, list(run))
 
 
 @final
 class PushQuery:
     """With `is_bounded`, the query reads its sources from the start to their current end."""
 
-    def __init__(self, services: Services, plan: QueryPlan, settings: SqlSettings, query_id: str, *, is_bounded: bool) -> None:
+    def __init__(
+        self, services: Services, permissions: Permissions, plan: QueryPlan, settings: SqlSettings, query_id: str, *, is_bounded: bool
+    ) -> None:
         self.plan = plan
         self.query: RunnableQuery | None = None
         self._services = services
-        self._sources = [services.state.catalog.sources[name] for name in plan.sources]
+        self._permissions = permissions
+        self._sources = [step.source for step in plan.root.walk() if isinstance(step, Read)]
         self._settings = settings
         self._is_bounded = is_bounded
         self._pending: list[Row] = []
+        self._failures: deque[ProcessingFailure] = deque()
         self._failure_kinds: set[str] = set()
         self._batches = self._run()
         self.rows = Rows([Column(one.name, one.type) for one in plan.columns], self._batches, query_id, is_push=not is_bounded)
@@ -214,16 +227,19 @@ class PushQuery:
     async def _open(self, stack: AsyncExitStack) -> _Input:
         services, settings = self._services, self._settings
         stack.callback(services.processing_log.forget, self.rows.query_id)
-        building = partial(build, log=self._on_failure, on_row=self._on_row)
-        environment = services.environment(settings)
-        if services.registry is not None:
-            environment = replace(environment, formats=Formats(PrivateRegistry(services.registry)))
-        self.query = await asyncio.to_thread(building, self.plan, "push", settings.streams, environment)
-        partitions = await services.cluster.existing_partitions({one.topic for one in self._sources})
+        # The topology runs in the user's thread, and only the event loop may write to the processing log.
+        building = partial(build, log=self._failures.append, on_row=self._on_row)
+        environment, thread = self._permissions.environment(settings), self._permissions.thread
+        if environment.formats.registry is not None:
+            environment = replace(environment, formats=Formats(PrivateRegistry(environment.formats.registry)))
+        self.query = await thread.run(building, self.plan, "push", settings.streams, environment)
+        partitions = await services.cluster.existing_partitions({one.topic for one in self._sources}, self._permissions.sees_topic)
         consumer = await stack.enter_async_context(services.cluster.new_consumer(settings))
         consumer.track_history()
         await consumer.assign(partitions)
-        local = LocalTopology(self.query, settings, stack.enter_context(ExitStack()))
+        resources = ExitStack()
+        stack.push_async_callback(thread.clean_up, resources.close)
+        local = await thread.run(LocalTopology, self.query, settings, resources)
         ends = None
         if self._is_bounded or settings.starts_at_latest:
             tables = {one.topic for one in self._sources if one.kind == "TABLE"}
@@ -244,7 +260,11 @@ class PushQuery:
                 yield []
                 quiet_since_s = clock()
                 while left != 0 and not source.is_finished:
-                    await source.advance()
+                    try:
+                        await source.advance(self._permissions.thread, self.rows.check_running)
+                    finally:
+                        while self._failures:
+                            self._on_failure(self._failures.popleft())
                     self.rows.warnings += [one for one in source.warnings if one not in self.rows.warnings]
                     rows, self._pending = self._pending[:left], []
                     if rows or clock() - quiet_since_s >= IDLE_S:

@@ -9,9 +9,12 @@ from typing import Final, final
 from odradek.sql.engine.persistent import PersistentQueries
 from odradek.sql.engine.processing_log import is_failed_expression
 from odradek.sql.engine.services import Services
+from odradek.sql.engine.visibility import reads_all, sees_query
+from odradek.web.access.caller import Caller
 
 # Warnings that need a request or a snapshot of the tasks can be this old, so that they cost a lookup by key nothing.
 _AGE_S_MAX: Final = 1.0
+_HIDDEN: Final = "The result may be incomplete or outdated: a query that feeds it {}. Its owner sees the reason in SHOW QUERIES."
 _PAUSED: Final = "the view is paused, so its rows may be outdated."
 
 
@@ -32,9 +35,9 @@ class QueryWarnings:
                 self._due_s[query_id] = self._now_s() + _AGE_S_MAX
                 await self.of_query(query_id)
 
-    async def current(self, sources: Sequence[str]) -> list[str]:
+    async def current(self, sources: Sequence[str], caller: Caller) -> list[str]:
         await self.refresh(sources)
-        return self.of_sources(sources)
+        return self.of_sources(sources, caller)
 
     async def of_query(self, query_id: str) -> list[str]:
         await self._services.processing_log.read_recent()
@@ -42,18 +45,27 @@ class QueryWarnings:
             await runner.update_warnings()
         return self._known(query_id)
 
-    def of_sources(self, sources: Sequence[str]) -> list[str]:
+    def of_sources(self, sources: Sequence[str], caller: Caller) -> list[str]:
         """The warnings and errors of all queries that feed these sources, directly or not."""
         found = []
         for query_id in self._feeding(sources):
-            if (runner := self._queries.runners.get(query_id)) is not None and runner.has_failed:
-                found.append(f"The result may be outdated: {query_id} failed: {runner.errors[-1]['errorMessage']}")
-            if known := self._known(query_id):
-                found += [f"{query_id}: {one}" for one in known]
+            runner, own = self._queries.runners.get(query_id), [f"{query_id}: {one}" for one in self._known(query_id)]
+            if runner is not None and runner.has_failed:
+                own.insert(0, f"The result may be outdated: {query_id} failed: {runner.errors[-1]['errorMessage']}")
+            if own and caller.has_acls:
+                deployment = self._state.deployments[query_id]
+                is_visible = sees_query(caller, deployment)
+                # Warnings and errors quote the records of the query's sources.
+                if not (is_visible and reads_all(caller, deployment.query.plan.topics)):
+                    hidden = _HIDDEN.format("has warnings" if runner and runner.is_active else "is not running")
+                    own = [f"{query_id}: {runner.denial}" if is_visible and runner and runner.denial else hidden]
+            found += own
         return found
 
     def _known(self, query_id: str) -> list[str]:
         runner = self._queries.runners.get(query_id)
+        if runner is not None and runner.denial is not None:
+            return [runner.denial]
         if runner is not None and runner.view is not None:
             # A view counts its failures itself, so their examples end when the rows are corrected.
             examples = self._services.processing_log.examples(query_id, with_failures=bool(runner.view.problems))

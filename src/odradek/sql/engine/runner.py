@@ -13,11 +13,13 @@ from functools import partial
 from typing import Any, Final, final
 
 from odradek.base.backoff import Backoff, RestartDelays
+from odradek.security.sentences import who
 from odradek.sql.engine.repartitioning import carry_over_progress, find_realignments
 from odradek.sql.engine.services import Services
 from odradek.sql.engine.settings import ERRORS_KEPT, RETRY_INITIAL_MS, RETRY_MAX_MS, SHUTDOWN_TIMEOUT_MS, VIEW_SETTINGS, SqlSettings
 from odradek.sql.engine.state import Deployment
 from odradek.sql.engine.view_progress import ViewProgress
+from odradek.sql.engine.visibility import allows
 from odradek.sql.errors import IncompleteChange, SqlError
 from odradek.sql.planner.realignment import Realignment
 from odradek.sql.planner.topology import RunnableQuery, build
@@ -33,6 +35,7 @@ from odradek.streams.runtime.instance import Instance
 from odradek.streams.runtime.status import State as InstanceState
 from odradek.streams.runtime.status import distinct_warnings, dropped_by_reason
 from odradek.streams.settings import StreamsSettings
+from odradek.web.access.caller import Need
 
 log = logging.getLogger("odradek.sql")
 
@@ -65,7 +68,8 @@ def build_query(
     streams = SqlSettings(given).streams | {"auto.offset.reset": "earliest"} | (extra or {})
     # A server that was stalled during DROP ... DELETE TOPIC would otherwise create the topic again.
     streams["producer.allow.auto.create.topics"] = "false"
-    environment = replace(services.environment(services.settings), settings=record.original_properties)
+    formats = services.formats_of(services.access.owner(record.owner), deployment.application_id)
+    environment = replace(services.environment(services.settings), formats=formats, settings=record.original_properties)
     on_failure = partial(services.processing_log.record, deployment.query.id)
     if isinstance(plan, ViewQueryPlan):
         return plan.build(deployment.application_id, streams, environment, log=on_failure)
@@ -82,6 +86,11 @@ class QueryRunner:
         self.errors: deque[dict[str, Any]] = deque(maxlen=services.settings[ERRORS_KEPT])
         self.warnings: list[str] = []
         self.has_failed = False
+        # Why the query is suspended. It then processes nothing, but keeps its offsets and its state.
+        self.denial: str | None = None
+        self._owner = services.access.owner(deployment.record.owner)
+        self._owner.request = f"query {deployment.query.id}"
+        self._has_current_acls = False
         self.runs_elsewhere = False
         # Whether a pull query has waited for the records that were there when the query started.
         self.is_warm = False
@@ -97,12 +106,38 @@ class QueryRunner:
 
     @property
     def status(self) -> str:
-        return "ERROR" if self.has_failed else "PAUSED" if self._is_paused() else "RUNNING"
+        return "ERROR" if self.has_failed or self.denial else "PAUSED" if self._is_paused() else "RUNNING"
 
     @property
     def is_active(self) -> bool:
         """Whether waiting for the query's progress makes sense."""
         return self.status == "RUNNING" and not self._stopping.is_set()
+
+    def _missing_permissions(self) -> list[tuple[str, str]]:
+        return [(operation.name, topic) for operation, topic in self.deployment.needs if not allows(self._owner, operation, topic)]
+
+    def check_owner(self) -> None:
+        """Suspend or resume the query according to its owner's current ACLs."""
+        if not self._has_current_acls:
+            return
+        owner, missing, denial = self._owner, self._missing_permissions(), None
+        if missing:
+            acls = " and ".join(f"{operation.title()} on the topic {topic}" for operation, topic in missing)
+            cause = f"lacks {acls}" if owner.meets(Need.READ) else "was deleted"
+            denial = (
+                f"the query is suspended, because its owner {who(owner.principal)} {cause}. Its result is outdated until that is fixed."
+            )
+        if denial is not None and denial != self.denial:
+            for operation, topic in missing:
+                owner.audit(operation, "TOPIC", topic, allowed=False)
+            self.errors.append({"timestamp": time.time_ns() // 1_000_000, "errorMessage": denial, "type": "USER"})
+            log.warning("a persistent query is suspended", extra={"query": self.deployment.query.id, "reason": denial})
+        self.denial = denial
+
+    def _is_held(self) -> bool:
+        """Streams calls this before each batch."""
+        self.check_owner()
+        return self.denial is not None or self._is_paused()
 
     def stop(self) -> None:
         """Make `run` commit and return."""
@@ -111,7 +146,7 @@ class QueryRunner:
     async def recover(self, since_s: float) -> bool:
         """Return whether the query is active. If a run that started before `since_s` has failed, restart it first, without the delay."""
         while self.has_failed and self._failed_start_s < since_s:
-            if self._is_paused() or self.runs_elsewhere or self._stopping.is_set():
+            if self._is_held() or self.runs_elsewhere or self._stopping.is_set():
                 break
             if self._delay is not None:
                 self._delay.cancel()
@@ -122,6 +157,10 @@ class QueryRunner:
         settings, clock = self._services.settings, asyncio.get_running_loop().time
         maximum_s = settings[RETRY_MAX_MS] / 1_000
         delays = RestartDelays(Backoff(settings[RETRY_INITIAL_MS] / 1_000, maximum_s), maximum_s)
+        if self._missing_permissions():
+            # Another server may have authorized the query with newer ACLs.
+            await self._services.access.refresh()
+        self._has_current_acls = self._owner.has_acls
         while not self._stopping.is_set():
             started_s = clock()
             try:
@@ -137,7 +176,7 @@ class QueryRunner:
     async def update_warnings(self) -> None:
         if self.view is not None:
             of_tasks = distinct_warnings(await self.running.instance.status()) if self.running else []
-            self.warnings = await self.view.warnings(is_paused=self._is_paused()) + of_tasks
+            self.warnings = await self.view.warnings(is_paused=self._is_held()) + of_tasks
         elif self.running is not None:
             workers = await self.running.instance.status()
             has_late = "late" in dropped_by_reason(task for worker in workers for task in worker.tasks)
@@ -172,9 +211,7 @@ class QueryRunner:
             query = await asyncio.to_thread(build_query, services, deployment, extra, realignments)
             await carry_over_progress(services.cluster, query.app, realignments)
         topology = query.app.topology()
-        instance = Instance(
-            topology, StreamsSettings(deployment.application_id, query.app.settings), Environment(is_paused=self._is_paused)
-        )
+        instance = Instance(topology, StreamsSettings(deployment.application_id, query.app.settings), Environment(is_paused=self._is_held))
         codec = None if query.table is None else StoreCodec(topology, query.table.store)
         await instance.start()
         self.running = Running(query, instance, Router(instance), codec)

@@ -11,12 +11,12 @@ from typing import Any, Final, final
 
 from odradek.base.errors import SettingError
 from odradek.client import ConsumerRecord
-from odradek.sql.adhoc.running import infer_stream
-from odradek.sql.catalog.model import Source
 from odradek.sql.engine.cluster import Cluster, as_sql_errors
 from odradek.sql.engine.command_log import CommandLog
 from odradek.sql.engine.errors import Unavailable
+from odradek.sql.engine.owner_registry import OwnerRegistry
 from odradek.sql.engine.processing_log import ProcessingLog
+from odradek.sql.engine.secret_topics import SecretTopics
 from odradek.sql.engine.settings import ARITHMETIC, FUNCTIONS_FOLDER, REGISTRY_URL, SqlSettings
 from odradek.sql.engine.state import Outcome, State, decode_record, replay
 from odradek.sql.errors import SqlError
@@ -24,24 +24,31 @@ from odradek.sql.formats.codecs import Formats
 from odradek.sql.formats.registry import HttpRegistry
 from odradek.sql.functions.registry import Functions
 from odradek.sql.planner.environment import Environment, TopicInfo
+from odradek.web.access.access import Access
+from odradek.web.access.caller import Caller
 
 log = logging.getLogger("odradek.sql")
 
 # A writer looks for its own command among this many, after a commit whose result it did not learn. /status lists as many.
 _RECENT_MAX: Final = 1_000
 _OVERRIDES_CACHED: Final = 64
+_OWNERS_CACHED: Final = 256
 
 
 @final
 class Services:
     """`failure` is set once a command cannot be applied. The state then stays behind the topic, so nothing may act on it."""
 
-    def __init__(self, settings: SqlSettings, on_change: Callable[[], None], on_written: Callable[[Outcome], Awaitable[None]]) -> None:
+    def __init__(
+        self, settings: SqlSettings, access: Access, on_change: Callable[[], None], on_written: Callable[[Outcome], Awaitable[None]]
+    ) -> None:
         """Call this in the event loop. Raises SettingError."""
         self.settings = settings
+        self.access = access
         self.cluster = Cluster(settings)
         self.commands = CommandLog(self.cluster, self._on_record)
         self.processing_log = ProcessingLog(self.cluster)
+        self.secret_topics = SecretTopics(self.cluster, self.processing_log.topic)
         try:
             self.functions = Functions(settings.functions | {ARITHMETIC.name: settings[ARITHMETIC]})
             if folder := settings[FUNCTIONS_FOLDER]:
@@ -60,19 +67,25 @@ class Services:
         url = self.settings[REGISTRY_URL]
         self.registry = HttpRegistry(url, self.settings.registry) if url else None
         self.formats = Formats(self.registry)
+        self._registry_of = lru_cache(_OWNERS_CACHED)(
+            lambda owner: HttpRegistry(url or "", self.settings.registry | {"odradek.owner": owner})
+        )
         self.state = State()
         self.failure: str | None = None
-        self.statuses: dict[str, dict[str, Any]] = {}
+        # The owner and the status of each recent command.
+        self.statuses: dict[str, tuple[str | None, dict[str, Any]]] = {}
         self.recent_ids: deque[str] = deque(maxlen=_RECENT_MAX)
         self._next_offset = 0
 
-    def environment(self, settings: SqlSettings) -> Environment:
-        """The planner's environment. Its topic lookup waits for the event loop, so it works only in another thread."""
-        return Environment(self.formats, self.functions, self._topic, settings.planning, self._infer_stream, self._topic_ids)
+    def formats_of(self, caller: Caller, application_id: str | None = None) -> Formats:
+        """The formats for a user's statement, or for the persistent query with this application id."""
+        if self.registry is None or not caller.has_acls:
+            return self.formats
+        return Formats(OwnerRegistry(caller, self._registry_of(caller.owner), self.registry, application_id))
 
-    def _infer_stream(self, name: str) -> Source | None:
-        with as_sql_errors():
-            return infer_stream(name, self.cluster.admin, self.formats, self._loop)
+    def environment(self, settings: SqlSettings) -> Environment:
+        """The environment for replays, with the server's own permissions. A statement uses `Permissions.environment`."""
+        return Environment(self.formats, self.functions, self._topic, settings.planning, topic_ids=self._topic_ids)
 
     def _topic(self, name: str) -> TopicInfo | None:
         with as_sql_errors():
@@ -89,7 +102,7 @@ class Services:
         if self.state.is_terminated:
             raise Unavailable("The server is shut down")
 
-    def adopt(self, outcome: Outcome, time_ms: int = 0) -> None:
+    def adopt(self, outcome: Outcome, time_ms: int = 0, owner: str | None = None) -> None:
         """Make the state after a command the current one. `time_ms` is when the command was written."""
         before, after, self.state = self.state.deployments, outcome.state.deployments, outcome.state
         for query_id in before.keys() - after.keys():
@@ -98,7 +111,7 @@ class Services:
             self.processing_log.watch(started, time_ms)
         if self.statuses.pop(outcome.command_id, None) is None and len(self.statuses) >= _RECENT_MAX:
             del self.statuses[next(iter(self.statuses))]
-        self.statuses[outcome.command_id] = {"status": "SUCCESS", "message": outcome.message, "queryId": outcome.query_id}
+        self.statuses[outcome.command_id] = owner, {"status": "SUCCESS", "message": outcome.message, "queryId": outcome.query_id}
         self._on_change()
 
     def _on_record(self, stored: ConsumerRecord) -> None:
@@ -119,4 +132,4 @@ class Services:
             self._on_change()
             return
         self.recent_ids.append(record.id)
-        self.adopt(outcome, stored.timestamp_ms)
+        self.adopt(outcome, stored.timestamp_ms, record.owner)

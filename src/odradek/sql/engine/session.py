@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Sequence
+import re
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from itertools import takewhile
 from typing import final
 
 from odradek.client import BufferFull, Delivery
+from odradek.security.acl import AclOperation
 from odradek.sql.answers import Entity, answer_of
 from odradek.sql.catalog.catalog import Catalog
 from odradek.sql.engine.assertions import assert_schema, assert_topic
@@ -20,10 +22,12 @@ from odradek.sql.engine.descriptions import Descriptions
 from odradek.sql.engine.errors import Forbidden
 from odradek.sql.engine.following import with_weight
 from odradek.sql.engine.peers import Peers
+from odradek.sql.engine.permissions import Permissions, Reads, check_login
 from odradek.sql.engine.persistent import PersistentQueries
 from odradek.sql.engine.services import Services
 from odradek.sql.engine.settings import HIDDEN_TOPICS, INSERTS_ENABLED, SUBSTITUTION, SqlSettings, normalized
-from odradek.sql.engine.state import Outcome
+from odradek.sql.engine.state import Outcome, State, find_deployment
+from odradek.sql.engine.visibility import visible_types
 from odradek.sql.engine.writer import Change, Writer, check_writable, plan_change
 from odradek.sql.errors import SqlError
 from odradek.sql.planner.commands import COMMAND_STATEMENTS
@@ -36,12 +40,17 @@ from odradek.sql.syntax.parser import parse_statement
 from odradek.sql.syntax.queries import Query
 from odradek.sql.syntax.tokens import StatementText, scan
 from odradek.sql.types.schema import Column
+from odradek.sql.types.sql_types import SqlType
 from odradek.streams.query.model import StoreUnavailable
+from odradek.web.access.caller import Caller
 
 # Query ids in a trial run use numbers that no real command has.
 _TRIAL_NUMBERS = 1 << 40
 _REFRESH_TIMEOUT_S = 300
 _CHANGING = (*COMMAND_STATEMENTS, s.InsertValues, s.ControlQuery, s.AlterSystem, s.CreateConnector, s.DropConnector)
+# A statement that is in neither list is rejected.
+_READING = (s.QueryStatement, s.Print, s.Show, s.Describe, s.Explain, s.RefreshView, s.AssertTopic, s.AssertSchema, s.SetProperty, s.Define)
+_OPEN_QUERY_ID = re.compile(r"transient_.*|(query|print)_[0-9]+", re.IGNORECASE)
 _FIXED_TAGS = {
     s.InsertValues: "INSERT",
     s.InsertSelect: "INSERT",
@@ -63,8 +72,8 @@ class Parts:
     clients: ClientQueries
     peers: Peers | None
 
-    def descriptions(self) -> Descriptions:
-        return Descriptions(self.services, self.queries, self.clients, self.peers)
+    def descriptions(self, permissions: Permissions) -> Descriptions:
+        return Descriptions(self.services, self.queries, self.clients, self.peers, permissions)
 
 
 class StatementFailed(SqlError):
@@ -79,35 +88,47 @@ class StatementFailed(SqlError):
 class EngineSession:
     """Implements `Session`. `on_progress` receives status lines of long ad hoc queries."""
 
-    def __init__(self, parts: Parts, *, may_write: bool, shows_tombstones: bool = True) -> None:
+    def __init__(self, parts: Parts, caller: Caller, *, shows_tombstones: bool = True) -> None:
         self.shows_tombstones = shows_tombstones
         self.variables: dict[str, str] = {}
         self.properties: dict[str, str] = {}
         self.on_progress: Callable[[str], None] | None = None
         self._parts = parts
         self._services = parts.services
-        self._may_write = may_write
+        self.permissions = Permissions(parts.services, caller)
 
     @property
     def catalog(self) -> Catalog:
-        return self._services.state.catalog
+        return self.permissions.visible().catalog
 
     @property
     def settings(self) -> SqlSettings:
         return self._services.overridden(tuple(self.properties.items()))
 
-    def parse(self, text: str | StatementText, catalog: Catalog | None = None) -> s.Statement:
+    def parse(self, text: str | StatementText, state: State | None = None) -> s.Statement:
         variables = {name.upper(): value for name, value in self.variables.items()} if self.settings[SUBSTITUTION] else None
-        return parse_statement(text, variables, (catalog or self.catalog).types)
+        return parse_statement(text, variables, self._types(state or self._services.state))
+
+    async def parsed(self, piece: StatementText, state: State | None = None) -> s.Statement:
+        """Like `parse`, but a long statement does not block the event loop."""
+        return await self.permissions.thread.parse(piece.text, self.parse, piece, state)
+
+    @property
+    def types(self) -> Mapping[str, SqlType]:
+        return self._types(self._services.state)
+
+    def _types(self, state: State) -> Mapping[str, SqlType]:
+        return visible_types(self.permissions.caller, state, self._services.access)
 
     async def topics(self) -> list[str]:
         with as_sql_errors():
-            return [name for name in await self._services.cluster.topic_names() if not self.settings.matches(HIDDEN_TOPICS, name)]
+            names = filter(self.permissions.sees_topic, await self._services.cluster.topic_names())
+            return [name for name in names if not self.settings.matches(HIDDEN_TOPICS, name)]
 
     async def columns_of(self, statement: s.Statement) -> tuple[Column, ...] | None:
         if isinstance(statement, s.QueryStatement):
             with as_sql_errors():
-                return await self._parts.clients.columns(self._query(statement), self.settings, settles=True)
+                return await self._parts.clients.columns(self._query(statement), self.settings, Reads(self.permissions), settles=True)
         if not isinstance(statement, s.Show | s.Describe | s.Explain | s.Print):
             return None
         result = await self.execute(statement)
@@ -116,30 +137,47 @@ class EngineSession:
         return result.columns
 
     async def execute(self, statement: s.Statement) -> Rows | Answer:
+        self._admit(statement)
+        try:
+            return await self._execute(statement)
+        except SqlError as error:
+            await self.permissions.thread.parse(statement.text, self.permissions.note_hidden, statement, error)
+            raise
+
+    def _admit(self, statement: s.Statement) -> None:
+        check_login(self.permissions.caller)
+        if isinstance(statement, _READING):
+            return
+        if not isinstance(statement, _CHANGING):
+            raise SqlError("This statement works only in the shell or in a test script.", statement.position)
+        if self.permissions.is_read_only:
+            name = getattr(statement, "name", None) or getattr(statement, "query_id", None)
+            self.permissions.caller.audit(_tag(statement, statement.text or format_statement(statement)), "STATEMENT", name, allowed=False)
+            raise Forbidden("This user may only run queries, and this statement needs the Write permission.")
+
+    async def _execute(self, statement: s.Statement) -> Rows | Answer:
         settings = self.settings
         with as_sql_errors():
             if self._services.commands.is_outdated:
                 await asyncio.wait_for(self._services.commands.wait_until_current(), self._services.cluster.timeout_s)
             if isinstance(statement, s.QueryStatement):
-                return await self._parts.clients.select(self._query(statement), statement.text, settings, self.on_progress)
+                return await self._parts.clients.select(
+                    self._query(statement), statement.text, settings, self.permissions, self.on_progress
+                )
             if isinstance(statement, s.Print):
-                return await self._parts.clients.print(statement)
-            if isinstance(statement, _CHANGING):
-                self.check_may_write()
+                return await self._parts.clients.print(statement, self.permissions)
             text = statement.text or format_statement(statement)
             entity = await self._entity(statement, text, settings)
         if entity is not None:
             entity = {"@type": entity["@type"], "statementText": masked(text), "warnings": [], **entity}
-        tag = _FIXED_TAGS.get(type(statement)) or " ".join(text.upper().rstrip(";").split()[: 2 if isinstance(statement, _CHANGING) else 1])
-        tag += " VIEW" * (isinstance(statement, s.DropSource) and statement.is_view)
-        return answer_of(f"CREATE {statement.kind}" if isinstance(statement, s.CreateSource | s.CreateAsSelect) else tag, entity)
+        return answer_of(_tag(statement, text), entity)
 
     def _query(self, statement: s.QueryStatement) -> Query:
-        return statement.query if self.shows_tombstones else with_weight(statement.query, self.catalog, self._services.functions)
-
-    def check_may_write(self) -> None:
-        if not self._may_write:
-            raise Forbidden("This user may only run queries, and this statement needs the Write permission.")
+        return (
+            statement.query
+            if self.shows_tombstones or not statement.query.emit
+            else with_weight(statement.query, self.catalog, self._services.functions)
+        )
 
     async def _entity(self, statement: s.Statement, text: str, settings: SqlSettings) -> Entity | None:
         cluster, parts = self._services.cluster, self._parts
@@ -149,7 +187,7 @@ class EngineSession:
                 return None
             case s.InsertValues():
                 self.check_insert(statement.name)
-                records = await asyncio.to_thread(insert_records, statement, self.catalog, self._services.environment(settings))
+                records = await self.permissions.thread.run(insert_records, statement, self.catalog, self.permissions.environment(settings))
                 async with asyncio.timeout(cluster.timeout_s):
                     for delivery in [await self.send(record) for record in records]:
                         await delivery
@@ -157,28 +195,29 @@ class EngineSession:
             case s.Show(what="VARIABLES"):
                 return {"@type": "variables", "variables": [{"name": name, "value": value} for name, value in self.variables.items()]}
             case s.Show():
-                return await parts.descriptions().show(statement, settings)
+                return await parts.descriptions(self.permissions).show(statement, settings)
             case s.Describe():
-                return await parts.descriptions().describe(statement, settings)
+                return await parts.descriptions(self.permissions).describe(statement, settings)
             case s.Explain():
-                return await parts.descriptions().explain(statement, settings)
+                return await parts.descriptions(self.permissions).explain(statement, settings)
             case s.RefreshView():
                 return await self._refresh(statement)
             case s.AssertTopic():
-                return await assert_topic(cluster, statement, settings)
+                return await assert_topic(cluster, statement, settings, self.permissions)
             case s.AssertSchema():
-                return await assert_schema(cluster, statement, settings)
+                return await assert_schema(cluster, statement, settings, self.permissions)
             case s.CreateConnector():
-                return await Connectors(settings).create(statement)
+                return await Connectors(settings, self.permissions).create(statement)
             case s.DropConnector():
-                return await Connectors(settings).drop(statement)
+                return await Connectors(settings, self.permissions).drop(statement)
             case s.AlterSystem():
                 raise SqlError("Cannot alter system configs when KSQL_SHARED_RUNTIME_ENABLED is turned off.", hint="Use SET.")
-            case s.ControlQuery(action="TERMINATE", query_id=str(query_id)) if query_id.lower().startswith("transient_"):
-                return await self._terminate_push(query_id)
-        if not isinstance(statement, (*COMMAND_STATEMENTS, s.ControlQuery)):
-            raise SqlError("This statement works only in the shell or in a test script.", statement.position)
-        written = await parts.writer.write(Change(statement=statement, text=text, settings=settings, overrides=self.properties))
+            case s.ControlQuery(action="TERMINATE", query_id=str(query_id)) if _OPEN_QUERY_ID.fullmatch(query_id):
+                if find_deployment(self.permissions.visible(), query_id) is None:
+                    return await self._terminate_push(query_id)
+        written = await parts.writer.write(
+            Change(statement=statement, text=text, settings=settings, permissions=self.permissions, overrides=self.properties)
+        )
         if written.offset is None:
             return {"@type": "warning_entity", "message": written.outcome.message}
         return status_entity(written.outcome, written.offset) | {"warnings": [{"message": one} for one in written.warnings]}
@@ -188,14 +227,15 @@ class EngineSession:
         await self._services.commands.catch_up()
         if (source := self.catalog.source(name, statement.position)).view is None:
             raise SqlError(f"{name} is a {source.noun}, not a materialized view.", statement.position)
+        await self.permissions.read(source.topic)
         timeout_s = statement.timeout.ms / 1_000 if statement.timeout else _REFRESH_TIMEOUT_S
         try:
-            await asyncio.wait_for(self._parts.queries.refresh(name), timeout_s)
+            await asyncio.wait_for(self._parts.queries.refresh(name, self.permissions), timeout_s)
         except TimeoutError:
             hint = "SHOW VIEWS has its progress. To wait longer, add a clause such as TIMEOUT 1 HOUR."
             raise SqlError(f"The view {name} did not catch up within {timeout_s:g} s.", hint=hint) from None
         await warnings.refresh([name], force=True)
-        found = [{"message": one} for one in warnings.of_sources([name])]
+        found = [{"message": one} for one in warnings.of_sources([name], self.permissions.caller)]
         return {"@type": "view_refreshed", "message": f"The view {name} has caught up.", "warnings": found}
 
     def _set(self, statement: s.SetProperty | s.Define) -> None:
@@ -212,56 +252,76 @@ class EngineSession:
         self.properties = properties
 
     def check_insert(self, name: str) -> None:
-        self.check_may_write()
         self._services.check_health()
         if not self.settings[INSERTS_ENABLED]:
             raise SqlError("The server has disabled INSERT INTO ... VALUES functionality.", hint=f"Set {INSERTS_ENABLED.name}=true.")
         if (source := self.catalog.sources.get(name)) is not None:
             check_writable(self.settings, source.topic, "insert values into")
+            self.permissions.require(AclOperation.WRITE, source.topic)
+            self.permissions.caller.audit("WRITE", "TOPIC", source.topic)
 
     async def send(self, record: InsertRecord) -> Delivery:
         producer = self._services.cluster.producer
         while True:
+            check_login(self.permissions.caller)
+            self.permissions.require(AclOperation.WRITE, record.topic)
             with suppress(BufferFull):
                 return producer.send(record.topic, record.value, key=record.key, timestamp_ms=record.timestamp)
             await producer.wait_for_buffer_space()
 
     async def _terminate_push(self, query_id: str) -> Entity:
-        peers, is_found = self._parts.peers, self._parts.clients.stop(query_id)
-        for host in await self._parts.descriptions().other_servers() if not is_found else ():
-            with suppress(StoreUnavailable):
-                is_found = is_found or (peers is not None and await peers.post(host, "stop", {"queryId": query_id}, bool))
-        if not is_found:
+        if not self._parts.clients.open.end(query_id, self.permissions) and not await self._stop_elsewhere(query_id):
             raise SqlError(f"Failed to terminate query with query ID: '{query_id}'")
         return {"@type": "terminate_query", "queryId": query_id, "wasTerminated": True}
+
+    async def _stop_elsewhere(self, query_id: str) -> bool:
+        peers, caller = self._parts.peers, self.permissions.caller
+        body = {"queryId": query_id, "principal": None if caller.is_admin else caller.principal}
+        for host in await self._parts.descriptions(self.permissions).other_servers():
+            with suppress(StoreUnavailable):
+                if peers is not None and await peers.post(host, "stop", body, bool):
+                    caller.audit("TERMINATE", "QUERY", query_id)
+                    return True
+        return False
 
     async def check_script(self, pieces: Sequence[StatementText]) -> None:
         """Try a script on a copy of the state, so that a mistake in it is found before any of it runs. Raises StatementFailed.
 
         Planning ends at the first statement that depends on what only a real run creates: a registered schema or a connector's topic.
         """
-        trial = EngineSession(self._parts, may_write=self._may_write)
+        trial = EngineSession(self._parts, self.permissions.caller)
         trial.variables, trial.properties = dict(self.variables), dict(self.properties)
-        services, state, is_planning = self._services, self._services.state, True
+        permissions, state, is_planning = self.permissions, self._services.state, True
         created: dict[str, TopicInfo | None] = {}
         for piece in pieces:
+            await asyncio.sleep(0)
+            statement = None
             try:
-                statement = trial.parse(piece, state.catalog)
-                if isinstance(statement, _CHANGING):
-                    self.check_may_write()
+                statement = await trial.parsed(piece, state)
+                self._admit(statement)
                 if isinstance(statement, s.SetProperty | s.Define):
                     trial._set(statement)
                 is_planning &= not isinstance(statement, s.CreateConnector | s.AssertTopic | s.AssertSchema)
                 if isinstance(statement, s.CreateType | s.DropType) or (is_planning and isinstance(statement, COMMAND_STATEMENTS)):
-                    real = services.environment(trial.settings)
+                    real = permissions.environment(trial.settings)
                     environment = replace(real, topic=lambda name, real=real: created[name] if name in created else real.topic(name))  # type: ignore[misc]
-                    change = Change(statement=statement, text=statement.text, settings=trial.settings)
+                    change = Change(statement=statement, text=statement.text, settings=trial.settings, permissions=permissions)
                     with as_sql_errors():
-                        _, outcome = await asyncio.to_thread(plan_change, state, change, _TRIAL_NUMBERS + state.command_count, environment)
+                        _, outcome = await permissions.thread.run(
+                            plan_change, state, change, _TRIAL_NUMBERS + state.command_count, environment
+                        )
                     state, is_planning = outcome.state, is_planning and _note_effects(outcome, created)
                 is_planning &= not isinstance(statement, s.ControlQuery)
             except SqlError as error:
+                if statement is not None:
+                    await permissions.thread.parse(piece.text, permissions.note_hidden, statement, error)
                 raise StatementFailed(error, piece.text) from error
+
+
+def _tag(statement: s.Statement, text: str) -> str:
+    tag = _FIXED_TAGS.get(type(statement)) or " ".join(text.upper().rstrip(";").split()[: 2 if isinstance(statement, _CHANGING) else 1])
+    tag += " VIEW" * (isinstance(statement, s.DropSource) and statement.is_view)
+    return f"CREATE {statement.kind}" if isinstance(statement, s.CreateSource | s.CreateAsSelect) else tag
 
 
 def _note_effects(outcome: Outcome, created: dict[str, TopicInfo | None]) -> bool:

@@ -15,6 +15,7 @@ from odradek.base.errors import SettingError
 from odradek.base.java.regex import compile_pattern
 from odradek.config.broker.unknown_names import meant_by
 from odradek.config.declaration import INERT, REFUSED, boolean, integer, listing, long, optional_string, password, string
+from odradek.config.redaction import is_secret, redacted_text
 from odradek.config.setting import Setting
 from odradek.config.settings import Settings
 from odradek.config.validators import OneOfAnyCase
@@ -26,13 +27,20 @@ log = logging.getLogger("odradek.sql")
 
 T = TypeVar("T")
 
+# The start of the names of the topics and groups that any SQL server keeps for itself.
+INTERNAL_PREFIX: Final = "_confluent-ksql-"
 _INT_MAX: Final = (1 << 31) - 1
 _INTERNAL_TOPICS: Final = ("_confluent.*", "__confluent.*", "_schemas", "__consumer_offsets", "__transaction_state", "__share_group_state")
 _CONNECT_TOPICS: Final = ("connect-configs", "connect-offsets", "connect-status", "connect-statuses")
 
 LISTENERS = optional_string("listeners", "The URL to listen on; by default http://127.0.0.1:8088.")
 ADVERTISED_LISTENER = optional_string("ksql.advertised.listener", "The URL at which the other servers reach this one.")
-AUTHENTICATION = string("authentication.method", "NONE", "BASIC makes a users file mandatory.", validator=OneOfAnyCase(("NONE", "BASIC")))
+AUTHENTICATION = string(
+    "authentication.method", "NONE", "BASIC requires --kafka-acls or --users.", validator=OneOfAnyCase(("NONE", "BASIC"))
+)
+ACCESS_VALIDATOR = string(
+    "ksql.access.validator.enable", "off", "`on` and `auto` require --kafka-acls.", validator=OneOfAnyCase(("on", "off", "auto"))
+)
 ALLOWED_ORIGINS = listing("access.control.allow.origin", (), "The origins of web pages that may call the API.")
 SERVICE_ID = string("ksql.service.id", "default_", "Servers with the same id share their streams, tables and queries.")
 QUERIES_FILE = optional_string("ksql.queries.file", "Run this file's queries, and accept no statements (headless mode).")
@@ -59,6 +67,7 @@ PUSH_MAX = integer("ksql.max.push.queries", 100, "The most concurrent push queri
 PULL_MAX = integer("ksql.query.pull.max.concurrent.requests", 256, "The most concurrent pull queries per server.", minimum=1)
 PULL_RATE_MAX = integer("ksql.query.pull.max.qps", _INT_MAX, "The most pull queries per second and server.", minimum=1)
 ADHOC_MAX = integer("ksql.query.adhoc.max.concurrent", 8, "The most concurrent ad hoc queries per server.", minimum=1)
+USER_PERCENT_MAX = integer("ksql.query.user.max.percent", 50, "One user's share of the limits on queries and connections.", minimum=1)
 ADHOC_BYTES = long("ksql.query.adhoc.max.bytes", 256 << 20, "The memory for the sorts, groups and joins of an ad hoc query.", minimum=1)
 ADHOC_SPILL_BYTES = long("ksql.query.adhoc.max.spill.bytes", 8 << 30, "The temporary disk space of an ad hoc query.", minimum=0)
 PUSH_STATE_BYTES = long("ksql.query.push.max.state.bytes", 1 << 30, "The disk space for the state of a push query.", minimum=1)
@@ -124,9 +133,9 @@ _UNSUPPORTED: Final[tuple[Setting[object], ...]] = (
     optional_string("ksql.connect.worker.config", "run `odradek connect`, and set ksql.connect.url", effect=REFUSED),
     optional_string("ksql.internal.listener", "servers reach each other through `listeners`", effect=REFUSED),
     optional_string("ksql.metastore.backup.location", "export the command topic instead", effect=REFUSED),
-    optional_string("ksql.security.extension.class", "it names a Java class; use --users", effect=REFUSED),
-    optional_string("ksql.authentication.plugin.class", "it names a Java class; use --users", effect=REFUSED),
-    optional_string("authentication.roles", "the permissions are in the file of --users", effect=REFUSED),
+    optional_string("ksql.security.extension.class", "it names a Java class; use --kafka-acls or --users", effect=REFUSED),
+    optional_string("ksql.authentication.plugin.class", "it names a Java class; use --kafka-acls or --users", effect=REFUSED),
+    optional_string("authentication.roles", "the permissions come from --kafka-acls or --users", effect=REFUSED),
     optional_string("authentication.skip.paths", "only the health checks work without credentials", effect=REFUSED),
     string("ssl.client.authentication", "NONE", "clients authenticate with a password or a token", effect=REFUSED),
     boolean("ssl.client.auth", False, "clients authenticate with a password or a token", effect=REFUSED),
@@ -151,6 +160,7 @@ _OVERRIDABLE_STREAMS: Final = re.compile(
     r"|processing\.guarantee|commit\.interval\.ms|statestore\.cache\.max\.bytes|num\.stream\.threads|num\.standby\.replicas|poll\.ms"
     r"|max\.task\.idle\.ms|task\.timeout\.ms|replication\.factor|state\.backend|topic\..+"
 )
+_OVERRIDDEN_THREADS_MAX: Final = 64
 _STREAMS_PREFIX: Final = "ksql.streams."
 _REGISTRY_PREFIX: Final = "ksql.schema.registry."
 _FUNCTIONS_PREFIX: Final = "ksql.functions."
@@ -170,7 +180,7 @@ _STREAMS_DEFAULTS: Final = {
 # These replace the server's values for a materialized view.
 VIEW_SETTINGS: Final = {"processing.guarantee": "exactly_once_v2"}
 _COMMIT_INTERVAL_MS: Final = "2000"
-_SECRET: Final = re.compile(r"password|secret|jaas|token$|user\.info|keystore\.key|key\.pem|passphrase")
+_PRIVATE_KEY: Final = "key.pem"
 
 
 @final
@@ -234,7 +244,11 @@ class SqlSettings:
     @property
     def topic_prefix(self) -> str:
         """The start of the names of the command topic, the groups and the internal topics."""
-        return f"_confluent-ksql-{self[SERVICE_ID]}"
+        return INTERNAL_PREFIX + self[SERVICE_ID]
+
+    @property
+    def peer_topic(self) -> str:
+        return f"{self.topic_prefix}_peer_keys"
 
     @property
     def has_credentials(self) -> bool:
@@ -257,7 +271,10 @@ class SqlSettings:
             for name in changes:
                 if not is_overridable(name):
                     _explain_rejection(name)
-            return SqlSettings(self.given | changes)
+            settings = SqlSettings(self.given | changes)
+            if int(changes.get("num.stream.threads", 1)) > _OVERRIDDEN_THREADS_MAX:
+                raise SettingError(f"num.stream.threads can be at most {_OVERRIDDEN_THREADS_MAX}")
+            return settings
         except SettingError as error:
             raise SqlError(f"Invalid property: {error}") from None
 
@@ -285,12 +302,13 @@ def is_overridable(name: str) -> bool:
 
 def hidden(name: str, text: str) -> str:
     """Hide a secret value, and the credentials in a URL. As in ksqlDB, any setting of a function counts as a secret."""
-    is_secret = _SECRET.search(name) or name.startswith(_FUNCTIONS_PREFIX)
-    return "[hidden]" if is_secret else re.sub(r"(?<=://)(?:(?!://).)*@", "[hidden]@", text)
+    if is_secret(name) or _PRIVATE_KEY in name or name.startswith(_FUNCTIONS_PREFIX):
+        return "[hidden]"
+    return redacted_text(re.sub(r"(?<=://)(?:(?!://).)*@", "[hidden]@", text))
 
 
 def _current_name(name: str) -> str:
-    if name not in SQL_SETTINGS:
+    while name not in SQL_SETTINGS and name.startswith(_STREAMS_PREFIX):
         name = name.removeprefix(_STREAMS_PREFIX)
     return _RENAMED.get(name, name)
 

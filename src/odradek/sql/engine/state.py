@@ -13,6 +13,7 @@ from typing import Any, Final
 
 import msgspec
 
+from odradek.security.acl import AclOperation
 from odradek.sql.catalog.catalog import Catalog, PersistentQuery
 from odradek.sql.catalog.plan import Read
 from odradek.sql.errors import SqlError, nearest
@@ -28,6 +29,8 @@ RECORD_VERSION: Final = 1
 EXACT_RECORD_VERSION: Final = 2
 # The version of a command that creates a materialized view or a Debezium table. An older server asks for an upgrade.
 VIEW_RECORD_VERSION: Final = 3
+# The version of a command with an owner. An older server would run its query without the owner's limits, so it must not run it.
+OWNED_RECORD_VERSION: Final = 4
 TERMINATE_CLUSTER: Final = "TERMINATE CLUSTER;"
 TERMINATE_CLUSTER_ID: Final = "cluster/TerminateCluster/terminate"
 _CONTROL_MESSAGES: Final = {
@@ -51,6 +54,9 @@ class CommandRecord(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     streams_properties: dict[str, str] = {}
     original_properties: dict[str, str] = {}
     facts: dict[str, Any] = {}
+    # With Kafka's ACLs: the statement's `Caller.owner`, and the queries that ALL stands for.
+    owner: str | None = None
+    query_ids: list[str] | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -61,6 +67,8 @@ class Deployment:
     application_id: str
     record: CommandRecord
     uses_registry: bool
+    # The operations on topics that its owner must be allowed.
+    needs: tuple[tuple[AclOperation, str], ...]
     is_paused: bool = False
     # Whether the rows of its sources pass a repartition topic that has the partition count of its state.
     is_repartitioned: bool = False
@@ -73,6 +81,10 @@ class State:
     catalog: Catalog = field(default_factory=Catalog)
     deployments: Mapping[str, Deployment] = field(default_factory=dict)
     retired: Mapping[str, bool] = field(default_factory=dict)
+    source_owners: Mapping[str, str | None] = field(default_factory=dict)
+    type_owners: Mapping[str, str | None] = field(default_factory=dict)
+    # For each topic that a query has ever written, the topics that it read.
+    origins: Mapping[str, frozenset[str]] = field(default_factory=dict)
     command_count: int = 0
     is_terminated: bool = False
 
@@ -94,7 +106,7 @@ def decode_record(data: bytes | None) -> CommandRecord:
         record = msgspec.json.decode(data or b"", type=CommandRecord)
     except msgspec.DecodeError as error:
         raise SqlError(f"it is not a command of Odradek ({error}); if ksqlDB uses this topic, choose another ksql.service.id") from None
-    if record.odradek_version not in (RECORD_VERSION, EXACT_RECORD_VERSION, VIEW_RECORD_VERSION):
+    if record.odradek_version not in (RECORD_VERSION, EXACT_RECORD_VERSION, VIEW_RECORD_VERSION, OWNED_RECORD_VERSION):
         raise SqlError(f"it has the format {record.odradek_version}; upgrade this server")
     return record
 
@@ -116,11 +128,11 @@ def decide(
     """Plan a statement. Without `facts`, this reads the registry and the topics. Raises SqlError."""
     state = replace(state, command_count=state.command_count + 1)
     if isinstance(statement, ControlQuery):
-        return _control(state, statement)
+        return _control(state, statement, record.query_ids)
     command = plan_command(statement, record.statement, state.catalog, environment, record.number, facts)
     if command.warning is not None:
         return Outcome(state=state, command_id=command.command_id, message=command.warning, command=command)
-    query = command.start
+    query, state = command.start, _with_provenance(state, command, record.owner)
     state = replace(_without(state, [one for one in command.stop if query is None or one != query.id]), catalog=command.catalog)
     if query is not None:
         state = replace(state, deployments={**state.deployments, query.id: _deployed(state, query, record, prefix)})
@@ -128,29 +140,47 @@ def decide(
     return Outcome(state=state, command_id=command.command_id, message=command.message, query_id=query_id, command=command)
 
 
+def _with_provenance(state: State, command: Command, owner: str | None) -> State:
+    """A source belongs to the user who created or last replaced it."""
+    catalog, query = command.catalog, command.start
+    sources = {name: owner if one is command.created else state.source_owners.get(name) for name, one in catalog.sources.items()}
+    types = {name: state.type_owners.get(name, owner) for name in catalog.types}
+    origins = state.origins
+    if query is not None and query.sink is not None:
+        topic = catalog.sources[query.sink].topic
+        earlier = () if command.create_topic else origins.get(topic, ())
+        origins = {**origins, topic: frozenset([*earlier, *query.plan.topics])}
+    return replace(state, source_owners=sources, type_owners=types, origins=origins)
+
+
 def _deployed(state: State, query: PersistentQuery, record: CommandRecord, prefix: str) -> Deployment:
     sources = [state.catalog.sources[name] for name in (*query.sources, *filter(None, [query.sink]))]
     uses_registry = any(one.key_format.uses_registry or one.value_format.uses_registry for one in sources)
+    needs = tuple((AclOperation.READ, one) for one in query.plan.topics)
+    needs += ((AclOperation.WRITE, sources[-1].topic),) if query.sink else ()
     if (replaced := state.deployments.get(query.id)) is not None:
         # A query restarts when its record changes.
         record = replaced.record if _definition(query, record) == _definition(replaced.query, replaced.record) else record
-        return replace(replaced, query=query, record=record, uses_registry=uses_registry)
+        return replace(replaced, query=query, record=record, uses_registry=uses_registry, needs=needs)
     exact = f"{prefix}query_{query.id}"
     application_id = re.sub(r"[^a-zA-Z0-9._-]", "_", exact)[:_APPLICATION_ID_LENGTH_MAX]
     taken = {one.application_id for one in state.deployments.values()}
     while application_id in taken or application_id in state.retired:
         application_id += f"_{record.number}"
-    return Deployment(query=query, application_id=application_id, record=record, uses_registry=uses_registry)
+    return Deployment(query=query, application_id=application_id, record=record, uses_registry=uses_registry, needs=needs)
 
 
 def _definition(query: PersistentQuery, record: CommandRecord) -> object:
     sources = [replace(step.source, statement="") for step in query.plan.root.walk() if isinstance(step, Read)]
-    return query.plan.explain(), query.plan.columns, sources, record.streams_properties, record.original_properties
+    return query.plan.explain(), query.plan.columns, sources, record.streams_properties, record.original_properties, record.owner
 
 
 def check_readers(state: State) -> None:
     """Raises SqlError if a running query has a narrower type for a column than its source, because it would skip the large values."""
     for query_id, deployment in state.deployments.items():
+        if not all(name in state.catalog.sources for name in deployment.query.sources):
+            # This is one user's view of the state.
+            continue
         names = outgrown_sources(deployment.query.plan, state.catalog.sources)
         if names and deployment.query.kind == "VIEW":
             message = f"The materialized view {deployment.query.sink} depends on the column types of {', '.join(names)}."
@@ -162,12 +192,14 @@ def check_readers(state: State) -> None:
             )
 
 
-def _control(state: State, statement: ControlQuery) -> Outcome:
+def _control(state: State, statement: ControlQuery, scope: list[str] | None) -> Outcome:
     action = statement.action
     if statement.query_id is None:
         if action == "REPARTITION":
             raise SqlError("REPARTITION needs the id of one query.", statement.position)
-        query_ids = [name for name, one in state.deployments.items() if one.query.kind != "SOURCE_TABLE"]
+        query_ids = [
+            name for name, one in state.deployments.items() if one.query.kind != "SOURCE_TABLE" and (scope is None or name in scope)
+        ]
     else:
         deployment = find_deployment(state, statement.query_id)
         if deployment is None:

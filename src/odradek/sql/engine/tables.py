@@ -14,6 +14,7 @@ from functools import partial
 from typing import Any, Final, TypeVar, final
 
 from odradek.base.backoff import Backoff
+from odradek.sql.catalog.model import Source
 from odradek.sql.engine.errors import Unavailable
 from odradek.sql.engine.key_ranges import ALL_KEYS, ByteRange, KeyRange
 from odradek.sql.engine.peers import Peers, TableRead
@@ -31,6 +32,7 @@ from odradek.streams.stores.key_value import KeyValueStore
 T = TypeVar("T")
 
 _PAGE_ENTRIES: Final = 1_000
+_KEYS_PER_TURN: Final = 20
 _RETRIES_S: Final = Backoff(0.05, 0.5)
 # The first pull query after a query has started waits this long for it, so that it does not see a table that is merely still empty.
 _FIRST_CATCH_UP_MS: Final = 5_000
@@ -73,11 +75,13 @@ class Tables:
             return False
         return self._peers is not None or (runner.running is not None and not runner.has_failed)
 
-    async def lookup(self, table: str, keys: Sequence[Row], settings: SqlSettings, times: tuple[int | None, int | None]) -> list[Row]:
+    async def lookup(self, source: Source, keys: Sequence[Row], settings: SqlSettings, times: tuple[int | None, int | None]) -> list[Row]:
         """Return the rows of these keys. `times` is the inclusive range of window starts."""
         rows: list[Row] = []
-        for key in keys:
-            rows += await self._retrying(table, settings, partial(self._lookup, key, settings[STANDBY_READS], times))
+        for count, key in enumerate(keys, 1):
+            if count % _KEYS_PER_TURN == 0:
+                await asyncio.sleep(0)
+            rows += await self._retrying(source, settings, partial(self._lookup, key, settings[STANDBY_READS], times))
         return rows
 
     async def _lookup(self, key: Row, allows_stale: bool, times: tuple[int | None, int | None], running: Running) -> list[Row]:
@@ -108,8 +112,9 @@ class Tables:
                 return _rows(running, entries)
         return []
 
-    async def scan(self, table: str, settings: SqlSettings, keys: KeyRange | None = None) -> AsyncIterator[list[Row]]:
+    async def scan(self, source: Source, settings: SqlSettings, keys: KeyRange | None = None) -> AsyncIterator[list[Row]]:
         """Yield at least the rows with these keys. The pages are read at different times, so the result is not a snapshot."""
+        table = source.name
         runner = self._runner(table)
 
         async def byte_ranges(running: Running) -> list[ByteRange]:
@@ -124,10 +129,10 @@ class Tables:
             page = await self._read(query, await running.router.partitions(query), running)
             return _rows(running, page.entries), page.cursor
 
-        for part in await self._retrying(table, settings, byte_ranges):
+        for part in await self._retrying(source, settings, byte_ranges):
             cursor = None
             while True:
-                rows, cursor = await self._retrying(table, settings, partial(next_page, part, cursor))
+                rows, cursor = await self._retrying(source, settings, partial(next_page, part, cursor))
                 yield rows
                 if cursor is None:
                     break
@@ -141,13 +146,16 @@ class Tables:
 
         return await running.router.read(query, partitions, None if peers is None else remote)
 
-    async def _retrying(self, table: str, settings: SqlSettings, read: Callable[[Running], Awaitable[T]]) -> T:
-        clock = asyncio.get_running_loop().time
+    async def _retrying(self, source: Source, settings: SqlSettings, read: Callable[[Running], Awaitable[T]]) -> T:
+        table, clock = source.name, asyncio.get_running_loop().time
         deadline_s, delay_s = clock() + settings[PULL_TIMEOUT_MS] / 1_000, 0.0
         while True:
             runner = self._runner(table)
             if runner is None:
                 raise Unavailable("Materializing query has been stopped")
+            # The read was authorized for the topic, and another user may have taken the name since.
+            if self._services.state.catalog.sources[table].topic != source.topic:
+                raise Unavailable(f"The table {table} was replaced during the query, so the result is incomplete.")
             reason = f"its query failed: {runner.errors[-1]['errorMessage']}" if runner.has_failed else "its query is starting"
             if runner.running is not None:
                 try:
@@ -155,6 +163,9 @@ class Tables:
                 except StoreUnavailable as error:
                     reason = reason if runner.has_failed else str(error)
             if clock() >= deadline_s:
+                if runner.has_failed and self._services.access.has_acls:
+                    # The error can quote the records of a source that this reader may not read.
+                    reason = "its query failed. EXPLAIN shows the error to its owner."
                 raise Unavailable(f"Unable to execute pull query: the table {table} is not available, because {reason}")
             await asyncio.sleep(delay_s := _RETRIES_S.after(delay_s))
 

@@ -10,6 +10,7 @@ import random
 import uuid
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
+from functools import partial
 from typing import TYPE_CHECKING, Final, final
 
 import msgspec
@@ -18,11 +19,22 @@ from odradek.base.error_codes import ErrorCode
 from odradek.client import BrokerError, ClientError, Fenced, NewTopic, TransactionAborted
 from odradek.client.history.core.divergence import LogDiverged
 from odradek.sql.catalog.model import Source
+from odradek.sql.engine.change_rules import audit_change, authorized_outcome
 from odradek.sql.engine.cluster import Cluster, as_sql_errors
 from odradek.sql.engine.errors import Unavailable
-from odradek.sql.engine.settings import PERSISTENT_MAX, QUERIES_FILE, READ_ONLY_TOPICS, VIEW_SETTINGS, SqlSettings, normalized
+from odradek.sql.engine.permissions import Permissions
+from odradek.sql.engine.settings import (
+    INTERNAL_PREFIX,
+    PERSISTENT_MAX,
+    QUERIES_FILE,
+    READ_ONLY_TOPICS,
+    VIEW_SETTINGS,
+    SqlSettings,
+    normalized,
+)
 from odradek.sql.engine.state import (
     EXACT_RECORD_VERSION,
+    OWNED_RECORD_VERSION,
     RECORD_VERSION,
     TERMINATE_CLUSTER,
     VIEW_RECORD_VERSION,
@@ -36,7 +48,7 @@ from odradek.sql.engine.state import (
 )
 from odradek.sql.errors import LimitExceeded, SqlError
 from odradek.sql.planner.environment import EXACT_PLAN, Environment
-from odradek.sql.syntax.statements import Statement
+from odradek.sql.syntax.statements import ControlQuery, Statement
 
 if TYPE_CHECKING:
     from odradek.sql.engine.services import Services
@@ -53,6 +65,7 @@ class Change:
     statement: Statement | None
     text: str
     settings: SqlSettings
+    permissions: Permissions
     overrides: dict[str, str] = field(default_factory=dict)
     id: str = field(default_factory=lambda: uuid.uuid4().hex)
 
@@ -68,29 +81,33 @@ class Written:
 
 def plan_change(state: State, change: Change, number: int, environment: Environment) -> tuple[CommandRecord, Outcome]:
     """Plan without side effects. This blocks on the registry. Raises SqlError."""
-    settings = change.settings
+    settings, caller = change.settings, change.permissions.caller
+    is_scoped = caller.has_acls and isinstance(change.statement, ControlQuery) and change.statement.query_id is None
     record = CommandRecord(
-        odradek_version=RECORD_VERSION,
+        odradek_version=OWNED_RECORD_VERSION if caller.has_acls else RECORD_VERSION,
         id=change.id,
         sequence=state.command_count,
         number=number,
         statement=change.text if change.statement is not None else TERMINATE_CLUSTER,
         streams_properties={name: text for name, text in normalized(change.overrides).items() if not name.startswith("ksql.")},
         original_properties=settings.planning,
+        owner=caller.owner,
+        query_ids=[name for name, one in state.deployments.items() if caller.may_manage(one.record.owner)] if is_scoped else None,
     )
     if change.statement is not None:
-        outcome = decide(state, change.statement, record, environment, settings.topic_prefix, None)
+        plan = partial(decide, statement=change.statement, record=record, environment=environment, prefix=settings.topic_prefix, facts=None)
+        outcome = authorized_outcome(change.permissions, change.statement, state, settings, plan) if caller.has_acls else plan(state)
         check_readers(outcome.state)
         if outcome.command is not None:
             if outcome.command.warning is not None:
-                return record, outcome
+                return record, replace(outcome, state=state)
             _check_limits(state, outcome, settings)
             version = EXACT_RECORD_VERSION if EXACT_PLAN in outcome.command.facts else RECORD_VERSION
             if (created := outcome.command.created) is not None and created.is_standard:
                 version = VIEW_RECORD_VERSION
                 if created.view:
                     _check_view_settings(change)
-            record = msgspec.structs.replace(record, odradek_version=version, facts=outcome.command.facts)
+            record = msgspec.structs.replace(record, odradek_version=max(version, record.odradek_version), facts=outcome.command.facts)
     # A record that cannot be replayed would stop every server, so it is tried in its serialized form first.
     record = msgspec.json.decode(msgspec.json.encode(record), type=CommandRecord)
     replayed = replay(state, record, environment, settings.topic_prefix)
@@ -125,7 +142,7 @@ def _check_limits(state: State, outcome: Outcome, settings: SqlSettings) -> None
 
 def check_writable(settings: SqlSettings, topic: str, action: str) -> None:
     """The engine's own topics are protected whatever `ksql.readonly.topics` has."""
-    if topic.startswith("_confluent-ksql-") or settings.matches(READ_ONLY_TOPICS, topic):
+    if topic.startswith(INTERNAL_PREFIX) or settings.matches(READ_ONLY_TOPICS, topic):
         raise SqlError(f"Cannot {action} read-only topic: {topic}")
 
 
@@ -185,29 +202,30 @@ class Writer:
             if attempts and change.id in services.recent_ids:
                 return attempts[-1]
             services.check_health()
-            state, environment = services.state, services.environment(change.settings)
+            state, environment = services.state, change.permissions.environment(change.settings)
             record, outcome = await asyncio.to_thread(plan_change, state, change, append.number, environment)
             if outcome.command is not None and outcome.command.warning is not None:
                 return Written(outcome, None)
+            audit_change(change.permissions, state, outcome)
             await append.send(outcome.command_id, msgspec.json.encode(record))
-            attempts.append(Written(outcome, append.number, await perform(services, state, outcome, change.settings)))
+            attempts.append(Written(outcome, append.number, await perform(services, state, outcome, change)))
             await append.commit()
         await services.commands.reached(append.number + 1)
         return attempts[-1]
 
 
-async def perform(services: Services, before: State, outcome: Outcome, settings: SqlSettings) -> list[str]:
+async def perform(services: Services, before: State, outcome: Outcome, change: Change) -> list[str]:
     """Create what a command needs before it takes effect, and return warnings."""
-    command, cluster = outcome.command, services.cluster
+    command, cluster, settings = outcome.command, services.cluster, change.settings
     if command is None:
         return []
     is_view = command.start is not None and command.start.kind == "VIEW"
     if is_view and command.start and command.created:
         await _check_view_topic(cluster, command.created.topic, outcome.state.deployments[command.start.id])
-    await asyncio.to_thread(command.register_schemas, services.formats, dry_run=True)
+    await asyncio.to_thread(command.register_schemas, change.permissions.formats, dry_run=True)
     if (topic := command.create_topic) is not None:
         await cluster.create_topic(topic.name, NewTopic(topic.partitions, topic.replicas or -1, topic.settings))
-    await asyncio.to_thread(command.register_schemas, services.formats)
+    await asyncio.to_thread(command.register_schemas, change.permissions.formats)
     warnings = [*command.notices, *_format_warnings(command.created)]
     if is_view:
         asks_for_latest = settings.starts_at_latest and "auto.offset.reset" in settings.given

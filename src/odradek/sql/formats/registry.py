@@ -73,6 +73,12 @@ class HttpRegistry:
                 return None
             raise
 
+    def subjects_of(self, schema_id: int | UUID) -> list[str]:
+        if isinstance(schema_id, UUID):
+            ids = self._request("GET", f"/schemas/guids/{schema_id}/ids") or []
+            return [subject for one in ids for subject in self.subjects_of(one["id"])]
+        return self._request("GET", f"/schemas/ids/{schema_id}/subjects?deleted=true") or []
+
     def latest(self, subject: str) -> RegisteredSchema | None:
         return latest_schema(self._client, subject)
 

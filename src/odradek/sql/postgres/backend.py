@@ -38,6 +38,7 @@ from odradek.sql.syntax.parser import StatementText, parse_statement
 from odradek.sql.syntax.queries import SourceRef
 from odradek.sql.types.schema import Column
 from odradek.sql.types.sql_types import BIGINT, INTEGER, STRING, SqlType
+from odradek.sql.user_threads import UserThread
 
 STATEMENTS_MAX: Final = 1000
 PORTALS_MAX: Final = 32
@@ -61,7 +62,8 @@ _PSEUDO_COLUMNS: Final = {"ROWTIME": BIGINT, "ROWOFFSET": BIGINT, "ROWPARTITION"
 class Backend:
     """`send` queues a message for the client. The methods raise PostgresError and SqlError."""
 
-    def __init__(self, session: Session, identity: Identity, send: Callable[[bytes], None]) -> None:
+    def __init__(self, session: Session, identity: Identity, send: Callable[[bytes], None], thread: UserThread) -> None:
+        self.thread = thread
         self.settings = Settings()
         self.statements: dict[str, Prepared] = {}
         self.portals: dict[str, Portal] = {}
@@ -116,15 +118,15 @@ class Backend:
 
     async def prepare(self, text: str, piece: StatementText | None, given: Sequence[int]) -> Prepared:
         """Check a statement's syntax, and choose a type for each parameter that the client left open."""
-        command = None if piece is None else commands.classify(piece)
-        oids = [*given, *[0] * (commands.parameter_count(text) - len(given))]
+        command = None if piece is None else await self.thread.parse(text, commands.classify, piece)
+        oids = [*given, *[0] * (await self.thread.parse(text, commands.parameter_count, text) - len(given))]
         if len(oids) > 0xFFFF:
             raise PostgresError(messages.LIMIT_EXCEEDED, "a statement may have 65,535 parameters")
         unspecified = frozenset(number for number, oid in enumerate(oids, 1) if oid in UNSPECIFIED)
-        inferred = {number: BIGINT_OID for number, _, _ in commands.count_parameters(text)}
+        inferred = {number: BIGINT_OID for number, _, _ in await self.thread.parse(text, commands.count_parameters, text)}
         query = command.query if isinstance(command, Declare | CopyOut) else command
         if isinstance(query, EngineCommand):
-            statement = self._parsed(query, None)
+            statement = await self._parsed(query, None)
             if unspecified:
                 inferred |= inferred_oids(statement, await self._column_types(statement))
         elif isinstance(query, CatalogQuery):
@@ -143,7 +145,10 @@ class Backend:
                 types |= {column.name.upper(): column.type for column in await source_columns(self._session, replace(source, alias=None))}
         return types | _PSEUDO_COLUMNS
 
-    def _parsed(self, command: EngineCommand, values: Sequence[Expression] | None, oids: Sequence[int] = ()) -> statements.Statement:
+    async def _parsed(self, command: EngineCommand, values: Sequence[Expression] | None, oids: Sequence[int] = ()) -> statements.Statement:
+        return await self.thread.parse(command.text.text, self._parse, command, values, oids)
+
+    def _parse(self, command: EngineCommand, values: Sequence[Expression] | None, oids: Sequence[int] = ()) -> statements.Statement:
         """Parse a statement, and bind its parameters unless `values` is None."""
         text = command.text.text
         for number, start, end in reversed(commands.count_parameters(text)):
@@ -151,7 +156,7 @@ class Backend:
             if not isinstance(count, Literal) or type(count.value) is not int or (values is not None and not 1 <= number <= len(values)):
                 raise PostgresError(messages.INVALID_VALUE, f"LIMIT and OFFSET need an integer, but parameter ${number} is not one")
             text = f"{text[:start]} {count.value:<{max(0, end - start - 1)}}{text[end:]}"
-        statement = parse_statement(command.text._replace(text=text), self._session.variables, self._session.catalog.types)
+        statement = parse_statement(command.text._replace(text=text), self._session.variables, self._session.types)
         return statement if values is None else bind(statement, widened(statement, values, oids))
 
     # Execution
@@ -160,7 +165,7 @@ class Backend:
         """Return the columns of a statement whose parameters have no values yet."""
         portal = Portal(prepared, [placeholder(oid) for oid in prepared.oids])
         if isinstance(prepared.command, EngineCommand):
-            statement = self._parsed(prepared.command, portal.values, prepared.oids)
+            statement = await self._parsed(prepared.command, portal.values, prepared.oids)
             return await self._session.columns_of(statement) if isinstance(statement, _WITH_ROWS) else None
         if isinstance(prepared.command, CatalogQuery):
             # Unlike an empty string, this text also compares with a number or a boolean.
@@ -211,7 +216,7 @@ class Backend:
     async def _result(self, command: commands.Command | None, portal: Portal) -> Rows | Answer:
         match command:
             case EngineCommand():
-                return await self._execute(self._parsed(command, portal.values, portal.prepared.oids))
+                return await self._execute(await self._parsed(command, portal.values, portal.prepared.oids))
             case CatalogQuery(text):
                 answer, assignments = await query_catalog(text, portal.values, self._session, self._identity, self.settings.values)
                 for assignment in assignments:

@@ -9,12 +9,14 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from typing import Final, final
 
 from odradek.base.errors import OdradekError
 from odradek.sql.adhoc.names import UnknownColumn
 from odradek.sql.adhoc.sources import UnknownSource
+from odradek.sql.engine.errors import Forbidden, Unauthenticated, Unavailable
+from odradek.sql.engine.permissions import check_login
 from odradek.sql.errors import LimitExceeded, SqlError, SqlSyntaxError
 from odradek.sql.postgres import commands, messages
 from odradek.sql.postgres.backend import Backend
@@ -28,12 +30,15 @@ from odradek.sql.results import Tombstone
 from odradek.sql.syntax.expressions import Expression
 from odradek.sql.syntax.parser import split_statements
 from odradek.sql.types.sql_types import Row
+from odradek.web.access.caller import Caller
 
 log = logging.getLogger(__name__)
 
 MESSAGE_BYTES_MAX: Final = 4 << 20
 _CODE_BY_ERROR: Final = {
     SqlSyntaxError: messages.SYNTAX_ERROR,
+    Forbidden: messages.INSUFFICIENT_PRIVILEGE,
+    Unauthenticated: messages.INVALID_AUTHORIZATION,
     LimitExceeded: messages.LIMIT_EXCEEDED,
     UnknownColumn: messages.UNKNOWN_COLUMN,
     UnknownSource: messages.UNKNOWN_TABLE,
@@ -43,7 +48,11 @@ _DELETIONS: Final = "Rows were deleted from the table, which this protocol canno
 
 @final
 class Connection:
-    def __init__(self, channel: Channel, backend: Backend) -> None:
+    def __init__(self, channel: Channel, backend: Backend, caller: Caller) -> None:
+        self.caller = caller
+        # It expires when the login is revoked.
+        self._login: asyncio.Timeout | None = None
+        self._is_changing = False
         self._channel = channel
         self._backend = backend
         self._timeout: asyncio.Timeout | None = None
@@ -66,31 +75,51 @@ class Connection:
             self._is_cancelled = True
             self._timeout.reschedule(0)
 
+    def end_if_revoked(self) -> None:
+        try:
+            with suppress(Unavailable):
+                check_login(self.caller)
+        except Unauthenticated:
+            if self._login is not None and not self._login.expired() and not self._is_changing:
+                self._login.reschedule(0)
+
     async def serve(self) -> None:
         """Serve messages until the client terminates. Raises PostgresError if the error is fatal."""
-        is_skipping = False
+        self._login = login = asyncio.timeout(None)
         try:
-            await self._ready()
-            while True:
-                kind, data = await self._channel.receive(MESSAGE_BYTES_MAX)
-                if kind == b"X":
-                    return
-                if kind not in self._handlers and kind not in (b"S", b"H"):
-                    raise violation(f"invalid frontend message type {kind[0]}")
-                if kind in self._handlers and not is_skipping:
-                    # After an error in the extended protocol, everything up to the next Sync is discarded.
-                    is_skipping = not await self._handle(kind, data) and kind != b"Q"
-                if kind == b"S" or (kind == b"Q" and not is_skipping):
-                    is_skipping = False
-                    await self._ready()
-                elif kind == b"H" or self._channel.is_full:
-                    await self._channel.flush()
+            async with login:
+                await self._serve_messages()
+        except TimeoutError:
+            if not login.expired():
+                raise
+            self.caller.audit("AUTHENTICATE", "USER", self.caller.principal.removeprefix("User:"), allowed=False)
+            raise PostgresError(messages.INVALID_AUTHORIZATION, "terminating connection because its credentials were revoked") from None
         finally:
+            self._login = None
             await self._backend.close_portals(keep_held=False)
+
+    async def _serve_messages(self) -> None:
+        is_skipping = False
+        await self._ready()
+        while True:
+            kind, data = await self._channel.receive(MESSAGE_BYTES_MAX)
+            if kind == b"X":
+                return
+            if kind not in self._handlers and kind not in (b"S", b"H"):
+                raise violation(f"invalid frontend message type {kind[0]}")
+            if kind in self._handlers and not is_skipping:
+                # After an error in the extended protocol, everything up to the next Sync is discarded.
+                is_skipping = not await self._handle(kind, data) and kind != b"Q"
+            if kind == b"S" or (kind == b"Q" and not is_skipping):
+                is_skipping = False
+                await self._ready()
+            elif kind == b"H" or self._channel.is_full:
+                await self._channel.flush()
 
     async def _handle(self, kind: bytes, data: bytes) -> bool:
         """Handle a message, and return whether it succeeded."""
         try:
+            check_login(self.caller)
             await self._handlers[kind](Body(data))
         except PostgresError as error:
             if error.is_fatal:
@@ -142,11 +171,13 @@ class Connection:
         self._text = body.string()
         body.end()
         self._backend.statements.pop("", None)
-        pieces = split_statements(self._text)
+        pieces = await self._backend.thread.parse(self._text, split_statements, self._text)
         if not pieces:
             self._channel.send(message(b"I"))
         for piece in pieces:
-            portal = Portal(Prepared(self._text, commands.classify(piece)))
+            if piece is not pieces[0]:
+                await asyncio.sleep(0)
+            portal = Portal(Prepared(self._text, await self._backend.thread.parse(piece.text, commands.classify, piece)))
             await self._backend.add_portal("", portal)
             if isinstance(fetch := portal.prepared.command, Fetch):
                 portal.formats = self._backend.portal(fetch.name).formats
@@ -164,7 +195,7 @@ class Connection:
         body.end()
         if not name:
             self._backend.statements.pop("", None)
-        pieces = split_statements(self._text)
+        pieces = await self._backend.thread.parse(self._text, split_statements, self._text)
         if len(pieces) > 1:
             raise PostgresError(messages.SYNTAX_ERROR, "cannot insert multiple commands into a prepared statement")
         self._backend.add_statement(name, await self._backend.prepare(self._text, pieces[0] if pieces else None, oids))
@@ -225,7 +256,11 @@ class Connection:
         if not self._backend.is_query(portal):
             if isinstance(command, CopyOut):
                 raise PostgresError(messages.SYNTAX_ERROR, "COPY needs a query")
-            await self._backend.start(portal)
+            self._is_changing = True
+            try:
+                await self._backend.start(portal)
+            finally:
+                self._is_changing = False
             self._channel.send(messages.command_complete(portal.tag or ""))
             return
         source = self._backend.portal(command.name) if isinstance(command, Fetch) else portal
@@ -264,6 +299,7 @@ class Connection:
     async def _send_rows(self, portal: Portal, count_max: int | None, encode: Callable[[Row], bytes]) -> int:
         rows, unread, channel = portal.rows, portal.unread, self._channel
         assert rows is not None
+        rows.check()
         count = 0
         while count != count_max:
             if unread:

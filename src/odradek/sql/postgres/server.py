@@ -24,7 +24,10 @@ from odradek.sql.postgres.connection import Connection
 from odradek.sql.postgres.messages import INT32, Body, PostgresError, violation
 from odradek.sql.postgres.settings import REPORTED
 from odradek.sql.results import Session
-from odradek.web.login import UserFile
+from odradek.sql.user_threads import thread_of
+from odradek.web.access.access import Access
+from odradek.web.access.caller import Caller
+from odradek.web.periodic import repeating
 from odradek.web.serving import ServerAddress, TlsFiles, bound_sockets
 
 log = logging.getLogger(__name__)
@@ -34,33 +37,36 @@ CONNECTIONS_MAX: Final = 100
 STARTING_MAX: Final = 100
 STARTUP_TIMEOUT_S: Final = 30
 _CLOSE_TIMEOUT_S: Final = 2
+_LOGIN_CHECK_S: Final = 1.0
 _ACCEPT_RETRY_S: Final = 0.5
 _CANCEL_REQUEST: Final = 80_877_102
 
 
 @asynccontextmanager
 async def serving_postgres(
-    new_session: Callable[[bool], Session],
+    new_session: Callable[[Caller], Session],
     address: ServerAddress,
-    users: UserFile | None = None,
+    access: Access,
     tls: TlsFiles | None = None,
     *,
     connections_max: int = CONNECTIONS_MAX,
+    user_percent_max: int = 100,
 ) -> AsyncIterator[int]:
     """Serve clients for the duration of the `async with` block, which receives the port.
 
-    `new_session` receives whether the user may write. Without `users`, every client may. With `tls`, clients must use it.
+    `user_percent_max` is the share of the connections for a user who is not an administrator. With `tls`, clients must use it.
 
     Raises:
         StartRefused: the address cannot be bound, or the certificate cannot be loaded.
     """
-    server = _Server(new_session, users, None if tls is None else tls.context(), connections_max)
+    server = _Server(new_session, access, None if tls is None else tls.context(), connections_max, user_percent_max)
     sockets = bound_sockets(address)
     try:
         for one in sockets:
             one.setblocking(False)
             server.start_task(asyncio.create_task(server.accept(one), name="postgres listener"))
-        yield sockets[0].getsockname()[1]
+        async with repeating(server.end_revoked, _LOGIN_CHECK_S):
+            yield sockets[0].getsockname()[1]
     finally:
         await server.stop()
         for one in sockets:
@@ -70,12 +76,18 @@ async def serving_postgres(
 @final
 class _Server:
     def __init__(
-        self, new_session: Callable[[bool], Session], users: UserFile | None, tls: ssl.SSLContext | None, connections_max: int
+        self,
+        new_session: Callable[[Caller], Session],
+        access: Access,
+        tls: ssl.SSLContext | None,
+        connections_max: int,
+        user_percent_max: int,
     ) -> None:
         self._new_session = new_session
-        self._authenticator = None if users is None else Authenticator(users)
+        self._authenticator = Authenticator(access)
         self._tls = tls
         self._connections_max = connections_max
+        self._user_connections_max = max(1, connections_max * user_percent_max // 100)
         self._tasks: set[asyncio.Task[None]] = set()
         # In the order of their arrival.
         self._starting: dict[socket.socket, asyncio.Task[None]] = {}
@@ -91,6 +103,10 @@ class _Server:
         for task in self._tasks:
             task.cancel()
         await asyncio.gather(*self._tasks, return_exceptions=True)
+
+    async def end_revoked(self) -> None:
+        for _, connection in self._connections.values():
+            connection.end_if_revoked()
 
     async def accept(self, listener: socket.socket) -> None:
         loop = asyncio.get_running_loop()
@@ -151,9 +167,10 @@ class _Server:
         user = parameters.pop("user", "")
         if not user:
             raise PostgresError(messages.INVALID_AUTHORIZATION, "no user name specified in startup packet")
-        may_write = await self._authenticate(channel, user, host)
+        caller = await self._authenticate(channel, user, host)
+        user = caller.principal.removeprefix("User:") if caller.has_acls else user
         identity = Identity(user, parameters.pop("database", "") or user, process_id)
-        backend = Backend(self._new_session(may_write), identity, channel.send)
+        backend = Backend(self._new_session(caller), identity, channel.send, thread_of(caller.principal))
         channel.send(messages.authentication(0))
         try:
             for name, value in (_options(parameters.pop("options", "")) | parameters).items():
@@ -162,17 +179,17 @@ class _Server:
             raise PostgresError(messages.INVALID_VALUE, error.message, hint=error.hint) from None
         if len(self._connections) >= self._connections_max:
             raise PostgresError(messages.TOO_MANY_CONNECTIONS, f"too many clients: the limit is {self._connections_max}")
+        count = sum(one.caller.principal == caller.principal for _, one in self._connections.values())
+        if count >= self._user_connections_max and not caller.is_admin:
+            message = f'too many connections for user "{user}": the limit is {self._user_connections_max}'
+            raise PostgresError(messages.TOO_MANY_CONNECTIONS, message, hint="Close one, or increase ksql.query.user.max.percent.")
         for name in REPORTED:
             channel.send(messages.parameter_status(name, backend.settings.get(name)))
-        secret, connection = self._connections[process_id] = secrets.token_bytes(4), Connection(channel, backend)
+        secret, connection = self._connections[process_id] = secrets.token_bytes(4), Connection(channel, backend, caller)
         channel.send(messages.message(b"K", INT32.pack(process_id) + secret))
         return connection
 
-    async def _authenticate(self, channel: Channel, user: str, host: str) -> bool:
-        """Return whether the user may write."""
-        if self._authenticator is None:
-            return True
-
+    async def _authenticate(self, channel: Channel, user: str, host: str) -> Caller:
         async def challenge(request: bytes) -> bytes:
             channel.send(request)
             await channel.flush()
@@ -183,12 +200,12 @@ class _Server:
 
         is_private = channel.is_encrypted or ipaddress.ip_address(host).is_loopback
         try:
-            last, may_write = await self._authenticator.authenticate(user, challenge, is_private=is_private)
+            last, caller = await self._authenticator.authenticate(user, host, challenge, is_private=is_private)
         except PostgresError:
             log.info("PostgreSQL authentication failed", extra={"user": user[:100], "client": host})
             raise
         channel.send(last)
-        return may_write
+        return caller
 
 
 def _startup_parameters(channel: Channel, version: int, body: Body) -> dict[str, str]:

@@ -1,10 +1,10 @@
-"""The routes of the API, as an ASGI application."""
+"""The routes of the API, as a service behind `web.host`."""
 
 from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import AsyncExitStack, suppress
 from functools import partial
 from typing import Any, Final, final
@@ -17,13 +17,14 @@ from odradek import __version__
 from odradek.base.prometheus import CONTENT_TYPE, at_hand, exposition
 from odradek.client import ClientError
 from odradek.config.value_text import given_text
+from odradek.sql.engine.cluster import as_sql_errors
 from odradek.sql.engine.engine import Engine
 from odradek.sql.engine.peers import TableRead
 from odradek.sql.engine.session import EngineSession, status_entity
 from odradek.sql.engine.settings import CATCH_UP_MS, IDLE_TIMEOUT_S, SERVICE_ID, is_overridable
+from odradek.sql.engine.visibility import sees_query
 from odradek.sql.errors import SqlError
 from odradek.sql.json_values import encode, field_json, row_to_json
-from odradek.sql.rest.access import Access
 from odradek.sql.rest.exchange import DELIMITED, JSON, KSQL_JSON, PROTOBUF, Disconnected, Exchange, decoded
 from odradek.sql.rest.http_errors import BAD_REQUEST, COMMAND_TIMEOUT, QUERY_ENDPOINT, error_json, refusal
 from odradek.sql.rest.inserts import insert_stream
@@ -31,8 +32,8 @@ from odradek.sql.rest.progress import Progress
 from odradek.sql.rest.row_streams import row_object, stream_rows
 from odradek.sql.results import ARROW_BATCHES, EARLY_PROGRESS, FEATURES_HEADER, Answer, Rows
 from odradek.sql.syntax.statements import Print, QueryStatement
-from odradek.sql.syntax.tokens import split_statements
-from odradek.web.probes import PROBE_PATHS, READY_PATH, probe_response
+from odradek.sql.syntax.tokens import StatementText, split_statements
+from odradek.web.access.caller import Need
 from odradek.web.refusal import HttpRefusal
 
 # Odradek's own client sends this header, with the milliseconds for which a pull query should wait for its earlier statements.
@@ -57,6 +58,8 @@ class _Request(msgspec.Struct, rename="camel"):
 
 class _QueryId(msgspec.Struct, rename="camel"):
     query_id: str
+    # Another server names the user who may end only their own queries.
+    principal: str | None = None
 
 
 class _Termination(msgspec.Struct, rename="camel"):
@@ -67,46 +70,50 @@ class _Termination(msgspec.Struct, rename="camel"):
 class Application:
     """A handler returns the JSON of its response, or None if it has responded itself."""
 
-    def __init__(self, engine: Engine, access: Access) -> None:
+    def __init__(self, engine: Engine) -> None:
         self._engine = engine
-        self._access = access
         self._stall_s = engine.settings[IDLE_TIMEOUT_S]
         self._health: tuple[float, bool] = (-_HEALTH_S, False)
-        self._routes: dict[tuple[str, str], Callable[[Exchange], Awaitable[object]]] = {
-            **{("GET", path): self._healthcheck for path in _PROBES},
-            **{("GET", path): self._probe for path in PROBE_PATHS},
-            ("GET", "/metrics"): self._metrics,
-            ("GET", "/"): self._redirect,
-            ("GET", "/info"): self._info,
-            ("GET", "/v1/metadata"): self._metadata,
-            ("GET", "/v1/metadata/id"): self._metadata,
+        self.routes: dict[tuple[str, str], tuple[Need, Callable[[Exchange], Awaitable[object]]]] = {
+            **{("GET", path): (Need.NOTHING, self._healthcheck) for path in _PROBES},
+            ("GET", "/metrics"): (Need.MONITOR, self._metrics),
+            ("GET", "/"): (Need.READ, self._redirect),
+            ("GET", "/info"): (Need.READ, self._info),
+            ("GET", "/v1/metadata"): (Need.READ, self._metadata),
+            ("GET", "/v1/metadata/id"): (Need.READ, self._metadata),
         }
         if not engine.is_headless:
-            self._routes |= {
-                ("POST", "/ksql"): self._statements,
-                ("POST", "/query"): self._query,
-                ("POST", "/query-stream"): self._query,
-                ("POST", "/inserts-stream"): partial(insert_stream, engine),
-                ("POST", "/close-query"): self._close_query,
-                ("POST", "/ksql/terminate"): self._terminate,
-                ("GET", "/status"): self._status,
-                ("GET", "/clusterStatus"): self._cluster_status,
-                ("GET", "/is_valid_property"): self._is_valid_property,
-                ("POST", "/internal/read"): self._read_for_peer,
-                ("POST", "/internal/statuses"): self._statuses_for_peer,
-                ("POST", "/internal/stop"): self._stop_for_peer,
+            self.routes |= {
+                ("POST", "/ksql"): (Need.READ, self._statements),
+                ("POST", "/query"): (Need.READ, self._query),
+                ("POST", "/query-stream"): (Need.READ, self._query),
+                ("websocket", "/ws/query"): (Need.READ, self._websocket),
+                ("POST", "/inserts-stream"): (Need.WRITE, partial(insert_stream, engine)),
+                ("POST", "/close-query"): (Need.READ, self._close_query),
+                ("POST", "/ksql/terminate"): (Need.ADMIN, self._terminate),
+                ("GET", "/status"): (Need.READ, self._status),
+                ("GET", "/clusterStatus"): (Need.READ, self._cluster_status),
+                ("GET", "/is_valid_property"): (Need.READ, self._is_valid_property),
+                ("POST", "/internal/read"): (Need.OWN_CHECK, self._read_for_peer),
+                ("POST", "/internal/statuses"): (Need.OWN_CHECK, self._statuses_for_peer),
+                ("POST", "/internal/stop"): (Need.OWN_CHECK, self._stop_for_peer),
             }
 
+    def need(self, scope: Scope) -> Need:
+        """A session authorizes each statement, so the routes for statements need only a user."""
+        route = self.routes.get(_route_key(scope))
+        return Need.READ if route is None else route[0]
+
+    def problems(self) -> Sequence[str]:
+        return self._engine.health.problems()
+
+    async def reject(self, scope: Scope, receive: Receive, send: Send, refusal: HttpRefusal) -> None:
+        with suppress(Disconnected):
+            await _respond_with_error(Exchange(scope, receive, send, self._stall_s), refusal)
+
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        if scope["type"] == "lifespan":
-            for _ in range(2):
-                await send({"type": f"{(await receive())['type']}.complete"})
-            return
         exchange = Exchange(scope, receive, send, self._stall_s)
         with suppress(Disconnected):
-            if scope["type"] == "websocket":
-                await self._websocket(exchange)
-                return
             try:
                 if (data := await self._route(exchange)) is not None:
                     await exchange.respond(data, 200, KSQL_JSON if KSQL_JSON in exchange.headers.get("accept", "") else JSON)
@@ -116,26 +123,20 @@ class Application:
                 await _respond_with_error(exchange, error)
 
     async def _route(self, exchange: Exchange) -> object:
-        method, path, headers = exchange.scope["method"], exchange.scope["path"], exchange.headers
-        self._access.check_browser(headers)
-        if self._access.allows_origin(origin := headers.get("origin", "")) and origin:
-            exchange.response_headers += [(b"access-control-allow-origin", origin.encode("latin-1")), (b"vary", b"origin")]
-            if method == "OPTIONS":
-                exchange.response_headers.append((b"access-control-allow-headers", b"authorization, content-type, accept"))
-                return b""
-        if path.startswith("/internal/"):
-            self._access.check_peer(headers)
-        elif path not in _PROBES and path not in PROBE_PATHS:
-            exchange.may_write = await self._access.may_write(headers)
-        route = "/" + path.split("/")[1] if path.startswith(("/status/", "/is_valid_property/")) else path.rstrip("/") or "/"
-        if (handler := self._routes.get((method, route))) is None:
-            if any(route == known for _, known in self._routes):
+        key = _route_key(exchange.scope)
+        if key not in self.routes:
+            if any(key[1] == known for _, known in self.routes):
                 raise HttpRefusal(405, "HTTP 405 Method Not Allowed")
             raise HttpRefusal(404, "HTTP 404 Not Found" + (": a headless server accepts no statements" if self._engine.is_headless else ""))
+        need, handler = self.routes[key]
+        if need is Need.OWN_CHECK:
+            with as_sql_errors():
+                if (peers := self._engine.parts.peers) is None or not await peers.admits(exchange.headers):
+                    raise HttpRefusal(403, "only a server with the same service id may call this route")
         return await handler(exchange)
 
     async def _session(self, exchange: Exchange, request: _Request) -> EngineSession:
-        session, services = self._engine.session(exchange.may_write), self._engine.services
+        session, services = self._engine.session(exchange.caller), self._engine.services
         if services.state.is_terminated:
             raise refusal(50304, "The server is shut down")
         given = (request.streams_properties or {}) | (request.properties or {})
@@ -158,11 +159,12 @@ class Application:
         session, text = await self._session(exchange, request), request.ksql or ""
         entities: list[Any] = []
         try:
-            if len(pieces := split_statements(text)) > 1:
+            if len(pieces := await session.permissions.thread.parse(text, split_statements, text)) > 1:
                 await session.check_script(pieces)
             for piece in pieces:
                 text = piece.text
-                statement = session.parse(piece)
+                await asyncio.sleep(0)
+                statement = await session.parsed(piece)
                 text = statement.text
                 if isinstance(statement, QueryStatement | Print):
                     message = "The following statement types should be issued to the websocket endpoint '/query':\n\t* PRINT\n\t* SELECT"
@@ -178,9 +180,9 @@ class Application:
     async def _rows(self, session: EngineSession, text: str) -> Rows:
         # Splitting scans the text a second time, so it is skipped if only the end can have a semicolon.
         if ";" not in text.rstrip()[:-1]:
-            statement = session.parse(text)
-        elif len(pieces := split_statements(text)) == 1:
-            statement = session.parse(pieces[0])
+            statement = await session.parsed(StatementText(text))
+        elif len(pieces := await session.permissions.thread.parse(text, split_statements, text)) == 1:
+            statement = await session.parsed(pieces[0])
         else:
             raise SqlError(f"Expected exactly one KSQL statement; found {len(pieces)} instead")
         if not isinstance(statement, QueryStatement | Print):
@@ -221,14 +223,6 @@ class Application:
 
     async def _websocket(self, exchange: Exchange) -> None:
         await exchange.receive()
-        try:
-            self._access.check_browser(exchange.headers)
-            exchange.may_write = await self._access.may_write(exchange.headers)
-            if exchange.scope["path"] != "/ws/query" or self._engine.is_headless:
-                raise HttpRefusal(404, "HTTP 404 Not Found")
-        except HttpRefusal:
-            await exchange.send({"type": "websocket.close"})
-            return
         await exchange.send({"type": "websocket.accept"})
         await exchange.while_connected(self._websocket_query(exchange))
 
@@ -258,13 +252,13 @@ class Application:
 
     async def _close_query(self, exchange: Exchange) -> object:
         query_id = (await exchange.body(_QueryId)).query_id
-        if not self._engine.client_queries.stop(query_id):
+        if not self._engine.client_queries.open.end(query_id, self._engine.session(exchange.caller).permissions):
             raise refusal(BAD_REQUEST, f"No query with id {query_id}")
         return b""
 
     async def _terminate(self, exchange: Exchange) -> object:
-        self._engine.session(exchange.may_write).check_may_write()
-        outcome = await self._engine.terminate_cluster((await exchange.body(_Termination)).delete_topic_list)
+        permissions = self._engine.session(exchange.caller).permissions
+        outcome = await self._engine.terminate_cluster((await exchange.body(_Termination)).delete_topic_list, permissions)
         return [status_entity(outcome, -1) | {"statementText": "TERMINATE CLUSTER;", "warnings": []}]
 
     async def _redirect(self, exchange: Exchange) -> None:
@@ -302,20 +296,12 @@ class Application:
         state = "READY" if self._state == "RUNNING" else self._state
         await exchange.respond({"isHealthy": is_healthy, "details": details, "serverState": state}, 200 if is_healthy else 503)
 
-    async def _probe(self, exchange: Exchange) -> None:
-        path, may_read = exchange.scope["path"].rstrip("/"), False
-        if path == READY_PATH:
-            with suppress(HttpRefusal):
-                await self._access.may_write(exchange.headers)
-                may_read = True
-        response = probe_response(path, self._engine.health.problems(), may_read=may_read)
-        await exchange.respond(bytes(response.body), response.status_code)
-
     async def _metrics(self, exchange: Exchange) -> None:
         await exchange.respond(b"".join([part async for part in exposition([at_hand(self._engine.health.families)])]), 200, CONTENT_TYPE)
 
     async def _status(self, exchange: Exchange) -> object:
-        statuses = self._engine.services.statuses
+        caller, recent = exchange.caller, self._engine.services.statuses
+        statuses = {name: one for name, (owner, one) in recent.items() if not caller.has_acls or caller.may_manage(owner)}
         if not (wanted := exchange.scope["path"].removeprefix("/status").strip("/")):
             return {"commandStatuses": {command_id: one["status"] for command_id, one in statuses.items()}}
         for command_id, status in statuses.items():
@@ -326,10 +312,11 @@ class Application:
     async def _cluster_status(self, exchange: Exchange) -> object:
         parts, now_ms = self._engine.parts, time.time_ns() // 1_000_000
         assert parts.peers is not None
-        alive = {host: found is not None for host, found in (await parts.descriptions().poll_servers()).items()}
+        permissions = self._engine.session(exchange.caller).permissions
+        alive = {host: found is not None for host, found in (await parts.descriptions(permissions).poll_servers()).items()}
         by_host: dict[str, dict[str, Any]] = {host: {} for host in (str(parts.peers.endpoint), *alive)}
         for query_id, runner in list(parts.queries.runners.items()):
-            if (running := runner.running) is None:
+            if (running := runner.running) is None or not sees_query(exchange.caller, runner.deployment):
                 continue
             assignment, stores = (await running.instance.status())[0].assignment, sorted(running.instance.topology.stores)
             for role, partitions_by_host in (("active", assignment.active_by_host), ("standBy", assignment.standby_by_host)):
@@ -355,12 +342,21 @@ class Application:
         return {query_id: runner.status for query_id, runner in self._engine.queries.runners.items()}
 
     async def _stop_for_peer(self, exchange: Exchange) -> object:
-        return self._engine.client_queries.stop((await exchange.body(_QueryId)).query_id)
+        request = await exchange.body(_QueryId)
+        return self._engine.client_queries.open.stop(request.query_id, request.principal)
+
+
+def _route_key(scope: Scope) -> tuple[str, str]:
+    path: str = scope["path"]
+    route = "/" + path.split("/")[1] if path.startswith(("/status/", "/is_valid_property/")) else path.rstrip("/") or "/"
+    return scope["method"].upper() if scope["type"] == "http" else scope["type"], route
 
 
 async def _respond_with_error(exchange: Exchange, error: Exception, text: str | None = None, entities: list[Any] | None = None) -> None:
     body = error_json(error, text, entities)
-    if not exchange.has_started:
+    if exchange.scope["type"] == "websocket":
+        await exchange.send({"type": "websocket.close"})
+    elif not exchange.has_started:
         if isinstance(error, HttpRefusal):
             exchange.response_headers += [(name.lower().encode(), value.encode()) for name, value in error.headers.items()]
         await exchange.respond(body, body["error_code"] // 100)

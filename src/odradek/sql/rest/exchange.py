@@ -11,6 +11,8 @@ from starlette.types import Message, Receive, Scope, Send
 
 from odradek.sql.json_values import encode
 from odradek.sql.rest.http_errors import BAD_REQUEST, refusal
+from odradek.web.access.caller import Caller
+from odradek.web.host import caller_of
 from odradek.web.limits import BODY_BYTES_MAX
 from odradek.web.refusal import HttpRefusal
 
@@ -34,11 +36,14 @@ class Exchange:
         self.scope = scope
         self.headers = {name.decode("latin-1"): value.decode("latin-1") for name, value in scope["headers"]}
         self.response_headers: list[tuple[bytes, bytes]] = [(b"x-content-type-options", b"nosniff")]
-        self.may_write = False
         self.has_started = False
         self.receive = receive
         self._send = send
         self._stall_s = stall_s
+
+    @property
+    def caller(self) -> Caller:
+        return caller_of(self.scope)
 
     async def send(self, message: Message) -> None:
         try:

@@ -19,6 +19,7 @@ HTTP2_ONLY: Final = 40004
 COMMAND_TIMEOUT: Final = 50301
 _CODES: Final[dict[type[BaseException], int]] = {
     errors.TooManyPushQueries: 40003,
+    errors.Unauthenticated: 40100,
     errors.Forbidden: 40300,
     errors.KafkaDenied: 40301,
     errors.AssertionFailed: 41700,

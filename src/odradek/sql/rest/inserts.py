@@ -14,9 +14,11 @@ from odradek.sql.engine.engine import Engine
 from odradek.sql.engine.settings import normalized
 from odradek.sql.errors import SqlError, nearest
 from odradek.sql.json_values import decode, encode, value_from_json
+from odradek.sql.planner.environment import Environment
 from odradek.sql.planner.insert_values import InsertRecord, row_encoder, writable_source
 from odradek.sql.rest.exchange import DELIMITED, JSON, Exchange, decoded
 from odradek.sql.rest.http_errors import HTTP2_ONLY, error_json, refusal
+from odradek.sql.syntax.statements import InsertValues
 from odradek.web.limits import BODY_BYTES_MAX
 from odradek.web.refusal import HttpRefusal
 
@@ -35,11 +37,15 @@ async def insert_stream(engine: Engine, exchange: Exchange) -> None:
     arguments = decoded(first, _Arguments)
     target = arguments.target
     name = target[1:-1] if len(target) > 1 and target[0] == target[-1] and target[0] in '`"' else target.upper()
-    session = engine.session(exchange.may_write)
+    session = engine.session(exchange.caller)
     session.properties = normalized(arguments.properties)
     session.check_insert(name)
-    source = writable_source(name, session.catalog)
-    to_record = await asyncio.to_thread(_encoder, source, engine)
+    try:
+        source = writable_source(name, session.catalog)
+    except SqlError as error:
+        session.permissions.note_hidden(InsertValues(name, (), ()), error)
+        raise
+    to_record = await asyncio.to_thread(_encoder, source, session.permissions.environment(engine.settings))
     await exchange.start(media_type)
     count = 0
 
@@ -96,8 +102,8 @@ def _encoded(to_record: Callable[[bytes], InsertRecord], lines: list[bytes]) -> 
     return records, None
 
 
-def _encoder(source: Source, engine: Engine) -> Callable[[bytes], InsertRecord]:
-    encode_row = row_encoder(source, engine.services.environment(engine.settings))
+def _encoder(source: Source, environment: Environment) -> Callable[[bytes], InsertRecord]:
+    encode_row = row_encoder(source, environment)
     columns = {one.name: (one.type, value_from_json(one.type)) for one in (*source.schema.keys, *source.schema.values, ROWTIME)}
 
     def to_record(line: bytes) -> InsertRecord:

@@ -1,40 +1,41 @@
-"""Runs an engine with its HTTP API, and optionally the PostgreSQL protocol. Hypercorn provides HTTP/1.1, HTTP/2 and WebSocket."""
+"""Runs an engine with its HTTP API, and optionally the PostgreSQL protocol."""
 
 from __future__ import annotations
 
-import asyncio
 import hashlib
 import hmac
 import logging
 import socket
 import ssl
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
-from typing import Any, Final, cast
-
-from hypercorn.asyncio import run as hypercorn_run
-from hypercorn.asyncio import serve
-from hypercorn.asyncio.tcp_server import TCPServer
-from hypercorn.config import Config, Sockets
-from hypercorn.protocol import h2
+from typing import Final
 
 from odradek.base.errors import StartRefused
+from odradek.config.value_text import given_text
+from odradek.net.loopback import is_loopback
 from odradek.net.renewing_tls import RenewingContext
 from odradek.sql.engine.engine import Engine
-from odradek.sql.engine.peers import Peers, is_loopback
-from odradek.sql.engine.settings import ALLOWED_ORIGINS, AUTHENTICATION, SERVICE_ID, SqlSettings
-from odradek.sql.rest.access import Access
+from odradek.sql.engine.peers import Peers
+from odradek.sql.engine.settings import ACCESS_VALIDATOR, ALLOWED_ORIGINS, AUTHENTICATION, SERVICE_ID, USER_PERCENT_MAX, SqlSettings
 from odradek.sql.rest.application import Application
 from odradek.streams.assignment.task_id import HostInfo
-from odradek.web.login import UserFile
-from odradek.web.serving import CONNECTIONS_WAITING_MAX, IDLE_S_MAX, Served, ServerAddress, TlsFiles, bound_sockets
+from odradek.web.access.access import Access
+from odradek.web.access.file_access import FileAccess
+from odradek.web.access.settings import AccessSettings, open_access
+from odradek.web.host import Host, HostSettings
+from odradek.web.http2_serving import serving_http2
+from odradek.web.login import read_users_file
+from odradek.web.security_settings import reject_unenforced
+from odradek.web.serving import ServerAddress, TlsFiles, bound_sockets
 
 log = logging.getLogger("odradek.sql")
 
-_GRACE_S: Final = 3.0
+# These select how credentials are found, and restrict nothing.
+_HARMLESS: Final = ("authentication.realm", "ksql.connect.basic.auth.credentials.source")
 _WILDCARDS: Final = ("0.0.0.0", "::", "")
 
 
@@ -45,7 +46,8 @@ class ServerOptions:
     address: ServerAddress
     advertised: HostInfo | None = None
     postgres_port: int | None = None
-    users: Path | None = None
+    access: AccessSettings = field(default_factory=AccessSettings)
+    allowed_hosts: Sequence[str] = ()
     tls: TlsFiles | None = None
     tls_ca: Path | None = None
 
@@ -57,94 +59,75 @@ class SqlServer:
     postgres_port: int | None
 
 
-class _BoundedBuffer(h2.StreamBuffer):
-    """Hypercorn resumes an HTTP/2 response whenever it could send little, even nothing, so a client that does not read grows its buffer."""
-
-    async def push(self, data: bytes) -> None:
-        await super().push(data)
-        if len(self.buffer) >= h2.BUFFER_HIGH_WATER:
-            await self.drain()
-
-
-class _Connection(TCPServer):
-    """Hypercorn keeps the socket and the buffers of a connection that the client has closed until its keep-alive timeout."""
-
-    async def _read_data(self) -> None:
-        await super()._read_data()
-        await self.idle_task.stop()
-
-
-class _Config(Config):
-    bound: Sockets
-    tls: ssl.SSLContext | None = None
-
-    @property
-    def ssl_enabled(self) -> bool:
-        return self.tls is not None
-
-    def create_ssl_context(self) -> ssl.SSLContext | None:
-        return self.tls
-
-    def create_sockets(self) -> Sockets:
-        return self.bound
-
-
 @asynccontextmanager
 async def serving_sql(settings: SqlSettings, options: ServerOptions) -> AsyncIterator[SqlServer]:
     """Serve for the duration of the block. Raises StartRefused, and ClientError if the cluster is unreachable."""
-    host, tls = options.address.host, options.tls
-    users = _users(settings, options)
-    config = _config(tls)
+    _check_security_settings(settings, options)
+    _check_authentication(settings, options)
     async with AsyncExitStack() as stack:
         sockets = [stack.enter_context(one) for one in bound_sockets(options.address)]
-        port = sockets[0].getsockname()[1]
-        config.bound = Sockets(sockets if tls else [], [] if tls else sockets, [])
-        peers = _peers(settings, options, port)
-        engine = await stack.enter_async_context(Engine(settings, peers))
-        host_names = [peers.endpoint.host.lower()] if users is None and is_loopback(host) else None
-        access = Access(users=users, peer_token=peers.token, host_names=host_names, origins=settings[ALLOWED_ORIGINS])
+        client = {
+            name: given_text(name, value) for name, value in settings.validated_streams.admin("odradek-sql").items() if value is not None
+        }
+        access = await stack.enter_async_context(open_access("sql", options.access, client))
+        peers = _with_token(_peers(options, sockets[0].getsockname()[1]), settings, options, access)
+        names = [peers.endpoint.host, *options.allowed_hosts]
+        hosting = HostSettings(address=options.address, tls=options.tls, allowed_hosts=names, origins=settings[ALLOWED_ORIGINS])
+        engine = Engine(settings, peers, access)
+        host = Host(Application(engine), hosting, access)
+        await stack.enter_async_context(engine)
         postgres_port = None
         if options.postgres_port is not None:
             from odradek.sql.postgres.server import serving_postgres
 
-            sessions = partial(engine.session, shows_tombstones=False)
-            postgres = serving_postgres(sessions, ServerAddress(host, options.postgres_port), users=users, tls=tls)
+            sessions, address = partial(engine.session, shows_tombstones=False), ServerAddress(options.address.host, options.postgres_port)
+            postgres = serving_postgres(sessions, address, access, options.tls, user_percent_max=settings[USER_PERCENT_MAX])
             postgres_port = await stack.enter_async_context(postgres)
-        stopping = asyncio.Event()
-        running = asyncio.create_task(serve(cast("Any", Application(engine, access)), config, shutdown_trigger=stopping.wait, mode="asgi"))
-        try:
-            yield SqlServer(engine, Served(host, port, "https" if tls else "http").url, postgres_port)
-        finally:
-            engine.client_queries.stop_all()
-            stopping.set()
-            # Since Python 3.12, hypercorn also waits for idle connections without a limit.
-            await asyncio.wait([running], timeout=2 * _GRACE_S)
-            running.cancel()
-            await asyncio.gather(running, return_exceptions=True)
+        served = await stack.enter_async_context(serving_http2(host, hosting, sockets, logging.getLogger("odradek.sql.http")))
+        stack.callback(engine.client_queries.open.stop_all)
+        yield SqlServer(engine, served.url, postgres_port)
 
 
-def _users(settings: SqlSettings, options: ServerOptions) -> UserFile | None:
+def _check_security_settings(settings: SqlSettings, options: ServerOptions) -> None:
+    """`SqlSettings` has rejected the unknown and unsupported names."""
+    ignored = {name: settings.given[name] for name in settings.without_effect}
+
+    def is_harmless(name: str) -> bool:
+        return name in _HARMLESS or ignored[name].lower() == "false" or all("License" in one for one in ignored[name].split(","))
+
+    reject_unenforced(ignored, is_harmless)
+    if settings[ACCESS_VALIDATOR].lower() != "off" and not options.access.has_acls:
+        raise StartRefused(f"ksql.access.validator.enable={settings[ACCESS_VALIDATOR]} needs --kafka-acls")
+
+
+def _check_authentication(settings: SqlSettings, options: ServerOptions) -> None:
     if options.postgres_port is not None and settings.given.get("ksql.queries.file"):
         raise StartRefused("a headless server accepts no statements, so it cannot have --postgres-port")
-    if options.users is not None:
-        return UserFile.read(options.users)
+    if options.access.needs_login:
+        return
     if settings[AUTHENTICATION].upper() != "NONE":
-        raise StartRefused("authentication.method=BASIC needs --users FILE, because JAAS login modules are not supported")
+        raise StartRefused("authentication.method=BASIC needs --users FILE or --kafka-acls, because JAAS login modules are not supported")
     if settings.given.get("ksql.queries.file"):
-        return None
+        return
     if settings.has_credentials:
-        raise StartRefused("the SQL server acts with its own credentials, so its callers must authenticate: pass --users FILE")
+        raise StartRefused(
+            "the SQL server acts with its own credentials, so its callers must authenticate: pass --kafka-acls or --users FILE"
+        )
     if not is_loopback(options.address.host):
         log.warning("the SQL server has no authentication and is not limited to loopback; pass --users FILE")
-    return None
 
 
-def _peers(settings: SqlSettings, options: ServerOptions, port: int) -> Peers:
+def _with_token(peers: Peers, settings: SqlSettings, options: ServerOptions, access: Access) -> Peers:
+    if not isinstance(access, FileAccess) or options.access.users is None:
+        return peers
+    token = hmac.new(read_users_file(options.access.users), settings[SERVICE_ID].encode(), hashlib.sha256).hexdigest()
+    users_at_start = access.users
+    return replace(peers, token=token, is_token_current=lambda: access.users is users_at_start)
+
+
+def _peers(options: ServerOptions, port: int) -> Peers:
     host = options.address.host
     advertised = options.advertised or HostInfo(socket.getfqdn() if host in _WILDCARDS else host, port)
-    token = None
-    if options.users is not None:
-        token = hmac.new(options.users.read_bytes(), settings[SERVICE_ID].encode(), hashlib.sha256).hexdigest()
 
     def new_context() -> ssl.SSLContext:
         context = ssl.create_default_context(cafile=options.tls_ca)
@@ -155,22 +138,4 @@ def _peers(settings: SqlSettings, options: ServerOptions, port: int) -> Peers:
         tls = RenewingContext(new_context, [options.tls_ca]) if options.tls else None
     except OSError as error:
         raise StartRefused(f"--tls-ca {options.tls_ca} cannot be used: {error}") from error
-    return Peers(endpoint=HostInfo(advertised.host, advertised.port or port), token=token, tls=tls, has_ca=options.tls_ca is not None)
-
-
-def _config(tls: TlsFiles | None) -> _Config:
-    h2.StreamBuffer = _BoundedBuffer  # type: ignore[misc]
-    hypercorn_run.TCPServer = _Connection  # type: ignore[attr-defined]
-    config = _Config()
-    config.errorlog = logging.getLogger("odradek.sql.http")
-    config.errorlog.setLevel(logging.WARNING)
-    config.include_server_header = False
-    config.backlog = CONNECTIONS_WAITING_MAX
-    config.keep_alive_timeout = IDLE_S_MAX
-    config.keep_alive_max_requests = 1 << 31
-    config.graceful_timeout = _GRACE_S
-    config.websocket_max_message_size = 1 << 16
-    if tls is not None:
-        config.tls = tls.context()
-        config.tls.set_alpn_protocols(config.alpn_protocols)
-    return config
+    return Peers(endpoint=HostInfo(advertised.host, advertised.port or port), tls=tls, has_ca=options.tls_ca is not None)

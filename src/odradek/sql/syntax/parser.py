@@ -26,7 +26,7 @@ def parse_statement(
     """Parse one statement, whose semicolon is optional. `types` are the custom types. `script` allows test assertions and RUN SCRIPT."""
     piece = StatementText(text) if isinstance(text, str) else text
     piece = piece._replace(text=substitute(piece.text, variables or {}, piece.line, piece.column))
-    cursor = Cursor(tokenize(piece), types or {})
+    cursor = Cursor(tokenize(piece), {} if types is None else types)
     first, second = cursor.peek(), cursor.peek(2 if cursor.at("EXPLAIN", "ANALYZE") else 1)
     statement = StatementParser(cursor, script=script).statement()
     last = cursor.peek() if cursor.at(";") else cursor.peek(-1)

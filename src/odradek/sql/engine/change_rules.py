@@ -1,0 +1,117 @@
+"""Authorizes and audits a change of the catalog by its effects, so that no form of a statement can avoid a rule."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from typing import Final, NamedTuple
+
+from odradek.security.acl import AclOperation
+from odradek.sql.engine.errors import Forbidden, Unavailable
+from odradek.sql.engine.permissions import Permissions
+from odradek.sql.engine.settings import PERSISTENT_MAX, USER_PERCENT_MAX, SqlSettings
+from odradek.sql.engine.state import Outcome, State, check_readers
+from odradek.sql.engine.visibility import allows, uses
+from odradek.sql.errors import LimitExceeded, SqlError
+from odradek.sql.syntax import statements as s
+
+_CONFLICT_HINT: Final = "It has the same name or topic, or depends on yours. Choose another name, or contact an administrator."
+
+
+class _Effect(NamedTuple):
+    """`owner` is that of an existing definition."""
+
+    operation: str
+    resource: str
+    name: str
+    owner: str | None = None
+
+
+def authorized_outcome(
+    permissions: Permissions, statement: s.Statement, state: State, settings: SqlSettings, decide: Callable[[State], Outcome]
+) -> Outcome:
+    """Plan against what the caller sees, and then against the whole state, where the statement must have the same effects."""
+    visible = permissions.visible(state)
+    _check_new_sink(permissions, statement, visible, settings)
+    seen = decide(visible)
+    if seen.command is not None and seen.command.warning is not None:
+        return seen
+    effects = list(_effects(visible, seen))
+    _authorize(permissions, effects, seen)
+    _check_share(permissions, state, effects, settings)
+    check_readers(seen.state)
+    try:
+        outcome = decide(state)
+        check_readers(outcome.state)
+        if list(_effects(state, outcome)) == effects:
+            return outcome
+    except SqlError as error:
+        if isinstance(error, Unavailable):
+            raise
+    for effect in effects[:1]:
+        permissions.caller.audit(*effect[:3], allowed=False)
+    raise Forbidden("The statement conflicts with a definition of another user.", statement.position, _CONFLICT_HINT)
+
+
+def audit_change(permissions: Permissions, before: State, outcome: Outcome) -> None:
+    for effect in _effects(before, outcome):
+        permissions.caller.audit(*effect[:3])
+
+
+def _effects(before: State, outcome: Outcome) -> Iterator[_Effect]:
+    after, command = outcome.state, outcome.command
+    old, new = before.catalog, after.catalog
+    for name, source in sorted({**old.sources, **new.sources}.items()):
+        if operation := _operation(old.sources.get(name), new.sources.get(name)):
+            yield _Effect(operation, "VIEW" if source.view else source.kind, name, before.source_owners.get(name))
+    for name in sorted({*old.types, *new.types}):
+        if operation := _operation(old.types.get(name), new.types.get(name)):
+            yield _Effect(operation, "TYPE", name, before.type_owners.get(name))
+    for name in sorted({*before.deployments, *after.deployments}):
+        if operation := _operation(previous := before.deployments.get(name), after.deployments.get(name)):
+            operation = operation if command or after.is_terminated else outcome.command_id.partition("/")[0].upper()
+            yield _Effect(operation, "QUERY", name, previous.record.owner if previous else None)
+    if command is None:
+        return
+    if command.start is not None:
+        yield from (_Effect(needed.name, "TOPIC", topic) for needed, topic in after.deployments[command.start.id].needs)
+    if command.create_topic is not None:
+        yield _Effect("CREATE", "TOPIC", command.create_topic.name)
+    if command.delete_topic is not None:
+        yield _Effect("DELETE", "TOPIC", command.delete_topic)
+
+
+def _operation(old: object, new: object) -> str | None:
+    return None if old is new else "CREATE" if old is None else "DELETE" if new is None else "ALTER"
+
+
+def _authorize(permissions: Permissions, effects: list[_Effect], outcome: Outcome) -> None:
+    sources = outcome.state.catalog.sources
+    for operation, resource, name, owner in effects:
+        if resource == "TOPIC":
+            permissions.require(AclOperation[operation], name)
+        elif operation != "CREATE" and not permissions.caller.may_manage(owner):
+            what = f"change the {resource.lower()} {name}: only its owner or a user with Alter on the cluster may"
+            raise permissions.denial(operation, resource, name, what)
+        elif resource in ("STREAM", "TABLE") and name in sources and not uses(permissions.caller, sources[name].topic):
+            permissions.require(AclOperation.READ, sources[name].topic)
+    if outcome.command and (query := outcome.command.start) and query.kind == "INSERT" and query.id.startswith("VIEW_"):
+        raise SqlError(f"Query IDs that start with VIEW_ are reserved for materialized views. Got '{query.id}'.")
+
+
+def _check_share(permissions: Permissions, state: State, effects: list[_Effect], settings: SqlSettings) -> None:
+    count = sum(permissions.caller.may_manage(one.record.owner) for one in state.deployments.values())
+    if any(one[:2] == ("CREATE", "QUERY") for one in effects) and permissions.exceeds_share(count + 1, settings[PERSISTENT_MAX]):
+        message = f"You have {count} persistent queries, which is one user's share of {PERSISTENT_MAX.name}."
+        raise LimitExceeded(message, hint=f"TERMINATE a query, or increase {USER_PERCENT_MAX.name}.")
+
+
+def _check_new_sink(permissions: Permissions, statement: s.Statement, visible: State, settings: SqlSettings) -> None:
+    """A topic that is named after its view rarely has the team's prefix, so this denial explains how to choose one."""
+    if not isinstance(statement, s.CreateAsSelect | s.CreateView) or "KAFKA_TOPIC" in statement.properties:
+        return
+    if statement.name not in visible.catalog.sources:
+        setting, name = "ksql.output.topic.name.prefix", statement.name.lower()
+        prefix = permissions.caller.principal.removeprefix("User:") + "-"
+        prefix = prefix if allows(permissions.caller, AclOperation.WRITE, prefix + name) else "PREFIX-"
+        hint = f"To use a topic of yours, add WITH (KAFKA_TOPIC='{prefix}{name}') before AS, or run SET '{setting}'='{prefix}'; first."
+        permissions.require(AclOperation.WRITE, settings.planning[setting] + statement.name, hint)

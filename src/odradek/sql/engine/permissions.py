@@ -1,0 +1,145 @@
+"""One caller's view of the catalog, the topics and the registry. Statements reach them only through it."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Collection
+from dataclasses import replace
+from typing import Final, final
+
+from odradek.security.acl import AclOperation, ResourceKind
+from odradek.security.sentences import action, who
+from odradek.sql.adhoc.running import TopicGuard, infer_stream
+from odradek.sql.catalog.model import Source
+from odradek.sql.engine.cluster import as_sql_errors
+from odradek.sql.engine.errors import Forbidden, Unauthenticated, Unavailable
+from odradek.sql.engine.services import Services
+from odradek.sql.engine.settings import INTERNAL_PREFIX, USER_PERCENT_MAX, SqlSettings
+from odradek.sql.engine.state import State
+from odradek.sql.engine.visibility import allows, reads_all, visible_state
+from odradek.sql.errors import SqlError
+from odradek.sql.formats.codecs import Formats
+from odradek.sql.planner.environment import Environment, TopicInfo
+from odradek.sql.syntax import statements as s
+from odradek.sql.syntax.parameters import nodes_of
+from odradek.sql.syntax.queries import SourceRef
+from odradek.sql.user_threads import thread_of
+from odradek.web.access.caller import Caller, Need
+from odradek.web.refusal import HttpRefusal
+
+_NAMING_A_SOURCE: Final = (s.InsertValues, s.InsertSelect, s.DropSource, s.AlterSource, s.RefreshView, s.Describe)
+_VISIBILITY_HINT: Final = "You see a topic, and the streams, tables and views on it, only with an ACL such as Read on that topic."
+
+
+def check_login(caller: Caller) -> None:
+    """Raises SqlError unless the caller's credentials are still valid."""
+    try:
+        caller.check_login()
+    except HttpRefusal as refusal:
+        raise (Unauthenticated if refusal.status == 401 else Unavailable)(refusal.message) from None
+    if not caller.meets(Need.READ):
+        raise Unauthenticated(f"{who(caller.principal)} has no permissions in the users file")
+
+
+@final
+class Permissions(TopicGuard):
+    """A denial is audited, and raises Forbidden."""
+
+    def __init__(self, services: Services, caller: Caller) -> None:
+        self.caller = caller
+        self.thread = thread_of(caller.principal)
+        self._services = services
+
+    def visible(self, state: State | None = None) -> State:
+        return visible_state(self.caller, state or self._services.state, self._services.access)
+
+    @property
+    def formats(self) -> Formats:
+        return self._services.formats_of(self.caller)
+
+    @property
+    def is_read_only(self) -> bool:
+        return not self.caller.has_acls and not self.caller.meets(Need.WRITE)
+
+    def exceeds_share(self, count: int, limit: int) -> bool:
+        return count > max(1, limit * self._services.settings[USER_PERCENT_MAX] // 100) and not self.caller.is_admin
+
+    def sees_topic(self, topic: str) -> bool:
+        return allows(self.caller, AclOperation.DESCRIBE, topic)
+
+    def denial(self, operation: str, resource: str, name: str | None, what: str, hint: str | None = None) -> Forbidden:
+        return Forbidden(f"{self.caller.denial(operation, resource, name, what).message}.", hint=hint)
+
+    def require(self, operation: AclOperation, topic: str, hint: str | None = None) -> None:
+        if not allows(self.caller, operation, topic):
+            needed = f"{operation.name.title()} on that topic" + " and Alter on the cluster" * topic.startswith(INTERNAL_PREFIX)
+            raise self.denial(operation.name, "TOPIC", topic, f"{action(operation, ResourceKind.TOPIC, topic)}, which needs {needed}", hint)
+
+    async def read(self, topic: str) -> None:
+        """Authorize and audit the start of a read, whether it uses the topic or a state store."""
+        self.require(AclOperation.READ, topic)
+        if self.is_read_only and (origin := await self._services.secret_topics.behind([topic], self._services.state)):
+            raise self.denial("READ", "TOPIC", topic, f"read {topic} without the Write permission, because {origin} can contain secrets")
+        self.caller.audit("READ", "TOPIC", topic)
+
+    async def may_read(self, topics: Collection[str]) -> bool:
+        if self.is_read_only:
+            return await self._services.secret_topics.behind(topics, self._services.state) is None
+        return reads_all(self.caller, topics)
+
+    def environment(self, settings: SqlSettings) -> Environment:
+        """The planner's environment. Its lookups wait for the event loop, so they work only in another thread."""
+        whole, formats, loop = self._services.environment(settings), self.formats, asyncio.get_running_loop()
+
+        def topic(name: str) -> TopicInfo | None:
+            self.require(AclOperation.DESCRIBE, name)
+            found = whole.topic(name)
+            return found if found is None or allows(self.caller, AclOperation.DESCRIBE_CONFIGS, name) else found._replace(retention_ms=None)
+
+        def inferred(name: str) -> Source | None:
+            with as_sql_errors():
+                return infer_stream(name, self._services.cluster.admin, formats, loop, self)
+
+        return replace(whole, formats=formats, topic=topic, infer_stream=inferred)
+
+    def note_hidden(self, statement: s.Statement, error: SqlError) -> None:
+        """Audit a statement that failed on a name which the caller may not see. The hint does not depend on whether that exists."""
+        if not self.caller.has_acls or isinstance(error, Forbidden):
+            return
+        state, visible = self._services.state, self.visible()
+        names = {one.name: one.written or one.name for one in nodes_of(statement) if isinstance(one, SourceRef)}
+        if isinstance(statement, _NAMING_A_SOURCE) and statement.name:
+            names[statement.name] = statement.name
+        unknown = [name for name in names if name in error.message and name not in visible.catalog.sources]
+        for name in unknown:
+            if (source := state.catalog.sources.get(name)) is not None:
+                self.caller.audit("DESCRIBE", source.kind, name, allowed=False)
+            elif not self.sees_topic(names[name]):
+                self.caller.audit("DESCRIBE", "TOPIC", names[name], allowed=False)
+        if any(not self.sees_topic(names[name]) for name in unknown):
+            error.hint = f"{error.hint or ''} {_VISIBILITY_HINT}".strip()
+        query_id = (getattr(statement, "query_id", None) or "").upper()
+        if query_id in state.deployments and query_id not in visible.deployments:
+            self.caller.audit(getattr(statement, "action", "DESCRIBE"), "QUERY", query_id, allowed=False)
+
+
+@final
+class Reads(TopicGuard):
+    """The topics that one query has started to read. It must end when the caller loses the login or one of them."""
+
+    def __init__(self, permissions: Permissions) -> None:
+        self.permissions = permissions
+        self._topics: set[str] = set()
+
+    def sees_topic(self, topic: str) -> bool:
+        return self.permissions.sees_topic(topic)
+
+    async def read(self, topic: str) -> None:
+        if topic not in self._topics:
+            await self.permissions.read(topic)
+            self._topics.add(topic)
+
+    def check(self) -> None:
+        check_login(self.permissions.caller)
+        for topic in self._topics:
+            self.permissions.require(AclOperation.READ, topic)
