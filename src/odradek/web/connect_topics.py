@@ -54,7 +54,7 @@ async def topic_kind(admin: AdminClient, topic: str) -> Literal["config", "statu
 async def _first_records(admin: AdminClient, partitions: list[TopicPartition]) -> list[ConsumerRecord]:
     reader = PartitionReader(admin.requester, _TIMEOUT_S)
     try:
-        starts, ends = (await admin.offsets_at(partitions, EARLIEST_TIMESTAMP)).all(), await reader.ends(partitions)
+        starts, ends = (await admin.offsets_at(partitions, EARLIEST_TIMESTAMP, timeout_s=_TIMEOUT_S)).all(), await reader.ends(partitions)
         for one in (one for one in partitions if starts[one] < ends[one]):
             async with aclosing(reader.read(ReadingPlan({one: OffsetRange(starts[one], ends[one])}))) as fetches:
                 async for read in fetches:

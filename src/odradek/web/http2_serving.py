@@ -11,6 +11,7 @@ from contextlib import asynccontextmanager, suppress
 from functools import partial
 from typing import Any, Final, cast
 
+from hypercorn import protocol as hypercorn_protocol
 from hypercorn.asyncio import run as hypercorn_run
 from hypercorn.asyncio import serve
 from hypercorn.asyncio.tcp_server import TCPServer
@@ -36,6 +37,24 @@ class _BoundedBuffer(h2.StreamBuffer):
         await super().push(data)
         if len(self.buffer) >= h2.BUFFER_HIGH_WATER:
             await self.drain()
+
+
+class _Discarding:
+    async def handle(self, event: object) -> None:
+        pass
+
+
+class _Streams(dict[int, Any]):
+    def __missing__(self, stream_id: int) -> _Discarding:
+        return _Discarding()
+
+
+class _Http2(h2.H2Protocol):
+    """Hypercorn fails the whole connection if a request's body arrives after its response, as it does after a rejection."""
+
+    def __init__(self, *arguments: Any) -> None:
+        super().__init__(*arguments)
+        self.streams = _Streams()
 
 
 class _Config(Config):
@@ -124,6 +143,7 @@ def _abort(transport: asyncio.WriteTransport) -> None:
 async def serving_http2(host: Host, settings: HostSettings, sockets: list[socket.socket], log: logging.Logger) -> AsyncIterator[Served]:
     """Serve on bound sockets during the block. `log` receives hypercorn's errors. Raises StartRefused."""
     h2.StreamBuffer = _BoundedBuffer  # type: ignore[misc]
+    hypercorn_protocol.H2Protocol = _Http2  # type: ignore[attr-defined]
     hypercorn_run.TCPServer = _Connection  # type: ignore[attr-defined]
     log.setLevel(logging.WARNING)
     config, stopping = _Config(sockets, settings.tls and settings.tls.context(), settings.connections, log), asyncio.Event()

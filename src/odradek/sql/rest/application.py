@@ -108,8 +108,9 @@ class Application:
         return self._engine.health.problems()
 
     async def reject(self, scope: Scope, receive: Receive, send: Send, refusal: HttpRefusal) -> None:
+        exchange = Exchange(scope, receive, send, self._stall_s)
         with suppress(Disconnected):
-            await _respond_with_error(Exchange(scope, receive, send, self._stall_s), refusal)
+            await exchange.while_connected(_respond_with_error(exchange, refusal))
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         exchange = Exchange(scope, receive, send, self._stall_s)
@@ -120,7 +121,7 @@ class Application:
             except Disconnected:
                 raise
             except Exception as error:
-                await _respond_with_error(exchange, error)
+                await exchange.while_connected(_respond_with_error(exchange, error))
 
     async def _route(self, exchange: Exchange) -> object:
         key = _route_key(exchange.scope)

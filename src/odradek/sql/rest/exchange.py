@@ -96,7 +96,7 @@ class Exchange:
             await self.send({"type": "http.response.body", "body": data, "more_body": not is_last})
 
     async def while_connected(self, work: Coroutine[Any, Any, None]) -> None:
-        """Run `work`, and cancel it if the client disconnects. The request must have been read."""
+        """Run `work`, and cancel it if the client disconnects. This discards the rest of the request."""
 
         async def disconnect() -> None:
             while not (await self.receive())["type"].endswith(".disconnect"):

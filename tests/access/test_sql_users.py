@@ -1,0 +1,226 @@
+"""Owners, revocation, limits and secrets on SQL servers with several users."""
+
+import json
+
+import psycopg
+import pytest
+from confluent_kafka import Producer
+
+from odradek.base.errors import OdradekError
+from odradek.sql.engine.peers import KEY_HEADER, PEER_HEADER
+from odradek.sql.engine.settings import SqlSettings
+from odradek.sql.errors import SqlError
+from odradek.web.access import kafka_access
+from odradek.web.login import password_hash
+from tests.access.cluster import acl, login, secured_cluster, token
+from tests.access.sql_service import add_service_user, sql_service
+from tests.support.polling import eventually, wait_until
+from tests.support.sql_server import sql_server
+
+LIMITS = {"ksql.query.adhoc.max.concurrent": 2, "ksql.query.user.max.percent": 2, "ksql.query.persistent.active.limit": 50}
+
+
+@pytest.fixture(scope="module")
+def cluster(tmp_path_factory):
+    with secured_cluster(tmp_path_factory.mktemp("node")) as started, pytest.MonkeyPatch.context() as patch:
+        patch.setattr(kafka_access, "VERIFY_S", 2)
+        add_service_user(started)
+        yield started
+
+
+@pytest.fixture(scope="module")
+def sql(cluster, tmp_path_factory):
+    with sql_service(cluster, tmp_path_factory.mktemp("sql"), LIMITS) as service:
+        yield service
+
+
+def declare(sql, user, name):
+    sql.run(user, f"CREATE STREAM {name} (k STRING KEY, n INT) WITH (KAFKA_TOPIC='{name}-in', VALUE_FORMAT='JSON', PARTITIONS=2)")
+    sql.run(user, f"INSERT INTO {name} VALUES ('a', 1)")
+
+
+def add_team(cluster, sql, name):
+    cluster.add_team(name)
+    declare(sql, name, name)
+
+
+def write_users(path, **operations):
+    users = [
+        {"username": one, "algorithm": "sha256", "salt": "s", "password_hash": password_hash(login(one)[1], "s", "sha256")}
+        for one in operations
+    ]
+    permissions = [{"username": name, "operation": one, "resource": ".*"} for name, one in operations.items()]
+    path.write_text(json.dumps({"users": users, "permissions": permissions}))
+    return path
+
+
+def test_a_view_is_suspended_without_its_owners_acls_and_loses_nothing(cluster, sql, tmp_path):
+    add_team(cluster, sql, "payments")
+    cluster.add_user("guest", acl("guest", "READ", "payments-totals"))
+    create, lookup = (
+        "CREATE MATERIALIZED VIEW totals {} AS SELECT k, SUM(n) AS n FROM payments GROUP BY k",
+        "SELECT n FROM totals WHERE k='a'",
+    )
+    clause = "WITH (KAFKA_TOPIC='payments-totals')"
+    assert clause in sql.send("payments", create.format("")).json()["message"]
+    sql.run("payments", create.format(clause))
+    eventually(lambda: sql.rows("guest", lookup), [[1]])
+    assert "one user's share" in sql.send("payments", "CREATE STREAM c WITH (KAFKA_TOPIC='payments-c') AS SELECT * FROM payments").text
+
+    cluster.set_acls("payments", acl("payments", "ALL", "payments-totals"))
+    eventually(lambda: [(one["state"], one["owner"]) for one in sql.queries("payments")], [("ERROR", "User:payments")])
+    sql.run("admin", "INSERT INTO payments VALUES ('a', 2)")
+    # A server that replays the commands finds the owner too, and the servers authenticate to each other.
+    with sql_service(cluster, tmp_path) as second:
+        eventually(lambda: second.queries("payments")[0]["statusCount"], {"ERROR": 2})
+        assert [one.rows("guest", lookup) for one in (sql, second)] == [[[1]], [[1]]]
+    assert "lacks Read on the topic payments-in" in sql.send("payments", lookup).headers["x-odradek-warning"]
+    assert "is not running" in sql.send("guest", lookup).headers["x-odradek-warning"]
+    assert "payments-in" not in sql.send("guest", "REFRESH MATERIALIZED VIEW totals").json()["message"]
+    assert sql.http.get("/readyz").status_code == 200
+
+    cluster.set_acls("payments", acl("payments", "ALL", "payments-*"))
+    eventually(lambda: sql.rows("guest", lookup), [[3]])
+    cluster.delete_user("payments")
+    wait_until(lambda: "its owner payments was deleted" in sql.send("admin", "SHOW QUERIES").text)
+    sql.run("admin", "DROP MATERIALIZED VIEW totals DELETE TOPIC")
+    sql.wait_for_audit("payments", "CREATE", "VIEW", "TOTALS", allowed=True)
+    sql.wait_for_audit("payments", "READ", "TOPIC", "payments-in", allowed=False)
+    sql.wait_for_audit("guest", "READ", "TOPIC", "payments-totals", allowed=True)
+    sql.wait_for_audit("admin", "DELETE", "TOPIC", "payments-totals", allowed=True)
+
+
+def test_open_queries_end_with_their_acl_and_connections_with_their_password(cluster, sql):
+    add_team(cluster, sql, "sales")
+    sql.run("sales", "INSERT INTO sales VALUES ('a', 2)")
+    push = sql.http.stream("POST", "/query-stream", json={"sql": "SELECT * FROM sales EMIT CHANGES"}, auth=login("sales"))
+    with push as response, sql.postgres("sales") as connection:
+        connection.execute("DECLARE c CURSOR WITH HOLD FOR SELECT * FROM sales; FETCH 1 FROM c")
+        cluster.set_acls("sales")
+        assert json.loads(list(response.iter_lines())[-1])["error_code"] == 40300
+        eventually(lambda: sql.queries("sales"), [])
+        with pytest.raises(psycopg.errors.InsufficientPrivilege, match="needs Read"):
+            connection.execute("FETCH 1 FROM c")
+
+        cluster.admin.users.set_password("sales", "changed")
+        with pytest.raises(psycopg.OperationalError):
+            list(connection.notifies(timeout=90))
+    assert sql.send("sales", "SHOW STREAMS").status_code == 401
+    with pytest.raises(psycopg.OperationalError, match="password authentication failed"):
+        sql.postgres("sales")
+    sql.wait_for_audit("ANONYMOUS", "AUTHENTICATE", "USER", "sales", allowed=False)
+
+
+def test_a_token_has_the_permissions_of_its_principal(cluster, sql):
+    add_team(cluster, sql, "robots")
+    response = sql.http.post("/ksql", json={"ksql": "SHOW STREAMS"}, headers={"Authorization": f"Bearer {token('robots')}"})
+
+    assert [one["name"] for one in response.json()[0]["streams"]] == ["ROBOTS"]
+    with sql.postgres("admin", token("robots")) as connection:
+        assert connection.execute("SELECT n FROM robots").fetchall() == [(1,)]
+        with pytest.raises(psycopg.errors.UndefinedTable, match="only with an ACL"):
+            connection.execute("SELECT * FROM KSQL_PROCESSING_LOG")
+    sql.wait_for_audit("robots", "DESCRIBE", "STREAM", "KSQL_PROCESSING_LOG", allowed=False)
+
+
+def test_idle_cursors_and_connections_use_only_their_users_share(cluster, sql):
+    add_team(cluster, sql, "idle")
+    add_team(cluster, sql, "busy")
+    with sql.postgres("idle") as connection, sql.postgres("idle"):
+        with pytest.raises(psycopg.OperationalError, match="too many connections for user"):
+            sql.postgres("idle")
+        connection.execute("DECLARE c CURSOR WITH HOLD FOR SELECT COUNT(*) FROM idle")
+        assert [sql.send(user, f"SELECT COUNT(*) FROM {user}").status_code for user in ("idle", "busy")] == [429, 200]
+        (cursor,) = sql.queries("idle")
+        assert (sql.queries("busy"), sql.send("busy", f"TERMINATE {cursor['id']}").status_code) == ([], 403)
+
+        sql.run("idle", f"TERMINATE {cursor['id']}")
+        eventually(lambda: sql.send("idle", "SELECT COUNT(*) FROM idle").status_code, 200)
+        with pytest.raises(psycopg.Error, match="cancelled"):
+            connection.execute("FETCH c")
+
+
+def test_a_hidden_stream_cannot_take_the_place_of_a_topic(cluster, sql):
+    add_team(cluster, sql, "first")
+    add_team(cluster, sql, "other")
+    sql.run(
+        "other", "CREATE STREAM `first-in` (n INT) WITH (KAFKA_TOPIC='other-in', VALUE_FORMAT='JSON'); INSERT INTO other (n) VALUES (7)"
+    )
+
+    assert sql.rows("first", "SELECT n FROM `first-in`") == [[1]]
+    response = sql.send("first", "CREATE MATERIALIZED VIEW `first-view` AS SELECT SUM(n) AS n FROM `first-in`")
+    assert (response.status_code, "other-in" in response.text) == (403, False)
+
+
+def test_a_read_only_user_gets_no_secrets_and_ends_no_query_of_another(cluster, tmp_path):
+    settings = cluster.client("service") | {"ksql.service.id": "file_", "ksql.connect.basic.auth.user.info": "a:hunter2"}
+    with sql_service(cluster, tmp_path, settings, write_users(tmp_path / "users.json", writer="Write", reader="Read")) as sql:
+        sql.run("writer", "CREATE STREAM raw (v STRING) WITH (KAFKA_TOPIC='any-name', VALUE_FORMAT='KAFKA', PARTITIONS=1)")
+        producer = Producer(cluster.client("admin"))
+        producer.produce("any-name", json.dumps({"properties": {"connector.class": "c", "password": "hunter2"}}), "connector-db")
+        assert producer.flush(60) == 0
+        sql.run("writer", "CREATE MATERIALIZED VIEW copied AS SELECT v, CAST(v AS INT) AS n FROM raw; REFRESH MATERIALIZED VIEW copied")
+        assert "hunter2" in sql.send("writer", "SELECT * FROM copied").text
+        names = ("raw", "raw EMIT CHANGES", "`ANY-NAME`", "copied", "KSQL_PROCESSING_LOG", "`_confluent-ksql-file__command_topic`")
+        for text in (*(f"SELECT * FROM {name} LIMIT 1" for name in names), "PRINT 'COPIED' FROM BEGINNING LIMIT 1", "DROP STREAM raw"):
+            assert sql.send("reader", text).status_code == 403, text
+        described = str(sql.run("reader", "SHOW PROPERTIES; SHOW QUERIES EXTENDED; DESCRIBE copied EXTENDED;"))
+        assert ("hunter2" in described, "service-password" in described) == (False, False)
+        sql.wait_for_audit("reader", "DROP STREAM", "STATEMENT", "RAW", allowed=False)
+
+        with sql.postgres("writer") as connection:
+            connection.execute("DECLARE c CURSOR WITH HOLD FOR SELECT * FROM raw EMIT CHANGES")
+            body = {"queryId": sql.queries("reader")[-1]["id"]}
+            assert [sql.http.post("/close-query", json=body, auth=login(one)).status_code for one in ("reader", "writer")] == [403, 200]
+
+
+def test_servers_work_together_while_their_users_files_differ(cluster, tmp_path):
+    settings = cluster.client("service") | {"ksql.service.id": "pair_"}
+    files = [write_users(tmp_path / f"{name}.json", writer="Write") for name in "ab"]
+    with sql_service(cluster, tmp_path / "a", settings, files[0]) as one, sql_service(cluster, tmp_path / "b", settings, files[1]) as two:
+        declare(one, "writer", "pair")
+        one.run("writer", "CREATE TABLE sums AS SELECT k, SUM(n) AS n FROM pair GROUP BY k")
+        peers = two.server.engine.parts.peers
+        assert one.http.post("/internal/statuses", headers={PEER_HEADER: peers.token}).status_code == 200
+
+        write_users(files[0], writer="Write", reader="Read")
+        eventually(lambda: one.send("reader", "SHOW STREAMS").status_code, 200)
+        for sql, user in ((one, "reader"), (two, "writer")):
+            eventually(lambda sql=sql, user=user: sql.queries(user)[0]["statusCount"], {"RUNNING": 2})
+            eventually(lambda sql=sql, user=user: sql.rows(user, "SELECT * FROM sums"), [["a", 1]])
+        key = peers.keys.key_for(one.server.engine.parts.peers.endpoint)
+        attempts = ((one, {PEER_HEADER: peers.token}), (two, {KEY_HEADER: key}), (one, {KEY_HEADER: key}))
+        assert [sql.http.post("/internal/statuses", headers=headers).status_code for sql, headers in attempts] == [403, 403, 200]
+
+
+@pytest.mark.parametrize(
+    "setting",
+    [
+        "ksql.access.validator.enable=on",
+        "ksql.udf.enable.security.manager=true",
+        "ksql.security.extension.class=a.B",
+        "ksql.resource.extension.class=a.B",
+        "ksql.authorization.cache.expiry.time.secs=1",
+        "ksql.internal.ssl.client.authentication=REQUIRED",
+        "access.control.allow.methods=GET",
+        "authentication.method=BASIC",
+        "authentication.roles=admin",
+        "ssl.client.authentication=REQUIRED",
+        "confluent.metadata.bootstrap.server.urls=x",
+        "rest.servlet.initializor.classes=a.B",
+    ],
+)
+def test_a_security_setting_that_is_not_enforced_stops_the_start(cluster, tmp_path, setting):
+    name, value = setting.split("=")
+    with pytest.raises(OdradekError, match=name), sql_server(cluster.bootstrap, tmp_path, {name: value}):
+        pass
+
+
+@pytest.mark.parametrize("prefix", ["", "ksql.streams.", "ksql.streams.ksql.streams."])
+def test_a_request_cannot_override_addresses_credentials_paths_or_groups(prefix):
+    settings = SqlSettings({"ksql.properties.overrides.denylist": "linger.ms"})
+    names = ["linger.ms", "bootstrap.servers", "producer.sasl.jaas.config", "state.dir", "consumer.group.id", "application.id"]
+    names += ["ksql.service.id", "ksql.connect.url", "ksql.schema.registry.url", "ksql.schema.registry.odradek.owner", "num.stream.threads"]
+    for name in (*names, "producer.transactional.id", "ksql.logging.processing.topic.name", "ksql.query.user.max.percent"):
+        with pytest.raises(SqlError, match=name):
+            settings.with_overrides({prefix + name: "100"})
