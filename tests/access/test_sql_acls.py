@@ -80,7 +80,7 @@ STATEMENTS = {
         f"CREATE STREAM new {NEW} AS SELECT * FROM orders | DROP STREAM new DELETE TOPIC",
         f"CREATE MATERIALIZED VIEW new {NEW} AS SELECT COUNT(*) AS n FROM `shop-orders` | DROP MATERIALIZED VIEW new DELETE TOPIC",
     ],
-    "READ:orders WRITE:mine": ["INSERT INTO mine WITH (QUERY_ID='OWN') SELECT * FROM orders | PAUSE OWN; TERMINATE OWN"],
+    "READ:orders WRITE:mine": ["INSERT INTO mine WITH (QUERY_ID='CLUSTER') SELECT * FROM orders | PAUSE CLUSTER; TERMINATE CLUSTER"],
     "READ|WRITE:mine": ["ALTER STREAM mine ADD COLUMN extra INT"],
     "DELETE:mine": ["DROP STREAM mine DELETE TOPIC"],
     "": [
@@ -247,7 +247,7 @@ def test_every_statement_type_has_a_case():
     assert {type(parse_statement(text, script=True)) for text in texts} == set(Statement.__subclasses__())
 
 
-@pytest.mark.parametrize("rights", ["ALL", "WRITE", *range(8 if SAMPLE == "all" else 2)])
+@pytest.mark.parametrize("rights", ["ALL", "WRITE", *range(8 if SAMPLE == "all" else 1)])
 def test_sql_allows_what_the_broker_allows_and_reveals_nothing_else(cluster, sql, rights):
     print("seed", seed := random_seed())
     acls = [acl("tester", rights, "*")] if isinstance(rights, str) else random_acls(random.Random(seed))

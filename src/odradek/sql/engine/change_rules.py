@@ -31,7 +31,7 @@ def authorized_outcome(
 ) -> Outcome:
     """Plan against what the caller sees, and then against the whole state, where the statement must have the same effects."""
     visible = permissions.visible(state)
-    _check_new_sink(permissions, statement, visible, settings)
+    _check_topic_first(permissions, statement, visible, settings)
     seen = decide(visible)
     if seen.command is not None and seen.command.warning is not None:
         return seen
@@ -105,11 +105,15 @@ def _check_share(permissions: Permissions, state: State, effects: list[_Effect],
         raise LimitExceeded(message, hint=f"TERMINATE a query, or increase {USER_PERCENT_MAX.name}.")
 
 
-def _check_new_sink(permissions: Permissions, statement: s.Statement, visible: State, settings: SqlSettings) -> None:
-    """A topic that is named after its view rarely has the team's prefix, so this denial explains how to choose one."""
-    if not isinstance(statement, s.CreateAsSelect | s.CreateView) or "KAFKA_TOPIC" in statement.properties:
+def _check_topic_first(permissions: Permissions, statement: s.Statement, visible: State, settings: SqlSettings) -> None:
+    """Name the ACL for a new source's topic, before planning fails on a lesser one. A default topic rarely has the team's prefix."""
+    if not isinstance(statement, s.CreateSource | s.CreateAsSelect | s.CreateView) or statement.name in visible.catalog.sources:
         return
-    if statement.name not in visible.catalog.sources:
+    is_declaration = isinstance(statement, s.CreateSource)
+    if (topic := statement.properties.get("KAFKA_TOPIC")) is not None:
+        if not uses(permissions.caller, str(topic.value)):
+            permissions.require(AclOperation.READ if is_declaration else AclOperation.WRITE, str(topic.value))
+    elif not is_declaration:
         setting, name = "ksql.output.topic.name.prefix", statement.name.lower()
         prefix = permissions.caller.principal.removeprefix("User:") + "-"
         prefix = prefix if allows(permissions.caller, AclOperation.WRITE, prefix + name) else "PREFIX-"

@@ -83,12 +83,14 @@ def plan_change(state: State, change: Change, number: int, environment: Environm
     """Plan without side effects. This blocks on the registry. Raises SqlError."""
     settings, caller = change.settings, change.permissions.caller
     is_scoped = caller.has_acls and isinstance(change.statement, ControlQuery) and change.statement.query_id is None
+    # A query can have the id CLUSTER, and its termination must not be replayed as that of the whole service.
+    text = "TERMINATE `CLUSTER`;" if change.text == TERMINATE_CLUSTER else change.text
     record = CommandRecord(
         odradek_version=OWNED_RECORD_VERSION if caller.has_acls else RECORD_VERSION,
         id=change.id,
         sequence=state.command_count,
         number=number,
-        statement=change.text if change.statement is not None else TERMINATE_CLUSTER,
+        statement=text if change.statement is not None else TERMINATE_CLUSTER,
         streams_properties={name: text for name, text in normalized(change.overrides).items() if not name.startswith("ksql.")},
         original_properties=settings.planning,
         owner=caller.owner,
