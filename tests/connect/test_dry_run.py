@@ -69,3 +69,11 @@ def test_file_source_does_not_consume_the_standard_input_of_the_worker(kafka):
 
     assert status == 400
     assert "standard input" in body["message"]
+
+
+def test_short_file_does_not_time_out(kafka, tmp_path):
+    (path := tmp_path / "lines").write_text("a\nb\n")
+    with WorkerServer(kafka.bootstrap, {}) as worker:
+        status, rows = worker("POST /connector-plugins/file-source/config/try", {"name": "in", "topic": "lines", "file": str(path)})
+
+    assert (status, len(rows)) == (200, 2)

@@ -63,12 +63,12 @@ class WorkerServer:
     def __enter__(self) -> Self:
         self._thread.start()
         self._served.result(WAIT_S)
-        self._client = httpx.Client(base_url=self.url, timeout=60, auth=self._auth, verify=self._plan.peer_tls or True)
-        wait_until(lambda: self._client.get("/health").status_code == 200)
+        self.client = httpx.Client(base_url=self.url, timeout=60, auth=self._auth, verify=self._plan.peer_tls or True)
+        wait_until(lambda: self.client.get("/health").status_code == 200)
         return self
 
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None) -> None:
-        self._client.close()
+        self.client.close()
         self._loop.call_soon_threadsafe(self._stopped.set)
         self._thread.join(WAIT_S)
         assert not self._thread.is_alive()
@@ -92,7 +92,7 @@ class WorkerServer:
 
     def __call__(self, what: str, body: Any = None, **options: Any) -> tuple[int, Any]:
         method, path = what.split(" ", 1)
-        response = self._client.request(method, path, content=None if body is None else json.dumps(body), **options)
+        response = self.client.request(method, path, content=None if body is None else json.dumps(body), **options)
         return response.status_code, response.json() if response.content else None
 
     def states(self, connector: str) -> list[str]:

@@ -57,6 +57,9 @@ class ConfigProviders:
                 raise UnresolvedSetting(name, f"{name}={text}: {error}") from error
         return found
 
+    def has_reference(self, text: str) -> bool:
+        return any(one[1] in self._providers for one in REFERENCE.finditer(text))
+
     def _found(self, reference: re.Match[str]) -> str:
         provider = self._providers.get(reference[1])
         if provider is None:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from functools import partial
 from typing import Any, Final, final
@@ -52,15 +52,17 @@ class SourceTrial:
     error: Exception | None = None
 
 
-async def try_sink_config(worker: Config, connector: Config, count: int, *, is_latest: bool = False) -> list[SinkTrial]:
-    """Convert and transform the first records of the sink's topics, or the last ones if `is_latest`.
+async def try_sink_config(
+    worker: Config, connector: Config, count: int, *, is_latest: bool = False, readable: Collection[str] | None = None
+) -> list[SinkTrial]:
+    """Convert and transform the first records of the sink's topics, or the last ones if `is_latest`. `readable` limits the topics.
 
     Raises:
         SettingError, ClientError: the configuration is invalid, or a request to the cluster failed.
     """
     client = ClientSettings(worker, connector)
     intake = intake_of(connector, worker)
-    partitions = await _partitions(client, settings_from(SinkSettings, connector))
+    partitions = await _partitions(client, settings_from(SinkSettings, connector), readable)
     # No override may enable commits, which would make the real connector skip these records.
     given = client.consumer({"auto.offset.reset": "earliest"}) | {"enable.auto.commit": "false"}
     trials: list[SinkTrial] = []
@@ -79,10 +81,12 @@ async def try_sink_config(worker: Config, connector: Config, count: int, *, is_l
     return trials
 
 
-async def _partitions(client: ClientSettings, settings: SinkSettings) -> list[TopicPartition]:
+async def _partitions(client: ClientSettings, settings: SinkSettings, readable: Collection[str] | None) -> list[TopicPartition]:
     async with Admin(settings=client.admin()) as admin:
         described = (await admin.describe_topics(None if settings.topics_regex else settings.topics)).topics
-    there = {name: topic for name, topic in described.items() if topic.error_code == ErrorCode.NONE}
+    there = {
+        name: topic for name, topic in described.items() if topic.error_code == ErrorCode.NONE and (readable is None or name in readable)
+    }
     wanted = [name for name in there if not settings.topics_regex or compile_pattern(settings.topics_regex).fullmatch(name)]
     if not wanted:
         raise ConnectError(f"no topic matches {settings.topics_regex or ', '.join(settings.topics)} yet")
@@ -107,12 +111,18 @@ async def try_source_config(connector: type[SourceConnector[Any]], worker: Confi
 
 
 async def preview_rows(
-    connector: ConnectorClass, worker: Config, config: Config, count: int, *, is_latest: bool = False
+    connector: ConnectorClass,
+    worker: Config,
+    config: Config,
+    count: int,
+    *,
+    is_latest: bool = False,
+    readable: Collection[str] | None = None,
 ) -> list[dict[str, object]]:
     """Dry-run a sink or a source. Each row has `from` and `problem`, and `topic`, `key` and `value` unless the record was not converted."""
     rows: list[dict[str, object]] = []
     if issubclass(connector, SinkConnector):
-        for sunk in await try_sink_config(worker, config, count, is_latest=is_latest):
+        for sunk in await try_sink_config(worker, config, count, is_latest=is_latest, readable=readable):
             place = f"{sunk.original.topic}-{sunk.original.partition}@{sunk.original.offset}"
             shown = (
                 {}

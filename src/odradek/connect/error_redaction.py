@@ -51,6 +51,10 @@ class ReaderView:
         self._names = {*_password_names(catalog.of(config)), *_REQUEST_PARTS}
         self._secrets = secrets_of(config, self._names)
         self._secrets += [one for name, text in config.items() if "headers" in name for one in _HEADER_VALUE.findall(text)]
+        # A server's error can quote the path without the host.
+        self._secrets += [
+            f"/{path}" for text in config.values() for url in _URL.findall(text) for path in {url[3], url[3].partition("?")[0]} if path
+        ]
 
     def config(self, config: Config) -> dict[str, str]:
         return {_SALT.sub(HIDDEN, name): _origins_only(text) for name, text in redacted_config(config, self._names).items()}

@@ -32,6 +32,8 @@ from odradek.client.services.core.progress import STALL_S, PartPositions
 from odradek.client.services.group_access import GroupAccess, group_access
 from odradek.client.services.health import ServiceHealth
 from odradek.client.services.state_topics import TopicPlan
+from odradek.connect.access.admission import Admission
+from odradek.connect.access.rights import Rights
 from odradek.connect.client_settings import ClientSettings
 from odradek.connect.config_providers import ConfigProviders
 from odradek.connect.core.configs import session_key_record
@@ -168,7 +170,7 @@ async def serving_worker(plan: WorkerPlan, catalog: Catalog) -> AsyncIterator[Se
         for handler in {*log.handlers, *logging.root.handlers}:
             handler.addFilter(providers.filter)
             stack.callback(handler.removeFilter, providers.filter)
-        assemble = partial(_assembled, plan, catalog, settings, client, url, logs)
+        assemble = partial(_assembled, plan, catalog, settings, client, url, logs, Rights(access, catalog, settings, client))
         current = await stack.enter_async_context(AsyncExitStack())
         first = await current.enter_async_context(assemble())
         starting.application = first.application
@@ -211,7 +213,7 @@ async def _divergence_of(assembly: _Assembly) -> LogDiverged | None:
 
 @asynccontextmanager
 async def _assembled(
-    plan: WorkerPlan, catalog: Catalog, settings: WorkerSettings, client: ClientSettings, url: str, logs: RecentLogs
+    plan: WorkerPlan, catalog: Catalog, settings: WorkerSettings, client: ClientSettings, url: str, logs: RecentLogs, rights: Rights
 ) -> AsyncIterator[_Assembly]:
     config, providers = client.worker, client.providers
     async with AsyncExitStack() as stack:
@@ -228,10 +230,20 @@ async def _assembled(
         statuses = StatusWriter(store, url.partition("://")[2], partial(redacted_trace, catalog, providers))
         logs.redact = lambda name, line: error_redactor(None, state.configs.connectors.get(name, {}), providers)(line)
         connectors = Connectors(
-            catalog, store, membership, statuses, lambda name, task: worker.restart_task(name, task), config, providers, plan.peer_tls
+            catalog,
+            store,
+            membership,
+            statuses,
+            lambda name, task: worker.restart_task(name, task),
+            config,
+            providers,
+            plan.peer_tls,
+            Admission(rights, state),
         )
         fencing = Fencing(connectors, settings, client)
-        worker = Worker(settings, config, providers, catalog, store, membership, statuses, Publisher(connectors).publish, fencing.fence)
+        worker = Worker(
+            settings, config, providers, catalog, store, membership, statuses, Publisher(connectors).publish, fencing.fence, rights
+        )
         offsets = ConnectorOffsets(connectors, client, settings)
         topics = store if isinstance(store, TopicStore) else None
 

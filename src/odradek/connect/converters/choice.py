@@ -17,6 +17,8 @@ from odradek.base.errors import SettingError
 from odradek.connect.converters.converter import AsHeaderConverter, Converter, HeaderConverter
 from odradek.connect.converters.header_text import SimpleHeaderConverter
 from odradek.connect.converters.json_converter import LenientKeys, LenientValues
+from odradek.connect.converters.worker_registry import with_registry
+from odradek.connect.core.owners import OWNER
 from odradek.connect.data.errors import DataError
 from odradek.connect.plugin.compatibility import classify
 from odradek.connect.plugin.settings import Definition, NoSettings, definitions_of, settings_from
@@ -61,16 +63,16 @@ def converter_for(part: Literal["key", "value"], connector: Mapping[str, str], w
     """
     name, settings = _named(part, connector, worker)
     if name is not None or settings:
-        return _made(part, name or JSON, settings)
+        return _made(part, name or JSON, connector, worker)
     return LenientKeys() if part == "key" else LenientValues()
 
 
 def header_converter_for(connector: Mapping[str, str], worker: Mapping[str, str]) -> HeaderConverter:
     """Create the header converter. The default is SimpleHeaderConverter."""
-    name, settings = _named("header", connector, worker)
+    name, _ = _named("header", connector, worker)
     if _short(name or SIMPLE_HEADER) == _short(SIMPLE_HEADER):
         return SimpleHeaderConverter(NoSettings())
-    return AsHeaderConverter(_made("header", name or JSON, settings))
+    return AsHeaderConverter(_made("header", name or JSON, connector, worker))
 
 
 def converter_definitions(kind: Callable[..., Converter]) -> tuple[Definition, ...]:
@@ -108,9 +110,19 @@ def _named(part: Part, connector: Mapping[str, str], worker: Mapping[str, str]) 
     return worker.get(setting, "").strip() or None, {**settings_of(part, worker), **settings_of(part, connector)}
 
 
-def _made(part: Part, name: str, settings: Mapping[str, str]) -> Converter:
+def _with_registry(part: Part, prefix: str, connector: Mapping[str, str], worker: Mapping[str, str]) -> dict[str, str]:
+    """The settings of a converter whose registry settings start with `prefix`."""
+    layers = settings_of(part, connector), {} if connector.get(f"{part}.converter", "").strip() else settings_of(part, worker)
+    own, inherited = ({name.removeprefix(prefix): text for name, text in one.items() if name.startswith(prefix)} for one in layers)
+    others = {name: text for name, text in (layers[1] | layers[0]).items() if not name.startswith(prefix)}
+    return others | {prefix + name: text for name, text in with_registry(own, inherited, worker, connector.get(OWNER)).items()}
+
+
+def _made(part: Part, name: str, connector: Mapping[str, str], worker: Mapping[str, str]) -> Converter:
     setting = f"{part}.converter"
     kind = converter_class(name, setting)
+    prefix = getattr(kind, "registry_prefix", None)
+    settings = _named(part, connector, worker)[1] if prefix is None else _with_registry(part, prefix, connector, worker)
     try:
         if from_config := getattr(kind, "from_config", None):
             made: Converter = from_config(settings, is_key=part == "key")

@@ -63,6 +63,7 @@ class CloudEventsConverter:
     """A sink receives the event as a map, with its data decoded."""
 
     settings_class: ClassVar = CloudEventsSettings
+    registry_prefix: ClassVar = "avro."
 
     def __init__(self, settings: CloudEventsSettings, json: Mapping[str, str], avro: Mapping[str, str]) -> None:
         """Raises SettingError."""

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import Any, Final, Self, final
+from typing import Any, ClassVar, Final, Self, final
 
 from odradek.connect.converters.protobuf_schemas import proto_text_of, write_rule
 from odradek.connect.converters.registered_types import RegisteredTypes
@@ -32,6 +32,8 @@ SCHEMAS_MAX: Final = 1_000
 @final
 class ProtobufConverter:
     """Infers a schema for schemaless values."""
+
+    registry_prefix: ClassVar = ""
 
     def __init__(self, settings: RegistrySettings, *, is_key: bool) -> None:
         self._registry, self._settings = settings

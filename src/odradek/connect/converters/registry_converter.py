@@ -43,6 +43,7 @@ class RegistryConverter(ABC):
     """Infers a schema for schemaless values."""
 
     ignored_settings: ClassVar = dict.fromkeys(WITHOUT_EFFECT, "this converter has one fixed mapping of schemas and values")
+    registry_prefix: ClassVar = ""
     definitions = staticmethod(registry_definitions)
     schema_type: ClassVar[SchemaType]
 

@@ -57,7 +57,7 @@ class ConnectorSettings:
     )
     # This setting and the next are Odradek extensions. Kafka runs all tasks as threads of the worker process.
     tasks_isolation: str | None = setting(
-        "Run each task in a thread or a process. If the worker does not set it either, only third-party connectors get processes.",
+        "Run each task in a thread or a process. If the worker does not set it either, third-party and owned connectors get processes.",
         default=None, one_of=ISOLATIONS, importance=LOW, group=COMMON,
     )  # fmt: skip
     tasks_memory_max_bytes: int = setting(

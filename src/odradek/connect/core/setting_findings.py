@@ -7,6 +7,7 @@ from collections.abc import Mapping
 from typing import Final
 
 from odradek.connect.core.connector_settings import SinkSettings, SourceSettings
+from odradek.connect.core.owners import ASSIGNED_OWNER, STORED
 from odradek.connect.plugin.catalog import ConnectorClass
 from odradek.connect.plugin.compatibility import Findings, classify, each
 from odradek.connect.plugin.connector import SinkConnector
@@ -33,6 +34,7 @@ def findings_of(connector: ConnectorClass, config: Mapping[str, str], chain_sett
     is_sink = issubclass(connector, SinkConnector)
     definitions = (*definitions_of(SinkSettings if is_sink else SourceSettings), *definitions_of(connector.settings_class))
     implemented = [*(one.name for one in definitions), *_DELEGATED, *(() if is_sink else _DELEGATED_BY_SOURCES), *chain_settings]
+    implemented += [ASSIGNED_OWNER, *STORED]
     findings = classify(config, implemented, {**_IGNORED, **connector.ignored_settings}, connector.unsupported_settings)
     for name, text in config.items():
         if ".override.confluent.monitoring." in name or (name.endswith(".interceptor.classes") and "io.confluent.monitoring." in text):

@@ -55,6 +55,10 @@ class WorkerSettings:
     listeners: tuple[str, ...] = setting("The listen address of the REST API.", default=("http://:8083",))
     rest_advertised_host_name: str | None = setting("The host name advertised to other workers.", default=None)
     rest_advertised_port: int | None = setting("The port advertised to other workers.", default=None)
+    # Odradek extensions. The first two apply with Kafka's ACLs, and not to administrators.
+    user_connectors_max: int = setting("The most connectors of one owner.", default=20, minimum=0)
+    user_tasks_max: int = setting("The largest sum of tasks.max of one owner's connectors.", default=50, minimum=0)
+    user_requests_max: int = setting("The most concurrent validations, dry runs and DLQ requests of one user.", default=2, minimum=1)
 
     @property
     def is_exactly_once(self) -> bool:

@@ -21,6 +21,10 @@ class PositionLost(ConnectError):
     """The source cannot resume at its stored offset without a gap. The task fails, and is not restarted automatically."""
 
 
+class AccessDenied(ConnectError):
+    """The connector's owner lacks a permission. `errors.tolerance` never applies."""
+
+
 class ToleranceExceeded(ConnectError):
     """A record has failed, and `errors.tolerance` does not allow skipping it."""
 

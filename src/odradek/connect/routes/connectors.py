@@ -9,6 +9,7 @@ from starlette.requests import Request
 
 from odradek.base.json_value import compact_json
 from odradek.connect.core.configs import TargetState, TaskId
+from odradek.connect.core.owners import STORED, public
 from odradek.connect.routes.route import Endpoint, body_of, config_in, texts_in
 from odradek.connect.worker.connectors import NAME, Connectors
 from odradek.web.access.caller import Need
@@ -30,12 +31,12 @@ class ConnectorRoutes:
         one = "/connectors/{connector:segment}"
         return [
             Endpoint("GET", "/connectors", self.all, Need.READ),
-            Endpoint("POST", "/connectors", self.create, Need.WRITE),
+            Endpoint("POST", "/connectors", self.create, Need.WRITE, is_costly=True),
             Endpoint("GET", one, self.info, Need.READ),
             Endpoint("DELETE", one, self.delete, Need.WRITE),
             Endpoint("GET", f"{one}/config", self.config, Need.READ),
-            Endpoint("PUT", f"{one}/config", self.put_config, Need.WRITE),
-            Endpoint("PATCH", f"{one}/config", self.patch_config, Need.WRITE),
+            Endpoint("PUT", f"{one}/config", self.put_config, Need.WRITE, is_costly=True, creates=True),
+            Endpoint("PATCH", f"{one}/config", self.patch_config, Need.WRITE, is_costly=True),
             Endpoint("GET", f"{one}/status", self.status, Need.READ),
             Endpoint("PUT", f"{one}/pause", self.pause, Need.WRITE),
             Endpoint("PUT", f"{one}/resume", self.resume, Need.WRITE),
@@ -44,16 +45,18 @@ class ConnectorRoutes:
             Endpoint("GET", f"{one}/tasks", self.tasks, Need.READ),
             Endpoint("GET", f"{one}/tasks/{{task}}/status", self.task_status, Need.READ),
             Endpoint("POST", f"{one}/tasks/{{task}}/restart", self.restart_task, Need.WRITE),
+            # An Odradek extension.
+            Endpoint("GET", f"{one}/owner", self.owner, Need.READ),
         ]
 
     async def all(self, request: Request) -> object:
         expanded = request.query_params.getlist("expand")
         if not expanded:
-            return self._connectors.names
+            return self._connectors.names(caller_of(request))
         if "status" in expanded:
-            await self._connectors.settled(self._connectors.names)
+            await self._connectors.settled(self._connectors.names(caller_of(request)))
         found: dict[str, object] = {}
-        for name in self._connectors.names:
+        for name in self._connectors.names(caller_of(request)):
             # Omit a connector that has no status yet, because clients expect every expansion that they requested.
             with suppress(HttpRefusal):
                 status = {"status": self._connectors.status(name)} if "status" in expanded else {}
@@ -73,7 +76,7 @@ class ConnectorRoutes:
         if not name:
             raise HttpRefusal(400, "the request has no name for the connector")
         initial = _initial(body.get("initial_state"))
-        await self._connectors.put(name, config, initial=initial, is_new_only=True)
+        await self._connectors.put(name, config, caller_of(request), initial=initial, is_new_only=True)
         return self._created(name)
 
     def _created(self, name: str) -> Reply:
@@ -87,16 +90,21 @@ class ConnectorRoutes:
         return Reply(status=204)
 
     async def config(self, request: Request) -> object:
-        return self._connectors.config(request.path_params["connector"])
+        return public(self._connectors.config(request.path_params["connector"]))
+
+    async def owner(self, request: Request) -> object:
+        config, access = self._connectors.config(request.path_params["connector"]), self._connectors.admission.rights.access
+        owner, approver = (access.owner(config[name]).principal if access.has_acls and name in config else None for name in STORED)
+        return {"owner": owner, "approver": approver}
 
     async def put_config(self, request: Request) -> object:
         name = request.path_params["connector"]
-        is_new = await self._connectors.put(name, texts_in(body_of(request)))
+        is_new = await self._connectors.put(name, texts_in(body_of(request)), caller_of(request))
         return self._created(name) if is_new else self._connectors.info(name)
 
     async def patch_config(self, request: Request) -> object:
         name = request.path_params["connector"]
-        await self._connectors.patch(name, config_in(body_of(request), may_remove=True))
+        await self._connectors.patch(name, config_in(body_of(request), may_remove=True), caller_of(request))
         return self._connectors.info(name)
 
     async def status(self, request: Request) -> object:
@@ -125,7 +133,7 @@ class ConnectorRoutes:
         name = request.path_params["connector"]
         self._connectors.config(name)
         configs = self._connectors.store.state.configs
-        return [{"id": {"connector": name, "task": one.task}, "config": configs.tasks[one]} for one in configs.tasks_of(name)]
+        return [{"id": {"connector": name, "task": one.task}, "config": public(configs.tasks[one])} for one in configs.tasks_of(name)]
 
     async def task_status(self, request: Request) -> object:
         return self._connectors.task_status(_task_in(request))

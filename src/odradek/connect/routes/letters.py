@@ -9,6 +9,7 @@ from starlette.requests import Request
 from odradek.connect.routes.route import Endpoint, body_of
 from odradek.connect.worker.letters import LetterBox
 from odradek.web.access.caller import Need
+from odradek.web.host import caller_of
 from odradek.web.refusal import HttpRefusal
 
 
@@ -23,19 +24,25 @@ class LetterRoutes:
         handlers = (("GET", "", self.waiting), ("POST", "/retry", self.retry), ("POST", "/discard", self.discard))
         # `letters` is the former name.
         return [
-            Endpoint(method, f"/connectors/{{connector:segment}}/{name}{action}", handler, Need.READ if method == "GET" else Need.WRITE)
+            Endpoint(
+                method,
+                f"/connectors/{{connector:segment}}/{name}{action}",
+                handler,
+                Need.READ if method == "GET" else Need.WRITE,
+                is_costly=True,
+            )
             for name in ("dlq", "letters")
             for method, action, handler in handlers
         ]
 
     async def waiting(self, request: Request) -> object:
-        return await self._letters.listed(request.path_params["connector"])
+        return await self._letters.listed(request.path_params["connector"], caller_of(request))
 
     async def retry(self, request: Request) -> object:
-        return await self._letters.retry(request.path_params["connector"], _ids(request))
+        return await self._letters.retry(request.path_params["connector"], _ids(request), caller_of(request))
 
     async def discard(self, request: Request) -> object:
-        return {"discarded": await self._letters.discard(request.path_params["connector"], _ids(request))}
+        return {"discarded": await self._letters.discard(request.path_params["connector"], _ids(request), caller_of(request))}
 
 
 def _ids(request: Request) -> list[str]:

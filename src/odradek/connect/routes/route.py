@@ -28,6 +28,10 @@ class Endpoint(NamedTuple):
     path: str
     handler: Handler
     need: Need
+    # Whether it counts towards `user.requests.max`.
+    is_costly: bool = False
+    # Whether the connector may be missing. The handler then authorizes it.
+    creates: bool = False
 
 
 async def forwarded(request: Request, url: str, tls: ssl.SSLContext | None, *, timeout_s: float = TIMEOUT_S) -> Reply:

@@ -3,16 +3,20 @@
 from __future__ import annotations
 
 import asyncio
+from functools import partial
 from typing import Final, final
 
 from starlette.requests import Request
 
 from odradek.base.json_value import JsonObject
 from odradek.client.connection.broker_connection import VERSION
+from odradek.connect.access.rights import WRITE, Use, first_denial
 from odradek.connect.connectors.files import FileSource
 from odradek.connect.core.config_infos import definitions_json
-from odradek.connect.core.configs import LevelRequest, level_record
+from odradek.connect.core.configs import Config, LevelRequest, level_record
 from odradek.connect.core.connector_settings import SinkSettings, SourceSettings
+from odradek.connect.core.isolation import calls_in_process
+from odradek.connect.core.owners import OWNER
 from odradek.connect.dry_run import preview_rows
 from odradek.connect.error_redaction import with_texts_changed
 from odradek.connect.plugin.catalog import ConnectorClass, UnknownConnector, canonical_name
@@ -20,15 +24,18 @@ from odradek.connect.plugin.connector import SinkConnector
 from odradek.connect.plugin.settings import definitions_of
 from odradek.connect.routes.plugins import other_definitions, other_plugins
 from odradek.connect.routes.route import FORWARD, Endpoint, body_of, forwarded, texts_in
+from odradek.connect.tasks.task_process import call_in_process
 from odradek.connect.worker import signing
 from odradek.connect.worker.connectors import Connectors
 from odradek.connect.worker.fencing import Fencing
+from odradek.connect.worker.isolated import isolated
 from odradek.connect.worker.log_levels import LogLevels, is_level
 from odradek.connect.worker.recent_logs import RecentLogs
 from odradek.connect.worker.refusals import invalid
 from odradek.connect.worker.validation import CLASS, validated
 from odradek.web.access.caller import Need
 from odradek.web.application import Reply
+from odradek.web.host import caller_of
 from odradek.web.json_body import parsed
 from odradek.web.refusal import HttpRefusal
 
@@ -57,9 +64,9 @@ class ServerRoutes:
             Endpoint("GET", "/health", self.health, Need.READ),
             Endpoint("GET", "/connector-plugins", self.plugins, Need.READ),
             Endpoint("GET", plugin, self.definitions, Need.READ),
-            Endpoint("PUT", f"{plugin}/validate", self.validate, Need.WRITE),
+            Endpoint("PUT", f"{plugin}/validate", self.validate, Need.WRITE, is_costly=True),
             # An Odradek extension.
-            Endpoint("POST", f"{plugin}/try", self.dry_run, Need.WRITE),
+            Endpoint("POST", f"{plugin}/try", self.dry_run, Need.WRITE, is_costly=True),
             Endpoint("GET", "/admin/loggers", self.loggers, Need.MONITOR),
             Endpoint("GET", "/admin/loggers/{logger:segment}", self.logger, Need.MONITOR),
             Endpoint("PUT", "/admin/loggers/{logger:segment}", self.set_level, Need.ADMIN),
@@ -109,7 +116,8 @@ class ServerRoutes:
         connector = self._plugin(request)
         config = texts_in(body_of(request))
         config.setdefault(CLASS, canonical_name(connector))
-        found = await validated(self._connectors.catalog, config, self._connectors.defaults, self._connectors.providers)
+        owned = self._connectors.admission.owned(caller_of(request), config)
+        found = await validated(self._connectors.catalog, owned, self._connectors.defaults, self._connectors.providers)
         if found.connector is not connector:
             raise HttpRefusal(400, f"Included connector type {config[CLASS]} does not match request type {request.path_params['plugin']}")
         infos = found.infos(config)
@@ -121,19 +129,38 @@ class ServerRoutes:
     async def dry_run(self, request: Request) -> object:
         """Return the first records as the connector would convert and transform them, without writing them."""
         connector, providers = self._plugin(request), self._connectors.providers
-        config = {**texts_in(body_of(request)), CLASS: canonical_name(connector)}
+        caller, admission = caller_of(request), self._connectors.admission
+        config = texts_in(body_of(request))
+        if self._connectors.catalog.of(config) is not connector:
+            config[CLASS] = canonical_name(connector)
+        config = dict(admission.owned(caller, config))
+        await admission.require_rights(caller, config)
+        caller.audit("TRY", "CONNECTOR", config.get("name"))
         found = await validated(self._connectors.catalog, config, self._connectors.defaults, providers)
         if found.problems:
             raise invalid(found.problems)
         if connector is FileSource and not config.get("file"):
             raise HttpRefusal(400, "A dry run would consume the worker's standard input: set `file`")
         try:
-            async with asyncio.timeout(DRY_RUN_S):
-                rows = await preview_rows(connector, self._connectors.defaults, providers.resolved(config), DRY_RUN_RECORDS)
+            rows = await self._preview(connector, config)
         except Exception as error:  # any error of the connector
             raise HttpRefusal(400, providers.hidden(f"The dry run failed: {str(error) or type(error).__name__}")) from error
         # A transformation can copy a setting into a record.
         return [{name: with_texts_changed(one, providers.hidden) for name, one in row.items()} for row in rows]
+
+    async def _preview(self, connector: ConnectorClass, config: Config) -> list[dict[str, object]]:
+        rights, worker = self._connectors.admission.rights, self._connectors.defaults
+        is_sink = issubclass(connector, SinkConnector)
+        readable = await rights.readable_topics(config) if is_sink and OWNER in config else None
+        call = partial(preview_rows, connector, worker, self._connectors.providers.resolved(config), DRY_RUN_RECORDS, readable=readable)
+        if calls_in_process(connector, config, worker):
+            rows = await call_in_process(call, DRY_RUN_S)
+        else:
+            rows = await isolated(lambda: asyncio.wait_for(call(), DRY_RUN_S), DRY_RUN_S, "")
+        for row in () if is_sink else rows:
+            if "topic" in row and (denial := first_denial(rights.owner(config), [Use(WRITE, str(row["topic"]))])):
+                row["problem"] = f"the connector's owner may not {denial.what}"
+        return rows
 
     # Logging
 

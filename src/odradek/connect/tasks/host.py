@@ -15,6 +15,7 @@ from odradek.connect.core.isolation import runs_in_process
 from odradek.connect.core.source_offsets import Fields
 from odradek.connect.core.worker_settings import WorkerSettings
 from odradek.connect.plugin.catalog import ConnectorClass
+from odradek.security.acl import AclOperation
 
 
 @final
@@ -81,6 +82,18 @@ class Host(Protocol):
 
     async def store_offsets(self, offsets: Sequence[tuple[Mapping[str, Any], Mapping[str, Any] | None]]) -> None:
         """Raises StoreFailed."""
+        ...
+
+    async def authorize(self, operation: AclOperation, topic: str) -> None:
+        """Call it before the first use of a topic. Raises AccessDenied unless the connector's owner may do the same."""
+        ...
+
+    async def confirm_rights(self) -> None:
+        """Read the ACLs now. Raises AccessDenied if the owner has lost a permission that the task uses."""
+        ...
+
+    async def readable_topics(self) -> list[str]:
+        """The existing topics that the owner may read. Raises ConnectError."""
         ...
 
     async def fence(self) -> None:

@@ -30,6 +30,9 @@ class OwnOffsetsHost:
         self.on_positions = host.on_positions
         self.on_records = host.on_records
         self.on_dropped = host.on_dropped
+        self.authorize = host.authorize
+        self.confirm_rights = host.confirm_rights
+        self.readable_topics = host.readable_topics
         self.fence = host.fence
 
     async def first_offsets(self) -> list[tuple[Fields, Fields]]:

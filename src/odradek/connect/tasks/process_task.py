@@ -8,7 +8,9 @@ from __future__ import annotations
 import asyncio
 import logging
 import os
+import pickle
 import random
+import signal
 import sys
 import threading
 from collections.abc import Mapping, Sequence
@@ -31,6 +33,7 @@ from odradek.connect.plugin.settings import settings_from
 from odradek.connect.tasks.host import Signals, TaskPlan
 from odradek.connect.tasks.process_messages import Answer, Call, End, Line, MemoryLimit, Told
 from odradek.connect.tasks.task_run import run_task
+from odradek.security.acl import AclOperation
 
 
 def run_alone(connection: Connection, plan: TaskPlan, levels: Mapping[str, int]) -> None:
@@ -51,6 +54,17 @@ def run_alone(connection: Connection, plan: TaskPlan, levels: Mapping[str, int])
     except BaseException as error:
         end = End(plan.providers.hidden(trace_of(error)), is_worth_restarting(error))
     host.send(end)
+
+
+def run_call(connection: Connection, pickled: bytes, timeout_s: float) -> None:
+    """Run a pickled coroutine function, and send its result and its error message."""
+    become_helper()
+    # This ends the process even if the worker has died.
+    signal.alarm(round(2 * timeout_s) + 1)
+    try:
+        connection.send((asyncio.run(pickle.loads(pickled)()), None))
+    except Exception as error:  # any connector error
+        connection.send((None, str(error) or type(error).__name__))
 
 
 async def _run(plan: TaskPlan, host: _WorkerHost) -> None:
@@ -138,6 +152,15 @@ class _WorkerHost:
 
     async def store_offsets(self, offsets: Sequence[tuple[Mapping[str, Any], Mapping[str, Any] | None]]) -> None:
         await self._asked("store_offsets", offsets)
+
+    async def authorize(self, operation: AclOperation, topic: str) -> None:
+        await self._asked("authorize", operation, topic)
+
+    async def confirm_rights(self) -> None:
+        await self._asked("confirm_rights")
+
+    async def readable_topics(self) -> list[str]:
+        return list(await self._asked("readable_topics"))
 
     async def fence(self) -> None:
         await self._asked("fence")

@@ -8,9 +8,12 @@ import random
 from collections.abc import Awaitable, Callable
 from typing import Protocol, TypeVar, final
 
+from odradek.base.error_codes import ErrorCode
 from odradek.client.consumer.core.fetched_part import ConsumerRecord
+from odradek.client.errors import BrokerError
 from odradek.connect.core.error_handling import ErrorRules, Failure
-from odradek.connect.plugin.errors import RetriableError, ToleranceExceeded
+from odradek.connect.plugin.errors import AccessDenied, RetriableError, ToleranceExceeded
+from odradek.serde.errors import RegistryRefused
 
 log = logging.getLogger("odradek.connect")
 
@@ -34,8 +37,10 @@ class RecordErrors:
         rng: random.Random,
         pause: Callable[[float], Awaitable[None]],
         on_dropped: Callable[[str, int], None],
+        confirm_rights: Callable[[], Awaitable[None]] | None = None,
     ) -> None:
-        """`pause` sleeps for the given seconds, or less if the task is stopped."""
+        """`pause` sleeps for the given seconds, or less if the task is stopped. `confirm_rights` is set if the connector has an owner."""
+        self._confirm_rights = confirm_rights
         self._rules = rules
         self._letters = letters
         self._rng = rng
@@ -72,7 +77,10 @@ class RecordErrors:
 
         Raises:
             ToleranceExceeded: errors are not tolerated.
+            AccessDenied: a missing permission caused the failure.
         """
+        if self._confirm_rights is not None:
+            await _raise_denial(failure.error, self._confirm_rights)
         if self._rules.is_logged or not self._rules.is_tolerant:
             log.error(failure.sentence(names_record=self._rules.names_records), exc_info=failure.error)
         if self._letters is not None and record is not None:
@@ -80,3 +88,16 @@ class RecordErrors:
         if not self._rules.is_tolerant:
             raise ToleranceExceeded(failure.error) from failure.error
         self._on_dropped(f"{failure.stage.lower().replace('_', '-')}-error", 1)
+
+
+async def _raise_denial(error: BaseException | None, confirm_rights: Callable[[], Awaitable[None]]) -> None:
+    """The registry or a broker can apply a revocation before the worker does. That is no fault of the record, which must not be skipped."""
+    while error is not None:
+        if isinstance(error, RegistryRefused):
+            # The registry reports a schema that the owner may not read as missing.
+            await confirm_rights()
+            if error.refusal.status in (401, 403):
+                raise AccessDenied(str(error)) from error
+        elif isinstance(error, BrokerError) and error.code == ErrorCode.TOPIC_AUTHORIZATION_FAILED:
+            raise AccessDenied(str(error)) from error
+        error = error.__cause__ or error.__context__

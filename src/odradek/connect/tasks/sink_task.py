@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import re
 from collections.abc import Awaitable, Collection, Mapping, Sequence
 from contextlib import suppress
 from typing import Any, Final, Protocol, final
@@ -28,13 +29,15 @@ from odradek.client.history.core.position import LogPosition
 from odradek.config.client.consumer_settings import FETCH_MAX_WAIT_MS
 from odradek.connect.core.connector_settings import SinkSettings
 from odradek.connect.core.error_handling import FILTERED, Failure, Stage
+from odradek.connect.core.owners import OWNER
 from odradek.connect.data.losses import counted_on_success
 from odradek.connect.data.record import ConnectRecord
 from odradek.connect.plugin.connector import SinkConnector
-from odradek.connect.plugin.errors import RetriableError, ToleranceExceeded
+from odradek.connect.plugin.errors import ConnectError, RetriableError, ToleranceExceeded
 from odradek.connect.tasks.host import Host, Signals, TaskPlan
 from odradek.connect.tasks.record_errors import RecordErrors
 from odradek.connect.tasks.stall import Stall
+from odradek.security.acl import AclOperation
 
 log = logging.getLogger("odradek.connect")
 
@@ -47,6 +50,8 @@ QUIET_AFTER_S: Final = 10.0
 QUIET_POLL_S: Final = 1.0
 QUIET_FETCH_WAIT_MS: Final = 3_000
 REPORT_S: Final = 1.0
+# How often the pattern of a connector with an owner is matched against the topics.
+MATCH_S: Final = 5.0
 RETRY_S: Final = 1.0
 RETRY_S_MAX: Final = 60.0
 
@@ -103,6 +108,9 @@ class SinkTask:
         self._released: set[TopicPartition] = set()
         self._reported: dict[TopicPartition, int | None] = {}
         self._report_due_s = 0.0
+        self._has_owner = OWNER in plan.config
+        self._matched: set[str] = set()
+        self._match_due_s = 0.0
         self._flush_failure: Exception | None = None
 
     async def run(self, sink: SinkConnector[Any]) -> None:
@@ -117,14 +125,16 @@ class SinkTask:
         self._sink = sink
         try:
             await sink.open()
-            settings = self._plan.client.consumer(needed)
+            settings = self._plan.client.consumer(needed) | ({"allow.auto.create.topics": "false"} if self._has_owner else {})
             self._sets_fetch_wait = not {"fetch.max.wait.ms", "fetch.min.bytes"} & settings.keys()
             self._consumer = consumer = Consumer(settings=settings)
             self._history = consumer.track_history()
             await consumer.start()
             try:
-                topics = compile_subscription(self._settings.topics_regex) if self._settings.topics_regex else self._settings.topics
-                await consumer.subscribe(topics, on_assigned=self._assigned, on_revoked=self._revoked, on_lost=self._lost)
+                if not self._settings.topics_regex:
+                    await self._subscribe(self._settings.topics)
+                elif not self._has_owner:
+                    await self._subscribe(compile_subscription(self._settings.topics_regex))
                 self._host.on_running()
                 await self._move()
             finally:
@@ -132,11 +142,32 @@ class SinkTask:
         finally:
             await sink.close()
 
+    async def _subscribe(self, topics: Collection[str] | re.Pattern[str]) -> None:
+        await self._consumer.subscribe(topics, on_assigned=self._assigned, on_revoked=self._revoked, on_lost=self._lost)
+
+    async def _match_topics(self) -> bool:
+        """Subscribe to the matching topics that the owner may read, and return whether there is a subscription."""
+        if (now_s := asyncio.get_running_loop().time()) >= self._match_due_s:
+            self._match_due_s = now_s + MATCH_S
+            # During an outage, the task keeps its subscription.
+            with suppress(ConnectError, TimeoutError):
+                async with asyncio.timeout(MATCH_S):
+                    readable = await self._host.readable_topics()
+                matched = set(filter(compile_subscription(self._settings.topics_regex).fullmatch, readable))
+                if matched and matched != self._matched:
+                    await self._subscribe(matched)
+                    self._matched = matched
+        return bool(self._matched)
+
     async def _move(self) -> None:
         loop = asyncio.get_running_loop()
         flushed_s, interval_s = loop.time(), self._plan.worker.offset_flush_interval_ms / 1_000
         active_s = flushed_s
         while not self._signals.stop.is_set():
+            if self._has_owner and self._settings.topics_regex and not await self._match_topics():
+                self._stall.on_turn()
+                await self._signals.pause_s(IDLE_S)
+                continue
             if self._signals.is_paused:
                 await self._rest()
                 continue
@@ -280,6 +311,9 @@ class SinkTask:
     ) -> tuple[list[ConnectRecord], ToleranceExceeded | None]:
         """Convert records up to the first that fails the task. In that case, rewind `positions` to the first unconverted offsets."""
         for topic in {record.topic for record in records} - self._topics:
+            # The subscription proves nothing, because the group's leader can assign any partition.
+            if self._has_owner:
+                await self._host.authorize(AclOperation.READ, topic)
             self._topics.add(topic)
             self._host.on_topic(topic)
         ready = self._intake.plain(records)

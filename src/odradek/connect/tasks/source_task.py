@@ -13,6 +13,7 @@ from typing import Any, Final, Protocol, final
 from odradek.base.backoff import Backoff
 from odradek.base.json_value import compact_json
 from odradek.connect.core.error_handling import FILTERED, Failure, Stage
+from odradek.connect.core.owners import OWNER
 from odradek.connect.core.source_offsets import Fields
 from odradek.connect.data.record import ConnectRecord
 from odradek.connect.plugin.connector import SourceConnector
@@ -23,6 +24,7 @@ from odradek.connect.tasks.source_writing import Outgoing, Places, Row, SourceWr
 from odradek.connect.tasks.stall import Stall, watch_writes
 from odradek.connect.tasks.topic_creation import TopicCreation
 from odradek.connect.transforms.lookups import after_lookups
+from odradek.security.acl import AclOperation
 
 log = logging.getLogger("odradek.connect")
 
@@ -197,6 +199,8 @@ class SourceTask:
         except Exception as error:  # any converter or transformation error, including third-party ones
             outgoing = await self._write_again(record, error)
         if outgoing is not None and outgoing.topic not in self._topics:
+            if OWNER in self.config:
+                await self._host.authorize(AclOperation.WRITE, outgoing.topic)
             await self._creation.ensure(outgoing.topic)
             self._topics.add(outgoing.topic)
             self._host.on_topic(outgoing.topic)

@@ -7,15 +7,16 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import pickle
 import re
 import signal
-from collections.abc import Coroutine
+from collections.abc import Awaitable, Callable, Coroutine
 from contextlib import suppress
 from dataclasses import replace
 from multiprocessing import Pipe
 from multiprocessing.connection import Connection
 from pathlib import Path
-from typing import Any, Final, final
+from typing import Any, Final, TypeVar, final
 
 from odradek.base.child_process import ChildProcess, describe_exit
 from odradek.connect.config_providers import ConfigProviders
@@ -23,7 +24,7 @@ from odradek.connect.core.error_handling import FailedElsewhere
 from odradek.connect.plugin.errors import ConnectError
 from odradek.connect.tasks.host import Host, Signals, TaskPlan
 from odradek.connect.tasks.process_messages import Answer, Call, End, Line, MemoryLimit, Told
-from odradek.connect.tasks.process_task import run_alone
+from odradek.connect.tasks.process_task import run_alone, run_call
 
 log = logging.getLogger("odradek.connect")
 
@@ -32,6 +33,10 @@ STOP_SHARE: Final = 0.8
 # How long a process may take to exit after its final message.
 EXIT_S: Final = 5.0
 MEMORY_CHECK_S: Final = 0.1
+CALL_CHECK_S: Final = 0.02
+CALL_BYTES_MAX: Final = 1 << 30
+
+Result = TypeVar("Result")
 
 
 async def run_in_process(plan: TaskPlan, host: Host, signals: Signals) -> None:
@@ -57,6 +62,34 @@ async def run_in_process(plan: TaskPlan, host: Host, signals: Signals) -> None:
             raise ConnectError(f"the task's process {describe_exit(exit_code)}{hint}")
     elif end.trace is not None:
         raise FailedElsewhere(end.trace, is_worth_restarting=end.is_worth_restarting)
+
+
+async def call_in_process(call: Callable[[], Awaitable[Result]], timeout_s: float) -> Result:
+    """Run a picklable coroutine function in a process, which is killed at the timeout. Raises ConnectError for any failure."""
+    own, other = Pipe()
+    with own:
+        with other:
+            process = await asyncio.to_thread(
+                ChildProcess.from_fork_server, run_call, other, pickle.dumps(call), timeout_s, name="connect-call"
+            )
+        try:
+            async with asyncio.timeout(timeout_s):
+                while not own.poll():
+                    with suppress(OSError):  # the process has exited, or the system has no /proc
+                        if _used_bytes(process.process_id) > CALL_BYTES_MAX:
+                            raise ConnectError(f"it needs more than {CALL_BYTES_MAX} bytes of memory")
+                    await asyncio.sleep(CALL_CHECK_S)
+            outcome: tuple[Result, str | None] = await asyncio.to_thread(own.recv)
+        except TimeoutError:
+            raise ConnectError(f"it did not finish within {timeout_s:g} s") from None
+        except (EOFError, OSError):
+            raise ConnectError("its process has died") from None
+        finally:
+            process.kill()
+            await process.finished(EXIT_S)
+    if outcome[1] is not None:
+        raise ConnectError(outcome[1])
+    return outcome[0]
 
 
 @final

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import logging
 import random
+from collections.abc import Awaitable, Callable
 from dataclasses import replace
 from typing import Any
 
 from odradek.connect.core.connector_settings import SinkSettings, SourceSettings
 from odradek.connect.core.error_handling import ErrorRules
 from odradek.connect.core.override_policy import check_overrides
+from odradek.connect.core.owners import OWNER
 from odradek.connect.core.setting_findings import findings_of
 from odradek.connect.data.losses import counting_losses
 from odradek.connect.error_redaction import error_redactor
@@ -26,6 +28,7 @@ from odradek.connect.tasks.sink_task import SinkTask
 from odradek.connect.tasks.source_task import SourceTask
 from odradek.connect.tasks.source_writing import RepeatingWriting
 from odradek.connect.tasks.topic_creation import TopicCreation, TopicRules
+from odradek.security.acl import AclOperation
 
 log = logging.getLogger("odradek.connect")
 
@@ -45,9 +48,11 @@ async def _run_task(plan: TaskPlan, host: Host, signals: Signals, rng: random.Ra
     if issubclass(connector, SinkConnector):
         own: Any = settings_from(connector.settings_class, plan.config)
         settings = settings_from(SinkSettings, plan.config)
+        if OWNER in plan.config and settings.letters_topic:
+            await host.authorize(AclOperation.WRITE, settings.letters_topic)
         letters = DeadLetters(settings, plan.client, error_redactor(connector, plan.config, plan.providers))
         try:
-            errors = RecordErrors(ErrorRules.of(settings), letters, rng, signals.pause_s, host.on_dropped)
+            errors = RecordErrors(ErrorRules.of(settings), letters, rng, signals.pause_s, host.on_dropped, _confirmation(plan, host))
             task = SinkTask(plan, settings, intake_of(plan.config, plan.defaults), errors, host, signals)
             await task.run(connector(own, task))
         finally:
@@ -61,10 +66,12 @@ async def _run_source(plan: TaskPlan, connector: type[SourceConnector[Any]], hos
     own = OwnOffsets.of(plan.client, plan.worker)
     own_host = None if own is None else OwnOffsetsHost(host, plan, own)
     if own is not None and own_host is not None:
+        for operation in (AclOperation.READ, AclOperation.WRITE) if OWNER in plan.config else ():
+            await host.authorize(operation, own.topic)
         # Transactions write offsets to the worker's offset topic, so substitute the dedicated topic in the worker settings.
         worker = replace(plan.worker, offset_storage_topic=own.topic)
         plan, host = replace(plan, worker=worker, offsets=await own_host.first_offsets(), has_offsets_in_kafka=True), own_host
-    errors = RecordErrors(ErrorRules.of(settings), None, rng, signals.pause_s, host.on_dropped)
+    errors = RecordErrors(ErrorRules.of(settings), None, rng, signals.pause_s, host.on_dropped, _confirmation(plan, host))
     rules = TopicRules.read(plan.config) if plan.worker.topic_creation_enable else TopicRules()
     creation = TopicCreation(rules, plan.client)
     writing = ExactWriting(plan, settings, host, signals) if plan.worker.is_exactly_once else RepeatingWriting(plan, errors, host)
@@ -74,3 +81,7 @@ async def _run_source(plan: TaskPlan, connector: type[SourceConnector[Any]], hos
     finally:
         if own_host is not None:
             await own_host.leave(list(source.stored.values()))
+
+
+def _confirmation(plan: TaskPlan, host: Host) -> Callable[[], Awaitable[None]] | None:
+    return host.confirm_rights if OWNER in plan.config else None

@@ -16,6 +16,7 @@ from enum import Enum
 from typing import Any, Protocol, TypeVar, final
 
 from odradek.base.identifiers import TopicPartition
+from odradek.connect.access.task_rights import TaskRights
 from odradek.connect.core.configs import TaskId
 from odradek.connect.core.error_handling import FILTERED, trace_of
 from odradek.connect.core.source_offsets import Fields
@@ -24,6 +25,7 @@ from odradek.connect.store.errors import StoreFailed
 from odradek.connect.tasks.host import Signals, TaskPlan
 from odradek.connect.tasks.task_process import run_in_process
 from odradek.connect.tasks.task_run import run_task
+from odradek.security.acl import AclOperation
 
 log = logging.getLogger("odradek.connect")
 
@@ -59,8 +61,9 @@ class Owner(Protocol):
 class TaskThread:
     """Starts immediately. Except for the `Host` methods, its methods must be called from the event loop that created it."""
 
-    def __init__(self, plan: TaskPlan, owner: Owner, *, is_paused: bool) -> None:
+    def __init__(self, plan: TaskPlan, owner: Owner, rights: TaskRights, *, is_paused: bool) -> None:
         self.plan = plan
+        self.rights = rights
         self.is_paused = is_paused
         self.is_abandoned = False
         self.record_count = 0
@@ -153,6 +156,15 @@ class TaskThread:
     async def store_offsets(self, offsets: Offsets) -> None:
         """Raises StoreFailed."""
         await self._asked(lambda: self._owner.store_offsets(self.id.connector, offsets))
+
+    async def authorize(self, operation: AclOperation, topic: str) -> None:
+        await self._asked(lambda: self.rights.authorize(operation, topic))
+
+    async def confirm_rights(self) -> None:
+        await self._asked(self.rights.confirm_rights)
+
+    async def readable_topics(self) -> list[str]:
+        return await self._asked(self.rights.readable_topics)
 
     async def fence(self) -> None:
         """See `Host`."""

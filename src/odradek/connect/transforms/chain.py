@@ -179,6 +179,17 @@ def _step(name: str, config: Mapping[str, str], predicates: Mapping[str, Predica
     return Step(transformation_of(kind, own, prefix), kind, predicates.get(predicate), is_negated=negated == "true")
 
 
+def transformation_class(kind: str) -> Callable[[Any], Any] | None:
+    name = _built_in_name(kind)
+    found = (
+        OF_PARTS.get(name)
+        or OF_RECORDS.get(name)
+        or next((one.load() for one in entry_points(group=ENTRY_POINTS) if one.name == kind), None)
+    )
+    # An installed package that provides one of these classes takes precedence.
+    return found or THIRD_PARTY.get(kind)
+
+
 def transformation_of(kind: str, own: Mapping[str, str], prefix: str) -> Transformation:
     """Create a transformation from its type and its settings. `prefix` is used in error messages."""
     name, part = _built_in_name(kind), kind.partition("$")[2]
@@ -187,9 +198,7 @@ def transformation_of(kind: str, own: Mapping[str, str], prefix: str) -> Transfo
             raise SettingError(f"{prefix}type={kind} must select keys or values: use {kind}$Key or {kind}$Value")
         made = _made(change, own, prefix)
         return OfKey(made) if part.lower() == "key" else OfValue(made)
-    found = OF_RECORDS.get(name) or next((one.load() for one in entry_points(group=ENTRY_POINTS) if one.name == kind), None)
-    # An installed package that provides one of these classes takes precedence.
-    found = found or THIRD_PARTY.get(kind)
+    found = transformation_class(kind)
     if found is None and kind and not name:
         raise SettingError(f"{prefix}type={kind} is not supported. The class of that name in {PACKAGE[:-1]} behaves differently.")
     if found is None:

@@ -5,18 +5,22 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Awaitable, Callable, Sequence
+from functools import partial
 from typing import Any, Final, final
 
 from odradek.base.backoff import Backoff
 from odradek.base.cancellation import end_if_cancelled
-from odradek.connect.config_providers import ConfigProviders
+from odradek.connect.client_settings import ClientSettings
 from odradek.connect.core.configs import CONNECTOR, Config, Configs, TaskId
 from odradek.connect.core.connector_settings import ConnectorSettings
+from odradek.connect.core.isolation import calls_in_process
+from odradek.connect.core.owners import OWNER
 from odradek.connect.core.statuses import State
 from odradek.connect.plugin.catalog import Catalog, ConnectorClass, canonical_name
 from odradek.connect.plugin.connector import SinkConnector, SourceConnector
 from odradek.connect.plugin.errors import ConnectError
 from odradek.connect.plugin.settings import settings_from
+from odradek.connect.tasks.task_process import call_in_process
 from odradek.connect.worker.isolated import isolated
 from odradek.connect.worker.status_writer import StatusWriter
 
@@ -32,7 +36,7 @@ TASK_CLASS: Final = "task.class"
 Publish = Callable[[str, Sequence[Config]], Awaitable[None]]
 
 
-async def task_configs(connector: ConnectorClass, config: Config, providers: ConfigProviders) -> list[Config]:
+async def task_configs(connector: ConnectorClass, config: Config, client: ClientSettings) -> list[Config]:
     """Build each task's configuration: the connector's, with secrets still as references, plus the task-specific settings.
 
     The connector's exceptions propagate.
@@ -40,12 +44,20 @@ async def task_configs(connector: ConnectorClass, config: Config, providers: Con
     Raises:
         ConnectError: the connector generated more tasks than `tasks.max`.
     """
+    providers = client.providers
     resolved = providers.resolved(config)
     common = settings_from(ConnectorSettings, resolved)
     own: Any = settings_from(connector.settings_class, resolved)
     # The type checker cannot match a dynamically loaded class with its settings type.
     task_configs: Callable[[Any, int], Any] = connector.task_configs
-    parts = await isolated(lambda: task_configs(own, common.tasks_max), DIVIDE_S, common.name)
+    call = partial(task_configs, own, common.tasks_max)
+    if calls_in_process(connector, config, client.worker) and _finds_tasks(connector):
+        parts = await call_in_process(call, DIVIDE_S)
+    else:
+        parts = await isolated(call, DIVIDE_S, common.name)
+    # The name of a table must not make a task resolve a secret.
+    if OWNER in config and any(providers.has_reference(text) for part in parts for text in part.values()):
+        raise ConnectError("a generated task configuration looks like a config provider reference; rename or exclude that table")
     if len(parts) > common.tasks_max and common.tasks_max_enforce:
         raise ConnectError(
             f"The connector {common.name} has generated {len(parts)} tasks, which is greater than {common.tasks_max}, tasks.max"
@@ -54,6 +66,11 @@ async def task_configs(connector: ConnectorClass, config: Config, providers: Con
     java_name = next((one for one in connector.aliases if one == config.get("connector.class")), canonical_name(connector))
     task_class = (java_name if java_name.startswith("io.debezium.") else java_name.removesuffix("Connector")) + "Task"
     return [{**config, **{name: providers.hidden(text) for name, text in part.items()}, TASK_CLASS: task_class} for part in parts]
+
+
+def _finds_tasks(connector: ConnectorClass) -> bool:
+    """Whether the connector is a source with its own `task_configs`."""
+    return not issubclass(connector, SinkConnector) and connector.task_configs.__func__ is not SourceConnector.task_configs.__func__  # type: ignore[attr-defined]
 
 
 @final
@@ -66,7 +83,7 @@ class ConnectorRun:
         config: Config,
         catalog: Catalog,
         configs: Configs,
-        providers: ConfigProviders,
+        client: ClientSettings,
         statuses: StatusWriter,
         publish: Publish,
     ) -> None:
@@ -75,7 +92,7 @@ class ConnectorRun:
         self._id = TaskId(name, CONNECTOR)
         self._catalog = catalog
         self._configs = configs
-        self._providers = providers
+        self._client = client
         self._statuses = statuses
         self._publish = publish
 
@@ -100,13 +117,13 @@ class ConnectorRun:
             if not is_running:
                 self._statuses.say(self._id, State.RUNNING, version=connector.version)
             attempt, is_running = 0, True
-            if issubclass(connector, SinkConnector) or connector.task_configs.__func__ is SourceConnector.task_configs.__func__:  # type: ignore[attr-defined]
+            if not _finds_tasks(connector):
                 # The task configurations cannot change, so there is nothing to poll.
                 await asyncio.Event().wait()
             await asyncio.sleep(AGAIN_S)
 
     async def _divide(self, connector: ConnectorClass) -> None:
         name = self._id.connector
-        configs = await task_configs(connector, self.config, self._providers)
+        configs = await task_configs(connector, self.config, self._client)
         if configs != self._configs.task_configs(name) or name not in self._configs.task_counts or name in self._configs.inconsistent:
             await self._publish(name, configs)

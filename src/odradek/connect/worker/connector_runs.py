@@ -7,10 +7,11 @@ from collections.abc import Collection
 from dataclasses import dataclass
 from typing import final
 
-from odradek.connect.config_providers import ConfigProviders
+from odradek.connect.access.rights import Denial, Rights
 from odradek.connect.core.configs import CONNECTOR, Config, Configs, TargetState, TaskId
 from odradek.connect.core.statuses import State
 from odradek.connect.plugin.catalog import Catalog
+from odradek.connect.plugin.errors import AccessDenied
 from odradek.connect.worker.connector_run import ConnectorRun, Publish
 from odradek.connect.worker.status_writer import StatusWriter
 
@@ -20,7 +21,8 @@ from odradek.connect.worker.status_writer import StatusWriter
 class _Run:
     config: Config
     target: TargetState
-    # None if the connector is paused or stopped.
+    denial: Denial | None
+    # None if the connector is paused, stopped or denied.
     task: asyncio.Task[None] | None
 
 
@@ -28,12 +30,12 @@ class _Run:
 class ConnectorRuns:
     """The worker's loop calls `update` after every change."""
 
-    def __init__(self, catalog: Catalog, configs: Configs, providers: ConfigProviders, statuses: StatusWriter, publish: Publish) -> None:
+    def __init__(self, catalog: Catalog, configs: Configs, statuses: StatusWriter, publish: Publish, rights: Rights) -> None:
         self._catalog = catalog
         self._configs = configs
-        self._providers = providers
         self._statuses = statuses
         self._publish = publish
+        self._rights = rights
         self._runs: dict[str, _Run] = {}
 
     def held(self) -> frozenset[TaskId]:
@@ -47,18 +49,22 @@ class ConnectorRuns:
                 self.end(name)
                 if name not in own:
                     self._statuses.say(TaskId(name, CONNECTOR), State.UNASSIGNED)
+            elif run.denial != self._rights.denial(run.config):
+                self.end(name)
         for name in own - self._runs.keys():
             self._begin(name)
 
     def _begin(self, name: str) -> None:
         config, target = self._configs.connectors[name], self._configs.target(name)
-        task = None
-        if target is TargetState.STARTED:
-            run = ConnectorRun(name, config, self._catalog, self._configs, self._providers, self._statuses, self._publish)
+        task, denial = None, self._rights.denial(config)
+        if target is TargetState.STARTED and denial is not None:
+            self._statuses.say(TaskId(name, CONNECTOR), State.FAILED, AccessDenied(self._rights.report(config, denial)))
+        elif target is TargetState.STARTED:
+            run = ConnectorRun(name, config, self._catalog, self._configs, self._rights.client, self._statuses, self._publish)
             task = asyncio.create_task(run.run(), name=f"connector {name}")
         else:
             self._statuses.say(TaskId(name, CONNECTOR), State(target))
-        self._runs[name] = _Run(config, target, task)
+        self._runs[name] = _Run(config, target, denial, task)
 
     def end(self, name: str) -> None:
         """Stop a connector. The next `update` restarts it if it is still assigned to this worker."""

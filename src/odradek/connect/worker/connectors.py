@@ -14,6 +14,7 @@ from typing import Final, final
 
 from odradek.base.errors import SettingError
 from odradek.base.json_value import JsonObject, JsonValue
+from odradek.connect.access.admission import Admission
 from odradek.connect.config_providers import ConfigProviders
 from odradek.connect.core.configs import (
     CONNECTOR,
@@ -28,6 +29,7 @@ from odradek.connect.core.configs import (
     target_record,
     task_records,
 )
+from odradek.connect.core.owners import OWNER, public
 from odradek.connect.core.statuses import State, Status
 from odradek.connect.error_redaction import ReaderView
 from odradek.connect.plugin.catalog import Catalog, UnknownConnector
@@ -64,11 +66,13 @@ class Connectors:
         defaults: Config,
         providers: ConfigProviders,
         peer_tls: ssl.SSLContext | None,
+        admission: Admission,
     ) -> None:
         """`defaults` is the complete worker configuration."""
         self.defaults = defaults
         self.providers = providers
         self.peer_tls = peer_tls
+        self.admission = admission
         self.catalog = catalog
         self.store = store
         self.membership = membership
@@ -78,9 +82,8 @@ class Connectors:
 
     # Reading
 
-    @property
-    def names(self) -> list[str]:
-        return sorted(self.store.state.configs.connectors)
+    def names(self, caller: Caller) -> list[str]:
+        return sorted(name for name in self.store.state.configs.connectors if self.admission.may_see(caller, name))
 
     def config(self, name: str) -> Config:
         """Raises HttpRefusal if there is no such connector."""
@@ -109,7 +112,7 @@ class Connectors:
     def info(self, name: str) -> JsonObject:
         config = self.config(name)
         tasks: list[JsonValue] = [{"connector": one.connector, "task": one.task} for one in self.store.state.configs.tasks_of(name)]
-        return {"name": name, "config": dict(config), "tasks": tasks, "type": self.kind(config)}
+        return {"name": name, "config": {**public(config)}, "tasks": tasks, "type": self.kind(config)}
 
     def kind(self, config: Config) -> str:
         try:
@@ -164,22 +167,32 @@ class Connectors:
                 raise one_address(self.membership.url)
             raise LedElsewhere(self.membership.place.leader_url, self.store.catch_up)
 
-    async def write(self, records: Sequence[Written]) -> None:
-        """Write to the config topic. Raises HttpRefusal if the write fails."""
+    async def write(self, records: Sequence[Written], kind: Kind = Kind.CONFIG) -> None:
+        """Write to an internal topic. Raises HttpRefusal if the write fails."""
         try:
-            await self.store.write(Kind.CONFIG, records)
+            await self.store.write(kind, records)
         except StoreFailed as error:
             raise HttpRefusal(500, f"Failed to write to Kafka: {error}") from error
 
-    async def put(self, name: str, config: Config, *, initial: TargetState | None = None, is_new_only: bool = False) -> bool:
-        """Create or update a connector. Returns whether it was created."""
+    async def put(
+        self, name: str, config: Config, caller: Caller | None = None, *, initial: TargetState | None = None, is_new_only: bool = False
+    ) -> bool:
+        """Create or update a connector. Returns whether it was created. Without a caller, the worker's operator does it."""
         await self.lead()
         config = {**config, NAME: config.get(NAME, name)}
         if config[NAME] != name:
             raise HttpRefusal(400, f"Connector name configuration ({config[NAME]}) doesn't match connector name in the URL ({name})")
+        caller = caller or self.admission.rights.access.owner(None)
+        before_validation = self.store.state.configs.connectors.get(name, {})
+        config = self.admission.owned(caller, config)
+        self.admission.require_place(caller, config)
+        await self.admission.require_rights(caller, config)
         found = await validated(self.catalog, config, self.defaults, self.providers)
         async with self._changing:
             configs = self.store.state.configs
+            self.admission.require_place(caller, config)
+            if configs.connectors.get(name, {}).get(OWNER) not in (before_validation.get(OWNER), config.get(OWNER)):
+                raise HttpRefusal(409, f"The owner of connector {name} changed during the request; retry it")
             is_new = name not in configs.connectors
             if is_new_only and not is_new:
                 raise HttpRefusal(409, f"Connector {name} already exists")
@@ -189,18 +202,21 @@ class Connectors:
                 log.warning("a connector setting is ignored", extra={"connector": name, "reason": warning})
             before = [] if initial is None else [target_record(name, initial)]
             await self.write([*before, connector_record(name, config)])
+        caller.audit("CREATE" if is_new else "ALTER", "CONNECTOR", name)
         return is_new
 
-    async def patch(self, name: str, changes: Mapping[str, str | None]) -> None:
+    async def patch(self, name: str, changes: Mapping[str, str | None], caller: Caller) -> None:
         """Change some settings; None removes one."""
         await self.lead()
-        merged = {**self.config(name), **changes}
-        await self.put(name, {key: text for key, text in merged.items() if text is not None})
+        merged = {**public(self.config(name)), **changes}
+        await self.put(name, {key: text for key, text in merged.items() if text is not None}, caller)
 
     async def delete(self, name: str) -> None:
         await self.lead()
         async with self._changing:
-            self.config(name)
+            config = self.config(name)
+            if self.admission.rights.access.has_acls:
+                await self.write([self.admission.reservation(name, config)], Kind.OFFSET)
             self._statuses.forget(name)
             await self.write([connector_record(name, None), target_record(name, None)])
 

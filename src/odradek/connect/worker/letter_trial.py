@@ -3,25 +3,56 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Mapping, Sequence
-from typing import Any, Final, final
+from collections.abc import Collection, Mapping, Sequence
+from functools import partial
+from typing import Any, Final, NamedTuple, final
 
 from odradek.base.errors import SettingError
 from odradek.base.identifiers import TopicPartition
 from odradek.client.consumer.core.fetched_part import ConsumerRecord
 from odradek.connect.core.configs import Config
+from odradek.connect.core.isolation import calls_in_process
 from odradek.connect.core.letters import Letter
 from odradek.connect.data.record import ConnectRecord
 from odradek.connect.plugin.connector import SinkConnector
-from odradek.connect.plugin.errors import RetriableError
+from odradek.connect.plugin.errors import ConnectError, RetriableError
 from odradek.connect.plugin.settings import settings_from
-from odradek.connect.tasks.conversion import UNKNOWN_POSITION, SinkIntake
+from odradek.connect.tasks.conversion import UNKNOWN_POSITION, SinkIntake, intake_of
+from odradek.connect.tasks.task_process import call_in_process
+from odradek.connect.worker.isolated import isolated
 
+TRIAL_S: Final = 80.0
 ATTEMPTS: Final = 5
 RETRY_S: Final = 1.0
 RETRY_S_MAX: Final = 10.0
 # No further record is started after this time. The caller must request the remaining ones again.
 BEGINNING_S: Final = 30.0
+
+
+class Outcome(NamedTuple):
+    """`failed` maps record IDs to their errors. If the whole retry has failed with `error`, the `unclear` records may have been written."""
+
+    failed: Mapping[str, str]
+    untried: Sequence[str] = ()
+    error: str | None = None
+    unclear: Collection[str] = ()
+
+
+async def retried(connector: type[SinkConnector[Any]], config: Config, worker: Config, letters: Sequence[Letter]) -> Outcome:
+    call = partial(_retried_in_thread, connector, config, worker, letters)
+    try:
+        return await (call_in_process(call, TRIAL_S + RETRY_S_MAX) if calls_in_process(connector, config, worker) else call())
+    except ConnectError as error:
+        return Outcome({}, error=str(error), unclear={one.id for one in letters})
+
+
+async def _retried_in_thread(connector: type[SinkConnector[Any]], config: Config, worker: Config, letters: Sequence[Letter]) -> Outcome:
+    trial = LetterTrial(config, letters)
+    try:
+        await isolated(lambda: trial.run(connector, intake_of(config, worker)), TRIAL_S, trial.connector)
+    except Exception as error:  # any connector error
+        return Outcome({}, error=f"{type(error).__name__}: {error}", unclear=trial.give_up())
+    return Outcome({one: f"{type(error).__name__}: {error}" for one, error in trial.failed.items()}, trial.untried)
 
 
 @final

@@ -9,6 +9,7 @@ import asyncio
 from collections import defaultdict
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
+from functools import partial
 from typing import Final, final
 
 from odradek.base.error_codes import ErrorCode
@@ -19,21 +20,26 @@ from odradek.client.consumer.consumer import Consumer
 from odradek.client.errors import ClientError
 from odradek.connect.client_settings import ClientSettings
 from odradek.connect.converters.choice import converter_for
+from odradek.connect.core.configs import Config
 from odradek.connect.core.connector_settings import LETTERS_TOPIC, SinkSettings
+from odradek.connect.core.isolation import calls_in_process
 from odradek.connect.core.letters import NAME_PREFIX, Letter, Marks, letter_of
 from odradek.connect.plugin.connector import SinkConnector
+from odradek.connect.plugin.errors import ConnectError
 from odradek.connect.plugin.settings import settings_from
 from odradek.connect.store.errors import StoreFailed
 from odradek.connect.store.state import Kind
-from odradek.connect.tasks.conversion import intake_of
+from odradek.connect.tasks.task_process import call_in_process
 from odradek.connect.worker.connectors import Connectors
 from odradek.connect.worker.isolated import isolated
-from odradek.connect.worker.letter_trial import LetterTrial
+from odradek.connect.worker.letter_trial import retried
+from odradek.security.acl import AclOperation, ResourceKind
+from odradek.web.access.caller import Caller
 from odradek.web.refusal import HttpRefusal
 
 # Only this many records are listed, oldest first. More than that indicates a systemic problem rather than individual bad records.
 LETTERS_MAX: Final = 10_000
-RETRY_S: Final = 80.0
+DECODE_S: Final = 120.0
 READ_S: Final = 5.0
 PARTITION: Final = "partition"
 TOPIC: Final = "topic"
@@ -58,20 +64,30 @@ class LetterBox:
     def __init__(self, connectors: Connectors, client: ClientSettings) -> None:
         self._connectors = connectors
         self._client = client
-        self._trying = asyncio.Lock()
+        self._trying: defaultdict[str, asyncio.Lock] = defaultdict(asyncio.Lock)
 
-    async def listed(self, name: str) -> list[JsonObject]:
+    async def listed(self, name: str, caller: Caller) -> list[JsonObject]:
         """Return the records that were neither successfully retried nor discarded, oldest first and decoded for display."""
-        box = await self._box(name)
+        box = await self._box(name, caller)
         marks = self._marks(box)
-        return [self._decoded(name, one, is_being_tried=one.offset in marks[one.partition].being_tried) for one in await self._waiting(box)]
+        waiting = [(one, one.offset in marks[one.partition].being_tried) for one in await self._waiting(box)]
+        config, worker = self._connectors.resolved(name), self._client.worker
+        # A converter blocks while it waits for its registry.
+        decode = partial(_all_decoded, config, worker, waiting)
+        try:
+            if waiting and calls_in_process(SinkConnector, config, worker):
+                return await call_in_process(decode, DECODE_S)
+            return await isolated(decode, DECODE_S, name)
+        except (ConnectError, TimeoutError) as error:
+            raise HttpRefusal(500, f"The DLQ records cannot be decoded: {str(error) or 'it takes too long'}") from error
 
-    async def _box(self, name: str) -> _Box:
+    async def _box(self, name: str, caller: Caller) -> _Box:
         await self._connectors.lead()
         config = self._connectors.config(name)
         topic = config.get(LETTERS_TOPIC, "").strip()
         if not topic:
             raise HttpRefusal(400, f"The connector {name} has no dead letter queue: set {LETTERS_TOPIC}")
+        caller.require(AclOperation.READ, ResourceKind.TOPIC, topic)
         try:
             # Another worker may have been the leader until now.
             await self._connectors.store.catch_up()
@@ -105,30 +121,6 @@ class LetterBox:
             raise HttpRefusal(500, f"The topic {box.topic} cannot be read: {error}") from error
         return sorted(found[:LETTERS_MAX], key=lambda one: (one.timestamp_ms, one.partition, one.offset))
 
-    def _decoded(self, name: str, letter: Letter, *, is_being_tried: bool) -> JsonObject:
-        """Decode the key and value with the connector's converters, or as text if that fails."""
-        config, defaults = self._connectors.resolved(name), self._client.worker
-        topic = letter.origin_topic or ""
-        parts: dict[str, JsonValue] = {}
-        for part, data in (("key", letter.key), ("value", letter.value)):
-            try:
-                value, _ = converter_for("key" if part == "key" else "value", config, defaults).read(topic, data, letter.headers)
-            except Exception:  # this failure may be why the record is in the DLQ
-                value = None if data is None else data.decode(errors="backslashreplace")
-            parts[part] = value if isinstance(value, str | int | float | bool | dict | list | None) else str(value)
-        return {
-            "id": letter.id,
-            "kind": letter.kind,
-            "reason": letter.reason,
-            "stage": letter.stage,
-            "topic": letter.origin_topic,
-            "partition": letter.origin_partition,
-            "offset": letter.origin_offset,
-            "timestamp_ms": letter.timestamp_ms,
-            "being_tried": is_being_tried,
-            **parts,
-        }
-
     # Resolution state
 
     def _marks(self, box: _Box) -> defaultdict[int, Marks]:
@@ -149,20 +141,21 @@ class LetterBox:
         except StoreFailed as error:
             raise HttpRefusal(500, f"Cannot store the state of the DLQ records: {error}") from error
 
-    async def discard(self, name: str, ids: Collection[str]) -> int:
+    async def discard(self, name: str, ids: Collection[str], caller: Caller) -> int:
         """Mark records as resolved without retrying them, and return their count."""
-        async with self._trying:
-            box = await self._box(name)
+        async with self._trying[name]:
+            box = await self._box(name, caller)
             chosen = await self._chosen(box, ids)
             await self._end(box, chosen, chosen)
             return len(chosen)
 
-    async def retry(self, name: str, ids: Collection[str]) -> JsonObject:
+    async def retry(self, name: str, ids: Collection[str], caller: Caller) -> JsonObject:
         """Retry records with the connector's current configuration. Records that fail again stay in the DLQ."""
-        async with self._trying:
-            box = await self._box(name)
+        async with self._trying[name]:
+            box = await self._box(name, caller)
             chosen = await self._chosen(box, ids)
             config = self._connectors.resolved(name)
+            await self._connectors.admission.require_rights(caller, self._connectors.config(name))
             connector = self._connectors.catalog.find(config["connector.class"])
             if not issubclass(connector, SinkConnector):
                 raise HttpRefusal(400, "Only sink connectors have a dead letter queue")
@@ -170,25 +163,21 @@ class LetterBox:
             for partition, letters in _by_partition(chosen).items():
                 marks[partition] = marks[partition].tried(letters)
             await self._save(box, marks)
-            trial = LetterTrial(config, chosen)
-            try:
-                await isolated(lambda: trial.run(connector, intake_of(config, self._client.worker)), RETRY_S, name)
-            except Exception as error:
+            trial = await retried(connector, config, self._client.worker, chosen)
+            if trial.error is not None:
                 # The outcome of the records passed to the connector is unknown, so they stay marked for an operator to check.
-                unclear = trial.give_up()
-                await self._end(box, [one for one in chosen if one.id not in unclear], [])
-                if unclear:
+                await self._end(box, [one for one in chosen if one.id not in trial.unclear], [])
+                if trial.unclear:
                     raise HttpRefusal(
                         500,
-                        f"The connector failed while it retried DLQ records: {type(error).__name__}: {error}. {len(unclear)} of them are "
+                        f"The connector failed while it retried DLQ records: {trial.error}. {len(trial.unclear)} of them are "
                         "marked as being tried: check whether they were delivered, then discard or retry them",
-                    ) from error
-                raise HttpRefusal(500, f"The connector failed to start: {type(error).__name__}: {error}") from error
+                    )
+                raise HttpRefusal(500, f"The connector failed to start: {trial.error}")
             left = {*trial.failed, *trial.untried}
             written = [one for one in chosen if one.id not in left]
             await self._end(box, chosen, written)
-            failed: dict[str, JsonValue] = {one: f"{type(error).__name__}: {error}" for one, error in trial.failed.items()}
-            return {"written": len(written), "failed": failed, "untried": list[JsonValue](trial.untried)}
+            return {"written": len(written), "failed": {**trial.failed}, "untried": [*trial.untried]}
 
     async def _chosen(self, box: _Box, ids: Collection[str]) -> list[Letter]:
         waiting = {one.id: one for one in await self._waiting(box)}
@@ -211,3 +200,31 @@ def _by_partition(letters: Sequence[Letter]) -> dict[int, list[int]]:
     for one in letters:
         found[one.partition].append(one.offset)
     return dict(found)
+
+
+async def _all_decoded(config: Config, defaults: Config, letters: Sequence[tuple[Letter, bool]]) -> list[JsonObject]:
+    return [_decoded(config, defaults, letter, is_being_tried=is_being_tried) for letter, is_being_tried in letters]
+
+
+def _decoded(config: Config, defaults: Config, letter: Letter, *, is_being_tried: bool) -> JsonObject:
+    """Decode the key and value with the connector's converters, or as text if that fails."""
+    topic = letter.origin_topic or ""
+    parts: dict[str, JsonValue] = {}
+    for part, data in (("key", letter.key), ("value", letter.value)):
+        try:
+            value, _ = converter_for("key" if part == "key" else "value", config, defaults).read(topic, data, letter.headers)
+        except Exception:  # this failure may be why the record is in the DLQ
+            value = None if data is None else data.decode(errors="backslashreplace")
+        parts[part] = value if isinstance(value, str | int | float | bool | dict | list | None) else str(value)
+    return {
+        "id": letter.id,
+        "kind": letter.kind,
+        "reason": letter.reason,
+        "stage": letter.stage,
+        "topic": letter.origin_topic,
+        "partition": letter.origin_partition,
+        "offset": letter.origin_offset,
+        "timestamp_ms": letter.timestamp_ms,
+        "being_tried": is_being_tried,
+        **parts,
+    }

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from functools import partial
 from typing import Any, Final, final
 
 from odradek.base.errors import SettingError
@@ -18,12 +19,15 @@ from odradek.connect.converters.choice import converter_for, converter_warnings,
 from odradek.connect.core.config_infos import config_infos
 from odradek.connect.core.configs import Config
 from odradek.connect.core.connector_settings import SinkSettings, SourceSettings, problems_in
-from odradek.connect.core.isolation import isolation_warnings
+from odradek.connect.core.isolation import calls_in_process, isolation_warnings
 from odradek.connect.core.override_policy import override_problems
+from odradek.connect.core.owners import OWNER
 from odradek.connect.core.setting_findings import findings_of
 from odradek.connect.plugin.catalog import Catalog, ConnectorClass, UnknownConnector
 from odradek.connect.plugin.connector import SinkConnector, SourceConnector
+from odradek.connect.plugin.errors import ConnectError
 from odradek.connect.plugin.settings import definitions_of, problems_of, settings_from
+from odradek.connect.tasks.task_process import call_in_process
 from odradek.connect.tasks.topic_creation import TopicRules
 from odradek.connect.transforms.chain import chain_of, chain_settings
 from odradek.connect.worker.isolated import isolated
@@ -64,15 +68,20 @@ async def validated(catalog: Catalog, config: Config, worker: Config, providers:
         connector = catalog.find(config[CLASS])
     except UnknownConnector as error:
         raise HttpRefusal(400, str(error)) from error
-    findings = findings_of(connector, config, chain_settings(config))
     try:
-        resolved = providers.resolved(config)
-        findings = findings_of(connector, resolved, chain_settings(resolved))
-        problems = await _problems(connector, resolved, worker, findings.errors)
+        check = partial(_checked, connector, providers.resolved(config), worker)
+        found = await (call_in_process(check, VALIDATE_S) if calls_in_process(connector, config, worker) else check())
     except UnresolvedSetting as error:
-        problems = {error.setting: [str(error)]}
+        found = Validated(connector, {error.setting: [str(error)]}, findings_of(connector, config, chain_settings(config)).warnings)
+    except ConnectError as error:
+        found = Validated(connector, {CLASS: [f"Validation failed: {error}"]}, {})
+    return replace(found, problems={name: [providers.hidden(one) for one in several] for name, several in found.problems.items()})
+
+
+async def _checked(connector: ConnectorClass, config: Config, worker: Config) -> Validated:
+    findings = findings_of(connector, config, chain_settings(config))
     warnings = findings.warnings | converter_warnings(config, worker) | isolation_warnings(connector, config, worker)
-    return Validated(connector, {name: [providers.hidden(one) for one in several] for name, several in problems.items()}, warnings)
+    return Validated(connector, await _problems(connector, config, worker, findings.errors), warnings)
 
 
 async def _problems(connector: ConnectorClass, config: Config, worker: Config, unsupported: Mapping[str, str]) -> dict[str, list[str]]:
@@ -128,8 +137,10 @@ def _with_others(found: Mapping[str, list[str]], config: Config, worker: Config,
 async def _own_problems(connector: ConnectorClass, config: Config) -> dict[str, list[str]]:
     validate: Callable[[Any], Any] = connector.validate
     settings: Any = settings_from(connector.settings_class, config)
+    # The log of the connector with this name may be another user's.
+    log_name = "" if OWNER in config else config.get("name", "")
     try:
-        found: Mapping[str, str] = await isolated(lambda: validate(settings), VALIDATE_S, config.get("name", ""))
+        found: Mapping[str, str] = await isolated(lambda: validate(settings), VALIDATE_S, log_name)
     except Exception as error:  # any connector error
         return {CLASS: [f"{type(error).__name__} while the connector validated its configuration: {error}"]}
     return {name: [problem] for name, problem in found.items()}

@@ -13,6 +13,8 @@ from contextlib import suppress
 from typing import Final, final
 
 from odradek.base.errors import SettingError
+from odradek.connect.access.rights import Rights
+from odradek.connect.access.task_rights import TaskRights
 from odradek.connect.config_providers import ConfigProviders
 from odradek.connect.core.configs import CONNECTOR, Config, LevelRequest, Request, RestartRequest, TargetState, TaskId
 from odradek.connect.core.connector_settings import ConnectorSettings
@@ -37,6 +39,8 @@ from odradek.connect.worker.status_writer import StatusWriter
 log = logging.getLogger("odradek.connect")
 
 TICK_S: Final = 5.0
+# With Kafka's ACLs, each tick checks the owners' permissions.
+ACL_TICK_S: Final = 1.0
 
 
 @final
@@ -54,6 +58,7 @@ class Worker:
         statuses: StatusWriter,
         publish: Publish,
         fence: Callable[[str], Awaitable[None]],
+        rights: Rights,
     ) -> None:
         """`fence` returns when a connector's previous tasks can no longer write."""
         self.membership = membership
@@ -67,7 +72,10 @@ class Worker:
         self._fence = fence
         self._changed = asyncio.Event()
         self._tasks: dict[TaskId, TaskThread] = {}
-        self._connectors = ConnectorRuns(catalog, store.state.configs, providers, statuses, publish)
+        self._connectors = ConnectorRuns(catalog, store.state.configs, statuses, publish, rights)
+        self._rights = rights
+        # The failed tasks that restart when their owners have the permissions again.
+        self._denied: dict[TaskId, TaskRights] = {}
         self._failed: dict[TaskId, Config] = {}
         self._to_restart: set[TaskId] = set()
         self._restarts: Restarts[TaskId] = Restarts()
@@ -124,6 +132,8 @@ class Worker:
             self._statuses.generation = self.membership.place.generation
             for task in self._restarts.take_due(_now_ms()):
                 self._failed.pop(task, None)
+            if self._rights.access.has_acls:
+                await self._apply_rights()
             self._connectors.update(self.membership.place.work)
             due = self._due()
             if due.stop or self._to_restart:
@@ -137,8 +147,22 @@ class Worker:
             self.membership.on_given_back()
             await self._something_new()
 
+    async def _apply_rights(self) -> None:
+        """A revoked task stops gracefully, so that it later resumes after exactly the records that it has delivered."""
+        for task, rights in list(self._denied.items()):
+            if task not in self._failed or rights.denial() is None:
+                self._failed.pop(task, None)
+                del self._denied[task]
+        revoked = {thread: denial for thread in self._tasks.values() if (denial := thread.rights.denial())}
+        await self._stop([thread.id for thread in revoked])
+        for thread, denial in revoked.items():
+            self._fail(thread.id, thread.plan.config, thread.rights.error(denial), thread.rights)
+
     def _due(self) -> Changes:
         tasks = [one for one in self.membership.place.work if one.task != CONNECTOR]
+        for one in self._failed.keys() - set(tasks):
+            if one not in self._store.state.configs.tasks_of(one.connector):
+                self._statuses.say(one, State.UNASSIGNED)
         self._failed = {one: config for one, config in self._failed.items() if one in tasks}
         generations = self._store.state.configs.generations
         # Tasks of earlier generations are fenced, so they must restart even if their own configuration is unchanged.
@@ -156,7 +180,8 @@ class Worker:
 
     async def _something_new(self) -> None:
         next_ms = self._restarts.next_ms()
-        wait_s = TICK_S if next_ms is None else min(max(next_ms - _now_ms(), 0) / 1_000, TICK_S)
+        tick_s = ACL_TICK_S if self._rights.access.has_acls else TICK_S
+        wait_s = tick_s if next_ms is None else min(max(next_ms - _now_ms(), 0) / 1_000, tick_s)
         with suppress(TimeoutError):
             async with asyncio.timeout(wait_s):
                 await self._changed.wait()
@@ -166,10 +191,16 @@ class Worker:
     def _start(self, task: TaskId) -> None:
         configs = self._store.state.configs
         config = configs.tasks[task]
+        rights = TaskRights(self._rights, config)
+        self._denied.pop(task, None)
+        self._failed.pop(task, None)
+        if denial := rights.denial():
+            self._fail(task, config, rights.error(denial), rights)
+            return
         try:
             connector = self._catalog.find(config["connector.class"])
         except Exception as error:  # the connector's package is not installed on this worker
-            self._fail(task, config, error)
+            self._fail(task, config, error, rights)
             return
         plan = TaskPlan(
             id=task,
@@ -183,7 +214,7 @@ class Worker:
             providers=self._providers,
         )
         is_paused = configs.target(task.connector) is TargetState.PAUSED
-        self._tasks[task] = TaskThread(plan, self, is_paused=is_paused)
+        self._tasks[task] = TaskThread(plan, self, rights, is_paused=is_paused)
 
     async def _stop(self, tasks: Collection[TaskId]) -> None:
         """Stop the tasks concurrently, so that each gets the full shutdown timeout."""
@@ -199,15 +230,19 @@ class Worker:
         thread.pause(is_paused)
         self._statuses.say(task, State.PAUSED if is_paused else State.RUNNING, version=thread.plan.connector.version)
 
-    def _fail(self, task: TaskId, config: Config, error: BaseException) -> None:
+    def _fail(self, task: TaskId, config: Config, error: BaseException, rights: TaskRights) -> None:
         self._failed[task] = config
         self._tasks.pop(task, None)
         self._statuses.say(task, State.FAILED, error)
+        self._changed.set()
+        if rights.denial() is not None:
+            self._denied[task] = rights
+            log.warning("a task is stopped because its owner lacks a permission", extra={"task": str(task), "reason": str(error)})
+            return
         with suppress(SettingError):
             pause_ms = self._restarts.on_failed(task, error, settings_from(ConnectorSettings, config), _now_ms())
             if pause_ms is not None:
                 log.info("a task is started again after a pause", extra={"task": str(task), "pause_ms": pause_ms})
-        self._changed.set()
 
     def restart(self, connector: str, task: int | None, *, only_failed: bool) -> None:
         """Restart one local task, the connector itself if `task` is CONNECTOR, or the connector and all its local tasks if it is None."""
@@ -241,7 +276,7 @@ class Worker:
             self._statuses.say(thread.id, State.PAUSED if thread.is_paused else State.RUNNING, error, version=thread.plan.connector.version)
         elif event is Event.FAILED and not thread.is_stopping:
             assert error is not None, "a failure has a reason"
-            self._fail(thread.id, thread.plan.config, error)
+            self._fail(thread.id, thread.plan.config, error, thread.rights)
 
     def on_topic(self, thread: TaskThread, topic: str) -> None:
         if self._settings.topic_tracking_enable:

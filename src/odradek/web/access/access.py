@@ -35,6 +35,10 @@ class Access:
         """The permissions of a connector or query with this `Caller.owner`. None has those of the service."""
         return Caller(ANONYMOUS, self.audit)
 
+    def owner_named(self, principal: str) -> str | None:
+        """The `Caller.owner` of a user for whom an administrator creates something."""
+        return None
+
     async def refresh(self) -> None:
         """Bring the permissions up to date, such as before starting work that another server has authorized."""
 

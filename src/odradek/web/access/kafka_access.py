@@ -70,6 +70,9 @@ class KafkaAccess(Access):
     def owner(self, stored: str | None) -> Caller:
         return super().owner(None) if stored is None else _KafkaCaller(self, self._identity(stored), None)
 
+    def owner_named(self, principal: str) -> str:
+        return Identity(principal, principal in self.acls.scram_users).encode()
+
     def _identity(self, stored: str) -> Identity:
         identity = Identity.decode(stored)
         return identity if self._super_users is None else replace(identity, is_super_user=identity.principal in self._super_users)

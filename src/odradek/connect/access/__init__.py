@@ -1,0 +1,1 @@
+"""Applies Kafka's ACLs to connectors and their owners."""
