@@ -87,6 +87,16 @@ def test_segments_below_the_log_start_go_but_the_last_stays() -> None:
     assert bases(segments_below_log_start(shelf.log)) == [0, 2, 4, 6]
 
 
+@pytest.mark.parametrize(("log_start", "idle_ms", "remaining"), [(10, 600_001, [10]), (10, 600_000, [8]), (9, 600_001, [8])])
+def test_active_segment_goes_when_all_its_records_are_deleted_and_it_is_idle(log_start, idle_ms, remaining):
+    log = shelf_with(retention_ms=-1, segment_ms=600_000).log
+    log.delete_records_before(log_start)
+
+    retain(log, log.segments.active.modified_ms() + idle_ms)
+
+    assert (log.segments.base_offsets, log.log_start_offset, log.log_end_offset) == (remaining, log_start, 10)
+
+
 def test_segment_without_timestamps_is_as_old_as_its_file() -> None:
     shelf = Shelf(LogConfiguration(segment_bytes=400, retention_ms=1000))
     shelf.append(bytes(300), timestamp=-1)

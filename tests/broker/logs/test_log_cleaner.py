@@ -6,11 +6,12 @@ import asyncio
 import random
 from collections.abc import Callable
 from concurrent.futures import Executor
+from unittest.mock import Mock
 
 import pytest
 
 from odradek.base.error_codes import ErrorCode
-from odradek.broker.logs import cleaner_runner
+from odradek.broker.logs import cleaner, cleaner_runner
 from odradek.broker.logs.cleaner_pace import CleanerPace
 from odradek.broker.logs.cleaner_thread import in_thread
 from odradek.config.resource_type import ResourceType
@@ -249,3 +250,23 @@ def test_retention_that_is_due_during_a_cleaning_runs_after_it(monkeypatch: pyte
 
     monkeypatch.setattr(cleaner_runner, "in_thread", slowly)
     run_scenario(scenario, log_cleaner_backoff_ms="1000", log_initial_task_delay_ms="30000")
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+def test_tombstone_of_an_idle_log_is_removed_by_one_more_compaction(restarts, monkeypatch):
+    monkeypatch.setattr(cleaner, "log", log := Mock())
+
+    async def scenario(node):
+        await node.create("customers", cleanup_policy="compact", max_compaction_lag_ms="1000", delete_retention_ms="100000")
+        for key, value in ((b"gone", b"old"), (b"gone", None), (b"stays", b"kept")):
+            await node.send("customers", encode_batch([Record(0, node.clock.now_ms(), key, value, ())]))
+        await asyncio.sleep(60)
+        assert await values_in(node, "customers") == [b"", b"kept"]
+        if restarts:
+            await node.node.stop()
+            await node.restart()
+        await asyncio.sleep(400)
+        assert await values_in(node, "customers") == [b"kept"]
+
+    run_scenario(scenario)
+    assert [call.args for call in log.info.call_args_list] == [("compacted log",)] * 2

@@ -37,6 +37,7 @@ from odradek.metadata.delta import MetadataDelta
 from odradek.metadata.image import MetadataImage
 from odradek.storage.cleaner.cleanable import DirtyLog, dirtiest, dirty_log, roll_if_overdue
 from odradek.storage.cleaner.statistics import CleaningStatistics
+from odradek.storage.cleaner.tombstone_expiry import TombstoneExpiry
 from odradek.storage.directories.checkpoints import Checkpoint
 from odradek.storage.directories.log_directories import LogDirectories
 from odradek.storage.errors import NoRoom, is_shortage
@@ -84,6 +85,7 @@ class LogCleaner:
         self._uncleanable: dict[TopicPartition, Log] = {}
         # When to retry logs whose cleaning ran out of disk space or was abandoned.
         self._postponed_ms: dict[TopicPartition, int] = {}
+        self._expiries: dict[Log, TombstoneExpiry] = {}
         self.statistics = CleaningStatistics()
         self.dirtiest_ratio = 0.0
         self.delay_ms_max = 0
@@ -143,6 +145,7 @@ class LogCleaner:
         self.last_look_ms = self._clock.monotonic_ms()
         now_ms = self._clock.now_ms()
         uncleanable = {held.topic_partition for held in self.uncleanable()}
+        self._expiries = {held: one for held, one in self._expiries.items() if self._logs.get(held.topic_partition) is held}
         for number, held in enumerate(self._logs):
             if number % LOGS_PER_TURN == LOGS_PER_TURN - 1:
                 await asyncio.sleep(0)
@@ -153,12 +156,18 @@ class LogCleaner:
                 continue
             try:
                 roll_if_overdue(held, now_ms)
+                self._expiry_of(held).mark_dirty_if_due(now_ms)
                 found.append(dirty_log(held, now_ms))
             except Exception as error:  # an error in one log must not stop the cleaning of the others
                 self._failed(held, error)
         self.dirtiest_ratio = max((dirty.dirty_ratio for dirty in found), default=0.0)
         self.delay_ms_max = max((dirty.delay_ms for dirty in found), default=0)
         return dirtiest(dirty for dirty in found if _can_be_cleaned(dirty.log))
+
+    def _expiry_of(self, held: Log) -> TombstoneExpiry:
+        if held not in self._expiries:
+            self._expiries[held] = TombstoneExpiry(held, self._clock.now_ms())
+        return self._expiries[held]
 
     def _begin(self, held: Log) -> None:
         lease = self._leases[held.topic_partition] = held.owner.request(Work.CLEANING)
@@ -224,6 +233,7 @@ class LogCleaner:
 
     def _note_cleaned(self, dirty: DirtyLog, end_offset: int, statistics: CleaningStatistics) -> None:
         dirty.log.first_dirty_offset = end_offset
+        self._expiry_of(dirty.log).on_cleaned(end_offset, self._clock.now_ms())
         self.statistics = statistics
         log.info(
             "compacted log",

@@ -50,6 +50,8 @@ def old_segments(log: Log, now_ms: int, segments_max: int | None = None) -> OldS
     a young segment that is deleted for size does not protect expired segments after it. Each rule examines at most `segments_max` segments.
     """
     found = OldSegments(segments_below_log_start(log, segments_max), Reason.LOG_START)
+    if _has_only_deleted_records(log, now_ms):
+        return OldSegments(_oldest_while(log, lambda _: True, segments_max), Reason.LOG_START)
     is_copied = log.configuration.is_copied_to_remote
     # Without a cleanup policy a log is kept forever, but local retention still applies.
     if log.configuration.is_deleted_by_retention or is_copied:
@@ -70,6 +72,13 @@ def segments_below_log_start(log: Log, segments_max: int | None = None) -> list[
         return following is not None and following.base_offset <= log.log_start_offset
 
     return _oldest_while(log, is_below, segments_max)
+
+
+def _has_only_deleted_records(log: Log, now_ms: int) -> bool:
+    """Whether the active segment is below the log start too, and idle for `segment.ms`. Kafka keeps its bytes until the next append."""
+    active = log.segments.active
+    is_deleted = active.base_offset < log.log_start_offset == log.tail.staged_end_offset
+    return is_deleted and now_ms - active.modified_ms() > log.configuration.segment_ms
 
 
 def segments_beyond_time(log: Log, now_ms: int, *, behind: int = 0, segments_max: int | None = None) -> list[Segment]:
