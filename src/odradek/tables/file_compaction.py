@@ -58,7 +58,7 @@ class FileCompaction:
                 break
         if len(tasks) > 1 or any(map(_has_many_deletes, tasks)):
             rows = pa.concat_tables(filter(len, parts), promote_options="permissive") if any(map(len, parts)) else parts[0]
-            _replace(table, tasks, rows)
+            replace_files(table, tasks, rows)
         return bool(due)
 
     def _due(self, tasks: Sequence[FileScanTask]) -> list[FileScanTask]:
@@ -79,7 +79,7 @@ def _has_many_deletes(task: FileScanTask) -> bool:
     return bool(sum(one.record_count for one in exclusive_deletes(task)) > DELETED_RATIO_MAX * task.file.record_count)
 
 
-def _replace(table: Table, tasks: Sequence[FileScanTask], rows: pa.Table) -> None:
+def replace_files(table: Table, tasks: Sequence[FileScanTask], rows: pa.Table) -> None:
     removed = [file for task in tasks for file in (task.file, *exclusive_deletes(task))]
     changes = FileChanges(write_rows(table, rows), removed, is_compaction=True)
     for _ in range(ATTEMPTS_MAX):

@@ -8,6 +8,7 @@ from typing import Final, final
 from pyiceberg.table import Table
 
 from odradek.tables.file_compaction import FileCompaction
+from odradek.tables.purge import Purge, pending_request
 from odradek.tables.snapshot_expiry import MAX_AGE_PROPERTY, SnapshotExpiry, has_retention
 
 log = logging.getLogger("odradek.tables")
@@ -29,9 +30,16 @@ class Maintenance:
         self._table_id: object = None
         self._due_sequence = self._due_ms = 0
         self._has_warned = False
+        self._purge: Purge | None = None
 
     def run_if_due(self, table: Table, now_ms: int) -> bool:
         """Do a bounded amount of work. Return whether some may be left."""
+        if (request := pending_request(table)) is not None:
+            if self._purge is None or self._purge.request != request:
+                self._purge = Purge(request, self._expiry)
+            self._purge.step(table)
+            return True
+        self._purge = None
         head, metadata = table.current_snapshot(), table.metadata
         is_due = metadata.last_sequence_number >= self._due_sequence or now_ms >= self._due_ms or metadata.table_uuid != self._table_id
         if head is None or not is_due:

@@ -7,7 +7,7 @@ the committed metadata references them. A crash in between leaves orphan files, 
 from __future__ import annotations
 
 import sys
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from typing import Final, final
 
 from pyiceberg.manifest import ManifestFile
@@ -78,7 +78,10 @@ class SnapshotExpiry:
 
     def run(self, table: Table, now_ms: int) -> bool:
         """Expire the oldest snapshots. Return whether work is left."""
-        refs, due = expired(table.metadata, now_ms)
+        return self.expire(table, *expired(table.metadata, now_ms))
+
+    def expire(self, table: Table, refs: Sequence[str], due: Sequence[Snapshot]) -> bool:
+        """Remove these references and the oldest of these snapshots. Return whether work is left."""
         snapshots = sorted(due, key=lambda one: one.sequence_number)[:SNAPSHOTS_MAX]
         if not refs and not snapshots:
             return False

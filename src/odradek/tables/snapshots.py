@@ -57,6 +57,8 @@ class FileChanges:
     added: list[DataFile] = field(default_factory=list)
     removed: list[DataFile] = field(default_factory=list)
     is_compaction: bool = False
+    # Whether to drop the manifest entries of files that earlier snapshots have removed. They hold those files' column bounds.
+    drops_old_entries: bool = False
     # Table properties to set, the new files that they name, and those that they named before.
     properties: dict[str, str] = field(default_factory=dict)
     new_paths: list[str] = field(default_factory=list)
@@ -144,7 +146,7 @@ def _manifests(table: Table, snapshot_id: int, changes: FileChanges) -> Iterator
         groups.setdefault((content, table.spec().spec_id), []).append(entry)
     kept = []
     for manifest in current:
-        is_merged = manifest.manifest_path in merged
+        is_merged = manifest.manifest_path in merged or (changes.drops_old_entries and manifest.deleted_files_count != 0)
         entries = manifest.fetch_manifest_entry(table.io) if removed or is_merged else []
         if is_merged or any(one.data_file.file_path in removed for one in entries):
             groups.setdefault((manifest.content, manifest.partition_spec_id), []).extend(entries)
