@@ -11,12 +11,14 @@ import asyncio
 import os
 import sys
 import time
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 
+from odradek.base.errors import InvalidInput
 from odradek.base.identifiers import TopicPartition
 from odradek.cli.common.chosen_cluster import BOOTSTRAP_SERVERS, add_bootstrap_arguments, settings_for, settings_of_context
 from odradek.cli.common.cluster_command import CLIENT_ID
+from odradek.cli.common.cluster_registry import add_registry_argument, registry_of
 from odradek.cli.common.offset_argument import offset_argument, print_zone_notes
 from odradek.cli.output.status_line import status_line
 from odradek.cli.problems import CommandFailed, ExitCode
@@ -24,16 +26,21 @@ from odradek.cli.records.steady_producer import SHOW_EVERY_S, interruption
 from odradek.client.admin.admin import Admin
 from odradek.client.admin.core.topic_calls import NewTopic
 from odradek.client.consumer.consumer import Consumer
+from odradek.client.consumer.core.consumer_record import ConsumerRecord
 from odradek.client.producer.delivery import Delivery
 from odradek.client.producer.producer import BufferFull, Producer
+from odradek.client.selection.condition import condition
 from odradek.client.selection.offset_finder import OffsetFinder
 from odradek.client.selection.position import BEGINNING, END
+from odradek.client.selection.record_filter import RecordFilter
 from odradek.config.client.admin_settings import ADMIN_SETTINGS
 from odradek.config.client.consumer_settings import CONSUMER_SETTINGS
 from odradek.config.client.producer_settings import PRODUCER_SETTINGS
 
 TAKEN_MAX: Final = 5_000
 LOOK_S: Final = 0.2
+
+Selection = Callable[[Sequence[ConsumerRecord]], list[ConsumerRecord]]
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -42,6 +49,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--from", dest="begin", type=offset_argument, default=BEGINNING, metavar="WHEN", help="an offset, -10, 2h, 'yesterday 14:00'"
     )
+    parser.add_argument("--where", metavar="CONDITION", help="copy only these records, as in `consume`")
+    add_registry_argument(parser, "decodes records for --where")
     parser.add_argument("--to-context", metavar="CONTEXT", help="the target cluster; default: the same")
     parser.add_argument("--dry-run", action="store_true", help="only show how much there is to copy")
     add_bootstrap_arguments(parser)
@@ -57,11 +66,27 @@ def run(options: argparse.Namespace) -> int:
     return asyncio.run(_copy(options, there))
 
 
+def _selection(options: argparse.Namespace) -> Selection | None:
+    """Records are decoded only for the condition. The result may query a registry, and raises InvalidInput."""
+    if options.where is None:
+        if options.registry is not None:
+            raise InvalidInput("--registry has no effect without --where, because records are copied unchanged")
+        return None
+    matches = RecordFilter([condition(options.where)])
+    if (registry := registry_of(options)) is None:
+        return lambda records: list(filter(matches, records))
+    from odradek.serde.value_decoding import SchemaDecoder
+
+    decoder = SchemaDecoder(registry, lambda reason: print(f"note: {reason}", file=sys.stderr), is_expected=options.registry is not None)
+    return lambda records: [record for record in records if matches(decoder.record(record))]
+
+
 def _of(table: Mapping[str, object], settings: Mapping[str, str]) -> dict[str, str]:
     return {name: value for name, value in settings.items() if name in table}
 
 
 async def _copy(options: argparse.Namespace, there: Mapping[str, str]) -> int:
+    select = _selection(options)
     reading = {"isolation.level": "read_committed", "allow.auto.create.topics": "false", "client.id": CLIENT_ID}
     # If the first offset is deleted, the copy starts at the oldest record. It never commits for a group of the context.
     reading |= {"auto.offset.reset": "earliest", "enable.auto.commit": "false"}
@@ -73,13 +98,13 @@ async def _copy(options: argparse.Namespace, there: Mapping[str, str]) -> int:
         begins, ends = await finder.offsets(options.begin, partitions), await finder.offsets(END, partitions)
         total = sum(max(0, ends[partition] - begins[partition]) for partition in partitions)
         if options.dry_run:
-            print(f"{total:,} offsets of {count} partitions would be copied to {options.target}")
+            print(f"{'up to ' if select else ''}{total:,} offsets of {count} partitions would be copied to {options.target}")
             return ExitCode.DONE
         for partition, offset in begins.items():
             consumer.seek(partition, min(offset, ends[partition]))
         target_count = await _prepared_target(options, there, count)
         async with Producer(None, {"linger.ms": "50", **_of(PRODUCER_SETTINGS, there)}) as producer:
-            return await _pump(options, consumer, producer, ends, total, keeps_partitions=target_count == count)
+            return await _pump(options, consumer, producer, ends, total, select, keeps_partitions=target_count == count)
 
 
 async def _prepared_target(options: argparse.Namespace, there: Mapping[str, str], count: int) -> int:
@@ -101,18 +126,20 @@ async def _pump(
     producer: Producer,
     ends: Mapping[TopicPartition, int],
     total: int,
+    select: Selection | None,
     *,
     keeps_partitions: bool,
 ) -> int:
     line = status_line()
     began_s = shown_s = time.monotonic()
-    copied = 0
+    copied = read = 0
     under_way: list[Delivery] = []
     with interruption() as stopped:
         while not stopped.is_set() and not _has_reached(consumer.positions(), ends):
-            for record in await consumer.get_many(TAKEN_MAX, timeout_s=LOOK_S):
-                if record.offset >= ends[TopicPartition(record.topic, record.partition)]:
-                    continue
+            polled = await consumer.get_many(TAKEN_MAX, timeout_s=LOOK_S)
+            records = [one for one in polled if one.offset < ends[TopicPartition(one.topic, one.partition)]]
+            read += len(records)
+            for record in records if select is None else await asyncio.to_thread(select, records):
                 while True:
                     try:
                         sent = producer.send(
@@ -129,14 +156,15 @@ async def _pump(
                 under_way.append(sent)
                 copied += 1
             under_way = _still_under_way(under_way)
-            if (now_s := time.monotonic()) - shown_s > SHOW_EVERY_S and copied:
+            if (now_s := time.monotonic()) - shown_s > SHOW_EVERY_S and read:
                 shown_s = now_s
-                rate = copied / (now_s - began_s)
-                line.show(f"{copied:,} of {total:,} records, {rate:,.0f} a second, {max(0, total - copied) / rate:,.0f} s left")
+                rate = read / (now_s - began_s)
+                line.show(f"{read:,} of {total:,} records, {rate:,.0f} a second, {max(0, total - read) / rate:,.0f} s left")
         await producer.flush()
         _still_under_way(under_way)
         line.clear()
-    print(f"{copied:,} record{'s' * (copied != 1)} copied to {options.target}", file=sys.stderr)
+    omitted = "" if select is None else f", {read - copied:,} omitted by --where"
+    print(f"{copied:,} record{'s' * (copied != 1)} copied to {options.target}{omitted}", file=sys.stderr)
     return ExitCode.INTERRUPTED if stopped.is_set() else ExitCode.DONE
 
 
