@@ -35,6 +35,7 @@ ROWS: Final = {row.name: (section, compared, row) for section, compared, rows in
 CLIENTS: Final = "clients"
 CLIENT_VALUE_BYTES: Final = 100
 PAGE: Final = CHECKOUT / "docs" / "performance.md"
+README: Final = CHECKOUT / "README.md"
 
 
 def main() -> int:
@@ -42,7 +43,10 @@ def main() -> int:
     parser = argparse.ArgumentParser(prog="benchmarks.publish", description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     command.add_common_arguments(parser)
     parser.add_argument("--rows", default=",".join(names), metavar="NAME,NAME", help=f"only these of {', '.join(names)}")
+    parser.add_argument("--headlines", action="store_true", help="measure nothing, and copy the page's figures to the README")
     options = parser.parse_args()
+    if options.headlines:
+        return _publish_headlines(options)
     if options.against != "kafka" or options.json is not None:
         parser.error("the page compares with Apache Kafka and is the only output; use benchmarks.compare for --against and --json")
     if unknown := set(options.rows.split(",")) - set(names):
@@ -68,7 +72,11 @@ def _publish(name: str, commit: str, options: argparse.Namespace) -> int:
     if command.print_report(report):
         return 1
     _rewrite(PAGE, partial(with_result, section=section, report=report, commit=commit), options)
-    _rewrite(CHECKOUT / "README.md", partial(with_headlines, report=report), options)
+    return _publish_headlines(options)
+
+
+def _publish_headlines(options: argparse.Namespace) -> int:
+    _rewrite(README, partial(with_headlines, page=PAGE.read_text(encoding="utf-8")), options)
     return 0
 
 

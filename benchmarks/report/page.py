@@ -2,21 +2,23 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping, Sequence
 from typing import Final
 
 from benchmarks.report.comparison import Report
-from benchmarks.report.table import markdown_table, median_text
+from benchmarks.report.table import markdown_table
 
-# The title, row and metric of each line of the README's table.
+# The title, row and metric of each candidate for the README's table.
 HEADLINES: Final = (
     ("Start until the first record is acknowledged, s", "start", "first acknowledged record"),
     ("Memory of an idle node, MiB", "idle", "memory"),
-    ("Produce in batches of 16 KiB, MB/s", "produce-16k", "throughput"),
-    ("10 MB/s over TLS with lz4, 100 partitions and two groups: CPU, % of a core", "wide", "CPU"),
-    ("End-to-end p99 of that load, ms", "wide", "end-to-end p99"),
-    ("Fetch 1 MiB per request, MB/s", "fetch-1m", "throughput"),
-    ("Three nodes: librdkafka's pause when a leader is killed, s", "cluster-failover", "longest pause"),
+    ("Capacity of one node with TLS and zstd, thousand records/s", "capacity", "records"),
+    ("CPU for 10 MB/s with TLS, lz4, 100 partitions and two groups, % of a core", "wide", "CPU"),
+    ("End-to-end p99 at 10 MB/s, ms", "wide", "end-to-end p99"),
+    ("Produce 16 KiB batches from a load generator in C, MB/s", "produce-16k", "throughput"),
+    ("Fetch 1 MiB per request with a load generator in C, MB/s", "fetch-1m", "throughput"),
+    ("librdkafka's pause if a leader's process dies but its machine stays up, s", "cluster-failover", "longest pause"),
 )
 
 
@@ -44,16 +46,27 @@ def with_result(page: str, section: str, report: Report, commit: str) -> str:
     return _with_lines(page, "runs", key, [f"| {key} | {report.date} | {commit} | {report.runs} | {report.machine}; {versions} |"])
 
 
-def with_headlines(readme: str, report: Report) -> str:
-    """Return `readme` with the medians of the only row of `report`, if it is a headline."""
-    (row,) = report.rows
-    for title, row_name, metric_name in HEADLINES:
-        if row_name == row.row:
-            metric = next(metric for metric in row.metrics if metric.name == metric_name)
-            ours, theirs = report.measured, report.against[0]
-            columns = [row.runs_of(ours, metric), row.runs_of(theirs, metric), row.ratios_of(ours, theirs, metric)]
-            readme = _with_lines(readme, "headlines", title, [f"| {title} | {' | '.join(map(median_text, columns))} |"])
-    return readme
+def with_headlines(readme: str, page: str) -> str:
+    """Return `readme` with the headlines of the performance page and their origins. A ratio whose range includes 1 is omitted."""
+    lines = ["| | Odradek | Apache Kafka | Ratio | Better | Setup |", "|---|--:|--:|--:|---|--:|"]
+    setups: dict[str, int] = {}
+    for title, row, metric in HEADLINES:
+        ours, theirs, ratio, better_is = _cells(page[page.index(f"(`{row}`) |") :], f"{metric}, ")
+        median, *limits = re.findall(r"[\d.]+", ratio.replace(",", ""))
+        if not limits or float(limits[0]) <= 1 <= float(limits[1]):
+            continue
+        _, commit, _, machine = _cells(page, f"`{row}` ")
+        setup = setups.setdefault(f"{machine.partition(',')[0]} at commit {commit}", len(setups) + 1)
+        winner = "Odradek" if (float(median) > 1) == (better_is == "higher") else "**Kafka**"
+        lines.append(f"| {title} | {ours} | {theirs} | {median} | {winner} | {setup} |")
+    origins = " ".join(f"Setup {number} is {setup}." for setup, number in setups.items())
+    return with_sections(readme, {"headlines": "\n".join([*lines, "", origins])})
+
+
+def _cells(text: str, prefix: str) -> list[str]:
+    """The cells that follow the first table cell with this prefix."""
+    line = text[text.index(f"| {prefix}") :].partition("\n")[0]
+    return [cell.strip() for cell in line.split("|")[2:-1]]
 
 
 def _with_lines(page: str, section: str, key: str, new: Sequence[str]) -> str:

@@ -9,7 +9,7 @@ import pytest
 from benchmarks import publish
 from benchmarks.brokers.odradek_install import NotMeasurable
 from benchmarks.report.comparison import Report, RowResult, less, more
-from benchmarks.report.page import HEADLINES, with_result, with_sections
+from benchmarks.report.page import HEADLINES, with_headlines, with_result, with_sections
 from benchmarks.report.table import figure_text, markdown_table, spread_text, text_table
 from benchmarks.rows.clients import consumer_tool_figures, tool_figures
 from benchmarks.rows.table import ROWS, chosen_rows
@@ -107,6 +107,20 @@ def test_published_rows_exist_and_cover_the_headlines() -> None:
     rows = [row for _, _, row in publish.ROWS.values()]
 
     assert {(row, metric) for _, row, metric in HEADLINES} <= {(row.name, metric.name) for row in rows for metric in row.metrics}
+
+
+def test_readme_has_the_figures_of_the_performance_page():
+    readme = publish.README.read_text(encoding="utf-8")
+
+    assert with_headlines(readme, publish.PAGE.read_text(encoding="utf-8")) == readme, "run `python -m benchmarks.publish --headlines`"
+
+
+@pytest.mark.parametrize(("ratio", "winners"), [("0.8 (0.7-0.9)", ["**Kafka**"]), ("1.2 (1.1-1.3)", ["Odradek"]), ("1.2 (0.9-1.3)", [])])
+def test_headline_needs_a_range_that_excludes_one(ratio, winners):
+    page = f"| Full speed (`capacity`) | records, k/s | 1 | 1 | {ratio} | higher |\n{publish.PAGE.read_text(encoding='utf-8')}"
+    table = with_headlines("<!-- headlines -->\n<!-- end -->", page)
+
+    assert [line.split(" | ")[4] for line in table.splitlines() if line.startswith("| Capacity")] == winners
 
 
 def test_rows_are_chosen_by_name_and_by_beginning_in_the_order_of_the_table() -> None:
