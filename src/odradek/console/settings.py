@@ -48,6 +48,8 @@ class ClusterSettings:
     streams: Sequence[str] = field(default=(), repr=False)
     mirrors: Sequence[str] = field(default=(), repr=False)
     services_ca: str | None = None
+    # Without that file: the CAs of the context and the system, as PEM.
+    services_certificates: str | None = field(default=None, repr=False)
     # Only the first cluster can have a provider.
     oidc: OidcSettings | None = None
 

@@ -31,6 +31,17 @@ def truststore_certificates(settings: Settings) -> str:
     return certificates_in(settings[setting.SSL_TRUSTSTORE_CERTIFICATES] or "")
 
 
+def certificates_context(certificates: str) -> ssl.SSLContext:
+    """A client context that trusts these PEM certificates. Raises Misuse."""
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
+    try:
+        context.load_verify_locations(cadata=certificates)
+    except ssl.SSLError as error:
+        raise Misuse(f"the CA certificates cannot be used: {error.reason or error}") from error
+    return context
+
+
 def _load_context(settings: Settings) -> ssl.SSLContext:
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname = bool(settings[setting.SSL_ENDPOINT_IDENTIFICATION_ALGORITHM])

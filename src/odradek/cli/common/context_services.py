@@ -14,12 +14,12 @@ from pathlib import Path
 from typing import Final, final
 from urllib.parse import urlsplit
 
-from odradek.base.errors import Misuse
 from odradek.cli.common.chosen_cluster import BOOTSTRAP_SERVERS, CONNECT_URL, REGISTRY_URL, SQL_URL
 from odradek.client.connection.core.address import parse_addresses
 from odradek.config.client import security_settings as setting
 from odradek.config.client.load import load_client_settings
 from odradek.config.settings import Settings
+from odradek.net.client_tls import certificates_context, truststore_certificates
 from odradek.net.loopback import is_loopback, is_private
 
 DEFAULT_PORTS: Final = {BOOTSTRAP_SERVERS: 9092, REGISTRY_URL: 8081, CONNECT_URL: 8083, SQL_URL: 8088}
@@ -64,7 +64,7 @@ class ContextServices:
         return self._certificates + ("" if system is None else Path(system).read_text("ascii", "ignore"))
 
     def tls(self, service: str, url: str) -> ssl.SSLContext | None:
-        return None if (certificates := self.certificates(service, url)) is None else _trusting(certificates)
+        return None if (certificates := self.certificates(service, url)) is None else certificates_context(certificates)
 
     def registry_settings(self, urls: str, given: Mapping[str, str]) -> dict[str, str]:
         """Add the login and the CAs to a registry client's settings, unless they have their own."""
@@ -83,8 +83,6 @@ class ContextServices:
 
     @cached_property
     def _certificates(self) -> str:
-        from odradek.net.client_tls import truststore_certificates
-
         return truststore_certificates(self._security)
 
     def _default_url(self, service: str) -> str | None:
@@ -93,7 +91,7 @@ class ContextServices:
         first, port = parse_addresses(self._saved[BOOTSTRAP_SERVERS])[0], DEFAULT_PORTS[service]
         if first.port != DEFAULT_PORTS[BOOTSTRAP_SERVERS] or not self._certificates:
             return None
-        if not any(_GENERATED_CA in str(one["subject"]) for one in _trusting(self._certificates).get_ca_certs()):
+        if not any(_GENERATED_CA in str(one["subject"]) for one in certificates_context(self._certificates).get_ca_certs()):
             return None
         scheme = "http" if is_loopback(first.host) and _speaks_plain_http(first.host, port) else "https"
         return f"{scheme}://{f'[{first.host}]' if ':' in first.host else first.host}:{port}"
@@ -114,16 +112,6 @@ def _endpoints(urls: str) -> set[tuple[object, ...]]:
         (one.scheme, "127.0.0.1" if one.hostname == "localhost" else one.hostname, one.port, one.path.rstrip("/"))
         for one in map(urlsplit, _with_schemes(urls))
     }
-
-
-def _trusting(certificates: str) -> ssl.SSLContext:
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
-    try:
-        context.load_verify_locations(cadata=certificates)
-    except ssl.SSLError as error:
-        raise Misuse(f"the context's CA certificates cannot be used: {error.reason or error}") from error
-    return context
 
 
 def _speaks_plain_http(host: str, port: int) -> bool:

@@ -8,10 +8,11 @@ import os
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 
-from odradek.base.errors import Misuse
+from odradek.base.errors import Misuse, SettingError
 from odradek.cli.common.assignments import parse_assignments
 from odradek.cli.common.chosen_cluster import BOOTSTRAP_SERVERS, CONNECT_URL, ENVIRONMENT, SQL_URL
 from odradek.cli.common.cluster_registry import PREFIX, URL, is_of_registry
+from odradek.cli.common.context_services import ContextServices
 from odradek.cli.common.service_options import audit_log, peer_tls, tls_files
 from odradek.cli.console.oidc_options import oidc_settings
 from odradek.cli.context.store import Contexts, contexts_path, read_contexts
@@ -108,6 +109,7 @@ def _cluster(name: str, bootstrap: str, settings: Mapping[str, str], *, context:
         client={key: value for key, value in settings.items() if not is_of_registry(key)},
         registry=",".join(url if "://" in url else f"http://{url}" for url in urls) or None,
         connect=_saved_url(settings, CONNECT_URL),
+        services_certificates=_certificates(settings),
         sql=_saved_url(settings, SQL_URL),
         registry_client={
             key.removeprefix(PREFIX) if ".auth." in key else key: value
@@ -120,3 +122,12 @@ def _cluster(name: str, bootstrap: str, settings: Mapping[str, str], *, context:
 def _saved_url(settings: Mapping[str, str], name: str) -> str | None:
     url = settings.get(name) or None
     return url if url is None or "://" in url else f"http://{url}"
+
+
+def _certificates(settings: Mapping[str, str]) -> str | None:
+    services = ContextServices(argparse.Namespace(context_settings=settings))
+    try:
+        return next(filter(None, (services.certificates(name, settings.get(name, "")) for name in (URL, CONNECT_URL, SQL_URL))), None)
+    except SettingError:
+        # One broken context must not stop the console. Its pages report the error when they connect.
+        return None

@@ -21,6 +21,7 @@ from odradek.console.cluster.monitor import Monitor
 from odradek.console.cluster.services import Service
 from odradek.console.flow.watcher import Watcher
 from odradek.console.settings import ClusterSettings
+from odradek.net.client_tls import certificates_context
 from odradek.net.renewing_tls import trusting_context
 from odradek.security.client_identity import ANONYMOUS
 from odradek.serde import RegistryClient
@@ -109,7 +110,8 @@ class Access:
 
     def service(self, title: str, url: str) -> Service:
         if self._http is None:
-            trusted = trusting_context(self.cluster.services_ca, trusts_intermediates=True)
+            file, certificates = self.cluster.services_ca, self.cluster.services_certificates
+            trusted = certificates_context(certificates) if certificates and not file else trusting_context(file, trusts_intermediates=True)
             self._http = httpx.AsyncClient(verify=trusted, trust_env=False)
         return Service(title, url, self._http, None if self.login is None else self.login.credentials.authorization)
 
@@ -123,6 +125,8 @@ class Access:
         settings = {**_REGISTRY_PATIENCE, **cluster.registry_client}
         if cluster.services_ca is not None:
             settings["schema.registry.ssl.truststore.location"] = cluster.services_ca
+        elif cluster.services_certificates and not any("ssl.truststore." in name for name in settings):
+            settings["ssl.truststore.certificates"] = cluster.services_certificates
         if login is None:
             return RegistryClient(urls, settings)
         settings = login.credentials.registry_settings(urls, settings)

@@ -27,7 +27,7 @@ async def read_flow(access: Access, sample: Sample) -> Flow:
     cluster, cluster_id = access.cluster, sample.listing.cluster_id if sample.listing else None
     view = await limited_view(access, sample)
     configured: list[tuple[str, str | None, Reader]] = [
-        ("Connect", cluster.connect, connector_steps),
+        ("Connect", cluster.connect, partial(connector_steps, may_monitor=view is None)),
         ("The SQL server", cluster.sql, query_steps),
         *(("The Streams instance", url, partial(application_steps, view=view)) for url in cluster.streams),
         *(("The mirror", url, partial(mirror_steps, cluster_id=cluster_id, view=view)) for url in cluster.mirrors),

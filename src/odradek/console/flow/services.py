@@ -24,13 +24,15 @@ ERROR_CHARACTERS_MAX: Final = 300
 T = TypeVar("T")
 
 
-async def connector_steps(worker: Service) -> list[Step]:
+async def connector_steps(worker: Service, *, may_monitor: bool = True) -> list[Step]:
     connectors = await worker.call("GET", "connectors", query="expand=status&expand=info")
-    metrics = _by_label(await _optional(worker.metrics()) or (), "connector")
+    metrics = _by_label((may_monitor and await _optional(worker.metrics())) or (), "connector")
     slots = asyncio.Semaphore(CONCURRENT_REQUESTS_MAX)
 
     async def read(name: str, status: Mapping[str, Any], config: Mapping[str, str]) -> Step:
         step = _with_task_counters(_connector(name, status, config), len(status["tasks"]), metrics[name])
+        if not may_monitor:
+            step = replace(step, unknown="The worker's counters need Describe on the cluster.")
         if step.inputs:
             return step
         async with slots:

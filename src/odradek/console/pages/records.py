@@ -197,6 +197,9 @@ async def export(page: Page) -> Response:
         raise Failure("The export would be incomplete", f"Partition {offline[0]} is offline.", status=503)
     ranges = await reader.ranges(await reader.ends())
     lines = csv_lines if file_format == "csv" else json_lines
+    # The offsets need only Describe, and a download that has started cannot report a denial.
+    if first := next(((index, one.first) for index, one in ranges.items() if len(one)), None):
+        await reader.check_readable(*first)
 
     async def chunks() -> AsyncGenerator[bytes]:
         yield CSV_HEADER if file_format == "csv" else b""

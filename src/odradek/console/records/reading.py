@@ -116,6 +116,11 @@ class TopicReader:
         detail = "It was deleted or compacted, is not committed yet, or the offset is a transaction marker."
         raise Failure(f"Partition {partition} has no record at offset {offset}", detail, status=404)
 
+    async def check_readable(self, partition: int, offset: int) -> None:
+        """Raises ClientError if a fetch fails."""
+        async with aclosing(self.fetches(partition, OffsetRange(offset, offset + 1))) as fetches:
+            await anext(fetches, None)
+
     def fetches(self, partition: int, window: OffsetRange) -> AsyncGenerator[ReadBatches]:
         size = SMALL_FETCH_BYTES if len(window) <= SMALL_WINDOW else FETCH_BYTES_MAX
         reader = PartitionReader(self._admin.requester, FETCH_TIMEOUT_S, fetch_bytes_max=size)

@@ -9,17 +9,20 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Callable, Collection, Mapping
+from contextlib import suppress
 from functools import partial
 from typing import Final, final
 
+from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import OdradekError
 from odradek.base.identifiers import TopicPartition
+from odradek.client.connection.requester import Deadline
 from odradek.client.consumer.core.fetched_part import ConsumerRecord
 from odradek.client.consumer.core.offsets import OffsetAndMetadata
 from odradek.client.errors import ClientError
 from odradek.rest.callers import CLOSE_S, TOPIC_CACHE_S, Caller
 from odradek.rest.consume.formats import V2Format
-from odradek.rest.errors import ILLEGAL_STATE, RestError
+from odradek.rest.errors import ILLEGAL_STATE, NOT_AUTHORIZED, RestError
 from odradek.rest.schemas import in_thread
 
 log = logging.getLogger("odradek.rest")
@@ -41,6 +44,7 @@ class ConsumerInstance:
         self._caller, self._auto_commits, self._bytes_min = caller, auto_commits, bytes_min
         self._matches: Callable[[str], object] | None = None
         self._matched_s = 0.0
+        self._checked: tuple[set[str], float] = set(), 0.0
         self._pending: list[ConsumerRecord] = []
         self._auto_committed: dict[TopicPartition, OffsetAndMetadata] = {}
 
@@ -117,8 +121,20 @@ class ConsumerInstance:
         await self.auto_commit()
         if self._matches is not None and self._caller.now_s() - self._matched_s > TOPIC_CACHE_S:
             await self.subscribe([], self._matches)
+        await self._check_authorized(wait_s)
         await self._collect(wait_s, bytes_max if self._bytes_min < 0 else min(max(self._bytes_min, 1), bytes_max))
         return await in_thread(partial(self._render, self._pending[:READ_RECORDS_MAX], bytes_max))
+
+    async def _check_authorized(self, wait_s: float) -> None:
+        """The consumer waits for a topic that its user may not describe, which would look like an empty one."""
+        names, now_s = {one.topic for one in self.consumer.assignment} if self.topics is None else set(self.topics), self._caller.now_s()
+        if names <= self._checked[0] and now_s - self._checked[1] < TOPIC_CACHE_S:
+            return
+        with suppress(ClientError):
+            found = await self._caller.admin.requester.cluster(sorted(names), Deadline.after(min(wait_s, TOPIC_CACHE_S)), may_create=False)
+            if denied := [name for name, one in found.topics.items() if one.error_code == ErrorCode.TOPIC_AUTHORIZATION_FAILED]:
+                raise RestError(NOT_AUTHORIZED, f"{self._caller.principal} needs Read on the topic {min(denied)}")
+        self._checked = names, now_s
 
     def mark_delivered(self, records: Collection[ConsumerRecord]) -> None:
         delivered = set(map(id, records))
