@@ -7,14 +7,8 @@ from __future__ import annotations
 
 from odradek.config.broker.listeners import LOCALHOST
 
-_LOOPBACK = (LOCALHOST, "127.", "::1")
 LOOPBACK_IPV4 = "127.0.0.1"
 LOOPBACK_IPV6 = "::1"
-
-
-def is_loopback(host: str) -> bool:
-    """Whether `host` is reachable only from its own machine."""
-    return host.startswith(_LOOPBACK)
 
 
 def hosts_to_bind(host: str) -> tuple[str, ...]:

@@ -13,8 +13,7 @@ from odradek.client.connection.core.address import Address
 from odradek.client.errors import CredentialsRejected
 from odradek.config.client.load import load_client_settings
 from odradek.config.client.security_settings import SECURITY_SETTINGS
-from odradek.net.loopback import is_loopback as is_loopback
-from odradek.net.loopback import is_private as is_private
+from odradek.net.loopback import is_private
 from odradek.web.access.access import basic_authorization, unauthorized
 from odradek.web.refusal import HttpRefusal
 

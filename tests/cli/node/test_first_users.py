@@ -31,7 +31,8 @@ def test_first_users_log_in_with_their_passwords_when_the_node_was_formatted_wit
     }
     file = tmp_path / "server.properties"
     file.write_text("".join(f"{name}={value}\n" for name, value in settings.items()), encoding="utf-8")
-    users = ["-S", "SCRAM-SHA-512=[name=node,password=n]", "-S", "SCRAM-SHA-256=[name=anna,password=from the start]"]
+    (tmp_path / "anna").write_text("SCRAM-SHA-256=[name=anna,password=from the start]\r\n")
+    users = ["-S", "SCRAM-SHA-512=[name=node,password=n]", "-S", f"@{tmp_path}/anna"]
     assert main(["storage", "format", "--standalone", "-t", "5L6g3nShT-eMCtK--X86sw", "-c", str(file), *users]) == 0
 
     login = {"security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "SCRAM-SHA-256", "sasl.username": "anna"}

@@ -6,11 +6,11 @@ import socket
 from collections.abc import Iterable, Mapping
 from functools import cache, partial
 
-from odradek.broker.loopback import is_loopback
 from odradek.config.broker.listeners import LOCALHOST, Endpoint, reachable_endpoints
 from odradek.config.broker.node_settings import CONTROLLER_QUORUM_BOOTSTRAP_SERVERS, CONTROLLER_QUORUM_VOTERS
 from odradek.config.broker.quorum_addresses import parse_bootstrap_servers, parse_voters
 from odradek.config.settings import Settings
+from odradek.net.loopback import is_loopback
 
 
 def registered_endpoints(settings: Settings, endpoints: Iterable[Endpoint], bound_ports: Mapping[str, int]) -> list[Endpoint]:

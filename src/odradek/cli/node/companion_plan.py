@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Final, final
 
 from odradek.broker.authentication.own_clients import own_client_settings
-from odradek.broker.loopback import dialable, is_loopback
+from odradek.broker.loopback import dialable
 from odradek.cli.node.client_listener import HOST_DEFAULT
 from odradek.cli.node.companion_choice import CONNECT, CONSOLE, REGISTRY, REST, SQL, ServerKind, chosen_ports
 from odradek.cli.node.exposure import requires_authentication
@@ -26,6 +26,7 @@ from odradek.config.broker.listeners import WILDCARD_HOSTS, broker_listeners
 from odradek.config.broker.precedence import metadata_log_directory
 from odradek.config.broker.security_settings import AUTHORIZER_CLASS_NAME
 from odradek.config.settings import Settings
+from odradek.net.loopback import is_loopback
 from odradek.storage.directories.meta_properties import read_meta_properties
 from odradek.storage.files.filesystem import RealFileSystem
 

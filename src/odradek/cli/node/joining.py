@@ -14,7 +14,6 @@ from pathlib import Path
 from typing import Final, TypeVar
 
 from odradek.base.identifiers import ZERO_UUID
-from odradek.broker.loopback import is_loopback
 from odradek.cli.common.chosen_cluster import connector_with
 from odradek.cli.common.cluster_command import CLIENT_ID
 from odradek.cli.node.local_cluster import replication_properties
@@ -27,6 +26,7 @@ from odradek.client.connection.broker_connection import VERSION, ClientIdentity
 from odradek.client.connection.core.address import Address
 from odradek.client.errors import ClientError
 from odradek.config.settings import Settings
+from odradek.net.loopback import is_loopback
 from odradek.storage.directories.meta_properties import read_meta_properties
 from odradek.storage.files.filesystem import RealFileSystem
 

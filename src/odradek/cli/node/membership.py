@@ -16,13 +16,13 @@ from typing import TYPE_CHECKING, Final
 
 from odradek.base.errors import Misuse
 from odradek.base.quick_dataclass import dataclass
-from odradek.broker.loopback import is_loopback
 from odradek.cli.node.properties import read_properties_file, up_properties
 from odradek.cli.node.secured_node import check_folder_of_member, is_secured, secured
 from odradek.cli.problems import CommandFailed, ExitCode
 from odradek.config.broker.node_settings import NODE_ID
 from odradek.config.broker.settings_file import load_broker_settings
 from odradek.config.settings import Settings
+from odradek.net.loopback import is_loopback
 from odradek.storage.files.filesystem import RealFileSystem
 
 if TYPE_CHECKING:
