@@ -167,6 +167,7 @@ _FUNCTIONS_PREFIX: Final = "ksql.functions."
 _RENAMED: Final = {
     "cache.max.bytes.buffering": "statestore.cache.max.bytes",
     "consumer.auto.offset.reset": "auto.offset.reset",
+    "ksql.connect.ssl.truststore.location": CONNECT_CA.name,
     "advertised.listener": ADVERTISED_LISTENER.name,
 }
 _STREAMS_DEFAULTS: Final = {
