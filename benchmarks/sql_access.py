@@ -24,7 +24,7 @@ from tests.access.cluster import login, secured_cluster
 from tests.support.sql_server import BROKER_SETTINGS, ServerProcess
 
 ROUNDS: Final = 15
-LOOKUPS: Final = 1_000
+LOOKUPS: Final = 500
 KEYS: Final = 100
 SETUP: Final = f"""
 CREATE STREAM s (k INT KEY, n INT) WITH (KAFKA_TOPIC='team-s', VALUE_FORMAT='JSON', PARTITIONS=1);

@@ -25,6 +25,7 @@ PAUSE_S: Final = 0.2
 NAME_LENGTH_MAX: Final = 512
 # Only the process's user may read the file, because it lists principals and resources.
 FILE_MODE: Final = 0o600
+_ENCODER: Final = json.JSONEncoder(ensure_ascii=False)
 
 # Writes values to a topic, and raises OSError unless they were acknowledged.
 Publish = Callable[[str, list[bytes]], Awaitable[None]]
@@ -45,23 +46,24 @@ class AuditLog:
         self._publish = publish
         self._now_ms = now_ms
         self._pool = pool
-        self._lines: deque[bytes] = deque()
+        # Each line's fields and timestamp. Formatting costs less in a batch than between requests.
+        self._lines: deque[tuple[Fields, int]] = deque()
         self._has_failed = False
 
     def add(self, fields: Fields) -> None:
         """Buffer a line without the fields that are None. Any thread may call this."""
         if len(self._lines) < LINES_MAX:
-            self._lines.append(self._line(fields))
+            self._lines.append((fields, self._now_ms()))
         else:
             self.left_out += 1
 
     async def flush(self) -> None:
         if not self._lines:
             return
-        lines = [self._lines.popleft() for _ in range(len(self._lines))]
+        lines = [self._line(*self._lines.popleft()) for _ in range(len(self._lines))]
         left_out, self.left_out = self.left_out, 0
         try:
-            await self._write([*lines, self._line({"left_out": left_out})] if left_out else lines)
+            await self._write([*lines, self._line({"left_out": left_out}, self._now_ms())] if left_out else lines)
         except OSError as error:
             self.left_out += left_out + len(lines)
             if not self._has_failed:
@@ -86,10 +88,10 @@ class AuditLog:
         if self.topic:
             await self._publish(self.topic, lines)
 
-    def _line(self, fields: Fields) -> bytes:
-        time = datetime.fromtimestamp(self._now_ms() / 1000, UTC).isoformat(timespec="milliseconds").replace("+00:00", "Z")
+    def _line(self, fields: Fields, time_ms: int) -> bytes:
+        time = datetime.fromtimestamp(time_ms / 1000, UTC).isoformat(timespec="milliseconds").replace("+00:00", "Z")
         present = {name: value for name, value in fields.items() if value is not None}
-        return json.dumps({"time": time, **self._source, **present}, ensure_ascii=False).encode("utf-8", "backslashreplace")
+        return _ENCODER.encode({"time": time, **self._source, **present}).encode("utf-8", "backslashreplace")
 
 
 def shortened(text: str) -> str:
