@@ -12,7 +12,7 @@ from odradek.base.errors import StartRefused
 from odradek.client import Admin
 from odradek.client.connection.core.address import Address, parse_addresses
 from odradek.security.acl import CLUSTER_NAME, AclOperation, ResourceKind
-from odradek.web.access.access import Access, unauthorized
+from odradek.web.access.access import LOGINS_MAX, Access, unauthorized
 from odradek.web.access.acl_copy import POLL_S, AclCopy
 from odradek.web.access.audit import Audit, connection_settings
 from odradek.web.access.caller import Caller, Need
@@ -38,6 +38,7 @@ class KafkaAccess(Access):
         self._admin = admin
         self._bootstrap = parse_addresses(client["bootstrap.servers"])
         self._super_users = super_users
+        self._known_owners: set[str] = set()
         self.now_s = now_s
         self.acls = AclCopy(admin, now_s)
         self.logins = KafkaLogins(client, self._addresses, self.acls, super_users, now_s)
@@ -58,6 +59,10 @@ class KafkaAccess(Access):
             raise HttpRefusal(403, f"Forbidden: {caller.principal} needs CreateTokens on {identity.principal} to act for that user")
         if self._super_users is None and not login.identity.is_super_user:
             identity = replace(identity, is_super_user=False)
+        if owner not in self._known_owners:
+            # As at a first login, the user and the ACLs may be newer than the copy.
+            await self.acls.read()
+            self._known_owners = {owner, *(self._known_owners if len(self._known_owners) < LOGINS_MAX else ())}
         acting = _KafkaCaller(self, identity, None)
         acting.via = caller.principal
         return acting
