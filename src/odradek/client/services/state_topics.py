@@ -41,6 +41,7 @@ WRITING: Final = {"acks": "all", "linger.ms": "0", "delivery.timeout.ms": "30000
 READING: Final = {"auto.offset.reset": "earliest", "enable.auto.commit": "false", "allow.auto.create.topics": "false"}
 # The backoff before reading resumes after a cluster error.
 _PAUSE_S: Final = 0.5
+_VISIBLE_ATTEMPTS_MAX: Final = 60
 # How long shutdown waits for in-flight records, whose writers have already stopped waiting.
 CLOSING_S: Final = 5.0
 # Poll the position at this interval. If a log ends in transaction markers or a compaction gap, no record signals its end.
@@ -76,11 +77,22 @@ async def prepared(admin: AdminClient, plan: TopicPlan, *, holds: str, log: logg
         if error.code != ErrorCode.TOPIC_ALREADY_EXISTS:
             raise StartRefused(f"the topic {plan.name} cannot be created: {error}") from error
         return await _checked(admin, plan, holds)
+    await _partition_count(admin, plan.name)
     return plan.partitions
 
 
+async def _partition_count(admin: AdminClient, name: str) -> int:
+    """Apache Kafka confirms a new topic before its brokers know it, so wait for that. Raises StartRefused."""
+    for _ in range(_VISIBLE_ATTEMPTS_MAX):
+        topic = (await admin.describe_topics([name])).topics[name]
+        if topic.error_code != ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
+            return len(topic.partitions)
+        await asyncio.sleep(_PAUSE_S)
+    raise StartRefused(f"the topic {name} cannot be created: the brokers still do not list it")
+
+
 async def _checked(admin: AdminClient, plan: TopicPlan, holds: str) -> int:
-    count = len((await admin.describe_topics([plan.name])).topics[plan.name].partitions)
+    count = await _partition_count(admin, plan.name)
     if plan.partitions == 1 and count != 1:
         raise StartRefused(f"the topic {plan.name} has {count} partitions, but {holds} need exactly one to stay in order")
     policy = (await admin.topic_settings([plan.name], [POLICY])).single()[POLICY].value
