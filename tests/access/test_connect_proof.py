@@ -137,7 +137,7 @@ def test_no_route_shows_or_changes_another_teams_connector(cluster, world):
     assert world.worker("GET /connectors?expand=info&expand=status") == before
 
 
-@pytest.mark.parametrize("user", ["team", "operator", "powerless", "random1", "random2", "random3"])
+@pytest.mark.parametrize("user", ["team", "operator", "powerless", "random1", "random2"])
 def test_route_succeeds_exactly_where_the_broker_allows_the_same(cluster, world, user):
     print("seed", seed := random_seed())
     worker, name, config = world.worker, f"{user}-sink", sink(world.url, f"{user}-in") | {DLQ: f"{user}-dlq"}

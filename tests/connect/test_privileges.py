@@ -134,3 +134,10 @@ def test_requests_of_one_user_wait_and_do_not_delay_another():
 
     assert [one.status for one in asyncio.run(run()) if one] == [429]
     assert started[:3] == ["busy", "busy", "other"]
+
+
+def test_masking_does_not_reveal_another_teams_reference():
+    providers = ConfigProviders.of({"config.providers": "env"}, {"A": "orders", "B": "orders"})
+    first, second, third = ({"odradek.stored.owner": "User:a", "x": text} for text in ("${env:A}", "${env:B}", "orders"))
+    for config in (first, second, third, first):
+        assert providers.hidden(providers.resolved(config)["x"], config) == config["x"]

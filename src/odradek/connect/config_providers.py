@@ -18,6 +18,7 @@ from odradek.base.errors import SettingError
 from odradek.base.secret_sources import system_sources
 from odradek.base.structured_log import fields_of
 from odradek.config.providers import REFERENCE, Provider, create_provider, provider_names
+from odradek.connect.core.owners import OWNER
 
 # Shorter values are not masked, because they would match inside ordinary words.
 HIDDEN_LENGTH_MIN: Final = 4
@@ -27,9 +28,11 @@ HIDDEN_LENGTH_MIN: Final = 4
 class ConfigProviders:
     """The config providers of one worker. Task threads also call them."""
 
-    def __init__(self, providers: Mapping[str, Provider] | None = None) -> None:
+    def __init__(self, providers: Mapping[str, Provider] | None = None, worker: Mapping[str, str] | None = None) -> None:
+        self._worker = worker or {}
         self._providers = dict(providers or {})
-        self._references: dict[str, str] = {}
+        # Pairs of a secret and its reference.
+        self._references: set[tuple[str, str]] = set()
 
     @classmethod
     def of(cls, worker: Mapping[str, str], environment: Mapping[str, str] | None = None) -> ConfigProviders:
@@ -39,7 +42,7 @@ class ConfigProviders:
             SettingError: a provider is unknown.
         """
         sources = system_sources(environment)
-        return cls({name: create_provider(name, worker, sources, owner="worker") for name in provider_names(worker)})
+        return cls({name: create_provider(name, worker, sources, owner="worker") for name in provider_names(worker)}, worker)
 
     def resolved(self, config: Mapping[str, str]) -> dict[str, str]:
         """Return the configuration with all references resolved.
@@ -66,15 +69,19 @@ class ConfigProviders:
             return reference[0]
         secret = provider(reference[2] or "", reference[3])
         if len(secret) >= HIDDEN_LENGTH_MIN:
-            self._references[secret] = reference[0]
+            self._references.add((secret, reference[0]))
         return secret
 
-    def hidden(self, text: str) -> str:
-        """Replace each resolved secret in the text with its reference."""
+    def hidden(self, text: str, config: Mapping[str, str] | None = None) -> str:
+        """Replace each resolved secret in the text with its reference.
+
+        For a `config` with an owner, only its references and the worker's count. Any other would reveal another team's secret.
+        """
+        own = [*config.values(), *self._worker.values()] if config and OWNER in config else None
         # Replace the longest first, because one secret may contain another.
-        for secret in sorted(self._references, key=len, reverse=True):
-            if secret in text:
-                text = text.replace(secret, self._references[secret])
+        for secret, reference in sorted(self._references.copy(), key=lambda pair: (-len(pair[0]), pair)):
+            if secret in text and (own is None or any(reference in one for one in own)):
+                text = text.replace(secret, reference)
         return text
 
     def filter(self, record: logging.LogRecord) -> bool:

@@ -30,7 +30,7 @@ def error_redactor(connector: ConnectorClass | None, config: Config, providers: 
 
 def redacted_trace(catalog: Catalog, providers: ConfigProviders, config: Config, trace: str) -> str:
     """Redact the trace of a failed connector or task. It may have failed because this worker does not have its plugin."""
-    return error_redactor(catalog.of(config), config, providers)(trace)
+    return without_secrets(providers.hidden(trace, config), secrets_of(config, _password_names(catalog.of(config))))
 
 
 def with_texts_changed(data: object, change: Callable[[str], str]) -> object:

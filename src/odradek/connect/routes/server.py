@@ -144,9 +144,9 @@ class ServerRoutes:
         try:
             rows = await self._preview(connector, config)
         except Exception as error:  # any error of the connector
-            raise HttpRefusal(400, providers.hidden(f"The dry run failed: {str(error) or type(error).__name__}")) from error
+            raise HttpRefusal(400, providers.hidden(f"The dry run failed: {str(error) or type(error).__name__}", config)) from error
         # A transformation can copy a setting into a record.
-        return [{name: with_texts_changed(one, providers.hidden) for name, one in row.items()} for row in rows]
+        return [{name: with_texts_changed(one, partial(providers.hidden, config=config)) for name, one in row.items()} for row in rows]
 
     async def _preview(self, connector: ConnectorClass, config: Config) -> list[dict[str, object]]:
         rights, worker = self._connectors.admission.rights, self._connectors.defaults

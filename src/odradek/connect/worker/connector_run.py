@@ -65,7 +65,7 @@ async def task_configs(connector: ConnectorClass, config: Config, client: Client
     # A Java worker that takes over loads this class.
     java_name = next((one for one in connector.aliases if one == config.get("connector.class")), canonical_name(connector))
     task_class = (java_name if java_name.startswith("io.debezium.") else java_name.removesuffix("Connector")) + "Task"
-    return [{**config, **{name: providers.hidden(text) for name, text in part.items()}, TASK_CLASS: task_class} for part in parts]
+    return [{**config, **{name: providers.hidden(text, config) for name, text in part.items()}, TASK_CLASS: task_class} for part in parts]
 
 
 def _finds_tasks(connector: ConnectorClass) -> bool:

@@ -75,7 +75,7 @@ async def validated(catalog: Catalog, config: Config, worker: Config, providers:
         found = Validated(connector, {error.setting: [str(error)]}, findings_of(connector, config, chain_settings(config)).warnings)
     except ConnectError as error:
         found = Validated(connector, {CLASS: [f"Validation failed: {error}"]}, {})
-    return replace(found, problems={name: [providers.hidden(one) for one in several] for name, several in found.problems.items()})
+    return replace(found, problems={name: [providers.hidden(one, config) for one in several] for name, several in found.problems.items()})
 
 
 async def _checked(connector: ConnectorClass, config: Config, worker: Config) -> Validated:
