@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Final
 
 from odradek.cli.common.chosen_cluster import add_bootstrap_arguments
+from odradek.cli.common.cluster_registry import PREFIX, URL, registry_settings
 from odradek.cli.connect.connector_file import CLASS, read_configuration, read_connector_file
 from odradek.cli.output.report import Report, add_output_argument, listing
 from odradek.cli.problems import CommandFailed, ExitCode
@@ -36,6 +37,9 @@ def run(options: argparse.Namespace) -> int:
         raise CommandFailed(f"--records {options.records}: at least one record is required", code=ExitCode.WRONG_USAGE)
     worker = {} if options.config is None else parse_properties(read_configuration(options.config))
     worker = {**worker, "bootstrap.servers": options.bootstrap, **options.client_settings}
+    if URL not in worker or URL in options.client_settings:
+        # Converters use the context's registry as they would use the worker's.
+        worker |= {PREFIX + name.removeprefix(PREFIX): text for name, text in registry_settings(options, None, {}).items()}
     providers = ConfigProviders.of(worker)
     return asyncio.run(
         _try(options, providers.resolved(worker), providers.resolved({"name": file.name, **file.config, CLASS: file.connector_class}))
