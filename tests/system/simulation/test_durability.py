@@ -32,7 +32,6 @@ def test_sample_of_seeds_loses_nothing() -> None:
     assert [what for what in REQUIRED if not counts[what]] == []
 
 
-@pytest.mark.sampled(one_in=3)
 @pytest.mark.parametrize("kept", KEPT_SEEDS, ids=lambda kept: f"{kept.seed}-{kept.seconds}")
 def test_seed_that_failed_once_passes(kept: KeptSeed) -> None:
     outcome = simulate_durability(kept.seed, kept.seconds)
