@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from base64 import b64decode
 from importlib import import_module
+from importlib.metadata import version
 
 import pytest
 from google.protobuf.descriptor_pb2 import DescriptorProto, FileDescriptorProto
@@ -13,6 +14,7 @@ from odradek.schema.protobuf.well_known_files import WELL_KNOWN_FILES
 
 # Google's own package has these; the others come with packages that need not be installed.
 BROUGHT_BY_PROTOBUF = sorted(path for path in WELL_KNOWN_FILES if path.startswith("google/protobuf/"))
+NEWER_THAN_THE_LIBRARY = {(".FieldOptions.FeatureSupport", "removal_error", 5, 9, "")} if version("protobuf").startswith("6.") else set()
 
 
 @pytest.mark.parametrize("path", WELL_KNOWN_FILES)
@@ -35,6 +37,6 @@ def test_well_known_file_says_what_that_of_the_library_says(path: str) -> None:
     ours = FileDescriptorProto.FromString(b64decode(parse(WELL_KNOWN_FILES[path], {}).formatted("serialized")))
 
     assert ours.package == theirs.package
-    assert _fields(list(ours.message_type), "") - _fields(list(theirs.message_type), "") == set()
+    assert _fields(list(ours.message_type), "") - _fields(list(theirs.message_type), "") <= NEWER_THAN_THE_LIBRARY
     assert {each.name for each in ours.message_type} <= {each.name for each in theirs.message_type}
     assert len(ours.message_type) > 0

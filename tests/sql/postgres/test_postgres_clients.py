@@ -102,6 +102,7 @@ def test_cursor_reads_a_push_query(connection):
         assert cursor.fetchone() == (3,)
 
 
+@pytest.mark.skipif(not psycopg.capabilities.has_cancel_safe(), reason="before libpq 17, a cancel blocks the server in this process")
 def test_cancel_request_and_timeout_stop_a_push_query(connection):
     with pytest.raises(psycopg.errors.QueryCanceled, match="user request"):  # noqa: PT012
         for _ in connection.cursor().stream("SELECT quantity FROM orders WHERE quantity = 3 EMIT CHANGES"):
