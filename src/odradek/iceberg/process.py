@@ -1,6 +1,6 @@
 """The process that keeps the Iceberg tables of a node's topics up to date. `odradek.broker.tables.keeper_process` starts it.
 
-Its argument holds the settings. On standard input it reads one line of JSON with the client's security settings, and then one line with the
+On standard input it reads one line of JSON with its settings, one with the client's security settings, and then one line with the
 assigned partitions and modes for each change. It exits when the input is closed. On standard output it reports its progress as lines of
 JSON (see `odradek.broker.tables.progress`).
 """
@@ -186,10 +186,11 @@ def main() -> int:
     configure(sys.stderr, LogFormat.HUMAN, "INFO")
     # Ctrl-C at a terminal reaches both processes, but the node decides when this one stops.
     signal.signal(signal.SIGINT, signal.SIG_IGN)
+    options = sys.stdin.readline()
     assignment = Assignment()
     threading.Thread(target=assignment.follow, name="assignment", daemon=True).start()
     assignment.is_known.wait()
-    asyncio.run(keep(KeeperOptions(**json.loads(sys.argv[1])), assignment))
+    asyncio.run(keep(KeeperOptions(**json.loads(options)), assignment))
     return 0
 
 

@@ -130,8 +130,9 @@ class KeeperProcess:
             )
             await asyncio.sleep(delay_s)
 
-    def _start(self) -> ChildProcess:
-        options = {
+    def _options(self) -> dict[str, object]:
+        """The URLs can have passwords, so these must not become arguments."""
+        return {
             "bootstrap": self._bootstrap,
             "warehouse": self._settings[ICEBERG_WAREHOUSE],
             "catalog": self._settings[ICEBERG_CATALOG],
@@ -140,9 +141,13 @@ class KeeperProcess:
             "registry": self._settings[ICEBERG_REGISTRY],
             "has_schema_types": self._settings[ICEBERG_SCHEMA_TYPES],
         }
-        command = own_program(PROGRAM, json.dumps(options))
-        process = ChildProcess.execute(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE)
-        log.info("started updating Iceberg tables", extra={"process_id": process.process_id, "warehouse": options["warehouse"]})
+
+    def _start(self) -> ChildProcess:
+        from odradek.config.redaction import redacted_text
+
+        process = ChildProcess.execute(own_program(PROGRAM), stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+        warehouse = redacted_text(self._settings[ICEBERG_WAREHOUSE])
+        log.info("started updating Iceberg tables", extra={"process_id": process.process_id, "warehouse": warehouse})
         return process
 
     async def _supervise(self, process: ChildProcess, login: dict[str, str]) -> int:
@@ -150,7 +155,7 @@ class KeeperProcess:
         assert process.stdin is not None
         assert process.stdout is not None
         assigned: TablesByTopic = {}
-        unsent, received = json.dumps(login).encode() + b"\n", b""
+        unsent, received = f"{json.dumps(self._options())}\n{json.dumps(login)}\n".encode(), b""
         try:
             for pipe in (process.stdin, process.stdout):
                 os.set_blocking(pipe.fileno(), False)
