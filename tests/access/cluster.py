@@ -6,6 +6,7 @@ import time
 from contextlib import contextmanager
 
 import pytest
+from confluent_kafka import KafkaError, KafkaException, TopicCollection
 
 from odradek.client import Acl, AclFilter, AclOperation, PatternType, ResourceKind
 from odradek.client.blocking import Admin
@@ -33,6 +34,17 @@ def acl(user, operation, name, kind=ResourceKind.TOPIC, **more):
     pattern = PatternType.PREFIXED if name.endswith("*") and name != "*" else PatternType.LITERAL
     name = name.removesuffix("*") or "*"
     return Acl(resource=kind, name=name, pattern=pattern, principal=f"User:{user}", operation=AclOperation[operation], **more)
+
+
+def authorized_operations(client, topic):
+    """The operations on an existing topic that the broker reports to librdkafka's admin client. Without Describe it reports none."""
+    try:
+        described = client.describe_topics(TopicCollection([topic]), include_authorized_operations=True)[topic].result()
+    except KafkaException as error:
+        if error.args[0].code() != KafkaError.TOPIC_AUTHORIZATION_FAILED:
+            raise
+        return set()
+    return {one.name for one in described.authorized_operations}
 
 
 class SecuredCluster:
@@ -99,6 +111,7 @@ def secured_cluster(directory, broker="odradek", settings=None):
         **{f"listener.name.sasl_plaintext.{name}.sasl.jaas.config": f"{_MODULES}.{text}" for name, text in modules.items()},
         "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
         "sasl.oauthbearer.sub.claim.name": "email",
+        "delegation.token.secret.key": "token-secret",
         "super.users": SUPER_USERS,
         "connection.failed.authentication.delay.ms": "0",
         "group.initial.rebalance.delay.ms": "0",

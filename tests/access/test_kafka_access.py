@@ -4,18 +4,19 @@ import asyncio
 import random
 
 import pytest
-from confluent_kafka import KafkaException, TopicCollection
 from confluent_kafka.admin import AdminClient
 
 from odradek.base.errors import StartRefused
-from odradek.client import AclOperation, NewTopic, Permission, ResourceKind
+from odradek.client import AclFilter, AclOperation, NewTopic, Permission, ResourceKind
+from odradek.client.blocking import Admin
 from odradek.security.acl import CLUSTER_NAME, OPERATIONS
 from odradek.web.access.access import basic_authorization
 from odradek.web.access.kafka_access import kafka_access
 from odradek.web.refusal import HttpRefusal
-from tests.access.cluster import acl, login, secured_cluster, token
+from tests.access.cluster import acl, authorized_operations, login, secured_cluster, token
 from tests.sampling import random_seed
-from tests.support.polling import until
+from tests.support.polling import eventually, until, wait_until
+from tests.support.shell_line import run_line
 
 READ, TOPIC = AclOperation.READ, ResourceKind.TOPIC
 
@@ -63,13 +64,6 @@ def test_decisions_equal_the_authorized_operations_that_librdkafka_gets(cluster)
     cluster.add_user("generated")
     client, operations = AdminClient(cluster.client("generated")), sorted(OPERATIONS[TOPIC])
 
-    def authorized(topic):
-        try:
-            described = client.describe_topics(TopicCollection([topic]), include_authorized_operations=True)[topic].result()
-        except KafkaException:
-            return set()
-        return {one.name for one in described.authorized_operations}
-
     def random_acl():
         permission = Permission.DENY if rng.random() < 0.2 else Permission.ALLOW
         return acl("generated", rng.choice(operations).name, rng.choice([*topics, "a*", "ab*", "*"]), permission=permission)
@@ -81,7 +75,7 @@ def test_decisions_equal_the_authorized_operations_that_librdkafka_gets(cluster)
             await access.refresh()
             for topic in topics:
                 ours = {one.name for one in operations if one is not AclOperation.ALL and caller.allows(one, TOPIC, topic)}
-                assert (ours if "DESCRIBE" in ours else set()) == authorized(topic)
+                assert (ours if "DESCRIBE" in ours else set()) == authorized_operations(client, topic)
 
     run(cluster, test)
 
@@ -138,6 +132,26 @@ def test_acting_for_an_owner_needs_create_tokens_and_cannot_claim_a_super_user(c
             await log_in(access, "worker", "User:admin")
 
     run(cluster, test)
+
+
+def test_revoke_deletes_the_password_the_grants_and_the_tokens(cluster, tmp_path, monkeypatch):
+    denied = acl("former", "READ", "payroll", permission=Permission.DENY)
+    cluster.add_user("former", acl("former", "READ", "*"), denied)
+    kept = cluster.admin.tokens.create(renewers=["former"])
+    with Admin(settings=cluster.client("former")) as own:
+        own.tokens.create()
+    wait_until(lambda: len(cluster.admin.tokens.list()) == 2)
+    monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
+    (file := tmp_path / "admin.properties").write_text("".join(f"{name}={text}\n" for name, text in cluster.client("admin").items()))
+    assert run_line(f"odradek context add admin -b {cluster.bootstrap} --config {file} --use").code == 0
+
+    for option in ("--dry-run", "--yes"):
+        ran = run_line(f"odradek user revoke former {option}")
+        assert (ran.code, ran.out.split()[5:9]) == (0, ["former", "1", "1", "1"]), ran
+
+    eventually(lambda: [one.token_id for one in cluster.admin.tokens.list()], [kept.token_id])
+    wait_until(lambda: "former" not in cluster.admin.users.list())
+    assert list(cluster.admin.acls.list(AclFilter(principal="User:former"))) == [denied]
 
 
 def test_service_that_cannot_read_the_acls_does_not_start(cluster):

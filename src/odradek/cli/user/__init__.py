@@ -33,5 +33,10 @@ COMMAND: Final = Entry(
             "odradek.cli.user.delete",
             examples=("odradek user delete alice --dry-run", "odradek user delete alice --yes"),
         ),
+        "revoke": Entry(
+            "delete a user with its ACLs and delegation tokens",
+            "odradek.cli.user.revoke",
+            examples=("odradek user revoke alice --dry-run", "odradek user revoke alice --yes"),
+        ),
     },
 )

@@ -1,0 +1,119 @@
+"""`odradek user revoke`: ends all of a user's access. Kafka keeps ACLs, delegation tokens and open connections when a user is deleted."""
+
+from __future__ import annotations
+
+import argparse
+import asyncio
+import secrets
+from collections.abc import Sequence
+from typing import Final
+
+from odradek.base.error_codes import ErrorCode
+from odradek.cli.common.cluster_command import Report, add_change_arguments, add_cluster_arguments, change, failed, is_wanted, not_wanted
+from odradek.cli.output.table import lines_of
+from odradek.cli.problems import CommandFailed
+from odradek.cli.user.arguments import MECHANISM_BY_NAME, user_name
+from odradek.client.admin.admin import Admin
+from odradek.client.admin.admin_client import AdminClient
+from odradek.client.admin.core.token_calls import DelegationToken
+from odradek.client.errors import BrokerError, ClientError
+from odradek.security.acl import WILDCARD, Acl, AclFilter, Permission
+from odradek.security.authorizer import EVERYBODY
+
+COLUMNS: Final = ("user", "credentials", "acls", "tokens", "result")
+# Brokers learn of the temporary password at different times.
+LOGIN_PAUSES_S: Final = (0.1, 0.2, 0.5, 1, 2, 4)
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("user", type=user_name, metavar="USER")
+    add_cluster_arguments(parser)
+    add_change_arguments(parser)
+
+
+def run(options: argparse.Namespace) -> int:
+    name = options.user
+    if name == WILDCARD:
+        raise CommandFailed("name one user", help_line="`odradek acl delete --user '*'` deletes the ACLs that apply to all users")
+    # Deny ACLs stay, because deleting one could add to the user's access.
+    grants = AclFilter(principal=f"User:{name}", permission=Permission.ALLOW)
+
+    async def effect(admin: AdminClient) -> Report:
+        credentials = (await admin.users.list([name])).get(name, {})
+        acls, tokens = await _acls(admin, grants), await _tokens(admin, name)
+        if not (credentials or acls or tokens):
+            return Report(failures=[CommandFailed(f"user {name} has no SCRAM credentials, ACLs or delegation tokens")])
+        failures = []
+        if not options.dry_run:
+            if not is_wanted(options, f"Delete the credentials, ACLs and tokens of {name}? Its connectors and queries will stop."):
+                return not_wanted()
+            if acls:
+                await admin.acls.delete(grants)
+            try:
+                if tokens is None:
+                    await _delete_credentials(admin, name)
+                else:
+                    tokens = await _expire_tokens(admin, options)
+            except ClientError as error:
+                failures.append(failed(f"cannot end all logins of {name}", error, "run the command again"))
+        result = "would be revoked" if options.dry_run else "partly revoked" if failures else "revoked"
+        row = dict(zip(COLUMNS, (name, len(credentials), len(acls), len(tokens or ()), result), strict=True))
+        return Report(lines_of(options.output, COLUMNS, [row]), failures, notes=await _notes(admin, name, is_scram=bool(credentials)))
+
+    return change(options, effect)
+
+
+async def _acls(admin: AdminClient, matching: AclFilter) -> Sequence[Acl]:
+    try:
+        return await admin.acls.list(matching)
+    except BrokerError as error:
+        if error.code != ErrorCode.SECURITY_DISABLED:
+            raise
+        return []
+
+
+async def _tokens(admin: AdminClient, name: str) -> list[DelegationToken] | None:
+    """The visible tokens that the user owns or has requested for others. None if this listener has no delegation tokens."""
+    try:
+        return [one for one in await admin.tokens.list() if f"User:{name}" in (one.owner, one.requester)]
+    except BrokerError as error:
+        if error.code not in (ErrorCode.DELEGATION_TOKEN_AUTH_DISABLED, ErrorCode.DELEGATION_TOKEN_REQUEST_NOT_ALLOWED):
+            raise
+        return None
+
+
+async def _expire_tokens(admin: AdminClient, options: argparse.Namespace) -> list[DelegationToken]:
+    """Kafka lets no administrator expire another user's token, so authenticate as the user with a temporary password."""
+    password, mechanisms = secrets.token_urlsafe(), list(MECHANISM_BY_NAME.values())
+    settings = {name: text for name, text in options.client_settings.items() if name.startswith(("ssl.", "security."))}
+    settings |= {"sasl.username": options.user, "sasl.password": password}
+    if not settings.get("security.protocol", "").upper().startswith("SASL_"):
+        await _delete_credentials(admin, options.user)
+        raise ClientError("expiring delegation tokens needs a SASL listener")
+    await admin.users.set_password(options.user, password, mechanism=mechanisms)
+    try:
+        for pause_s in LOGIN_PAUSES_S:
+            await asyncio.sleep(pause_s)
+            for mechanism in MECHANISM_BY_NAME:
+                try:
+                    async with Admin(options.bootstrap, settings | {"sasl.mechanism": mechanism}) as own:
+                        tokens = await _tokens(own, options.user) or []
+                        for token in tokens:
+                            await own.tokens.expire(token.hmac)
+                        return tokens
+                except ClientError as error:
+                    failure = error
+        raise failure
+    finally:
+        await admin.users.delete_password(options.user, mechanisms)
+
+
+async def _delete_credentials(admin: AdminClient, name: str) -> None:
+    await admin.users.delete_password(name, list((await admin.users.list([name])).get(name, ())))
+
+
+async def _notes(admin: AdminClient, name: str, *, is_scram: bool) -> list[str]:
+    notes = [] if is_scram else [f"note: {name} is not a SCRAM user; also remove it from the identity provider or the JAAS entry"]
+    if await _acls(admin, AclFilter(principal=EVERYBODY, permission=Permission.ALLOW)):
+        notes.append(f"note: the ACLs for all users still apply to open connections; `odradek acl create --deny --user {name}` ends that")
+    return notes
