@@ -7,16 +7,18 @@ from collections.abc import Sequence
 from benchmarks.brokers.candidates import Broker
 from benchmarks.load.generator import LoadOutcome, LoadPlan, run_load
 
-_REQUEST = "GET {} HTTP/1.1\r\nHost: localhost\r\nAccept: application/vnd.schemaregistry.v1+json\r\n\r\n"
+_REQUEST = "GET {} HTTP/1.1\r\nHost: localhost\r\nAccept: application/vnd.schemaregistry.v1+json\r\n{}\r\n"
 
 
-def run_http_load(port: int, paths: Sequence[str], *, connections: int, seconds: float, per_second: float = 0) -> LoadOutcome:
+def run_http_load(
+    port: int, paths: Sequence[str], *, connections: int, seconds: float, per_second: float = 0, headers: str = ""
+) -> LoadOutcome:
     """Ask for all paths in turn: at a pace, or without one on each connection as soon as it has its response.
 
     Raises:
         NotMeasurable: a response is no success, or the server does not keep up with the pace.
     """
-    requests = [_REQUEST.format(path).encode() for path in paths]
+    requests = [_REQUEST.format(path, headers).encode() for path in paths]
     plan = LoadPlan(
         frames=[len(request).to_bytes(4, "big") + request for request in requests],
         connections=connections,

@@ -52,7 +52,7 @@ class SettingsRoutes:
         return own.json()
 
     async def change_config(self, request: Request) -> object:
-        scope, body = _scope(request), body_of(request)
+        scope, body = _readable_scope(request), body_of(request)
         level = self._registry.rules.level
         await self._registry.change(lambda: (None, decide_change_config(self._state, scope, body, level)))
         return {
@@ -60,7 +60,7 @@ class SettingsRoutes:
         }
 
     async def delete_config(self, request: Request) -> object:
-        scope = _scope(request)
+        scope = _readable_scope(request)
         config = await self._registry.change(lambda: decide_delete_config(self._state, scope))
         found = config.json() or self._registry.config_of(scope).json()
         # A Karapace follower that forwards this request expects the level under the name `compatibility`.
@@ -113,6 +113,11 @@ def _authorized(request: Request, scope: str | None, records: list[TopicRecord])
 def _scope(request: Request) -> str | None:
     subject = request.path_params.get("subject")
     return permitted(request, scope_named(None if subject is None else canonical(subject)))
+
+
+def _readable_scope(request: Request) -> str | None:
+    """For a change whose response has the configuration, with its metadata and rules."""
+    return permitted(request, _scope(request), READ)
 
 
 def _mode_name(body: JsonObject) -> str | None:

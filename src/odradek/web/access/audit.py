@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import time
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import AsyncExitStack, asynccontextmanager
 from typing import Final, final
 
@@ -26,9 +26,10 @@ _DELIVERY: Final = {"max.block.ms": "3000", "request.timeout.ms": "3000", "deliv
 class Audit:
     """Only denials have a rate limit, so that a flood of them cannot hide a change."""
 
-    def __init__(self, lines: AuditLog | None = None, *, is_enabled: bool = True) -> None:
+    def __init__(self, lines: AuditLog | None = None, *, is_enabled: bool = True, now_s: Callable[[], float] = time.monotonic) -> None:
         self.is_enabled = is_enabled and (lines is not None or log.isEnabledFor(logging.INFO))
         self._lines = lines
+        self._now_s = now_s
         self._denials = RequestRate(NOTABLE_MAX)
 
     def record(self, fields: Mapping[str, str | None], *, allowed: bool) -> None:
@@ -37,7 +38,7 @@ class Audit:
         if self._lines is None:
             # Python's log records reserve the key `name`.
             log.info("access decision", extra={"resource_name" if key == "name" else key: value for key, value in entry.items()})
-        elif allowed or not self._denials.wait_s("", time.monotonic()):
+        elif allowed or not self._denials.wait_s("", self._now_s()):
             self._lines.add(entry)
         else:
             self._lines.left_out += 1
