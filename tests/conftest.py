@@ -109,3 +109,11 @@ def logging_as_it_was() -> Iterator[None]:
     yield
     root.handlers[:], root.propagate = handlers, propagate
     root.setLevel(level)
+
+
+@pytest.fixture(autouse=True)
+def restored_umask():
+    """A command that prepares a secured node in this process restricts the umask."""
+    os.umask(before := os.umask(0o022))
+    yield
+    os.umask(before)

@@ -9,7 +9,7 @@ from odradek.cli.node import up
 from odradek.cli.node.companion_plan import plan_servers
 from odradek.cli.node.properties import up_properties
 from odradek.cli.node.secured_node import secured
-from odradek.cli.node.security_folder import read_user_password
+from odradek.cli.node.security_folder import read_node_password, read_user_password
 from odradek.cli.problems import CommandFailed
 from odradek.config.broker.settings_file import load_broker_settings
 
@@ -50,7 +50,8 @@ def test_postgres_port_starts_the_sql_server(tmp_path):
     assert {name: value(one, "--postgres-port") for name, one in servers.items()} == {"sql": "5433"}
 
 
-def test_every_companion_of_a_secured_node_is_secured(tmp_path):
+def test_secured_node_with_a_users_file_keeps_using_it(tmp_path):
+    plan(tmp_path / "data", "--secure")[1].users.write_text("{}")
     servers, logins = plan(tmp_path / "data", "--all", "--secure", "--host", "0.0.0.0")
     assert {name: (value(one, "--host"), "--tls-certificate" in one.words, "--users" in one.words) for name, one in servers.items()} == {
         "registry": ("0.0.0.0", True, True),
@@ -79,3 +80,25 @@ def test_chosen_ports_differ_and_are_below_the_ephemeral_range(tmp_path):
     ports = {int(value(one, "--port")) for one in servers.values()} | {int(value(servers["sql"], "--postgres-port"))}
     assert len(ports) == 5
     assert max(ports) < 32_768
+
+
+@pytest.mark.parametrize(("host", "connect"), [("0.0.0.0", "https"), ("127.0.0.1", "http")])
+def test_kafka_acls_govern_the_servers_of_a_new_secured_node(tmp_path, host, connect):
+    servers, logins = plan(tmp_path / "data", "--all", "--secure", "--host", host, assignments={"odradek.audit.file": "audit.jsonl"})
+    for name in ("registry", "connect", "sql"):
+        assert {"--kafka-acls", "User:admin;User:node", "--audit-file=audit.jsonl"} <= set(servers[name].words)
+    assert value(servers["sql"], "--connect").startswith(f"{connect}://")
+    assert read_node_password(logins) not in repr([one.words for one in servers.values()])
+    assert read_node_password(logins) not in repr([servers[name].client_settings for name in ("console", "rest")])
+    assert read_user_password(logins) not in repr([one.client_settings for one in servers.values()])
+
+
+def test_switch_to_kafka_acls_lasts_without_the_flag(tmp_path):
+    plan(tmp_path / "data", "--secure")[1].users.write_text("{}")
+    for words in (["--kafka-acls"], []):
+        assert "--kafka-acls" in plan(tmp_path / "data", "--secure", "--sql", *words)[0]["sql"].words
+
+
+def test_kafka_acls_are_rejected_on_an_open_node(tmp_path):
+    with pytest.raises(CommandFailed, match="needs an authorizer"):
+        plan(tmp_path / "data", "--sql", "--kafka-acls")

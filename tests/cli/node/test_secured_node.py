@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import asyncio
+import json
 import os
 import re
 import shutil
@@ -18,11 +20,13 @@ from cryptography import x509
 from odradek.cli.main import main
 from odradek.cli.node.exposure import exposure_notice
 from odradek.cli.node.secured_node import is_secured, reached_by
-from odradek.cli.node.security_folder import SecurityFolder, complete_folder, security_folder_of
+from odradek.cli.node.security_folder import SecurityFolder, complete_folder, read_user_password, security_folder_of
 from odradek.cli.problems import CommandFailed
 from odradek.config.broker.security_settings import STANDARD_AUTHORIZER
 from odradek.config.broker.table import BROKER_SETTINGS
 from odradek.config.settings import Settings
+from odradek.web.login import UserFile
+from tests.support.shell_line import run_line
 
 PROJECT = Path(__file__).resolve().parents[3]
 
@@ -43,6 +47,7 @@ def test_node_wants_the_login_that_it_has_made_and_prints_how_clients_connect(tm
             assert main([*topics, "--command-config", str(file), "--create", "--topic", "orders"]) == 0
             assert main([*topics, "--command-config", str(file), "--list"]) == 0
             assert capsys.readouterr().out.splitlines()[-1] == "orders"
+            assert [path for path in (tmp_path / "data").rglob("*.log") if (path.stat().st_mode | path.parent.stat().st_mode) & 0o077] == []
         finally:
             node.terminate()
 
@@ -178,3 +183,18 @@ def test_node_stays_secured_under_another_path_to_its_data(tmp_path: Path) -> No
 
     (tmp_path / "link.security").mkdir()
     assert security_folder_of(link).directory == tmp_path / "link.security"
+
+
+def test_new_password_of_admin_reaches_the_node_and_the_users_file(tmp_path):
+    folder = security_folder_of(tmp_path / "data")
+    before = complete_folder(folder, ["localhost"])
+    users = [{"username": name, "algorithm": "sha256", "salt": "s", "password_hash": "h"} for name in ("admin", "other")]
+    folder.users.write_text(json.dumps({"users": users}))
+    line = f"odradek user password admin --data {tmp_path / 'data'} --password-stdin --yes"
+
+    assert (run_line(line, b'a" user_x="b').code, read_user_password(folder)) == (1, before.user_password)
+    assert run_line(line, b"new; pass=word #1").code == 0
+
+    after, changed = complete_folder(folder, ["localhost"]), json.loads(folder.users.read_text())
+    assert (after.user_password, after.node_password, changed["users"][1]) == ("new; pass=word #1", before.node_password, users[1])
+    assert asyncio.run(UserFile(changed).has_password("admin", after.user_password))

@@ -116,7 +116,10 @@ def add_companion_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--streams", type=service_url, action="append", default=[], metavar="URL", help="a Streams instance for the console; repeatable"
     )
-    parser.add_argument("--users", type=Path, metavar="FILE", help="registry, Connect and SQL users; --secure: admin")
+    access = parser.add_mutually_exclusive_group()
+    access.add_argument("--kafka-acls", action="store_true", help="Kafka's ACLs govern the servers, as with --secure")
+    access.add_argument("--users", type=Path, metavar="FILE", help="a users file governs the registry, Connect and SQL")
+    parser.add_argument("--allowed-host", action="append", default=[], metavar="NAME", help="a DNS name of the servers; repeatable")
 
 
 def chosen_ports(options: argparse.Namespace) -> dict[ServerKind, int]:
@@ -137,8 +140,11 @@ def check_companions(options: argparse.Namespace) -> None:
     """
     ports = chosen_ports(options)
     options.is_rest_port_named = getattr(options, "rest_port", None) is not None
-    if options.users is not None and not ports.keys() - {CONSOLE, REST}:
-        raise CommandFailed("--users applies only to --registry, --connect and --sql", code=ExitCode.WRONG_USAGE)
+    if options.allowed_host and not ports:
+        raise CommandFailed("--allowed-host applies only to the HTTP servers", help_line="add --all", code=ExitCode.WRONG_USAGE)
+    if (options.users is not None or options.kafka_acls) and not ports.keys() - {CONSOLE, REST}:
+        option = "--kafka-acls" if options.kafka_acls else "--users"
+        raise CommandFailed(f"{option} applies only to --registry, --connect and --sql", code=ExitCode.WRONG_USAGE)
     if options.streams and CONSOLE not in ports:
         raise CommandFailed("--streams applies only to the console", help_line="add --console or --all", code=ExitCode.WRONG_USAGE)
     host = (options.host or HOST_DEFAULT).strip("[]")

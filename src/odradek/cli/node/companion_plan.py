@@ -8,6 +8,7 @@ proxy never does.
 from __future__ import annotations
 
 import argparse
+import logging
 import socket
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -20,15 +21,19 @@ from odradek.cli.node.client_listener import HOST_DEFAULT
 from odradek.cli.node.companion_choice import CONNECT, CONSOLE, REGISTRY, REST, SQL, ServerKind, chosen_ports
 from odradek.cli.node.exposure import requires_authentication
 from odradek.cli.node.free_ports import free_server_port
-from odradek.cli.node.security_folder import USER, SecurityFolder, read_user_password
+from odradek.cli.node.secured_node import NODE_USER
+from odradek.cli.node.security_folder import USER, SecurityFolder, read_node_password, read_user_password
 from odradek.cli.problems import CommandFailed, ExitCode
 from odradek.config.broker.listeners import WILDCARD_HOSTS, broker_listeners
+from odradek.config.broker.own_settings import AUDIT_FILE, AUDIT_TOPIC, SUPER_USERS
 from odradek.config.broker.precedence import metadata_log_directory
 from odradek.config.broker.security_settings import AUTHORIZER_CLASS_NAME
 from odradek.config.settings import Settings
 from odradek.net.loopback import is_loopback
 from odradek.storage.directories.meta_properties import read_meta_properties
 from odradek.storage.files.filesystem import RealFileSystem
+
+log = logging.getLogger("odradek.cli")
 
 SQL_STATE_SUFFIX: Final = ".sql"
 _PUBLIC_CLIENT_SETTINGS: Final = (
@@ -61,14 +66,19 @@ def plan_servers(options: argparse.Namespace, settings: Settings, logins: Securi
     if not ports:
         return []
     login = own_client_settings(settings)
-    users = options.users or (None if logins is None else logins.users)
-    _check_access(ports, settings, login, has_users=users is not None)
+    has_acls = _has_acls(options, logins)
+    access = _access_words(options, settings, logins)
+    _check_access(ports, settings, login, has_users=bool(access))
+    if has_acls:
+        _check_acls(settings, login, logins)
+    # Connect has always served plain HTTP on loopback, and programs rely on that.
+    is_connect_exposed = has_acls and not is_loopback(options.host or HOST_DEFAULT)
     plans = []
     taken = {*ports.values(), options.postgres_port, options.port}
     urls: dict[ServerKind, str] = {}
     for kind, port in ports.items():
-        tls = None if kind is CONNECT else logins
-        takes_passwords = users is not None or "sasl.mechanism" in login
+        tls = None if kind is CONNECT and not is_connect_exposed else logins
+        takes_passwords = bool(access) or "sasl.mechanism" in login
         host = HOST_DEFAULT if kind is REST or (takes_passwords and tls is None) else options.host or HOST_DEFAULT
         if port == 0 and ports.keys() & {SQL, CONSOLE, REST}:
             # Other servers need this one's URL before it starts, and the URL must survive a restart.
@@ -79,18 +89,20 @@ def plan_servers(options: argparse.Namespace, settings: Settings, logins: Securi
         if tls is not None:
             words += ["--tls-certificate", str(tls.node), "--tls-key", str(tls.node)]
             words += [] if kind is REST and REGISTRY not in ports else ["--tls-ca", str(tls.certificate)]
-        if users is not None and kind not in (CONSOLE, REST):
-            words += ["--users", str(users)]
+        words += [word for name in options.allowed_host for word in ("--allowed-host", name)]
+        words += [*([] if kind in (CONSOLE, REST) else access), *_audit_words(settings)]
         if kind in (SQL, CONSOLE):
             words += [word for other, url in urls.items() for word in (f"--{other.name}", url)]
-        client_settings = {name: one for name, one in login.items() if kind not in (CONSOLE, REST) or name in _PUBLIC_CLIENT_SETTINGS}
+        client_settings = _public_settings(login, has_audit_topic=bool(settings[AUDIT_TOPIC])) if kind in (CONSOLE, REST) else dict(login)
         if kind is SQL:
             words += ["--state-dir", str(_state_directory(data, settings))]
             if options.postgres_port is not None:
                 postgres_port = options.postgres_port or free_server_port(host, taken)
                 taken.add(postgres_port)
                 words += ["--postgres-port", str(postgres_port)]
-            client_settings |= {} if logins is None else _service_settings(logins, has_own_users=options.users is not None)
+            client_settings |= _sql_settings(options, logins, login, is_connect_exposed=is_connect_exposed)
+        elif kind is CONNECT and has_acls and REGISTRY in urls:
+            client_settings |= {"schema.registry.url": urls[REGISTRY], **_registry_as_node("", logins, login)}
         elif kind is CONSOLE:
             words += _console_access(host, is_open=not takes_passwords)
             words += [word for url in options.streams for word in ("--streams", url)]
@@ -98,7 +110,7 @@ def plan_servers(options: argparse.Namespace, settings: Settings, logins: Securi
             words += [] if options.is_rest_port_named else ["--or-free-port"]
             if REGISTRY in urls:
                 words += ["--registry", urls[REGISTRY]]
-                client_settings |= {"schema.registry.url": urls[REGISTRY], **_registry_login("", options, logins)}
+                client_settings |= {"schema.registry.url": urls[REGISTRY], **({} if has_acls else _registry_login("", options, logins))}
         urls[kind] = _url(host, port, tls)
         plans.append(ServerPlan(kind, words, client_settings))
     return plans
@@ -109,12 +121,11 @@ def registry_properties(options: argparse.Namespace, given: Mapping[str, str], l
     ports = chosen_ports(options)
     if REGISTRY not in ports or "confluent.schema.registry.url" in given:
         return {}
-    host = HOST_DEFAULT if options.users is not None and logins is None else options.host or HOST_DEFAULT
+    host = HOST_DEFAULT if (options.users is not None or options.kafka_acls) and logins is None else options.host or HOST_DEFAULT
     options.registry_port = ports[REGISTRY] or free_server_port(host, {*ports.values(), options.postgres_port, options.port})
-    trust = {} if logins is None else {"confluent.ssl.truststore.location": str(logins.certificate)}
     return {
         "confluent.schema.registry.url": _url(host, options.registry_port, logins),
-        **trust,
+        **_trust("confluent.", logins),
         **_registry_login("confluent.", options, logins),
     }
 
@@ -122,7 +133,39 @@ def registry_properties(options: argparse.Namespace, given: Mapping[str, str], l
 def _registry_login(prefix: str, options: argparse.Namespace, logins: SecurityFolder | None) -> dict[str, str]:
     if logins is None or options.users is not None:
         return {}
-    return {f"{prefix}basic.auth.user.info": f"{USER}:{read_user_password(logins)}"}
+    user = f"{NODE_USER}:{read_node_password(logins)}" if _has_acls(options, logins) else f"{USER}:{read_user_password(logins)}"
+    return {f"{prefix}basic.auth.user.info": user}
+
+
+def _has_acls(options: argparse.Namespace, logins: SecurityFolder | None) -> bool:
+    return bool(options.kafka_acls) or (logins is not None and options.users is None and not logins.users.exists())
+
+
+def _access_words(options: argparse.Namespace, settings: Settings, logins: SecurityFolder | None) -> list[str]:
+    if _has_acls(options, logins):
+        return ["--kafka-acls", "--super-users", settings[SUPER_USERS]]
+    users = options.users or (None if logins is None else logins.users)
+    return [] if users is None else ["--users", str(users)]
+
+
+def _public_settings(login: Mapping[str, str], *, has_audit_topic: bool) -> dict[str, str]:
+    """The console and the REST proxy use the node's SASL credentials only to write the audit topic."""
+    return {name: one for name, one in login.items() if name in _PUBLIC_CLIENT_SETTINGS or (has_audit_topic and name.startswith("sasl."))}
+
+
+def _audit_words(settings: Settings) -> list[str]:
+    return [f"--audit-{name}={settings[one]}" for name, one in (("file", AUDIT_FILE), ("topic", AUDIT_TOPIC)) if settings[one]]
+
+
+def _check_acls(settings: Settings, login: Mapping[str, str], logins: SecurityFolder | None) -> None:
+    if not settings[AUTHORIZER_CLASS_NAME] or "sasl.mechanism" not in login:
+        raise CommandFailed(
+            "--kafka-acls needs an authorizer, and SASL on the inter-broker listener", help_line="add --secure", code=ExitCode.WRONG_USAGE
+        )
+    if logins is not None and logins.users.exists():
+        # Otherwise a start without the flag would run every team's connectors and queries with the node's permissions.
+        unused = logins.users.rename(logins.users.with_suffix(".json.unused"))
+        log.warning("Kafka's users and ACLs now govern the services, also without --kafka-acls", extra={"users_file": str(unused)})
 
 
 def _url(host: str, port: int, tls: SecurityFolder | None) -> str:
@@ -134,8 +177,8 @@ def _check_access(ports: Mapping[ServerKind, int], settings: Settings, login: Ma
         return
     if ports.keys() & {REGISTRY, CONNECT, SQL} and not has_users:
         raise CommandFailed(
-            "--registry, --connect and --sql need --users on a node with authentication or ACLs",
-            help_line="they act with the node's own permissions, so their callers must authenticate: pass --users FILE (docs/security.md)",
+            "--registry, --connect and --sql need --users or --kafka-acls on a node with authentication or ACLs",
+            help_line="they act with the node's own permissions, so their callers must authenticate (docs/security.md)",
             code=ExitCode.WRONG_USAGE,
         )
     if (kind := next((one for one in (CONSOLE, REST) if one in ports), None)) and "sasl.mechanism" not in login:
@@ -153,13 +196,25 @@ def _console_access(host: str, *, is_open: bool) -> list[str]:
     return ["--allowed-host", socket.gethostname() if host in WILDCARD_HOSTS else host, *(["--allow-anonymous"] if is_open else [])]
 
 
-def _service_settings(logins: SecurityFolder, *, has_own_users: bool) -> dict[str, str]:
+def _sql_settings(
+    options: argparse.Namespace, logins: SecurityFolder | None, login: Mapping[str, str], *, is_connect_exposed: bool
+) -> dict[str, str]:
     """How the SQL server reaches a secured registry and Connect worker. The passwords of the operator's own users are not known."""
-    found = {"ksql.schema.registry.ssl.truststore.location": str(logins.certificate)}
-    if not has_own_users:
-        for service in ("schema.registry", "connect"):
-            found[f"ksql.{service}.basic.auth.user.info"] = f"{USER}:{read_user_password(logins)}"
+    if _has_acls(options, logins):
+        return _registry_as_node("ksql.", logins, login) | (_trust("ksql.connect.", logins) if is_connect_exposed else {})
+    registry, connect = (_registry_login(f"ksql.{service}.", options, logins) for service in ("schema.registry", "connect"))
+    return _trust("ksql.schema.registry.", logins) | registry | connect
+
+
+def _registry_as_node(prefix: str, logins: SecurityFolder | None, login: Mapping[str, str]) -> dict[str, str]:
+    found = _trust(f"{prefix}schema.registry.", logins)
+    if "sasl.password" in login:
+        found[f"{prefix}schema.registry.basic.auth.user.info"] = f"{login['sasl.username']}:{login['sasl.password']}"
     return found
+
+
+def _trust(prefix: str, logins: SecurityFolder | None) -> dict[str, str]:
+    return {} if logins is None else {f"{prefix}ssl.truststore.location": str(logins.certificate)}
 
 
 def _state_directory(data: Path, settings: Settings) -> Path:

@@ -1,10 +1,13 @@
-"""Warns when other machines can reach a listener of `odradek up` without authenticating. Controller listeners count too."""
+"""What a node exposes: listeners that other machines can reach without authenticating, and files that other users can read."""
 
 from __future__ import annotations
 
+import os
+import stat
 from ipaddress import ip_address
 
 from odradek.config.broker.listeners import LOCALHOST, Endpoint, SecurityProtocol, listeners
+from odradek.config.broker.security_settings import AUTHORIZER_CLASS_NAME
 from odradek.config.broker.table import SSL_CLIENT_AUTH
 from odradek.config.settings import Settings
 
@@ -22,6 +25,13 @@ def exposure_notice(settings: Settings) -> str | None:
         f"anyone who can reach {where} can read, write and delete all data: listener {endpoint.name} requires no authentication. "
         "`odradek up --secure` creates a user and a certificate; see docs/security.md"
     )
+
+
+def make_new_files_private(settings: Settings, *, keeps_group: bool = False) -> None:
+    """Restrict this process's umask if the node has authentication or ACLs, which a reader of its files would bypass."""
+    if settings[AUTHORIZER_CLASS_NAME] or any(requires_authentication(settings, one) for one in listeners(settings)):
+        private = stat.S_IRWXG | stat.S_IRWXO
+        os.umask(os.umask(private) | (stat.S_IRWXO if keeps_group else private))
 
 
 def requires_authentication(settings: Settings, endpoint: Endpoint) -> bool:

@@ -23,7 +23,6 @@ from odradek.config.properties_file import parse_properties_file
 
 USER: Final = "admin"
 PASSWORD_BYTES: Final = 24
-HASH: Final = "scrypt"
 _NODE_PASSWORD: Final = "password"
 _TOKEN_SECRET: Final = "delegation.token.secret.key"
 
@@ -70,7 +69,7 @@ class SecurityFolder:
 
     @property
     def users(self) -> Path:
-        """The credentials of `USER` for the HTTP servers."""
+        """If this users file exists, the services use it instead of Kafka's users and ACLs. Releases before 0.3.0 created it."""
         return self.directory / "users.json"
 
 
@@ -91,8 +90,6 @@ def complete_folder(folder: SecurityFolder, hosts: Sequence[str]) -> NodeSecrets
         _renew_certificates(folder, hosts)
         user_password = read_user_password(folder)
         node_password, token_secret = _node_secrets(folder)
-        if not folder.users.exists():
-            _write_users(folder, user_password)
     except OSError as error:
         raise CommandFailed(f"{folder.directory} cannot be written: {(error.strerror or str(error)).lower()}") from error
     except (Misuse, ValueError, KeyError) as error:
@@ -154,13 +151,32 @@ def _node_secrets(folder: SecurityFolder) -> tuple[str, str]:
     return found[_NODE_PASSWORD], found[_TOKEN_SECRET]
 
 
-def _write_users(folder: SecurityFolder, password: str) -> None:
-    from odradek.web.login import password_hash
+def read_node_password(folder: SecurityFolder) -> str:
+    return _properties(folder.secrets)[_NODE_PASSWORD]
 
-    salt = secrets.token_urlsafe(PASSWORD_BYTES)
-    user = {"username": USER, "algorithm": HASH, "salt": salt, "password_hash": password_hash(password, salt, HASH)}
-    permission = {"username": USER, "operation": "Write", "resource": ".*"}
-    _write_secret(folder.users, json.dumps({"users": [user], "permissions": [permission]}, indent=2) + "\n")
+
+def change_user_password(folder: SecurityFolder, password: str) -> None:
+    """Change the password of `USER` in every file. Raises CommandFailed."""
+    if not password.isascii() or not password.isprintable() or any(one in password for one in ('"', "\\", "${")):
+        raise CommandFailed("this password goes into a JAAS entry, so it must be printable ASCII without double quotes, backslashes or ${")
+    try:
+        if folder.users.exists():
+            _change_in_users_file(folder.users, password)
+        _write_client_properties(folder, password)
+    except (OSError, ValueError) as error:
+        raise CommandFailed(f"the password in {folder.directory} cannot be changed: {error}") from error
+
+
+def _change_in_users_file(path: Path, password: str) -> None:
+    from odradek.web.login import UserFile, password_hash
+
+    UserFile.parse(content := path.read_bytes(), path, has_resources=True)
+    data = json.loads(content)
+    for user in data.get("users") or ():
+        if user["username"] == USER:
+            user["salt"] = secrets.token_urlsafe(PASSWORD_BYTES)
+            user["password_hash"] = password_hash(password, user["salt"], user["algorithm"])
+    _write_secret(path, json.dumps(data, indent=2) + "\n")
 
 
 def _properties(path: Path) -> dict[str, str]:

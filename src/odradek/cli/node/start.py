@@ -11,6 +11,7 @@ from pathlib import Path
 
 from odradek.cli.common.assignments import parse_assignments
 from odradek.cli.node.example_properties import PrintExample
+from odradek.cli.node.exposure import make_new_files_private
 from odradek.cli.node.properties import read_properties_file
 from odradek.cli.node.run import (
     METRICS_HOST_DEFAULT,
@@ -72,4 +73,5 @@ def run(options: argparse.Namespace) -> int:
         return print_report(check(properties, file), as_json=options.output == "json")
     settings = load_broker_settings(properties, file)
     check_start(settings)
+    make_new_files_private(settings)
     return run_node(settings, options.metrics_port or metrics, health=options.health_port)

@@ -17,7 +17,7 @@ from odradek.cli.common.assignments import parse_assignments
 from odradek.cli.node.client_listener import HOST_DEFAULT, PORT_DEFAULT
 from odradek.cli.node.cluster_folder import refuse_cluster
 from odradek.cli.node.companion_choice import add_companion_arguments, check_companions, chosen_ports
-from odradek.cli.node.exposure import exposure_notice
+from odradek.cli.node.exposure import exposure_notice, make_new_files_private
 from odradek.cli.node.local_cluster import NODES_MAX, automatic_replication
 from odradek.cli.node.membership import cluster_addresses, membership_of
 from odradek.cli.node.properties import (
@@ -90,6 +90,7 @@ def run(options: argparse.Namespace) -> int:
         metrics = take_metrics_setting(properties)
         settings = load_broker_settings(properties, file)
         check_start(settings, chosen=SINGLE_NODE_PROPERTIES.keys() - file.properties.keys() - assignments.keys())
+        make_new_files_private(settings)
         notice = exposure_notice(settings)
         for path in log_directories(settings):
             refuse_cluster(Path(path))

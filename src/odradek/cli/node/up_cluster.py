@@ -19,6 +19,7 @@ from odradek.broker.ready_report import ReadyReport
 from odradek.cli.node.cluster_folder import described_cluster, format_nodes, has_fixed_voters, refuse_other_data
 from odradek.cli.node.cluster_run import ClusterRun, ServingNode
 from odradek.cli.node.companion_plan import registry_properties
+from odradek.cli.node.exposure import make_new_files_private
 from odradek.cli.node.growth_marker import growth_marker
 from odradek.cli.node.local_cluster import cluster_properties
 from odradek.cli.node.log_lines import name_node_in_log
@@ -67,6 +68,7 @@ def run_cluster(options: argparse.Namespace, file: PropertiesFile, assignments: 
     refuse_other_data(folder, options.nodes)
     _refuse_ports_in_use(settings_by_node)
     warn_if_interpreted()
+    make_new_files_private(settings_by_node[1])
     before = described_cluster(folder)
     has_grown = before is not None and before.nodes_count < FULL_REPLICATION_FACTOR <= options.nodes
     _format(folder, settings_by_node)

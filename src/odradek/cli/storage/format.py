@@ -18,6 +18,7 @@ from odradek.broker.formatting import FormatRequest, InitialQuorum, format_direc
 from odradek.broker.quorum.voters import initial_voters
 from odradek.cli.common.assignments import parse_assignments
 from odradek.cli.common.password_input import password_in_file
+from odradek.cli.node.exposure import make_new_files_private
 from odradek.cli.node.properties import read_properties_file
 from odradek.cli.problems import CommandFailed, ExitCode
 from odradek.cli.storage.scram_argument import scram_record
@@ -81,6 +82,7 @@ def run(options: argparse.Namespace) -> int:
         voters=_voters(settings, options.initial_controllers),
         users=[_user(text) for text in options.add_scram],
     )
+    make_new_files_private(settings)
     sentences = format_directories(settings, request, filesystem=RealFileSystem(), clock=SystemClock(), rng=random.SystemRandom())
     for sentence in sentences:
         print(sentence)

@@ -14,7 +14,7 @@ from odradek.broker.formatting import format_directories
 from odradek.cli.common.assignments import parse_assignments
 from odradek.cli.node.container.environment import read_environment
 from odradek.cli.node.container.first_start import creates_cluster_alone, plan_format
-from odradek.cli.node.exposure import exposure_notice
+from odradek.cli.node.exposure import exposure_notice, make_new_files_private
 from odradek.cli.node.run import check_start, run_node, start_logging, take_metrics_setting
 from odradek.config.broker.settings_file import load_broker_settings
 from odradek.storage.files.filesystem import RealFileSystem
@@ -42,6 +42,8 @@ def start_from_environment(options: argparse.Namespace) -> int:
         return print_report(report, as_json=options.output == "json")
     settings = load_broker_settings(node.properties, node.file)
     check_start(settings)
+    # A volume's next pod may have another user id in the same group.
+    make_new_files_private(settings, keeps_group=True)
     request = plan_format(node, settings, filesystem)
     if request is not None:
         format_directories(settings, request, filesystem=filesystem, clock=SystemClock(), rng=random.SystemRandom())
