@@ -10,6 +10,8 @@ from odradek.cli.problems import ExitCode
 from tests.cli.test_examples import examples_of
 
 LINES_MAX = 40
+# Servers also list their TLS, authentication and audit options.
+SERVER_LINES_MAX = dict.fromkeys(("up", "registry", "connect run", "sql serve", "rest", "console"), 55)
 AROUND_COMMANDS = 13
 PATHS = ["", *dict.fromkeys(path for command, _ in examples_of(COMMANDS) for path in (command.partition(" ")[0], command))]
 
@@ -24,6 +26,6 @@ def test_help_page_fits_on_a_screen_and_ends_with_two_examples(
 
     lines = capsys.readouterr().out.splitlines()
     # The first page has a line for each command, however many there are.
-    assert len(lines) <= (LINES_MAX if path else len(COMMANDS) + AROUND_COMMANDS)
+    assert len(lines) <= (SERVER_LINES_MAX.get(path, LINES_MAX) if path else len(COMMANDS) + AROUND_COMMANDS)
     assert lines[-3] == "examples:"
     assert ["odradek " in line for line in lines[-2:]] == [True, True]
