@@ -86,6 +86,12 @@ def test_only_a_named_origin_may_use_saved_credentials(listed, credentials):
         assert response.headers.get("access-control-allow-credentials") == credentials
 
 
+@pytest.mark.parametrize(("content_type", "status"), [("application/json", 200), ("", 403), ("text/plain; a=json", 403)])
+def test_wildcard_origin_cannot_post_with_a_saved_password(content_type, status):
+    headers = {"origin": "http://app.example", "authorization": "Basic YTpi", "content-type": content_type}
+    assert ask(host_of(APPLICATION, origins=["*"]), "POST", "/", headers=headers).status_code == status
+
+
 def test_kafka_passwords_need_tls_beyond_loopback():
     access = Access()
     access.has_acls = True

@@ -175,6 +175,10 @@ class Host:
         method = headers.get("access-control-request-method", method) if method == "OPTIONS" else method
         if {method, "*"}.isdisjoint(self._settings.origin_methods):
             raise HttpRefusal(403, "web pages of another origin may not use this method, unless access.control.allow.methods lists it")
+        if origin not in origins and "authorization" in headers and _skips_preflight(scope, headers):
+            raise HttpRefusal(
+                403, f"this request may have the browser's saved password, so {self._settings.origin_option} must name its origin"
+            )
         credentials = [(b"access-control-allow-credentials", b"true")] if origin in origins else []
         return [(b"access-control-allow-origin", origin.encode("latin-1")), (b"vary", b"origin"), *credentials]
 
@@ -210,6 +214,12 @@ class Host:
             _described(Caller(ANONYMOUS, self._access.audit), scope).audit("AUTHENTICATE", "USER", user or None, allowed=False)
         elif caller.audited is None or (caller.audited and not allowed):
             caller.audit(scope.get("method", "GET"), "ROUTE", scope["path"], allowed=allowed)
+
+
+def _skips_preflight(scope: Scope, headers: Mapping[str, str]) -> bool:
+    """A browser opens WebSockets, and posts forms and plain text, with its saved credentials and without asking the server first."""
+    is_json = headers.get("content-type", "").partition(";")[0].strip().endswith("json")
+    return scope["type"] != "http" or (scope["method"] == "POST" and not is_json)
 
 
 def _address(scope: Scope) -> str:

@@ -90,7 +90,12 @@ class KafkaLogins:
 
     async def _new_login(self, user: str, secret: str) -> Login:
         started_s = self._now_s()
-        credentials = await accepted_credentials(credential_candidates(user, secret, self._client), self._client, self._addresses())
+        candidates = credential_candidates(user, secret, self._client)
+        await self._acls.refresh()
+        if f"User:{user}" in self._acls.scram_users:
+            # The broker would log a failed attempt with PLAIN.
+            candidates.sort(key=lambda one: not one.mechanism.startswith("SCRAM"))
+        credentials = await accepted_credentials(candidates, self._client, self._addresses())
         # A user who was just created expects the ACLs of the same script.
         await self._acls.read()
         return Login(credentials, await self._identity(credentials), started_s, started_s)
