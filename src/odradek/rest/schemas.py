@@ -15,7 +15,7 @@ from typing import Final, NamedTuple, TypeVar, final
 from odradek.base import long_numbers
 from odradek.base.errors import OdradekError
 from odradek.client.serialization import WouldWait, without_waiting
-from odradek.config.client.registry_settings import OWNER
+from odradek.config.client.registry_settings import ODRADEK_OWNER
 from odradek.rest.errors import INVALID_SCHEMA, SERIALIZATION_FAILED, RestError
 from odradek.rest.settings import ProxySettings
 from odradek.schema.parsed_schema import SchemaType
@@ -107,7 +107,7 @@ class Schemas:
         self._as_reader = self._as_caller
         if login is not None and any(".auth." in one or ".keystore." in one for one in settings.registry):
             # A registry with Kafka's ACLs then decides as for the caller.
-            self._as_reader = settings.registry | {OWNER.name: Identity(login.principal).encode()}
+            self._as_reader = settings.registry | {ODRADEK_OWNER.name: Identity(login.principal).encode()}
         self._writers: dict[object, SchemaWriter] = {}
         self._latest: dict[Choice, asyncio.Future[RegisteredSchema | None]] = {}
         self._lookup_rate = RequestRate(LOOKUPS_PER_SECOND, burst_s=5)

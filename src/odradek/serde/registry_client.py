@@ -299,6 +299,6 @@ def _headers(rows: Settings) -> dict[str, str]:
     named = {
         "target-sr-cluster": rows[setting.BEARER_AUTH_LOGICAL_CLUSTER],
         "Confluent-Identity-Pool-Id": rows[setting.BEARER_AUTH_IDENTITY_POOL_ID],
-        "Odradek-Owner": rows[setting.OWNER],
+        "Odradek-Owner": rows[setting.ODRADEK_OWNER],
     }
     return {name: value for name, value in named.items() if value}

@@ -191,7 +191,7 @@ async def test_typed_keys_global_stores_and_invalid_queries(kafka):
 
 @in_loop
 async def test_a_public_listener_without_users_serves_no_state(kafka, monkeypatch):
-    monkeypatch.setattr(server, "_is_loopback", lambda host: False)
+    monkeypatch.setattr(server, "is_loopback", lambda host: False)
     http = Http()
     await kafka.create()
     async with table(kafka, http.settings).start() as instance:

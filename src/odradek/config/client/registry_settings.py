@@ -25,7 +25,7 @@ BASIC_AUTH_CREDENTIALS_SOURCE = string(
 BEARER_AUTH_TOKEN = password("bearer.auth.token", "A token; pass `token`, a function, for tokens that expire.", importance=HIGH)
 BEARER_AUTH_LOGICAL_CLUSTER = optional_string("bearer.auth.logical.cluster", "The registry that a token is for, in a cloud with many.")
 BEARER_AUTH_IDENTITY_POOL_ID = optional_string("bearer.auth.identity.pool.id", "The identity pool that a token belongs to.")
-OWNER = optional_string(
+ODRADEK_OWNER = optional_string(
     "odradek.owner", "The principal with whose Kafka ACLs Odradek's registry decides. It needs CreateTokens on that user."
 )
 HTTP_CONNECT_TIMEOUT_MS = integer("http.connect.timeout.ms", 10_000, "The timeout for opening a connection.", minimum=1)
@@ -50,7 +50,7 @@ REGISTRY_SETTINGS: Mapping[str, Setting[object]] = {
         BEARER_AUTH_TOKEN,
         BEARER_AUTH_LOGICAL_CLUSTER,
         BEARER_AUTH_IDENTITY_POOL_ID,
-        OWNER,
+        ODRADEK_OWNER,
         HTTP_CONNECT_TIMEOUT_MS,
         HTTP_READ_TIMEOUT_MS,
         PROXY_HOST,
