@@ -261,7 +261,7 @@ def send(site, client, name, row, body):
             text += chunk
             if ("/events" in path and PAYLOAD in text) or ("/live" in path and "event: status" in text):
                 break
-    assert response.status_code != 500, (row, text)
+    assert response.status_code not in (500, 502), (row, text)
     return response.is_success and "event: failure" not in text and "event: error" not in text, text
 
 
@@ -303,6 +303,7 @@ def test_team_gets_nothing_by_naming_the_resources_of_another(site, table):
     for row, (needs, body) in table.items():
         has_succeeded, text = send(site, client, OTHER, row, body)
         assert not (has_succeeded and needs), row
+        assert "/security/users" not in row or "Your ACLs do not allow this" in text
         assert SECRET not in text.lower(), row
 
 

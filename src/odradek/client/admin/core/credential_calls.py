@@ -70,7 +70,8 @@ class DescribeCredentials:
         self._users = users
 
     def asks(self, keys: Collection[str]) -> Iterator[Ask[str]]:
-        users = None if self._users is None else [UserName(name) for name in self._users]
+        users = [UserName(name) for name in self._users or ()]
+        # An empty list means all users. So does null, but Apache Kafka then fails to build a denial and never responds.
         yield Ask(DescribeUserScramCredentialsRequest(users=users), DescribeUserScramCredentialsResponse, [WHOLE_CLUSTER])
 
     def read(self, node_id: int, ask: Ask[str], response: Message) -> ApiResult[str, Mapping[str, Credentials]]:
