@@ -14,9 +14,10 @@ from typing import Final, Literal
 
 from odradek.base.error_codes import ErrorCode
 from odradek.base.identifiers import EARLIEST_TIMESTAMP
-from odradek.client import AdminClient, BrokerError, ConsumerRecord, TopicPartition
+from odradek.client import AdminClient, BrokerError, TopicPartition
 from odradek.client.consumer.core.reading_plan import OffsetRange, ReadingPlan
 from odradek.client.consumer.partition_reader import PartitionReader
+from odradek.records.record import Record
 
 CONFIG_KEYS: Final = (b"connector-", b"task-", b"session-key")
 STATUS_KEYS: Final = (b"status-connector-", b"status-task-", b"status-topic-")
@@ -51,7 +52,7 @@ async def topic_kind(admin: AdminClient, topic: str) -> Literal["config", "statu
     return "status" if all(one.key and one.key.startswith(STATUS_KEYS) for one in records) else "other"
 
 
-async def _first_records(admin: AdminClient, partitions: list[TopicPartition]) -> list[ConsumerRecord]:
+async def _first_records(admin: AdminClient, partitions: list[TopicPartition]) -> list[Record]:
     reader = PartitionReader(admin.requester, _TIMEOUT_S)
     try:
         starts, ends = (await admin.offsets_at(partitions, EARLIEST_TIMESTAMP, timeout_s=_TIMEOUT_S)).all(), await reader.ends(partitions)

@@ -143,7 +143,7 @@ def _abort(transport: asyncio.WriteTransport) -> None:
 async def serving_http2(host: Host, settings: HostSettings, sockets: list[socket.socket], log: logging.Logger) -> AsyncIterator[Served]:
     """Serve on bound sockets during the block. `log` receives hypercorn's errors. Raises StartRefused."""
     h2.StreamBuffer = _BoundedBuffer  # type: ignore[misc]
-    hypercorn_protocol.H2Protocol = _Http2  # type: ignore[attr-defined]
+    hypercorn_protocol.H2Protocol = _Http2  # type: ignore[attr-defined, assignment]
     hypercorn_run.TCPServer = _Connection  # type: ignore[attr-defined]
     log.setLevel(logging.WARNING)
     config, stopping = _Config(sockets, settings.tls and settings.tls.context(), settings.connections, log), asyncio.Event()
