@@ -23,7 +23,7 @@ OWN_PAGES = {
     "client": "client.md",
     "serde": "serializers.md",
     "registry": "schema-registry.md",
-    "web": "schema-registry.md",
+    "web": "security.md",
     "connect": "connect.md",
     "mirror": "mirror.md",
     "streams": "streams-operations.md",

@@ -3,17 +3,24 @@
 from __future__ import annotations
 
 import secrets
+from collections.abc import AsyncIterator, Mapping, Sequence
+from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from typing import Final, final
 from urllib.parse import quote, unquote
 
-from odradek.client.connection.broker_connection import Connection
+from odradek.client import ClientError, UnsupportedByBroker
+from odradek.client.connection.broker_connection import VERSION, ClientIdentity, Connection
+from odradek.client.connection.core.address import Address
+from odradek.client.connection.node_pool import NodePool
 from odradek.protocol.messages.create_delegation_token import CreatableRenewers, CreateDelegationTokenRequest, CreateDelegationTokenResponse
 from odradek.protocol.messages.describe_cluster import DescribeClusterRequest, DescribeClusterResponse
 from odradek.protocol.messages.metadata import MetadataRequest, MetadataRequestTopic, MetadataResponse
 from odradek.security.acl import OPERATIONS, WILDCARD, AclOperation, Permission, ResourceKind
 from odradek.security.authorizer import EVERYBODY
 from odradek.security.service_authorizer import ServiceAuthorizer
+from odradek.web.kafka_credentials import Credentials, connector_as
+from odradek.web.refusal import HttpRefusal
 
 TIMEOUT_S: Final = 10.0
 PROBED_TOPICS_MAX: Final = 100
@@ -36,11 +43,24 @@ class Identity:
         return cls(unquote(principal), "scram" in flags, "super" in flags)
 
 
+@asynccontextmanager
+async def connected_as(credentials: Credentials, client: Mapping[str, str], addresses: Sequence[Address]) -> AsyncIterator[Connection]:
+    """A connection to any broker. A client error, also in the block, becomes an HttpRefusal with status 503."""
+    try:
+        async with NodePool(addresses, ClientIdentity("odradek-login", VERSION), connector=connector_as(credentials, client)) as pool:
+            yield await pool.to_any(TIMEOUT_S)
+    except ClientError as error:
+        raise HttpRefusal(503, f"no broker is available to check the credentials: {error}") from error
+
+
 async def principal_of(connection: Connection) -> str | None:
     """Kafka has no request for this, but names the requester when it rejects a token's renewer. Odradek does so since 0.3.0."""
     renewers = [CreatableRenewers("Invalid", "renewer")]
     request = CreateDelegationTokenRequest(owner_principal_type="", owner_principal_name="", renewers=renewers, max_lifetime_ms=1)
-    response = await connection.request(request, CreateDelegationTokenResponse, TIMEOUT_S)
+    try:
+        response = await connection.request(request, CreateDelegationTokenResponse, TIMEOUT_S)
+    except UnsupportedByBroker:
+        return None
     return f"{response.principal_type}:{response.principal_name}" if response.principal_name not in ("", "ANONYMOUS") else None
 
 

@@ -9,14 +9,11 @@ from dataclasses import dataclass
 from typing import Final, final
 from weakref import WeakValueDictionary
 
-from odradek.client import ClientError
-from odradek.client.connection.broker_connection import VERSION, ClientIdentity
 from odradek.client.connection.core.address import Address
-from odradek.client.connection.node_pool import NodePool
 from odradek.web.access.access import LOGINS_MAX, parse_authorization, unauthorized
 from odradek.web.access.acl_copy import AclCopy
-from odradek.web.access.identity import TIMEOUT_S, Identity, is_super_user, principal_of
-from odradek.web.kafka_credentials import OAUTH, Credentials, accepted_credentials, connector_as, credential_candidates
+from odradek.web.access.identity import Identity, connected_as, is_super_user, principal_of
+from odradek.web.kafka_credentials import OAUTH, Credentials, accepted_credentials, credential_candidates
 from odradek.web.limits import RequestRate
 from odradek.web.refusal import HttpRefusal
 
@@ -101,20 +98,13 @@ class KafkaLogins:
         return Login(credentials, await self._identity(credentials), started_s, started_s)
 
     async def _identity(self, credentials: Credentials) -> Identity:
-        connector, named = connector_as(credentials, self._client), f"User:{credentials.user}"
-        try:
-            async with NodePool(self._addresses(), ClientIdentity("odradek-login", VERSION), connector=connector) as pool:
-                connection = await pool.to_any(TIMEOUT_S)
-                principal = await principal_of(connection) or (None if credentials.mechanism == OAUTH else named)
-                if principal is not None:
-                    if self._super_users is None:
-                        is_super = await is_super_user(connection, principal, self._acls.authorizer)
-                    else:
-                        is_super = principal in self._super_users
-                    return Identity(principal, credentials.mechanism.startswith("SCRAM") and principal == named, is_super)
-        except ClientError as error:
-            raise HttpRefusal(503, f"no broker is available to check the credentials: {error}") from error
-        raise unauthorized("the broker does not report a token's principal; upgrade it, or use a password")
+        named = None if credentials.mechanism == OAUTH else f"User:{credentials.user}"
+        async with connected_as(credentials, self._client, self._addresses()) as connection:
+            if (principal := await principal_of(connection) or named) is None:
+                raise unauthorized("the broker does not report a token's principal; upgrade it, or use a password")
+            listed = self._super_users
+            is_super = await is_super_user(connection, principal, self._acls.authorizer) if listed is None else principal in listed
+        return Identity(principal, credentials.mechanism.startswith("SCRAM") and principal == named, is_super)
 
     async def verify_all(self) -> None:
         now_s = self._now_s()

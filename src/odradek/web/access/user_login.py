@@ -12,12 +12,9 @@ import logging
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Final, final
 
-from odradek.client import ClientError, UnsupportedByBroker
-from odradek.client.connection.broker_connection import VERSION, ClientIdentity
 from odradek.client.connection.core.address import Address
-from odradek.client.connection.node_pool import NodePool
 from odradek.web.access.access import unauthorized
-from odradek.web.access.identity import TIMEOUT_S, principal_of
+from odradek.web.access.identity import connected_as, principal_of
 from odradek.web.kafka_credentials import OAUTH, Credentials, accepted_credentials, connector_as
 from odradek.web.refusal import HttpRefusal
 
@@ -100,11 +97,6 @@ async def log_in(candidates: Sequence[Credentials], client: Mapping[str, str], a
 
 async def _token_principal(credentials: Credentials, client: Mapping[str, str], addresses: Sequence[Address]) -> str:
     """If the broker does not report the principal, each token counts as a user."""
-    try:
-        async with NodePool(addresses, ClientIdentity("odradek-login", VERSION), connector=connector_as(credentials, client)) as pool:
-            principal = await principal_of(await pool.to_any(TIMEOUT_S))
-    except UnsupportedByBroker:
-        principal = None
-    except ClientError as error:
-        raise HttpRefusal(503, f"no broker is available to check the credentials: {error}") from error
+    async with connected_as(credentials, client, addresses) as connection:
+        principal = await principal_of(connection)
     return principal or _UNNAMED + hashlib.sha256(credentials.secret.encode()).hexdigest()[:16]
