@@ -202,7 +202,6 @@ def test_servers_work_together_while_their_users_files_differ(cluster, tmp_path)
         "ksql.resource.extension.class=a.B",
         "ksql.authorization.cache.expiry.time.secs=1",
         "ksql.internal.ssl.client.authentication=REQUIRED",
-        "access.control.allow.methods=GET",
         "authentication.method=BASIC",
         "authentication.roles=admin",
         "ssl.client.authentication=REQUIRED",

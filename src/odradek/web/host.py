@@ -37,10 +37,7 @@ FastPath = Callable[[str, Mapping[bytes, bytes], Caller], bytes | None]
 CONNECTIONS: Final = ConnectionLimits(count_max=10_000, stall_s=75.0)
 _CALLER: Final = "odradek.caller"
 _NEEDS_NORMAL_PATH: Final = frozenset({b"origin", b"sec-fetch-site", OWNER_HEADER.encode()})
-_PREFLIGHT: Final = {
-    "access-control-allow-methods": "GET, POST, PUT, PATCH, DELETE",
-    "access-control-allow-headers": "authorization, content-type, accept, last-event-id",
-}
+ORIGIN_HEADERS: Final = ("authorization", "content-type", "accept", "last-event-id")
 _ACL_HINTS: Final = {Need.MONITOR: ", which needs Describe on the cluster", Need.ADMIN: ", which needs Alter on the cluster"}
 
 
@@ -74,6 +71,7 @@ class HostSettings:
     origins: Collection[str] = ()
     # The methods that those pages may use, or `*` for all.
     origin_methods: Collection[str] = ("*",)
+    origin_headers: Collection[str] = ORIGIN_HEADERS
     origin_option: str = "access.control.allow.origin"
     # Whether another site may link to the service. It must be off if a GET changes anything.
     allows_links: bool = True
@@ -113,6 +111,10 @@ class Host:
         self._access = access
         self._now_s = now_s
         self._rate = None if settings.requests_per_second is None else RequestRate(settings.requests_per_second)
+        self._preflight = {
+            "access-control-allow-methods": "GET, POST, PUT, PATCH, DELETE",
+            "access-control-allow-headers": ", ".join(settings.origin_headers),
+        }
         names = {one.lower() for one in (settings.address.host, socket.gethostname(), *settings.allowed_hosts)}
         self._is_known_host = lru_cache(100)(partial(is_allowed_host, allowed_hosts=names))
         # DNS rebinding gives a page the browser's network position, but not its credentials.
@@ -130,7 +132,7 @@ class Host:
             if cors := self._admit(scope, headers):
                 send = partial(_send_with_headers, send, cors)
                 if method == "OPTIONS":
-                    await Response(status_code=204, headers=_PREFLIGHT)(scope, receive, send)
+                    await Response(status_code=204, headers=self._preflight)(scope, receive, send)
                     return
             if (need := self._service.need(scope)) is None:
                 raise HttpRefusal(403, "Forbidden: this route declares no permission")

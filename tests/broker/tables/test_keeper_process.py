@@ -62,3 +62,22 @@ def test_node_without_the_means_says_so_and_begins_no_process(
     (record,) = caplog.records
     assert record.getMessage() == "Iceberg tables are disabled"
     assert reason in record.__dict__["reason"]
+
+
+def test_passwords_in_urls_are_not_arguments_of_the_writer(monkeypatch):
+    commands = []
+    settings = {"odradek.iceberg.warehouse": "/tables", "odradek.iceberg.catalog": "postgresql://user:marker@127.0.0.1/catalog"}
+    image = image_of({"orders": "true"}, leaders=(1,))
+
+    def record_and_stop(command, **_):
+        commands.append(command)
+        raise asyncio.CancelledError
+
+    async def run():
+        async with asyncio.TaskGroup() as group:
+            process = KeeperProcess(load_broker_settings(SETTINGS | settings), 1, "127.0.0.1:9092", Background(group))
+            process.on_metadata_update(MetadataDelta.of_everything(image), image)
+
+    monkeypatch.setattr("subprocess.Popen", record_and_stop)
+    asyncio.run(run())
+    assert ["marker" in repr(one) for one in commands] == [False]

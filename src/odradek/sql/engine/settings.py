@@ -42,6 +42,8 @@ ACCESS_VALIDATOR = string(
     "ksql.access.validator.enable", "off", "`on` and `auto` require --kafka-acls.", validator=OneOfAnyCase(("on", "off", "auto"))
 )
 ALLOWED_ORIGINS = listing("access.control.allow.origin", (), "The origins of web pages that may call the API.")
+ALLOWED_METHODS = listing("access.control.allow.methods", (), "The methods that those pages may use. Empty allows all.")
+ALLOWED_HEADERS = listing("access.control.allow.headers", (), "The headers that those pages may send. Empty allows those of the API.")
 SERVICE_ID = string("ksql.service.id", "default_", "Servers with the same id share their streams, tables and queries.")
 QUERIES_FILE = optional_string("ksql.queries.file", "Run this file's queries, and accept no statements (headless mode).")
 FUNCTIONS_FOLDER = optional_string("ksql.extension.dir", "The folder with user functions.")
@@ -121,7 +123,7 @@ _WITHOUT_EFFECT: Final = re.compile(
     r"|udf\.collect\.metrics|udf\.enable\.security\.manager|internal\.http2\.max\.pool\.size|query\.stream\.disconnect\.check"
     r"|query\.pull\.(metrics\.enabled|interpreter\.enabled|(router\.)?thread\.pool\.size)"
     r"|local\.commands\.location|query\.status\.running\.threshold\.seconds|connect\.basic\.auth\.credentials\.source)"
-    r"|confluent\.support\..+|authentication\.realm|access\.control\.allow\.(methods|headers)"
+    r"|confluent\.support\..+|authentication\.realm"
 )
 _ALWAYS_ON: Final = ("suppress", "lambdas", "headers.columns", "udfs", "create.or.replace", "source.table.materialization")
 _UNSUPPORTED: Final[tuple[Setting[object], ...]] = (

@@ -20,13 +20,22 @@ from odradek.net.loopback import is_loopback
 from odradek.net.renewing_tls import RenewingContext
 from odradek.sql.engine.engine import Engine
 from odradek.sql.engine.peers import Peers
-from odradek.sql.engine.settings import ACCESS_VALIDATOR, ALLOWED_ORIGINS, AUTHENTICATION, SERVICE_ID, USER_PERCENT_MAX, SqlSettings
+from odradek.sql.engine.settings import (
+    ACCESS_VALIDATOR,
+    ALLOWED_HEADERS,
+    ALLOWED_METHODS,
+    ALLOWED_ORIGINS,
+    AUTHENTICATION,
+    SERVICE_ID,
+    USER_PERCENT_MAX,
+    SqlSettings,
+)
 from odradek.sql.rest.application import Application
 from odradek.streams.assignment.task_id import HostInfo
 from odradek.web.access.access import Access
 from odradek.web.access.file_access import FileAccess
 from odradek.web.access.settings import AccessSettings, open_access
-from odradek.web.host import Host, HostSettings
+from odradek.web.host import ORIGIN_HEADERS, Host, HostSettings
 from odradek.web.http2_serving import serving_http2
 from odradek.web.login import read_users_file
 from odradek.web.security_settings import reject_unenforced
@@ -72,7 +81,14 @@ async def serving_sql(settings: SqlSettings, options: ServerOptions) -> AsyncIte
         access = await stack.enter_async_context(open_access("sql", options.access, client))
         peers = _with_token(_peers(options, sockets[0].getsockname()[1]), settings, options, access)
         names = [peers.endpoint.host, *options.allowed_hosts]
-        hosting = HostSettings(address=options.address, tls=options.tls, allowed_hosts=names, origins=settings[ALLOWED_ORIGINS])
+        hosting = HostSettings(
+            address=options.address,
+            tls=options.tls,
+            allowed_hosts=names,
+            origins=settings[ALLOWED_ORIGINS],
+            origin_methods=[one.upper() for one in settings[ALLOWED_METHODS]] or ["*"],
+            origin_headers=settings[ALLOWED_HEADERS] or ORIGIN_HEADERS,
+        )
         engine = Engine(settings, peers, access)
         host = Host(Application(engine), hosting, access)
         await stack.enter_async_context(engine)
