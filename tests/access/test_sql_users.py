@@ -79,6 +79,9 @@ def test_a_view_is_suspended_without_its_owners_acls_and_loses_nothing(cluster, 
     assert "payments-in" not in sql.send("guest", "REFRESH MATERIALIZED VIEW totals").json()["message"]
     assert sql.http.get("/readyz").status_code == 200
 
+    with sql_service(cluster, tmp_path, users=write_users(tmp_path / "users.json", ops="Write")) as without_acls:
+        wait_until(lambda: "only a server with --kafka-acls" in without_acls.send("ops", "SHOW QUERIES").text)
+
     cluster.set_acls("payments", acl("payments", "ALL", "payments-*"))
     eventually(lambda: sql.rows("guest", lookup), [[3]])
     cluster.delete_user("payments")

@@ -9,14 +9,17 @@ import pytest
 from odradek.connect import SinkConnector
 from odradek.connect.access.privileges import privileged
 from odradek.connect.access.request_slots import WAITING_MAX, RequestSlots
+from odradek.connect.access.rights import Rights
 from odradek.connect.client_settings import ClientSettings
 from odradek.connect.config_providers import ConfigProviders
 from odradek.connect.converters.worker_registry import with_registry
+from odradek.connect.core.owners import OWNER
 from odradek.connect.plugin.catalog import Catalog
 from odradek.connect.plugin.errors import AccessDenied
 from odradek.connect.tasks.record_errors import RecordErrors
 from odradek.serde.errors import RegistryRefused
 from odradek.serde.registered_schema import Refusal
+from odradek.web.access.access import Access
 
 CATALOG = Catalog.installed()
 KEYS = {"aws.access.key.id": "id", "aws.secret.access.key": "secret"}
@@ -141,3 +144,9 @@ def test_masking_does_not_reveal_another_teams_reference():
     first, second, third = ({"odradek.stored.owner": "User:a", "x": text} for text in ("${env:A}", "${env:B}", "orders"))
     for config in (first, second, third, first):
         assert providers.hidden(providers.resolved(config)["x"], config) == config["x"]
+
+
+def test_worker_without_acls_does_not_run_a_connector_that_has_an_owner():
+    rights, config = Rights(Access(), CATALOG, None, None), {"name": "orders", OWNER: "User:payments;scram"}
+    assert rights.report(config, rights.denial(config)).endswith("payments may not run connectors on a worker without --kafka-acls")
+    assert rights.denial({"name": "orders"}) is None

@@ -26,7 +26,7 @@ from odradek.serde.registry_client import RegistryClient
 from odradek.serde.schema_choice import serde_settings_of
 from odradek.serde.subject_names import NamedSubjects, subject_name
 from odradek.serde.writer import RecordWriter, latest_schema
-from odradek.web.access.identity import Identity
+from odradek.web.access.caller import Identity
 from odradek.web.access.user_login import UserLogin
 from odradek.web.limits import RequestRate
 

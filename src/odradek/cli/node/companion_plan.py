@@ -163,7 +163,7 @@ def _check_acls(settings: Settings, login: Mapping[str, str], logins: SecurityFo
             "--kafka-acls needs an authorizer, and SASL on the inter-broker listener", help_line="add --secure", code=ExitCode.WRONG_USAGE
         )
     if logins is not None and logins.users.exists():
-        # Otherwise a start without the flag would run every team's connectors and queries with the node's permissions.
+        # Otherwise a start without the flag would admit the file's users again, and stop every team's connectors and queries.
         unused = logins.users.rename(logins.users.with_suffix(".json.unused"))
         log.warning("Kafka's users and ACLs now govern the services, also without --kafka-acls", extra={"users_file": str(unused)})
 

@@ -108,6 +108,8 @@ class Rights:
     def denial(self, config: Config, reported: Collection[Use] = ()) -> Denial | None:
         """Why the connector may not run now. It is cheap enough to poll."""
         owner = self.owner(config)
+        if OWNER in config and not owner.has_acls:
+            return Denial("RUN", "CONNECTOR", config.get("name", ""), "run connectors on a worker without --kafka-acls")
         try:
             owner.check_login()
         except HttpRefusal:

@@ -32,7 +32,7 @@ from odradek.sql.syntax.statements import CreateAsSelect, CreateView, Describe, 
 from odradek.streams.assignment.task_id import HostInfo
 from odradek.streams.query.model import StoreUnavailable
 from odradek.streams.runtime.status import dropped_by_reason, input_records
-from odradek.web.access.identity import Identity
+from odradek.web.access.caller import Identity
 
 
 @final

@@ -90,7 +90,7 @@ class QueryRunner:
         self.denial: str | None = None
         self._owner = services.access.owner(deployment.record.owner)
         self._owner.request = f"query {deployment.query.id}"
-        self._has_current_acls = False
+        self._checks_owner = False
         self.runs_elsewhere = False
         # Whether a pull query has waited for the records that were there when the query started.
         self.is_warm = False
@@ -118,7 +118,7 @@ class QueryRunner:
 
     def check_owner(self) -> None:
         """Suspend or resume the query according to its owner's current ACLs."""
-        if not self._has_current_acls:
+        if not self._checks_owner:
             return
         owner, missing, denial = self._owner, self._missing_permissions(), None
         if missing:
@@ -127,6 +127,8 @@ class QueryRunner:
             denial = (
                 f"the query is suspended, because its owner {who(owner.principal)} {cause}. Its result is outdated until that is fixed."
             )
+        elif not owner.has_acls and not self.runs_elsewhere:
+            denial = "the query is suspended, because it has an owner, whose ACLs only a server with --kafka-acls can enforce."
         if denial is not None and denial != self.denial:
             for operation, topic in missing:
                 owner.audit(operation, "TOPIC", topic, allowed=False)
@@ -160,11 +162,11 @@ class QueryRunner:
         if self._missing_permissions():
             # Another server may have authorized the query with newer ACLs.
             await self._services.access.refresh()
-        self._has_current_acls = self._owner.has_acls
         while not self._stopping.is_set():
             started_s = clock()
             try:
                 self.runs_elsewhere = self._endpoint is None and bool(await self._members())
+                self._checks_owner = self.deployment.record.owner is not None
                 if not self.runs_elsewhere and await self._unless_stopped(wait_for_inputs()):
                     await self._run_instance()
                 await self._sleep(_MEMBERS_CHECK_S)

@@ -7,7 +7,7 @@ from typing import Final
 
 from odradek.security.client_identity import ANONYMOUS
 from odradek.web.access.audit import Audit
-from odradek.web.access.caller import Caller
+from odradek.web.access.caller import Caller, Identity
 from odradek.web.refusal import HttpRefusal
 
 # The most logins that are remembered without an open request or connection.
@@ -32,8 +32,11 @@ class Access:
         return None if self.needs_login else Caller(ANONYMOUS, self.audit)
 
     def owner(self, stored: str | None) -> Caller:
-        """The permissions of a connector or query with this `Caller.owner`. None has those of the service."""
-        return Caller(ANONYMOUS, self.audit)
+        """The permissions of a connector or query with this `Caller.owner`. None has those of the service.
+
+        What has an owner must not run unless the result `has_acls`.
+        """
+        return Caller(ANONYMOUS if stored is None else Identity.decode(stored).principal, self.audit)
 
     def owner_named(self, principal: str) -> str | None:
         """The `Caller.owner` of a user for whom an administrator creates something."""

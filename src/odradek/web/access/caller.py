@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass
 from enum import Enum
-from typing import Final
+from typing import Final, final
+from urllib.parse import quote, unquote
 
 from odradek.security.acl import AclOperation, ResourceKind
 from odradek.security.sentences import action, who
@@ -24,6 +26,23 @@ class Need(Enum):
     WRITE = "write"
     MONITOR = "monitor"
     ADMIN = "admin"
+
+
+@final
+@dataclass(frozen=True, slots=True)
+class Identity:
+    principal: str
+    is_scram_user: bool = False
+    is_super_user: bool = False
+
+    def encode(self) -> str:
+        """The stored format, such as `User:alice;scram`."""
+        return quote(self.principal, safe=":@=,") + ";scram" * self.is_scram_user + ";super" * self.is_super_user
+
+    @classmethod
+    def decode(cls, stored: str) -> Identity:
+        principal, *flags = stored.split(";")
+        return cls(unquote(principal), "scram" in flags, "super" in flags)
 
 
 class Caller:

@@ -1,13 +1,11 @@
-"""A Kafka user's identity: how it is requested from a broker, and how it is stored as an owner."""
+"""Requests a Kafka user's identity from a broker."""
 
 from __future__ import annotations
 
 import secrets
 from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import asynccontextmanager
-from dataclasses import dataclass
-from typing import Final, final
-from urllib.parse import quote, unquote
+from typing import Final
 
 from odradek.client import ClientError, UnsupportedByBroker
 from odradek.client.connection.broker_connection import VERSION, ClientIdentity, Connection
@@ -24,23 +22,6 @@ from odradek.web.refusal import HttpRefusal
 
 TIMEOUT_S: Final = 10.0
 PROBED_TOPICS_MAX: Final = 100
-
-
-@final
-@dataclass(frozen=True, slots=True)
-class Identity:
-    principal: str
-    is_scram_user: bool = False
-    is_super_user: bool = False
-
-    def encode(self) -> str:
-        """The stored format, such as `User:alice;scram`."""
-        return quote(self.principal, safe=":@=,") + ";scram" * self.is_scram_user + ";super" * self.is_super_user
-
-    @classmethod
-    def decode(cls, stored: str) -> Identity:
-        principal, *flags = stored.split(";")
-        return cls(unquote(principal), "scram" in flags, "super" in flags)
 
 
 @asynccontextmanager

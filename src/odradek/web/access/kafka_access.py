@@ -15,8 +15,8 @@ from odradek.security.acl import CLUSTER_NAME, AclOperation, ResourceKind
 from odradek.web.access.access import LOGINS_MAX, Access, unauthorized
 from odradek.web.access.acl_copy import POLL_S, AclCopy
 from odradek.web.access.audit import Audit, connection_settings
-from odradek.web.access.caller import Caller, Need
-from odradek.web.access.identity import TIMEOUT_S, Identity
+from odradek.web.access.caller import Caller, Identity, Need
+from odradek.web.access.identity import TIMEOUT_S
 from odradek.web.access.kafka_logins import VERIFY_S, KafkaLogins, Login
 from odradek.web.periodic import repeating
 from odradek.web.refusal import HttpRefusal

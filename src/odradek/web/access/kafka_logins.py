@@ -12,7 +12,8 @@ from weakref import WeakValueDictionary
 from odradek.client.connection.core.address import Address
 from odradek.web.access.access import LOGINS_MAX, parse_authorization, unauthorized
 from odradek.web.access.acl_copy import AclCopy
-from odradek.web.access.identity import Identity, connected_as, is_super_user, principal_of
+from odradek.web.access.caller import Identity
+from odradek.web.access.identity import connected_as, is_super_user, principal_of
 from odradek.web.kafka_credentials import OAUTH, Credentials, accepted_credentials, credential_candidates
 from odradek.web.limits import RequestRate
 from odradek.web.refusal import HttpRefusal
