@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from odradek.cli.node.security_folder import complete_folder, security_folder_of
 from odradek.config.broker.listeners import listeners
 from odradek.config.properties_file import parse_properties_file
 from odradek.testing import Kafka
@@ -24,13 +25,15 @@ def test_commands_of_the_page_run(tmp_path: Path, monkeypatch: pytest.MonkeyPatc
     settings = dict(re.findall(r"^(authorizer\.class\.name|super\.users)=(.*)$", page, re.MULTILINE))
     monkeypatch.chdir(tmp_path)
     (tmp_path / "secret.txt").write_text("a long secret")
+    complete_folder(security_folder_of(tmp_path / "kafka-1"), ["localhost"])
 
     with Kafka(settings=settings | {"super.users": f"{settings['super.users']};User:ANONYMOUS"}) as kafka:
         outcomes = [
             run_line(line.replace(" <", f" -b {kafka.bootstrap} <") if "<" in line else f"{line} -b {kafka.bootstrap}") for line in lines
         ]
 
-    assert [(it.code, it.err) for it in outcomes] == [(0, "")] * len(lines)
+    notes = ["note: the old password works until this node restarts" if "--data" in line else "" for line in lines]
+    assert [(it.code, it.err.partition(". Then")[0]) for it in outcomes] == [(0, note) for note in notes]
     assert len(lines) >= 3
 
 

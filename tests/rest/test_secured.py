@@ -45,7 +45,8 @@ def test_callers_act_with_their_own_permissions(node):
     proxy.auth = ALICE
     assert proxy.get("/topics").json() == ["orders"]
     assert proxy.post("/topics/payroll", content="1").json()["error_code"] == 40301
-    assert proxy.produce("orders", [{"value": 1}], "avro", value_schema='"int"').status_code == 403
+    assert proxy.produce("orders", [{"value": 1}], "avro", value_schema='"int"').status_code == 200
+    assert proxy.produce("payroll", [{"value": 1}], "avro", value_schema='"int"').status_code == 403
     url = proxy.subscribe("orders")
     assert proxy.get(f"{url}/records", auth=CAROL).status_code == proxy.delete(url, auth=CAROL).status_code == 404
     assert proxy.read(url)[0]["value"] == 1
