@@ -5,7 +5,8 @@ from __future__ import annotations
 import argparse
 import asyncio
 import secrets
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
+from itertools import product
 from typing import Final
 
 from odradek.base.error_codes import ErrorCode
@@ -92,20 +93,23 @@ async def _expire_tokens(admin: AdminClient, options: argparse.Namespace) -> lis
         raise ClientError("expiring delegation tokens needs a SASL listener")
     await admin.users.set_password(options.user, password, mechanism=mechanisms)
     try:
-        for pause_s in LOGIN_PAUSES_S:
+        for pause_s, mechanism in product(LOGIN_PAUSES_S, MECHANISM_BY_NAME):
             await asyncio.sleep(pause_s)
-            for mechanism in MECHANISM_BY_NAME:
-                try:
-                    async with Admin(options.bootstrap, settings | {"sasl.mechanism": mechanism}) as own:
-                        tokens = await _tokens(own, options.user) or []
-                        for token in tokens:
-                            await own.tokens.expire(token.hmac)
-                        return tokens
-                except ClientError as error:
-                    failure = error
+            try:
+                return await _expire_own_tokens(options.bootstrap, settings | {"sasl.mechanism": mechanism})
+            except ClientError as error:
+                failure = error
         raise failure
     finally:
         await admin.users.delete_password(options.user, mechanisms)
+
+
+async def _expire_own_tokens(bootstrap: str, settings: Mapping[str, str]) -> list[DelegationToken]:
+    async with Admin(bootstrap, settings) as own:
+        tokens = await _tokens(own, settings["sasl.username"]) or []
+        for token in tokens:
+            await own.tokens.expire(token.hmac)
+    return tokens
 
 
 async def _delete_credentials(admin: AdminClient, name: str) -> None:
