@@ -1,6 +1,7 @@
 """Owners, revocation, limits and secrets on SQL servers with several users."""
 
 import json
+import threading
 
 import psycopg
 import pytest
@@ -10,11 +11,12 @@ from odradek.base.errors import OdradekError
 from odradek.sql.engine.peers import KEY_HEADER, PEER_HEADER
 from odradek.sql.engine.settings import SqlSettings
 from odradek.sql.errors import SqlError
+from odradek.sql.functions import limits
 from odradek.web.access import kafka_access
 from odradek.web.login import password_hash
 from tests.access.cluster import acl, login, secured_cluster, token
 from tests.access.sql_service import add_service_user, sql_service
-from tests.support.polling import eventually, wait_until
+from tests.support.polling import TIMEOUT_S, eventually, wait_until
 from tests.support.sql_server import sql_server
 
 LIMITS = {"ksql.query.adhoc.max.concurrent": 2, "ksql.query.user.max.percent": 2, "ksql.query.persistent.active.limit": 50}
@@ -65,6 +67,8 @@ def test_a_view_is_suspended_without_its_owners_acls_and_loses_nothing(cluster, 
     assert clause in sql.send("payments", create.format("")).json()["message"]
     sql.run("payments", create.format(clause))
     eventually(lambda: sql.rows("guest", lookup), [[1]])
+    (listed,) = sql.send("guest", "SHOW MATERIALIZED VIEWS").json()[0]["views"]
+    assert (listed["name"], listed["sourceTopics"], listed["lag"]) == ("TOTALS", [], None)
     assert "one user's share" in sql.send("payments", "CREATE STREAM c WITH (KAFKA_TOPIC='payments-c') AS SELECT * FROM payments").text
 
     cluster.set_acls("payments", acl("payments", "ALL", "payments-totals"))
@@ -91,6 +95,30 @@ def test_a_view_is_suspended_without_its_owners_acls_and_loses_nothing(cluster, 
     sql.wait_for_audit("payments", "READ", "TOPIC", "payments-in", allowed=False)
     sql.wait_for_audit("guest", "READ", "TOPIC", "payments-totals", allowed=True)
     sql.wait_for_audit("admin", "DELETE", "TOPIC", "payments-totals", allowed=True)
+
+
+@pytest.mark.parametrize(("team", "kind"), [("heavy", "TABLE"), ("heavier", "MATERIALIZED VIEW")])
+def test_a_busy_persistent_query_does_not_block_other_users(cluster, sql, monkeypatch, team, kind):
+    add_team(cluster, sql, team)
+    add_team(cluster, sql, other := f"not{team}")
+    is_busy, may_finish, lookup = threading.Event(), threading.Event(), f"SELECT n FROM {team}_sums WHERE k = 'b'"
+    query = f"SELECT k, SUM(REDUCE(ARRAY[n], 0, (a, b) => a + b)) AS n FROM {team} GROUP BY k"
+    sql.run(team, f"CREATE {kind} {team}_sums WITH (KAFKA_TOPIC='{team}-sums') AS {query}")
+    sql.run(team, f"INSERT INTO {team} VALUES ('b', 1)")
+    eventually(lambda: sql.rows(team, lookup), [[1]])
+
+    monkeypatch.setattr(limits, "spend", lambda _: (is_busy.set(), may_finish.wait()))
+    try:
+        sql.run(team, f"INSERT INTO {team} VALUES ('b', 2)")
+        assert is_busy.wait(TIMEOUT_S)
+        assert (sql.queries(other), sql.rows(other, f"SELECT n FROM {other}")) == ([], [[1]])
+    finally:
+        may_finish.set()
+    eventually(lambda: sql.rows(team, lookup), [[3]])
+    cluster.set_acls(team, acl(team, "ALL", f"{team}-sums"))
+    eventually(lambda: [one["state"] for one in sql.queries(team)], ["ERROR"])
+    sql.run(team, f"DROP {kind} {team}_sums DELETE TOPIC")
+    wait_until(lambda: "odradek streams worker" not in {one.name for one in threading.enumerate()})
 
 
 def test_open_queries_end_with_their_acl_and_connections_with_their_password(cluster, sql):

@@ -32,6 +32,7 @@ from odradek.sql.syntax.statements import CreateAsSelect, CreateView, Describe, 
 from odradek.streams.assignment.task_id import HostInfo
 from odradek.streams.query.model import StoreUnavailable
 from odradek.streams.runtime.status import dropped_by_reason, input_records
+from odradek.streams.runtime.worker import Worker
 from odradek.web.access.caller import Identity
 
 
@@ -56,8 +57,8 @@ class Descriptions:
     async def other_servers(self) -> set[HostInfo]:
         """The servers that have tasks of a persistent query."""
         hosts: set[HostInfo] = set()
-        for runner in list(self._queries.runners.values()):
-            for worker in await runner.running.instance.status() if runner.running else ():
+        for workers in await asyncio.gather(*(one.call_unless_busy(Worker.status) for one in self._queries.runners.values())):
+            for worker in workers:
                 hosts.update(worker.assignment.active_by_host, worker.assignment.standby_by_host)
         return set() if self._peers is None else hosts - {self._peers.endpoint}
 
@@ -81,9 +82,12 @@ class Descriptions:
             case "VIEWS":
                 await self.poll_servers()
                 # During a backfill, each request to the brokers waits for a batch of work, so the views' requests must overlap.
-                views = [view for view in await asyncio.gather(*map(self._view, self._state.deployments.values())) if view]
+                visible = [one for one in self._services.state.deployments.values() if one.query.sink in self._catalog.sources]
+                views = [view for view in await asyncio.gather(*map(self._view, visible)) if view]
                 views.sort(key=lambda view: view["name"])
-                return {"@type": "views", "views": views} | await self._warnings(view["queryId"] for view in views)
+                return {"@type": "views", "views": views} | await self._warnings(
+                    view["queryId"] for view in views if view["queryId"] in self._state.deployments
+                )
             case "TOPICS":
                 return await self._topics(statement, settings)
             case "QUERIES":
@@ -302,13 +306,18 @@ class Descriptions:
             return None
         runner, state = self._queries.runners.get(query.id), self._state_of(deployment)
         progress = (runner and runner.view) or ViewProgress(cluster, group, plan)
-        lag, percent = await progress.measure() if all(map(self._permissions.sees_topic, plan.topics)) else (0, 0)
+        topics = [one for one in plan.topics if query.id in self._state.deployments or self._permissions.sees_topic(one)]
+        lag, percent = await progress.measure()
         if state == "RUNNING" and runner is None and not await cluster.member_client_ids(group):
             state = "STOPPED"
         elif state == "RUNNING" and runner is not None and progress.is_backfilling:
             state, percent = "BACKFILLING", min(percent, 99)
-        names = {"name": query.sink, "topic": plan.sink.topic, "queryId": query.id, "sourceTopics": list(plan.topics)}
-        return names | {"state": state, "lag": lag, "backfillPercent": percent}
+        names = {"name": query.sink, "topic": plan.sink.topic, "queryId": query.id, "sourceTopics": topics}
+        return names | {
+            "state": state,
+            "lag": lag if all(map(self._permissions.sees_topic, plan.topics)) else None,
+            "backfillPercent": percent,
+        }
 
     async def _record_counts(self, query_id: str, running: Running) -> Entity:
         """What this server's tasks have processed and dropped since they started. ksqlDB has no such field."""

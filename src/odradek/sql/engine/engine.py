@@ -117,7 +117,8 @@ class Engine:
         await self.queries.check_owners()
 
     async def _positions(self) -> PartPositions:
-        running = [(name, runner.running.instance) for name, runner in self.queries.runners.items() if runner.running is not None]
+        # One user's costly query must neither delay the health check nor fail it.
+        running = [(name, one.running.instance) for name, one in self.queries.runners.items() if one.running and not one.has_thread]
         parts = {f"query {name} {task}": offsets for name, instance in running for task, offsets in (await instance.positions()).items()}
         return {"the command topic": self.services.commands.positions(), **parts}
 

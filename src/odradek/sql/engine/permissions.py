@@ -22,7 +22,7 @@ from odradek.sql.formats.codecs import Formats
 from odradek.sql.planner.environment import Environment, TopicInfo
 from odradek.sql.syntax import statements as s
 from odradek.sql.syntax.parameters import nodes_of
-from odradek.sql.syntax.queries import SourceRef
+from odradek.sql.syntax.queries import CommonTable, SourceRef
 from odradek.sql.user_threads import thread_of
 from odradek.web.access.caller import Caller, Need
 from odradek.web.refusal import HttpRefusal
@@ -108,9 +108,10 @@ class Permissions(TopicGuard):
             return
         state, visible = self._services.state, self.visible()
         names = {one.name: one.written or one.name for one in nodes_of(statement) if isinstance(one, SourceRef)}
-        if isinstance(statement, _NAMING_A_SOURCE) and statement.name:
+        if isinstance(statement, _NAMING_A_SOURCE) and statement.name and getattr(statement, "what", "") not in ("CONNECTOR", "FUNCTION"):
             names[statement.name] = statement.name
-        unknown = [name for name in names if name in error.message and name not in visible.catalog.sources]
+        common_tables = {one.name for one in nodes_of(statement) if isinstance(one, CommonTable)}
+        unknown = [name for name in names if name not in common_tables and name in error.message and name not in visible.catalog.sources]
         for name in unknown:
             if (source := state.catalog.sources.get(name)) is not None:
                 self.caller.audit("DESCRIBE", source.kind, name, allowed=False)

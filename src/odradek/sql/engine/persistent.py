@@ -98,9 +98,8 @@ class PersistentQueries:
     async def check_owners(self) -> None:
         for runner in list(self.runners.values()):
             runner.check_owner()
-            if runner.denial is not None and runner.running is not None:
-                # Cached results must not be written long after a revocation.
-                await runner.running.instance.call(Worker.request_commit)
+        # Cached results must not be written long after a revocation.
+        await asyncio.gather(*(one.call_unless_busy(Worker.request_commit) for one in self.runners.values() if one.denial is not None))
 
     async def _run(self, runner: QueryRunner) -> None:
         watching = asyncio.create_task(self._watch_view(runner), name=f"sql progress of {runner.deployment.query.id}")

@@ -66,6 +66,7 @@ class ProcessingLog:
         self.counts: Counter[str] = Counter()
         self.expression_counts: Counter[str] = Counter()
         self._cluster = cluster
+        self._loop = asyncio.get_running_loop()
         # For each persistent query: when it was defined, and its first failure of each kind since then.
         self._watched: dict[str, tuple[int, dict[str, str]]] = {}
         self._read_until: dict[TopicPartition, int] = {}
@@ -140,6 +141,9 @@ class ProcessingLog:
                 self._add_example(
                     logger[1], entry["message"][_FIELDS[kind]]["errorMessage"], entry["time"], is_warning=entry.get("level") == "WARN"
                 )
+
+    def record_from_thread(self, query_id: str, failure: ProcessingFailure) -> None:
+        self._loop.call_soon_threadsafe(self.record, query_id, failure)
 
     def record(self, query_id: str, failure: ProcessingFailure) -> None:
         """Write an entry. The server's own log gets a query's 1st, 2nd, 4th failure and so on."""

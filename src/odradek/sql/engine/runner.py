@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import re
 import time
 from collections import deque
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import Any, Final, final
+from typing import Any, Final, TypeVar, final
 
 from odradek.base.backoff import Backoff, RestartDelays
 from odradek.security.sentences import who
@@ -34,6 +35,7 @@ from odradek.streams.runtime.clients import Environment
 from odradek.streams.runtime.instance import Instance
 from odradek.streams.runtime.status import State as InstanceState
 from odradek.streams.runtime.status import distinct_warnings, dropped_by_reason
+from odradek.streams.runtime.worker import Worker
 from odradek.streams.settings import StreamsSettings
 from odradek.web.access.caller import Need
 
@@ -45,6 +47,11 @@ _MEMBERS_CHECK_S: Final = 1.0
 _RECOVERY_POLL_S: Final = 0.1
 # The healthy tasks of a failing query commit too, so one commit does not prove a recovery.
 _HEALTHY_CHECKS: Final = 3
+# Lambdas and table functions multiply the work for one record.
+_COSTLY: Final = re.compile(r"=>|EXPLODE|UNNEST|GENERATE_SERIES", re.IGNORECASE)
+_BUSY_S: Final = 1.0
+
+T = TypeVar("T")
 LATE_RECORDS: Final = "records were dropped because their window had closed. A longer GRACE PERIOD would include them."
 
 
@@ -56,6 +63,11 @@ class Running:
     instance: Instance
     router: Router
     codec: StoreCodec | None
+
+
+def needs_thread(deployment: Deployment) -> bool:
+    """Whether one record of a user's query could block the other users."""
+    return deployment.record.owner is not None and _COSTLY.search(deployment.query.statement) is not None
 
 
 def build_query(
@@ -70,7 +82,8 @@ def build_query(
     streams["producer.allow.auto.create.topics"] = "false"
     formats = services.formats_of(services.access.owner(record.owner), deployment.application_id)
     environment = replace(services.environment(services.settings), formats=formats, settings=record.original_properties)
-    on_failure = partial(services.processing_log.record, deployment.query.id)
+    record_failure = services.processing_log.record_from_thread if needs_thread(deployment) else services.processing_log.record
+    on_failure = partial(record_failure, deployment.query.id)
     if isinstance(plan, ViewQueryPlan):
         return plan.build(deployment.application_id, streams, environment, log=on_failure)
     return build(plan, deployment.application_id, streams, environment, log=on_failure, realignments=realignments)
@@ -82,6 +95,7 @@ class QueryRunner:
 
     def __init__(self, services: Services, deployment: Deployment, endpoint: HostInfo | None, is_paused: Callable[[], bool]) -> None:
         self.deployment = deployment
+        self.has_thread = needs_thread(deployment)
         self.running: Running | None = None
         self.errors: deque[dict[str, Any]] = deque(maxlen=services.settings[ERRORS_KEPT])
         self.warnings: list[str] = []
@@ -137,9 +151,17 @@ class QueryRunner:
         self.denial = denial
 
     def _is_held(self) -> bool:
-        """Streams calls this before each batch."""
-        self.check_owner()
-        return self.denial is not None or self._is_paused()
+        """Streams calls this before each batch. Another thread must not change the runner."""
+        if not self.has_thread:
+            self.check_owner()
+        return self.denial is not None or self._is_paused() or (self.has_thread and bool(self._missing_permissions()))
+
+    async def call_unless_busy(self, function: Callable[[Worker], T]) -> list[T]:
+        """Like `Instance.call`, for work on behalf of all users, which must not wait for this query's thread."""
+        with suppress(TimeoutError):
+            async with asyncio.timeout(_BUSY_S if self.has_thread else None):
+                return await self.running.instance.call(function) if self.running else []
+        return []
 
     def stop(self) -> None:
         """Make `run` commit and return."""
@@ -213,7 +235,11 @@ class QueryRunner:
             query = await asyncio.to_thread(build_query, services, deployment, extra, realignments)
             await carry_over_progress(services.cluster, query.app, realignments)
         topology = query.app.topology()
-        instance = Instance(topology, StreamsSettings(deployment.application_id, query.app.settings), Environment(is_paused=self._is_held))
+        self.check_owner()
+        environment = Environment(is_paused=self._is_held, isolates_workers=self.has_thread)
+        # More threads would give one user a larger share of the interpreter.
+        settings = {**query.app.settings, "num.stream.threads": 1} if self.has_thread else query.app.settings
+        instance = Instance(topology, StreamsSettings(deployment.application_id, settings), environment)
         codec = None if query.table is None else StoreCodec(topology, query.table.store)
         await instance.start()
         self.running = Running(query, instance, Router(instance), codec)

@@ -121,11 +121,14 @@ def catalog_rows(relations: Sequence[Relation], user: str, name: str, settings: 
     fill("pg_type", ((one.array_oid, f"_{one.name}", -1, "A", one.oid, 0, "array_in") for one in TYPES))
     # The JDBC driver reads the maximum length of a name from this type.
     fill("pg_type", [(19, "name", 256, "S", 0, 0, "namein")])
-    fill("pg_class", ((one.oid, one.name, "m" if one.definition else "r") for one in relations))
-    fill("pg_tables", ((one.name, user) for one in relations if not one.definition))
-    fill("pg_matviews", (("public", one.name, user, one.definition) for one in relations if one.definition))
+    fill("pg_class", ((one.oid, one.name, "m" if one.definition is not None else "r") for one in relations))
+    fill("pg_tables", ((one.name, user) for one in relations if one.definition is None))
+    fill("pg_matviews", (("public", one.name, user, one.definition) for one in relations if one.definition is not None))
     fill("pg_description", ((one.oid, 0, one.comment) for one in relations))
-    fill("information_schema.tables", ((name, "public", one.name, "VIEW" if one.definition else "BASE TABLE") for one in relations))
+    fill(
+        "information_schema.tables",
+        ((name, "public", one.name, "VIEW" if one.definition is not None else "BASE TABLE") for one in relations),
+    )
     for relation in relations:
         for number, column in enumerate(relation.columns, 1):
             shown, mapped = shown_name(column.name), postgres_type(column.type)

@@ -25,6 +25,8 @@ class Environment:
     uses_threads: bool = True
     # While this returns True, the workers keep their tasks and answer queries, but process no records.
     is_paused: Callable[[], bool] = field(default=lambda: False)
+    # Whether each worker has its own thread, which then also calls `is_paused`.
+    isolates_workers: bool = False
 
     def now_ms(self) -> int:
         """The wall-clock time."""

@@ -30,6 +30,7 @@ from odradek.streams.runtime.task_state import database_kind
 from odradek.streams.runtime.worker import Worker
 from odradek.streams.runtime.worker_process import WorkerProcess
 from odradek.streams.runtime.worker_supervisor import WorkerSupervisor
+from odradek.streams.runtime.worker_thread import WorkerThread
 from odradek.streams.settings import NUM_STREAM_THREADS, STATE_MAX_AGE_MS, StreamsSettings
 from odradek.streams.topology.topology import SubTopology, Topology
 
@@ -67,7 +68,7 @@ class Instance:
         self._environment = environment or Environment()
         self._parts_by_store = {store: part for part in topology.sub_topologies() if not part.is_global for store in part.stores}
         self._directory: StateDirectory | None = None
-        self._workers: list[WorkerSupervisor | WorkerProcess] = []
+        self._workers: list[WorkerSupervisor | WorkerProcess | WorkerThread] = []
         self._running: asyncio.Task[None] | None = None
         self._state_changed = asyncio.Event()
 
@@ -95,8 +96,9 @@ class Instance:
     async def start(self) -> Self:
         """Start the workers and return immediately, as `async with` does. Without `fork_workers`, they share this event loop."""
         if self._running is not None or not self._workers:
-            self._workers += self._supervisors(self._open_directory())
-            if len(self._workers) > 1:
+            supervisors, is_isolated = self._supervisors(self._open_directory()), self._environment.isolates_workers
+            self._workers += [WorkerThread(one) if is_isolated else one for one in supervisors]
+            if len(self._workers) > 1 and not is_isolated:
                 log.info("the workers share one event loop; Streams.run() gives each its own process")
         for worker in self._workers:
             worker.on_state = self._update_state

@@ -103,6 +103,10 @@ class WorkerSupervisor:
         """Return `function(worker, *arguments)`."""
         if self._worker is None:
             await asyncio.sleep(0)
+        return function(self.worker, *arguments)
+
+    @property
+    def worker(self) -> Worker:
         if self._worker is None:
             raise Misuse("the instance was not started")
-        return function(self._worker, *arguments)
+        return self._worker
