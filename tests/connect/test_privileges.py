@@ -7,6 +7,7 @@ from unittest.mock import AsyncMock, Mock
 import pytest
 
 from odradek.connect import SinkConnector
+from odradek.connect.access.admission import Admission
 from odradek.connect.access.privileges import privileged
 from odradek.connect.access.request_slots import WAITING_MAX, RequestSlots
 from odradek.connect.access.rights import Rights
@@ -16,10 +17,12 @@ from odradek.connect.converters.worker_registry import with_registry
 from odradek.connect.core.owners import OWNER
 from odradek.connect.plugin.catalog import Catalog
 from odradek.connect.plugin.errors import AccessDenied
+from odradek.connect.store.state import State
 from odradek.connect.tasks.record_errors import RecordErrors
 from odradek.serde.errors import RegistryRefused
 from odradek.serde.registered_schema import Refusal
-from odradek.web.access.access import Access
+from odradek.web.access.access import Access, basic_authorization
+from odradek.web.refusal import HttpRefusal
 
 CATALOG = Catalog.installed()
 KEYS = {"aws.access.key.id": "id", "aws.secret.access.key": "secret"}
@@ -150,3 +153,10 @@ def test_worker_without_acls_does_not_run_a_connector_that_has_an_owner():
     rights, config = Rights(Access(), CATALOG, None, None), {"name": "orders", OWNER: "User:payments;scram"}
     assert rights.report(config, rights.denial(config)).endswith("payments may not run connectors on a worker without --kafka-acls")
     assert rights.denial({"name": "orders"}) is None
+
+
+def test_administrator_cannot_give_a_team_a_connector_with_their_own_password():
+    admin = Mock(principal="User:admin", authorization=basic_authorization("admin", "secret"))
+    config = {"name": "orders", "odradek.owner": "payments", "value.converter.basic.auth.user.info": "admin:secret"}
+    with pytest.raises(HttpRefusal, match=r"your password in value\.converter"):
+        Admission(Mock(), State()).owned(admin, config)

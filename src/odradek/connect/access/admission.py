@@ -13,6 +13,7 @@ from odradek.connect.plugin.errors import ConnectError
 from odradek.connect.store.state import State
 from odradek.connect.tasks.sink_task import GROUP_PREFIX
 from odradek.security.sentences import who
+from odradek.web.access.access import parse_authorization
 from odradek.web.access.caller import Caller
 from odradek.web.refusal import HttpRefusal
 
@@ -47,6 +48,7 @@ class Admission:
             return config
         stored = {**config, OWNER: owner}
         if caller.is_admin and self.rights.owner(stored).principal != caller.principal:
+            _reject_own_password(caller, config)
             stored[APPROVER] = caller.owner or "operator"
         elif current is not None and APPROVER in current and public(current) == config:
             # Any change ends the approval, because even a new URL could send an approved secret elsewhere.
@@ -116,6 +118,14 @@ class Admission:
             raise caller.denial(
                 "CREATE", "CONNECTOR", name, f"have more tasks than user.tasks.max={limits.user_tasks_max}; lower tasks.max"
             )
+
+
+def _reject_own_password(caller: Caller, config: Config) -> None:
+    """An owner can read the configuration, and converters from before `--kafka-acls` have an administrator's password."""
+    user, secret = parse_authorization(caller.authorization or "") or ("", "")
+    forms = (f"{user}:{secret}", f'"{secret}"', f"'{secret}'")
+    if secret and (names := [name for name, text in config.items() if text == secret or any(one in text for one in forms)]):
+        raise HttpRefusal(400, f"The owner could read your password in {', '.join(names)}: remove it. The worker's registry needs none")
 
 
 def _tasks_max(config: Config) -> int:

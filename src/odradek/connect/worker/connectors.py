@@ -267,7 +267,9 @@ class Connectors:
             raise LedElsewhere(self.address_of(status.worker), self.store.catch_up)
 
     def address_of(self, worker: str) -> str:
-        """Return another worker's REST URL. Worker IDs have no scheme, so all workers are assumed to use the same one."""
+        """Return another worker's REST URL. Worker IDs have no scheme, so it is known only for the leader, and assumed for the others."""
+        if (leader := self.membership.place.leader_url.rstrip("/")).endswith(f"://{worker}"):
+            return leader
         return f"{self.membership.url.partition('://')[0]}://{worker}"
 
 
