@@ -11,11 +11,14 @@ import ssl
 import stat
 import subprocess
 import sys
+import time
 from pathlib import Path
 
 import httpx
 import pytest
 from cryptography import x509
+from joserfc import jwt
+from joserfc.jwk import ECKey
 
 from odradek.cli.main import main
 from odradek.cli.node.exposure import exposure_notice
@@ -26,6 +29,8 @@ from odradek.config.broker.security_settings import STANDARD_AUTHORIZER
 from odradek.config.broker.table import BROKER_SETTINGS
 from odradek.config.settings import Settings
 from odradek.web.login import UserFile
+from tests.console.harness import started
+from tests.support.polling import TIMEOUT_S
 from tests.support.shell_line import run_line
 
 PROJECT = Path(__file__).resolve().parents[3]
@@ -198,3 +203,14 @@ def test_new_password_of_admin_reaches_the_node_and_the_users_file(tmp_path):
     after, changed = complete_folder(folder, ["localhost"]), json.loads(folder.users.read_text())
     assert (after.user_password, after.node_password, changed["users"][1]) == ("new; pass=word #1", before.node_password, users[1])
     assert asyncio.run(UserFile(changed).has_password("admin", after.user_password))
+
+
+def test_jwks_url_lets_the_services_of_a_secured_node_accept_tokens(tmp_path):
+    key, unknown = (ECKey.generate_key("P-256", {"kid": "one"}) for _ in range(2))
+    (keys := tmp_path / "keys.json").write_text(json.dumps({"keys": [key.as_dict(private=False)]}))
+    claims = {"sub": "ada", "iat": int(time.time()), "exp": int(time.time()) + 3600}
+    words = f"--data={tmp_path}/data", "--port=0", "--connect-port=0", f"--set=sasl.oauthbearer.jwks.endpoint.url={keys.as_uri()}"
+    with started(tmp_path, "up", "--secure", *words) as url:
+        for signer, status in ((key, 200), (unknown, 401)):
+            headers = {"Authorization": f"Bearer {jwt.encode({'alg': 'ES256', 'kid': 'one'}, claims, signer)}"}
+            assert httpx.get(f"{url}/connectors", headers=headers, trust_env=False, timeout=TIMEOUT_S).status_code == status

@@ -81,9 +81,11 @@ def secured(properties: Mapping[str, str], data: Path, host: str | None) -> tupl
     )
     controllers = [name.strip() for name in properties["controller.listener.names"].split(",")]
     super_users = [f"User:{USER}", f"User:{NODE_USER}", properties.get("super.users", "")]
+    has_oauth = any(name.endswith("sasl.oauthbearer.jwks.endpoint.url") for name in properties)
     completed = {
         "authorizer.class.name": STANDARD_AUTHORIZER,
         "delegation.token.secret.key": known.token_secret,
+        **({f"listener.name.{LISTENER.lower()}.sasl.enabled.mechanisms": ",".join((*MECHANISMS, "OAUTHBEARER"))} if has_oauth else {}),
         **properties,
         **{name: _with_logins(properties[name]) for name in ("listeners", "advertised.listeners") if name in properties},
         "listener.security.protocol.map": ",".join(f"{name}:{LISTENER}" for name in (LISTENER, *controllers)),
