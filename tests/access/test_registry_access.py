@@ -137,9 +137,9 @@ def test_team_uses_confluents_client_with_its_kafka_password_or_a_token(cluster,
     assert [registry.get("/metrics", auth=one).status_code for one in (None, login("shop"), ADMIN)] == [401, 403, 200]
     assert client.delete_subject("shop-orders-value") == [1]
 
-    def audited():
+    def audited(user="shop"):
         lines = [json.loads(one.value) for one in records_of(cluster, "audit")]
-        return [(one["operation"], one["name"], one["allowed"]) for one in lines if one["principal"] == "User:shop"]
+        return [(one["operation"], one["name"], one["allowed"]) for one in lines if one["principal"] == f"User:{user}"]
 
     assert wait_until(audited, accept=lambda found: len(found) >= 5) == [
         ("WRITE", "shop-orders-value", True),
@@ -148,3 +148,4 @@ def test_team_uses_confluents_client_with_its_kafka_password_or_a_token(cluster,
         ("GET", "/metrics", False),
         ("DELETE", "shop-orders-value", True),
     ]
+    assert audited("other") == [("READ", "shop-orders-value", False)] * 2

@@ -150,6 +150,7 @@ def test_audit_log_has_every_change_and_denial(tmp_path):
             for method, user in (("GET", "ops"), ("POST", "ops"), ("POST", "analyst")):
                 await client.request(method, "/", headers=bearer(user))
             await client.get("/", auth=("new\nline", "wrong-password"))
+            await client.get("/", headers={"origin": "http://other.example"})
 
     asyncio.run(run())
     assert [
@@ -158,6 +159,7 @@ def test_audit_log_has_every_change_and_denial(tmp_path):
         ("User:ops", "POST", "/", True),
         ("User:analyst", "POST", "/", False),
         ("User:ANONYMOUS", "AUTHENTICATE", "new\nline", False),
+        ("User:ANONYMOUS", "GET", "/", False),
     ]
     assert "wrong-password" not in file.read_text()
 

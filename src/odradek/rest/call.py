@@ -15,7 +15,7 @@ from starlette.types import Receive, Scope, Send
 from odradek.base.byte_order_mark import ENCODING_BY_MARK
 from odradek.rest.access import ProxyUser
 from odradek.rest.callers import Caller, Callers
-from odradek.rest.errors import RestError
+from odradek.rest.errors import NOT_AUTHENTICATED, RestError
 from odradek.rest.settings import BODY_BYTES, STALL_MS
 
 T = TypeVar("T")
@@ -135,6 +135,8 @@ class Call:
         # The next chunk of a fast upload is always ready, so it must not take precedence.
         if not task.cancelled() and not (is_ended and reads_body):
             return task.result()
+        if is_ended and self.caller.login is not None and self.caller.login.is_revoked:
+            raise RestError(NOT_AUTHENTICATED, "the password or token is no longer valid")
         if is_ended:
             raise RestError(503, "the proxy is stopping, or the credentials are no longer confirmed")
         raise ClientDisconnect

@@ -142,6 +142,9 @@ class Host:
                     hint = _ACL_HINTS.get(need, "") if caller.has_acls else ""
                     raise HttpRefusal(403, f"Forbidden: this user is not authorized for this operation{hint}")
         except HttpRefusal as refusal:
+            if need is None:
+                # The request was rejected before authentication.
+                attach_caller(scope, Caller(ANONYMOUS, self._access.audit))
             await self._service.reject(scope, receive, partial(self._send_audited, scope, headers, None, send), refusal)
             return
         if self._access.audit.is_enabled:

@@ -21,6 +21,7 @@ from odradek.registry.routes.rights import READ, may_read
 from odradek.registry.routes.route import part, plain, route
 from odradek.registry.routes.version_json import formatted, version_json
 from odradek.schema.parsed_schema import SchemaType
+from odradek.web.host import caller_of
 from odradek.web.query import flag, whole_number
 
 SCHEMAS_MAX: Final = 1_000
@@ -123,7 +124,7 @@ class SchemaRoutes:
         schema_id = whole_number(request.path_params["id"])
         wanted = canonical(request.query_params.get("subject", ""))
         subject = behind_alias(self._state, wanted)
-        permitted = [one for one in carriers_of(self._state, schema_id, subject) if may_read(request, one.subject)]
+        permitted = _readable(request, carriers_of(self._state, schema_id, subject))
         found = of_subject(permitted, subject)
         if found is None:
             raise schema_not_found(schema_id)
@@ -145,8 +146,14 @@ class SchemaRoutes:
             return
         for context in self._state.all_contexts():
             schema_id = self._state.ids(context).id_of(guid.bytes)
-            versions = (
-                [] if schema_id is None else [one for one in self._state.with_id(schema_id, context) if may_read(request, one.subject)]
-            )
+            versions = [] if schema_id is None else _readable(request, self._state.with_id(schema_id, context))
             if versions:
                 yield context, versions[0].id, versions[0]
+
+
+def _readable(request: Request, versions: Sequence[SchemaVersion]) -> list[SchemaVersion]:
+    """The response does not distinguish a hidden schema from a missing one, but the audit log does."""
+    readable = [one for one in versions if may_read(request, one.subject)]
+    if versions and not readable:
+        caller_of(request).audit(READ.name, "SUBJECT", versions[0].subject, allowed=False)
+    return readable
