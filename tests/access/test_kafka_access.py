@@ -121,6 +121,19 @@ def test_new_password_ends_a_login_and_deleting_the_user_ends_the_owner(cluster)
     run(cluster, test)
 
 
+def test_token_without_acls_no_longer_manages_what_it_owns(cluster):
+    cluster.set_acls("contractor", acl("contractor", "READ", "orders"))
+
+    async def test(access):
+        caller = await access.authenticate(f"Bearer {token('contractor')}", "")
+        assert caller.may_manage(caller.owner)
+        cluster.set_acls("contractor")
+        await access.refresh()
+        assert not caller.may_manage(caller.owner)
+
+    run(cluster, test)
+
+
 def test_acting_for_an_owner_needs_create_tokens_and_cannot_claim_a_super_user(cluster):
     cluster.add_team("shop")
     cluster.add_user("worker", acl("worker", "CREATE_TOKENS", "User:shop", ResourceKind.USER))

@@ -11,7 +11,7 @@ from functools import lru_cache
 from typing import Final, final
 
 from odradek.security.acl import WILDCARD, Acl, AclOperation, Permission, ResourceKind
-from odradek.security.authorizer import Authorizer
+from odradek.security.authorizer import EVERYBODY, Authorizer
 
 DECISIONS_MAX: Final = 20_000
 # Callers choose names, so longer ones are not cached.
@@ -26,11 +26,15 @@ class ServiceAuthorizer:
         self.acls = frozenset(acls)
         applicable = (one for one in self.acls if one.host == WILDCARD or one.permission is Permission.DENY)
         self._authorizer = Authorizer(one if one.host == WILDCARD else replace(one, host=WILDCARD) for one in applicable)
+        self._grantees = {one.principal for one in self.acls if one.permission is Permission.ALLOW}
         self._cached = lru_cache(DECISIONS_MAX)(self._decide)
 
     def allows(self, principal: str, operation: AclOperation, kind: ResourceKind | None, name: str) -> bool:
         """The kind None is a subject of the schema registry."""
         return (self._cached if len(name) <= CACHED_NAME_LENGTH_MAX else self._decide)(principal, operation, kind, name)
+
+    def has_grants(self, principal: str) -> bool:
+        return principal in self._grantees or EVERYBODY in self._grantees
 
     def _decide(self, principal: str, operation: AclOperation, kind: ResourceKind | None, name: str) -> bool:
         if kind is not None:

@@ -140,7 +140,11 @@ class _KafkaCaller(Caller):
         return self.allows(operation, None, subject)
 
     def may_manage(self, owner: str | None) -> bool:
-        return self.is_admin or (owner is not None and Identity.decode(owner).principal == self.principal and not self._is_revoked())
+        if self.is_admin:
+            return True
+        # An issued OAuth token cannot be withdrawn, so deleting the user's ACLs must end this too.
+        is_active = self._access.acls.authorizer.has_grants(self.principal) and not self._is_revoked()
+        return is_active and owner is not None and Identity.decode(owner).principal == self.principal
 
 
 @asynccontextmanager
