@@ -1,4 +1,4 @@
-"""What needs an administrator, and where the worker's credentials go. No test here opens a file or a connection."""
+"""What needs an administrator, and where the worker's credentials go. No test here opens a connection."""
 
 import asyncio
 from dataclasses import make_dataclass
@@ -6,6 +6,7 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
+from odradek.cli.connect import serving
 from odradek.connect import SinkConnector
 from odradek.connect.access.admission import Admission
 from odradek.connect.access.privileges import privileged
@@ -13,6 +14,7 @@ from odradek.connect.access.request_slots import WAITING_MAX, RequestSlots
 from odradek.connect.access.rights import Rights
 from odradek.connect.client_settings import ClientSettings
 from odradek.connect.config_providers import ConfigProviders
+from odradek.connect.converters import registry_settings
 from odradek.connect.converters.worker_registry import with_registry
 from odradek.connect.core.owners import OWNER
 from odradek.connect.plugin.catalog import Catalog
@@ -160,3 +162,18 @@ def test_administrator_cannot_give_a_team_a_connector_with_their_own_password():
     config = {"name": "orders", "odradek.owner": "payments", "value.converter.basic.auth.user.info": "admin:secret"}
     with pytest.raises(HttpRefusal, match=r"your password in value\.converter"):
         Admission(Mock(), State()).owned(admin, config)
+
+
+@pytest.mark.parametrize(
+    ("text", "inherits"),
+    [("group.id=a", True), ("bootstrap.servers=127.0.0.1:2", False), ("security.protocol=SASL_SSL\nsasl.jaas.config=own", False)],
+)
+def test_password_of_the_context_goes_only_to_its_own_cluster(tmp_path, text, inherits):
+    (file := tmp_path / "worker.properties").write_text(text)
+    options = Mock(config=file, set=[], bootstrap="127.0.0.1:1", client_settings={"sasl.password": "secret"}, is_cluster_given=False)
+    assert ("sasl.password" in serving._config(options)) == inherits
+
+
+def test_converter_accepts_confluents_prefixed_name_for_the_registry_user(monkeypatch):
+    monkeypatch.setattr(registry_settings, "RegistryClient", lambda settings: settings)
+    assert registry_settings.registry_settings({"schema.registry.basic.auth.user.info": "a:b"}).registry == {"basic.auth.user.info": "a:b"}

@@ -73,7 +73,12 @@ def _config(options: argparse.Namespace) -> dict[str, str]:
             raise CommandFailed(f"--set {one} has no value", help_line="write it as --set NAME=VALUE", code=ExitCode.WRONG_USAGE)
         config[name.strip()] = value
     chosen = {"bootstrap.servers": options.bootstrap, **options.client_settings}
-    return chosen | config if options.config is not None and not options.is_cluster_given else config | chosen
+    if options.config is None or options.is_cluster_given:
+        return config | chosen
+    # The context's credentials go only to the context's cluster, and do not mix with the file's.
+    has_own_cluster = config.get("bootstrap.servers", options.bootstrap) != options.bootstrap
+    has_own_login = "security.protocol" in config and not config.keys().isdisjoint(("sasl.jaas.config", "sasl.username"))
+    return ({"bootstrap.servers": options.bootstrap} if has_own_cluster or has_own_login else chosen) | config
 
 
 async def _serve(plan: WorkerPlan, files: list[ConnectorFile], on_serving: Callable[[str], None] | None) -> None:

@@ -14,6 +14,7 @@ from odradek.serde.registry_client import RegistryClient
 
 log = logging.getLogger("odradek.connect")
 
+_PREFIXED_USER: Final = "schema.registry.basic.auth.user.info"
 _TLS: Final = ("ssl.", "schema.registry.ssl.")
 # Settings of the Java converters whose behavior is fixed here.
 WITHOUT_EFFECT: Final = frozenset(
@@ -43,6 +44,9 @@ def registry_definitions() -> list[Definition]:
 
 def registry_settings(config: Mapping[str, str]) -> RegistrySettings:
     """Raises SettingError if no registry is configured or a setting is unknown."""
+    if _PREFIXED_USER in config:
+        # Confluent's client has this older name too, and Confluent Cloud's examples use it.
+        config = {"basic.auth.user.info": config[_PREFIXED_USER], **{name: text for name, text in config.items() if name != _PREFIXED_USER}}
     of_registry = {name: text for name, text in config.items() if name in REGISTRY_SETTINGS or name.startswith(_TLS)}
     of_serde = {name: text for name, text in config.items() if name in SERDE_SETTINGS and name not in of_registry}
     idle = config.keys() - of_registry.keys() - of_serde.keys()
