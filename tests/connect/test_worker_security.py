@@ -70,6 +70,7 @@ def test_unenforced_setting_stops_the_start_with_its_name(setting):
 
 
 def test_override_policies():
+    assert list(override_problems({}, {"producer.override.sasl.login.class": "x.Y"})) == ["producer.override.sasl.login.class"]
     login, acks = "consumer.override.sasl.jaas.config", "producer.override.acks"
     principal = "org.apache.kafka.connect.connector.policy.PrincipalConnectorClientConfigOverridePolicy"
     policies = [{}, {POLICY: "None"}, {POLICY: principal}, {POLICY: "Allowlist"}, {POLICY: "Allowlist", ALLOWLIST: "retries, acks"}]

@@ -182,3 +182,9 @@ def test_unenforced_security_setting_is_named_without_its_value(name):
     with pytest.raises(SettingError, match=f"^{name}: ") as raised:
         reject_unenforced({**harmless, name: "marker"}, {"sasl.mechanism"}.__contains__)
     assert "marker" not in str(raised.value)
+
+
+def test_custom_login_class_of_a_client_is_never_enforced():
+    settings = {"producer.sasl.login.callback.handler.class": "x.Y", "sasl.login.callback.handler.class": "org.apache.kafka.Handler"}
+    with pytest.raises(SettingError, match=r"^producer\.sasl\.login\.callback\.handler\.class: "):
+        reject_unenforced(settings, lambda _: True)

@@ -7,6 +7,7 @@ from collections.abc import Callable, Mapping
 from typing import Final
 
 from odradek.base.errors import SettingError
+from odradek.config.client.security_settings import is_custom_security_class
 
 _SECURITY_NAME: Final = re.compile(
     r"(^|\.)(ssl|sasl|security|auth|authentication|authorization|authorizer|authn|oauth|oauthbearer|principal|acl|rbac|csrf|sni|fips)(\.|$)"
@@ -27,7 +28,11 @@ _REMEDIES: Final = {
 
 def reject_unenforced(settings: Mapping[str, str], is_enforced: Callable[[str], bool]) -> None:
     """Raises SettingError with the names, but not the values, of the security settings that would be ignored."""
-    names = [name for name, text in settings.items() if _requests_security(name.lower(), text.strip().lower()) and not is_enforced(name)]
+    names = [
+        name
+        for name, text in settings.items()
+        if is_custom_security_class(name, text) or (_requests_security(name.lower(), text.strip().lower()) and not is_enforced(name))
+    ]
     if names:
         remedies = [f" ({remedy})" for part, remedy in _REMEDIES.items() if any(part in name for name in names)]
         raise SettingError(

@@ -145,3 +145,9 @@ SECURITY_SETTINGS = (
     string("sasl.oauthbearer.scope.claim.name", "scope", _OF_BROKERS, importance=LOW, effect=INERT),
     string("sasl.oauthbearer.sub.claim.name", "sub", _OF_BROKERS, importance=LOW, effect=INERT),
 )
+
+
+def is_custom_security_class(name: str, text: str) -> bool:
+    """Whether a client setting, with any prefix, names Java code that would replace Kafka's own authentication or TLS."""
+    is_class = name.endswith(("callback.handler.class", "sasl.login.class", "ssl.engine.factory.class"))
+    return is_class and bool(text.strip()) and not text.strip().startswith("org.apache.kafka.")

@@ -7,6 +7,7 @@ from collections.abc import Mapping
 from typing import Final
 
 from odradek.base.errors import SettingError
+from odradek.config.client.security_settings import is_custom_security_class
 
 POLICY: Final = "connector.client.config.override.policy"
 ALLOWLIST: Final = "connector.client.config.override.allowlist"
@@ -30,7 +31,8 @@ def override_problems(worker: Mapping[str, str], connector: Mapping[str, str]) -
     """Kafka's validation error for each forbidden override."""
     policy = policy_of(worker)
     allowed = _OF_PRINCIPAL if policy == "Principal" else worker.get(ALLOWLIST, "").replace(",", " ").split()
-    return {
+    classes = [name for name, text in connector.items() if OVERRIDE.match(name) and is_custom_security_class(name, text)]
+    return {name: f"{name} names a Java class, which cannot run here; remove it." for name in classes} | {
         name: f"The '{policy}' policy does not allow '{found[1]}' to be overridden in the connector configuration."
         for name in connector
         if policy != "All" and (found := OVERRIDE.match(name)) and found[1] not in allowed

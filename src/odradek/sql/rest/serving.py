@@ -111,7 +111,7 @@ def _check_security_settings(settings: SqlSettings, options: ServerOptions) -> N
     def is_harmless(name: str) -> bool:
         return name in _HARMLESS or ignored[name].lower() == "false" or all("License" in one for one in ignored[name].split(","))
 
-    reject_unenforced(ignored, is_harmless)
+    reject_unenforced(settings.given, lambda name: name not in ignored or is_harmless(name))
     if settings[ACCESS_VALIDATOR].lower() != "off" and not options.access.has_acls:
         raise StartRefused(f"ksql.access.validator.enable={settings[ACCESS_VALIDATOR]} needs --kafka-acls")
 
