@@ -87,6 +87,9 @@ def test_table_is_made_changed_and_widened_by_plain_records(url: str) -> None:
 
 def test_rows_are_made_changed_deleted_and_read_when_names_are_odd(url: str) -> None:
     """Names hold what means something to a database, its driver or SQLAlchemy."""
+    if "sqlite" in url:
+        # Earlier versions reject a SQLite column named %(name)s.
+        pytest.importorskip("sqlalchemy", minversion="2.1.2")
     topic, key = 'an "odd" `table`: 100% it\'s :x', 'the :key% of "it"'
 
     def write(mode: str, *records: tuple[int, dict[str, int] | None]) -> list[Exception]:
