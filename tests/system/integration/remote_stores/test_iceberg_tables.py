@@ -47,17 +47,16 @@ def has_rows(warehouse: Path, commits: int, count: int) -> bool:
     return len(list(warehouse.rglob("*.metadata.json"))) > commits and len(rows(warehouse)) >= count
 
 
-def keeper_of(node: NodeInProcess) -> int:
-    """The process that keeps the tables of this test's node."""
-    address = f"127.0.0.1:{node.port}".encode()
+def keeper_id() -> int:
+    """The table writer of the node in this process."""
     for process in Path("/proc").glob("[0-9]*"):
         try:
-            words = (process / "cmdline").read_bytes()
+            words, status = (process / "cmdline").read_bytes(), (process / "status").read_text()
         except OSError:
             continue
-        if b"odradek.iceberg.process" in words and address in words:
+        if b"odradek.iceberg.process" in words and f"PPid:\t{os.getpid()}\n" in status:
             return int(process.name)
-    return 0
+    raise AssertionError("the node has no table writer")
 
 
 def test_table_has_each_record_once_through_crashes_of_its_keeper(tmp_path: Path) -> None:
@@ -77,10 +76,10 @@ def test_table_has_each_record_once_through_crashes_of_its_keeper(tmp_path: Path
             expected += [(attempt, 0, attempt), (attempt, 1, attempt + 10)]
             if attempt:
                 # At whatever it is doing now.
-                os.kill(keeper_of(node), signal.SIGKILL)
+                os.kill(keeper_id(), signal.SIGKILL)
             wait_until(partial(has_rows, tmp_path, attempt + 1, len(expected)))
             assert rows(tmp_path) == sorted(expected)
-        keeper = keeper_of(node)
+        keeper = keeper_id()
         work.close()
     wait_until(lambda: not Path(f"/proc/{keeper}/cmdline").exists() or not Path(f"/proc/{keeper}/cmdline").read_bytes())
 
