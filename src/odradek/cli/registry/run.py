@@ -17,7 +17,7 @@ from odradek.cli.node.properties import port_number
 from odradek.cli.node.run import add_log_arguments, start_logging
 from odradek.cli.problems import CommandFailed
 
-LIBRARIES: Final = ("starlette", "uvicorn", "httptools")
+LIBRARIES: Final = ("starlette", "uvicorn")
 PORT_DEFAULT: Final = 8081
 TOPIC_DEFAULT: Final = "_schemas"
 
