@@ -74,6 +74,7 @@ help:
 	@echo 'make large-cluster    simulate 100 brokers through a registration storm, a lost rack and a rolling restart (two minutes)'
 	@echo 'make integrations     run the Spark, Flink, ClickHouse, data frame and Pub/Sub recipes (RECIPE=spark selects one)'
 	@echo 'make differential     compare the CDC sources with Debezium, and the sinks with their source'
+	@echo 'make copies           compare database tables with their copies after COUNT=300 histories of migrations (SEED= replays one)'
 	@echo 'make generated-requests  compare the responses to generated requests with Apache Kafka, on one and three brokers (SEEDS=0:4)'
 	@echo 'make benchmark        rewrite the broker and client figures (40 minutes); ROWS=produce-16k,start only prints those rows'
 	@echo 'make clean            remove build output; keeps data and $(VENV)'
@@ -198,6 +199,10 @@ differential: $(VENV)/.development $(VENV)/.compiled
 	$(BIN)/python -m tests.connect.differential.transformations
 	$(BIN)/python -m tests.connect.differential.histories
 	$(BIN)/pytest tests/connect/differential/mysql_features.py
+
+.PHONY: copies
+copies: $(VENV)/.development $(VENV)/.compiled
+	$(BIN)/python -m tests.connect.copies.comparison $(if $(SEED),--seed $(SEED)) $(if $(COUNT),--count $(COUNT))
 
 .PHONY: generated-requests
 generated-requests: $(VENV)/.development $(VENV)/.compiled

@@ -128,7 +128,7 @@ class Postgres(DatabaseServer):
         super().__init__("postgresql")
 
     def _command(self):
-        return [*super()._command(), "-c", "max_replication_slots=20", "-c", "timezone=UTC"]
+        return [*super()._command(), "-c", "max_replication_slots=40", "-c", "max_wal_senders=40", "-N", "200", "-c", "timezone=UTC"]
 
     def restart(self):
         """A fast shutdown, and a start on the same port."""

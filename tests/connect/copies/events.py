@@ -1,0 +1,106 @@
+"""Records a topic's change events with librdkafka and fastavro, before retention or compaction removes them."""
+
+import io
+import json
+from datetime import timedelta
+from typing import NamedTuple
+
+import fastavro
+from confluent_kafka import OFFSET_BEGINNING, Consumer, TopicPartition
+
+from tests.connect.copies.columns import EPOCH, comparable, unscaled
+from tests.support.polling import Deadline
+
+MICROSECONDS = {"io.debezium.time.Timestamp": 1_000, "io.debezium.time.MicroTimestamp": 1}
+
+
+class Event(NamedTuple):
+    time_ns: int
+    operation: str
+    key: frozenset
+    row: dict | None
+    schemas: tuple
+
+
+def _column_schemas(envelope):
+    """The schemas of the row's columns, from a Connect or an Avro schema."""
+
+    def required(schema):
+        return next(one for one in schema if one != "null") if isinstance(schema, list) else schema
+
+    before = envelope["fields"][0]
+    if "field" in before:
+        return {one["field"]: one for one in before["fields"]}
+    return {one["name"]: required(one["type"]) for one in required(before["type"])["fields"]}
+
+
+def _exact(value, schema):
+    """Decode the values whose encoding depends on the column's precision."""
+    name = isinstance(schema, dict) and schema.get("connect.name", schema.get("name"))
+    if name in MICROSECONDS and isinstance(value, int):
+        return EPOCH + timedelta(microseconds=value * MICROSECONDS[name])
+    if name == "org.apache.kafka.connect.data.Decimal" and isinstance(value, str):
+        return unscaled(value, schema["parameters"]["scale"])
+    return value
+
+
+class Recorder:
+    def __init__(self, services, topic):
+        self._services, self._topic, self._offsets, self._schemas = services, topic, {}, {}
+        config = {"bootstrap.servers": services.bootstrap, "group.id": "recorder", "enable.auto.commit": False, "log_level": 0}
+        self._config = config | {"enable.partition.eof": True, "auto.offset.reset": "earliest", "fetch.wait.max.ms": 20}
+        self.events = []
+
+    def records(self, offsets=None):
+        """The records that the topic has now, from the start or from `offsets`."""
+        consumer, deadline, found = Consumer(self._config), Deadline(), []
+        try:
+            unread = set(consumer.list_topics(self._topic, timeout=60).topics[self._topic].partitions)
+            consumer.assign([TopicPartition(self._topic, one, (offsets or {}).get(one, OFFSET_BEGINNING)) for one in unread])
+            while unread:
+                assert deadline.is_ahead, f"timed out reading {self._topic}"
+                if (record := consumer.poll(1)) is not None:
+                    unread -= {record.partition()} if record.error() else set()
+                    found += [] if record.error() else [record]
+            return found
+        finally:
+            consumer.close()
+
+    def catch_up(self):
+        records = self.records(self._offsets)
+        self._offsets |= {one.partition(): one.offset() + 1 for one in records}
+        self.events += sorted((self._event(one) for one in records if one.value()), key=lambda event: event.time_ns)
+
+    def rows(self):
+        """The table that the events describe."""
+        rows = {}
+        for event in self.events:
+            if event.operation == "t":
+                rows.clear()
+            rows[event.key] = event.row
+        return [row for row in rows.values() if row]
+
+    def shows_change_at(self, index):
+        """Whether a reader can see that more than a write happened before this event."""
+        if not 0 < index < len(self.events):
+            return False
+        before, event = self.events[index - 1 : index + 1]
+        is_new_snapshot = event.operation == "r"
+        return is_new_snapshot or event.operation == "t" or (before.operation != "t" and event.schemas != before.schemas)
+
+    def _event(self, record):
+        (key_schema, key), (schema, value) = self._decode(record.key()), self._decode(record.value())
+        columns = _column_schemas(schema)
+        row = value["after"] and {name: _exact(one, columns[name]) for name, one in value["after"].items()}
+        identity = frozenset((name, comparable(one)) for name, one in (key or {}).items())
+        return Event(value["ts_ns"], value["op"], identity, row, (key_schema, columns))
+
+    def _decode(self, data):
+        if not data or data[0]:
+            document = json.loads(data or "{}")
+            return document.get("schema"), document.get("payload")
+        if (schema_id := int.from_bytes(data[1:5])) not in self._schemas:
+            schema = json.loads(self._services.request("registry", f"/schemas/ids/{schema_id}").json()["schema"])
+            self._schemas[schema_id] = schema, fastavro.parse_schema(schema)
+        schema, parsed = self._schemas[schema_id]
+        return schema, fastavro.schemaless_reader(io.BytesIO(data[5:]), parsed)

@@ -1,0 +1,262 @@
+"""Plays one history. It has its own database and connectors, because a failed task would stop the other tables of its connector."""
+
+import random
+import time
+from contextlib import ExitStack, closing, nullcontext, suppress
+from itertools import count
+
+import odradek.sql
+from tests.connect.copies.events import Recorder
+from tests.connect.copies.history import MIGRATIONS
+from tests.connect.copies.readers import Iceberg, JdbcSink, Query, Reading, View
+from tests.connect.copies.services import Connector
+from tests.connect.copies.source_table import SourceTable, read_rows
+from tests.connect.copies.verdicts import Oracle, comparable_rows
+from tests.connect.differential.servers import wait
+from tests.support.polling import Deadline
+
+REPAIR = {"topic.repair": "true"}
+CATCH_UP_S = 90
+# A status is published shortly after the rows that it describes.
+STATUS_S = 15
+TOMBSTONE_RETENTION_MS = 3_000
+_numbers = count()
+
+
+def _within(timeout_s, check):
+    deadline, pause_s = Deadline(timeout_s), 0.3
+    while not (found := check()) and deadline.is_ahead:
+        time.sleep(pause_s := min(pause_s * 1.3, 3))
+    return found
+
+
+class SourceFailed(Exception):
+    pass
+
+
+class Playback:
+    def __init__(self, services, history):
+        self._services, self._history, self._server = services, history, services.databases[history.database]
+        self._name = f"h{history.seed}_{next(_numbers)}"
+        self._topic, self._marks_topic = (self._server.topic(self._name, table) for table in ("items", "marks"))
+        self._recorder, self._stack = Recorder(services, self._topic), ExitStack()
+        self._is_postgres = history.database == "postgres"
+        self._copies, self._is_paused, self._declared = [], False, {}
+        # What has happened, in the terms of tools/copy_differences.toml.
+        self._facts = set() if history.has_repair else {"no repair"}
+        # For each change of rows that was not a captured write, the index of the next event.
+        self._changes = []
+
+    def run(self):
+        """Return the verdict of each copy, and the statements that were run."""
+        with self._stack:
+            self._capture()
+            failure = None
+            try:
+                for step in self._history.steps:
+                    self._play(step, random.Random(step.seed))
+            except SourceFailed as error:
+                failure = str(error)
+            if not self._copies:
+                self._start(None)
+            self._set_paused(False)
+            return self._compare(failure), self._table.statements
+
+    def _capture(self):
+        history, server, name = self._history, self._server, self._name
+        server.run([f"CREATE DATABASE {name}"])
+        self._connection = self._stack.enter_context(closing(server.connect(name)))
+        self._table = SourceTable(self._connection, history.database, random.Random(history.seed))
+        self._connection.cursor().execute("CREATE TABLE marks (id int PRIMARY KEY)")
+        for part in ("key", "value"):
+            self._services.request("registry", f"/config/{self._topic}-{part}", "PUT", {"compatibility": history.compatibility})
+        config = server.connector(name, "copies") | {
+            "table.include.list": r".*\.items,.*\.marks", "snapshot.mode": "when_needed", "producer.override.metadata.max.age.ms": "2000",
+            "topic.creation.default.partitions": str(history.partitions), "topic.creation.default.replication.factor": "1",
+        }  # fmt: skip
+        config |= REPAIR if history.has_repair else {"skipped.operations": "none"} if history.sends_truncates else {}
+        if self._is_postgres:
+            config["status.update.interval.ms"] = "2000"
+            self._stack.callback(self._drop_slot)
+        with self._holding_binlog():
+            self._source = Connector(self._services, name, history.format, config)
+            self._stack.callback(self._source.close)
+            self._await_source()
+
+    def _holding_binlog(self):
+        return nullcontext() if self._is_postgres else self._services.binlog_lock
+
+    def _await_source(self):
+        """Wait until the source has published a row that is written now, and so everything before it."""
+        mark, marks = next(_numbers), Recorder(self._services, self._marks_topic)
+        self._connection.cursor().execute(f"INSERT INTO marks VALUES ({mark})")
+
+        def is_published():
+            if failure := self._source.failure():
+                raise SourceFailed(failure)
+            if not self._services.admin.describe_topics([self._marks_topic]).topics:
+                return False
+            marks.catch_up()
+            return {"id": mark} in marks.rows()
+
+        if not _within(CATCH_UP_S, is_published):
+            raise SourceFailed(f"the source has stalled: {self._source.tasks()}")
+        self._recorder.catch_up()
+
+    def _play(self, step, rng):
+        method = step.kind.replace("-", "_")
+        if step.is_read_late:
+            with self._holding_binlog():
+                self._source.stop()
+                early_events = self._table.delete(rng)
+                self._migrate(method, rng, early_events)
+                self._source.resume()
+                self._await_source()
+        elif step.kind in MIGRATIONS:
+            self._migrate(method, rng)
+        else:
+            getattr(self, f"_{method}")(rng)
+        self._await_source()
+        if not self._is_paused and rng.random() < 0.4:
+            self._await_copies()
+
+    def _migrate(self, method, rng, early_events=0):
+        table = self._table
+        columns, key, rows = dict(table.columns), table.key, comparable_rows(table.rows(), table.columns)
+        getattr(table, method)(rng)
+        is_gone = not columns.keys() <= table.columns.keys()
+        if is_gone or rows != comparable_rows(table.rows(), table.columns):
+            self._changes.append(len(self._recorder.events) + early_events)
+        is_retyped = any(table.columns.get(name, kind).sql != kind.sql for name, kind in columns.items())
+        found = {"column gone": is_gone, "key gone": key != table.key, "type gone": is_retyped}
+        self._facts |= {fact for fact, is_true in found.items() if is_true and self._copies}
+        table.write(rng, rng.choice((0, 2, 4, 6)))
+
+    def _start(self, _):
+        services, name, record_format = self._services, self._name, self._history.format
+        sql = self._stack.enter_context(odradek.sql.connect(services.url("sql")))
+        copies = [Query(sql, name, self._topic, record_format, self._table), View(sql, name)]
+        copies += [Iceberg(services, self._topic), JdbcSink(services, name, self._topic, record_format)]
+        self._copies, self._declared = [self._stack.enter_context(closing(one)) for one in copies], dict(self._table.columns)
+        self._await_copies()
+
+    def _write(self, rng):
+        self._table.write(rng, 8)
+
+    def _toast(self, rng):
+        self._table.toast(rng)
+
+    def _pause(self, rng):
+        self._set_paused(not self._is_paused)
+        self._write(rng)
+
+    def _set_paused(self, is_paused):
+        if self._copies and is_paused != self._is_paused:
+            self._is_paused = is_paused
+            for copy in self._copies:
+                copy.set_paused(is_paused)
+
+    def _gap(self, rng):
+        with self._holding_binlog():
+            self._source.stop()
+            self._table.delete(rng)
+            self._table.write(rng, 3)
+            self._changes.append(len(self._recorder.events))
+            (self._drop_slot if self._is_postgres else self._purge_binlog)()
+            self._source.resume()
+            self._await_source()
+
+    def _drop_slot(self):
+        slots = "pg_replication_slots WHERE database = current_database()"
+        wait(lambda: not read_rows(self._connection, f"{slots} AND active"), "the slot to be released")
+        self._table.run(f"SELECT pg_drop_replication_slot(slot_name) FROM {slots}")
+
+    def _purge_binlog(self):
+        cursor = self._connection.cursor()
+        cursor.execute("FLUSH BINARY LOGS")
+
+        def is_purged():
+            # MySQL keeps a file while another connector reads it.
+            cursor.execute("SHOW BINARY LOGS")
+            self._table.run(f"PURGE BINARY LOGS TO '{cursor.fetchall()[-1][0]}'")
+            return cursor.execute("SHOW BINARY LOGS") == 1
+
+        wait(is_purged, "the binlog to be purged")
+
+    def _add_partitions(self, rng):
+        admin = self._services.admin
+        admin.add_partitions({self._topic: len(admin.describe_topics([self._topic]).topics[self._topic].partitions) + 2}).all()
+        # A new producer uses the new partitions immediately.
+        with self._holding_binlog():
+            self._source.stop()
+            self._source.resume()
+            self._write(rng)
+            self._await_source()
+
+    def _configure(self, settings):
+        self._services.admin.alter_topic_settings([self._topic], settings).all()
+
+    def _retention(self, rng):
+        """Let the topic's retention time pass, if it has one."""
+        if "delete" in self._services.admin.topic_settings([self._topic]).single()["cleanup.policy"].value:
+            self._configure({"retention.ms": "1"})
+            assert _within(CATCH_UP_S, lambda: not self._recorder.records()), "retention deleted nothing"
+            self._configure({"retention.ms": None})
+        self._write(rng)
+
+    def _compaction(self, rng, *, removes_tombstones=False):
+        self._table.delete(rng)
+        self._await_source()
+
+        def is_compacted():
+            records = self._recorder.records()
+            return len(records) == len({(one.partition(), one.key()) for one in records if one.value() or not removes_tombstones})
+
+        self._configure({"cleanup.policy": "compact", "min.cleanable.dirty.ratio": "0", "max.compaction.lag.ms": "1"})
+        assert _within(CATCH_UP_S, is_compacted), "the topic was not compacted"
+        self._configure({"min.cleanable.dirty.ratio": None, "max.compaction.lag.ms": None})
+        self._table.write(rng, rng.choice((0, 3)))
+
+    def _expire_tombstones(self, rng):
+        if rng.random() < 0.5:
+            self._set_paused(True)
+        self._configure({"delete.retention.ms": str(TOMBSTONE_RETENTION_MS)})
+        self._facts |= {"tombstones expired"} if self._copies else set()
+        self._compaction(rng, removes_tombstones=True)
+
+    def _await_copies(self):
+        """Return the copies that have neither caught up nor failed."""
+        ends = {one.partition(): one.offset() + 1 for one in self._recorder.records()}
+        return [copy for copy in self._copies if not _within(CATCH_UP_S, lambda copy=copy: copy.has_finished(ends))]
+
+    def _compare(self, failure):
+        recorder, verdicts = self._recorder, []
+        if not all(map(recorder.shows_change_at, self._changes)):
+            self._facts.add("change without events")
+        oracle = Oracle(self._history, self._table.rows(), self._table.columns, self._facts)
+
+        def judge_topic():
+            recorder.catch_up()
+            return oracle.judge("topic", Reading(recorder.rows(), []))
+
+        if self._history.has_repair and not failure:
+            _within(CATCH_UP_S, lambda: judge_topic().outcome == "equal" or self._source.failure())
+            with suppress(SourceFailed):
+                self._await_source()
+            failure = self._source.failure()
+        oracle.source_failure = failure
+        if self._history.has_repair:
+            verdicts.append(judge_topic())
+        oracle.event_rows = recorder.rows()
+        stalled = self._await_copies()
+        return verdicts + [self._judge(oracle, copy, copy in stalled) for copy in self._copies]
+
+    def _judge(self, oracle, copy, is_stalled):
+        def judge():
+            return oracle.judge(copy.name, copy.read(), self._declared if isinstance(copy, Query | View) else None, is_stalled=is_stalled)
+
+        verdict, deadline = judge(), Deadline(STATUS_S)
+        while not verdict.is_accepted and deadline.is_ahead:
+            time.sleep(STATUS_S / 3)
+            verdict = judge()
+        return verdict
