@@ -118,8 +118,14 @@ class FailedElsewhere(OdradekError):
         self.is_worth_restarting = is_worth_restarting
 
 
+class Notice(Exception):
+    """The warning of a task that keeps running."""
+
+
 def trace_of(error: BaseException) -> str:
     """Format an error for a task status: the reason on the first line, followed by the traceback."""
     if isinstance(error, FailedElsewhere):
         return error.trace
+    if isinstance(error, Notice):
+        return str(error)
     return f"{type(error).__name__}: {error}\n" + "".join(traceback.format_exception(error))

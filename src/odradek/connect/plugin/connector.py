@@ -117,6 +117,9 @@ class Connector(Generic[S]):
 class SinkConnector(Connector[S]):
     """Writes records from topics to another system. Delivery is at least once: a crash redelivers the records since the last `flush`."""
 
+    # A warning that the task's status shows for as long as it is set.
+    notice: str | None = None
+
     def __init__(self, settings: S, context: SinkContext) -> None:
         self.settings = settings
         self.context = context

@@ -64,6 +64,10 @@ class Host(Protocol):
         """Report why the task is retrying, or None when it makes progress again."""
         ...
 
+    def on_notice(self, text: str | None) -> None:
+        """Show a lasting warning in the status of the running task, or remove it with None."""
+        ...
+
     def on_topic(self, topic: str) -> None:
         """Report that the task uses a topic. Called once per topic."""
         ...

@@ -26,6 +26,7 @@ class OwnOffsetsHost:
         self.on_running = host.on_running
         self.on_heartbeat = host.on_heartbeat
         self.on_stalled = host.on_stalled
+        self.on_notice = host.on_notice
         self.on_topic = host.on_topic
         self.on_positions = host.on_positions
         self.on_records = host.on_records

@@ -135,6 +135,9 @@ class _WorkerHost:
     def on_heartbeat(self) -> None:
         self.send(Call("on_heartbeat", ()))
 
+    def on_notice(self, text: str | None) -> None:
+        self.send(Call("on_notice", (text,)))
+
     def on_stalled(self, reason: str | None) -> None:
         self.send(Call("on_stalled", (reason,)))
 

@@ -108,6 +108,7 @@ class SinkTask:
         self._released: set[TopicPartition] = set()
         self._reported: dict[TopicPartition, int | None] = {}
         self._report_due_s = 0.0
+        self._notice: str | None = None
         self._has_owner = OWNER in plan.config
         self._matched: set[str] = set()
         self._match_due_s = 0.0
@@ -188,6 +189,9 @@ class SinkTask:
                 active_s = loop.time()
             else:
                 await self._idle()
+            if self._sink.notice != self._notice:
+                self._notice = self._sink.notice
+                self._host.on_notice(self._notice)
             if loop.time() - flushed_s >= interval_s:
                 await self._commit()
                 flushed_s = loop.time()

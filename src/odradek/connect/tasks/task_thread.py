@@ -18,7 +18,7 @@ from typing import Any, Protocol, TypeVar, final
 from odradek.base.identifiers import TopicPartition
 from odradek.connect.access.task_rights import TaskRights
 from odradek.connect.core.configs import TaskId
-from odradek.connect.core.error_handling import FILTERED, trace_of
+from odradek.connect.core.error_handling import FILTERED, Notice, trace_of
 from odradek.connect.core.source_offsets import Fields
 from odradek.connect.plugin.errors import RetriableError
 from odradek.connect.store.errors import StoreFailed
@@ -68,6 +68,7 @@ class TaskThread:
         self.is_abandoned = False
         self.record_count = 0
         self.positions: Mapping[TopicPartition, int | None] = {}
+        self.notice: Notice | None = None
         self.stalled_since_s: float | None = None
         self.heartbeat_s = time.monotonic()
         self.dropped: Mapping[str, int] = {FILTERED: 0}
@@ -137,8 +138,13 @@ class TaskThread:
 
     def on_stalled(self, reason: str | None) -> None:
         self.stalled_since_s = None if reason is None else self.stalled_since_s or time.monotonic()
-        error = None if reason is None else RetriableError(f"the task makes no progress and is retrying: {reason}")
+        error = self.notice if reason is None else RetriableError(f"the task makes no progress and is retrying: {reason}")
         self._call(lambda: self._owner.on_event(self, Event.PROGRESS, error))
+
+    def on_notice(self, text: str | None) -> None:
+        self.notice = None if text is None else Notice(text)
+        if self.stalled_since_s is None:
+            self._call(lambda: self._owner.on_event(self, Event.PROGRESS, self.notice))
 
     def on_topic(self, topic: str) -> None:
         self._call(lambda: self._owner.on_topic(self, topic))

@@ -228,7 +228,7 @@ class Worker:
     def _pause(self, task: TaskId, *, is_paused: bool) -> None:
         thread = self._tasks[task]
         thread.pause(is_paused)
-        self._statuses.say(task, State.PAUSED if is_paused else State.RUNNING, version=thread.plan.connector.version)
+        self._statuses.say(task, State.PAUSED if is_paused else State.RUNNING, thread.notice, version=thread.plan.connector.version)
 
     def _fail(self, task: TaskId, config: Config, error: BaseException, rights: TaskRights) -> None:
         self._failed[task] = config
