@@ -31,6 +31,7 @@ from odradek.broker.replicas.partition import Partition
 from odradek.broker.replicas.registry import PartitionRegistry
 from odradek.broker.requests.context import RequestContext
 from odradek.broker.requests.purgatory import Purgatory
+from odradek.broker.requests.slices import Slices
 from odradek.config.broker.listeners import Endpoint
 from odradek.config.broker.table import BROKER_SETTINGS, FETCH_MAX_BYTES
 from odradek.config.settings import Settings
@@ -124,6 +125,7 @@ class SmallNode:
         self.purgatory = Purgatory(self.clock, self.timer.call_later)
         self.logs = memory_log_directories(self.clock)
         self.rng = random.Random(5)
+        self.slices = Slices()
         self.pool = InlineExecutor()
         self.partitions = PartitionRegistry(NODE_ID, self.logs, self.purgatory, self._configuration_of)
         self.deferred_logs = DeferredLogs(self.partitions)

@@ -25,7 +25,7 @@ class NodeEnds(Exception):
 def feed_request(tasks: Background) -> None:
     """A client asks for what takes more than a turn."""
     connection = FrameConnection(
-        Dispatcher(SmallNode().as_node, {}, tasks, frozenset()).on_broker_frame,
+        Dispatcher(SmallNode().as_node, {}, tasks, frozenset(), None).on_broker_frame,
         connection_id=1,
         listener_name="PLAINTEXT",
         client=("peer", 1),

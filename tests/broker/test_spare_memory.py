@@ -11,7 +11,14 @@ from contextlib import contextmanager
 
 import pytest
 
-from odradek.broker.spare_memory import BUFFER_BYTES_MIN, CONNECTIONS_GONE_MIN, OPENED_PARTITIONS_MIN, SpareMemory, SurvivorFreezer
+from odradek.broker.spare_memory import (
+    BUFFER_BYTES_MIN,
+    CONNECTIONS_GONE_MIN,
+    OPENED_PARTITIONS_MIN,
+    FrozenGarbage,
+    SpareMemory,
+    SurvivorFreezer,
+)
 from odradek.net.listener import _plain_host
 from odradek.protocol.messages.create_topics import CreatableTopic, CreateTopicsRequest, CreateTopicsResponse
 from odradek.protocol.messages.fetch import FetchRequest, FetchResponse
@@ -134,3 +141,14 @@ def test_only_the_survivors_of_a_long_full_collection_are_frozen() -> None:
         freezer("stop", {"generation": generation})
 
     assert frozen_at == [6.0]
+
+
+def test_frozen_objects_are_collected_only_when_the_heap_has_doubled():
+    heap, collected_at = [100], []
+    garbage = FrozenGarbage(lambda: heap[-1], lambda: (collected_at.append(heap[-1]), heap.append(150)))
+
+    for blocks in (199, 201, 299, 301):
+        heap.append(blocks)
+        garbage.check()
+
+    assert collected_at == [201, 301]

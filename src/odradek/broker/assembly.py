@@ -12,7 +12,7 @@ import logging
 import random
 import time
 from collections.abc import Callable, Coroutine, Mapping
-from concurrent.futures import Executor
+from concurrent.futures import Executor, ThreadPoolExecutor
 from functools import partial
 from typing import TYPE_CHECKING, final
 
@@ -37,6 +37,7 @@ from odradek.broker.logs.strays import RecordedDeletions, set_strays_aside
 from odradek.broker.logs.threads import LogThreads
 from odradek.broker.loopback import dialable
 from odradek.broker.metrics.address import MetricsAddress
+from odradek.broker.metrics.overruns import Overruns
 from odradek.broker.node import Node
 from odradek.broker.node_metrics import NodeMetrics, NodeProbes
 from odradek.broker.produce.append_turn import AppendTurn
@@ -51,9 +52,10 @@ from odradek.broker.replicas.large_writes import LARGE_WRITE_BYTES, LargeWrites
 from odradek.broker.replicas.replication_throttle import rate_of
 from odradek.broker.requests.frame_path import FramePath
 from odradek.broker.requests.purgatory import Purgatory
+from odradek.broker.requests.slices import Slices
 from odradek.broker.server import Server
 from odradek.broker.share_state.coordinator import ShareCoordinator
-from odradek.broker.spare_memory import SpareMemory
+from odradek.broker.spare_memory import FrozenGarbage, SpareMemory
 from odradek.broker.tables.keeper_process import KeeperProcess
 from odradek.broker.tiering.missing_store import MissingStoreReporter, require_no_tiered_topics
 from odradek.broker.tracing.points import TracePoints
@@ -75,6 +77,7 @@ from odradek.net.network import Network
 from odradek.net.offload import Offload
 from odradek.net.peer_client import PeerClient
 from odradek.net.readiness import EpollReadiness, Readiness
+from odradek.net.scheduler import stopped_clock
 from odradek.net.server_network import ServerNetwork, SystemServerNetwork
 from odradek.net.turn import Turn
 from odradek.records.validation import do_not_pause
@@ -116,6 +119,7 @@ class NodeRun:
         store_pool: Executor | None = None,
         disk_pools: Mapping[str, Executor] | None = None,
         large_write_bytes: int = LARGE_WRITE_BYTES,
+        budget_clock: Callable[[], float] | None = None,
     ) -> None:
         """Create a node. The optional arguments replace parts of its environment.
 
@@ -125,7 +129,7 @@ class NodeRun:
 
         Passing `on_loaded` means that the node owns the process: it returns unused memory to the system, preloads modules once it has many
         clients, and then calls `on_loaded`. `before_dispatch` can wrap the dispatcher of the broker's listeners. Log writes of at least
-        `large_write_bytes` can run on a thread.
+        `large_write_bytes` can run on a thread. `budget_clock` replaces the seconds that measure the time budget of a turn.
         """
         self._settings = settings
         self._filesystem = filesystem
@@ -139,7 +143,10 @@ class NodeRun:
         self._conversion_pool: Executor = pool or conversion_threads()
         now_s = time.monotonic if pool is None else self._loop.time
         self._disks = [DiskHealth(path, filesystem, now_s, (disk_pools or {}).get(path, pool)) for path in log_directories(settings)]
-        self._turn = Turn(self._loop.call_soon)
+        self._turn = Turn(self._loop.call_soon, budget_clock or (time.monotonic if pool is None else stopped_clock))
+        self._overruns = Overruns(clock)
+        # Decoding holds the GIL, so a second thread would only take more time from the event loop.
+        self._decoding_pool: Executor = pool or ThreadPoolExecutor(1, thread_name_prefix="odradek-decoding")
         self._purgatory = Purgatory(clock, self._loop.call_later)
         self._publisher = MetadataPublisher()
         self._configuration = DynamicConfiguration(settings, settings[setting.NODE_ID])
@@ -167,7 +174,7 @@ class NodeRun:
         self._dialler = Dialler(to_brokers, self._readiness, self._turn)
         tls_of = None if entrance is None else entrance.tls_of
         self._server = Server(settings, self._loop, self._turn, clock, network, self._readiness, tls_of, descriptors_max=descriptors_max)
-        self._metrics = NodeMetrics(metrics, self._load.busy_s)
+        self._metrics = NodeMetrics(metrics, self._load.busy_s, self._overruns.families)
         self._probes = NodeProbes(health)
         self._descriptors_max = descriptors_max
         self._on_loaded = on_loaded
@@ -221,7 +228,7 @@ class NodeRun:
             if isinstance(self._readiness, EpollReadiness):
                 self._readiness.close()
             self._purgatory.close()
-            for pool in (self._pool, self._metadata_pool, self._conversion_pool, self._encryption_pool):
+            for pool in (self._pool, self._metadata_pool, self._decoding_pool, self._conversion_pool, self._encryption_pool):
                 pool.shutdown(wait=True, cancel_futures=True)
             for disk in self._disks:
                 disk.close()
@@ -239,6 +246,7 @@ class NodeRun:
         logs.take_into_use()
         # This must come second: a directory whose clean shutdown marker could not be removed must not be written to.
         foundation = self._lay_foundation(logs, ports, was_clean=was_clean, previous_broker_epoch=previous_broker_epoch)
+        foundation.node.slices = Slices(self._turn.scheduler.now_s)
         refusal: Exception | None = None
         is_opened = False
         try:
@@ -322,6 +330,7 @@ class NodeRun:
         await self._metrics.open(foundation.node, self._server, None, tasks, self._control.balancing)
         self._probes.is_serving = True
         ready(self._report(foundation))
+        self._watch_turns()
         await stop.wait()
         self._metrics.close()
         log.info("stopping", extra={"node": self._settings[setting.NODE_ID]})
@@ -356,11 +365,13 @@ class NodeRun:
         self._metrics.add_source(tables.families)
         self._probes.is_serving = True
         ready(report)
+        self._watch_turns()
         of_process = []
         if self._on_loaded is not None:
             late = partial(load_late, self._server.when_clients, lambda: self._turn.turns_count, self._on_loaded)
             spare = SpareMemory(self._server, opened_count=len(node.partitions))
             of_process = [tasks.keep(late, name="handlers"), tasks.keep(spare.run, name="spare memory")]
+            of_process.append(tasks.keep(FrozenGarbage().run, name="spare memory"))
         await stop.wait()
         if node.tiered is not None:
             node.tiered.close()
@@ -371,6 +382,10 @@ class NodeRun:
         for task in of_process:
             task.cancel()
         await upkeep.close()
+
+    def _watch_turns(self) -> None:
+        """Report overruns from the next turn on. Those of the start delay no client."""
+        self._loop.call_soon(setattr, self._turn.scheduler, "on_overrun", self._overruns.record)
 
     async def _close(self, foundation: Foundation) -> None:
         """Close all logs. The metadata log is closed first, because the clean shutdown marker, which is written last, covers it too."""
@@ -485,7 +500,7 @@ class NodeRun:
         return tiered
 
     def _dispatcher(self, node: Node, paths: Mapping[int, FramePath], tasks: Background) -> Dispatcher:
-        return Dispatcher(node, paths, tasks, frozenset(self._settings[setting.CONTROLLER_LISTENER_NAMES]))
+        return Dispatcher(node, paths, tasks, frozenset(self._settings[setting.CONTROLLER_LISTENER_NAMES]), self._decoding_pool)
 
     def _secured_entrance(self, network: Network) -> Entrance | None:
         if not has_secured_listeners(self._settings):

@@ -82,7 +82,7 @@ TASKS: Final[Mapping[str, Failure]] = {
 }
 
 CALLBACKS: Final[Mapping[str, Failure]] = {
-    "broker.dispatch._handle": Failure(GIVEN_UP, "nothing: the callback only cleans up"),
+    "broker.dispatch._start_task": Failure(GIVEN_UP, "nothing: the callback only cleans up"),
     "broker.fetch.cold_reads._begin": Failure(GIVEN_UP, "one fetch waits for its deadline"),
     "broker.fetch.remote_threads._begin_waiting": Failure(GIVEN_UP, "one remote read, whose client times out"),
     "broker.produce.schemas.lookups.start": Failure(GIVEN_UP, "nothing: the callback only cleans up"),
@@ -97,6 +97,7 @@ CALLBACKS: Final[Mapping[str, Failure]] = {
     "broker.quorum.decision_gate.on_decided": Failure(AGAIN, "nothing: the call sets an event"),
     "broker.quorum.snapshot_writer._remove": Failure(AGAIN, "old metadata is deleted with the next snapshot"),
     "broker.quorum.snapshot_writer.write_when_due": Failure(AGAIN, "the next snapshot is due as if this one had been written"),
+    "broker.assembly._watch_turns": Failure(GIVEN_UP, "nothing: the call sets an attribute"),
     "broker.assembly._until": Failure(RAISED, "the node does not start"),
     "broker.quorum.controller_link._ask": Failure(RAISED, "one request to the controller"),
     "broker.quorum.raft_driver._arm": Failure(AGAIN, "nothing: a disk error stops the node at the controller's next step"),
@@ -141,6 +142,7 @@ CALLBACKS: Final[Mapping[str, Failure]] = {
     "net.socket_transport._wait_for_room": Failure(GIVEN_UP, "one connection"),
     "net.tls_stream._watch_writer": Failure(GIVEN_UP, "one connection"),
     "net.tls_stream.add_reader": Failure(GIVEN_UP, "one connection"),
+    "net.scheduler._schedule": Failure(GIVEN_UP, "one connection"),
     "net.turn.end": Failure(GIVEN_UP, "the connections of one turn"),
     "net.turn.request_end": Failure(GIVEN_UP, "the connections of one turn"),
 }

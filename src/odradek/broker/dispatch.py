@@ -5,16 +5,21 @@ decoded by the generated codec and passed to their handler (`broker/handlers/by_
 by the peer closes its connection with one log line. A bug in a handler returns UNKNOWN_SERVER_ERROR and is logged with its traceback. This
 is the only place that turns exceptions into error codes.
 
+A large request is decoded on a thread, and a large response is encoded in time slices.
+
 mypyc compiles this module.
 """
 
 from __future__ import annotations
 
+import asyncio
 import importlib
 import inspect
 import logging
-from collections.abc import Awaitable, Mapping
-from typing import Final, cast, final
+from collections.abc import Awaitable, Coroutine, Mapping
+from concurrent.futures import Executor
+from functools import partial
+from typing import Any, Final, cast, final
 
 from librt.strings import read_i16_be, read_i32_be
 
@@ -26,16 +31,19 @@ from odradek.broker.handlers.by_key import handler_on
 from odradek.broker.handlers.signature import Handler
 from odradek.broker.node import Node
 from odradek.broker.requests.context import RequestContext, context_of
-from odradek.broker.requests.frame_path import FramePath
+from odradek.broker.requests.frame_path import LARGE_REQUEST_SIZE_MIN, FramePath
+from odradek.broker.requests.large_responses import is_large, with_encoded_arrays
 from odradek.broker.requests.named_things import NamesLimit
 from odradek.broker.requests.response_errors import report_errors
 from odradek.broker.requests.response_frame import encode_response
 from odradek.broker.requests.same_turn import PROMPT_APIS, Handling, drive
+from odradek.broker.requests.slices import timed
 from odradek.config.broker.own_settings import REQUEST_MAX_NAMES
 from odradek.net.frame_connection import FrameConnection, FrameHandler
+from odradek.net.lanes import OTHER
 from odradek.net.output import HeldResponse
-from odradek.protocol import apis
-from odradek.protocol.api_keys import API_VERSIONS
+from odradek.net.scheduler import stopped_clock
+from odradek.protocol import api_keys, apis
 from odradek.protocol.headers import decode_request_header
 from odradek.protocol.message import Message
 
@@ -44,6 +52,21 @@ request_log = logging.getLogger("odradek.request")
 
 # The smallest request header: key, version, correlation id, and the length of a null client id.
 REQUEST_HEADER_SIZE_MIN: Final = 10
+
+# The fast paths of these APIs parse frames of any size.
+PARSED_IN_PLACE: Final = frozenset(
+    {
+        api_keys.PRODUCE,
+        api_keys.FETCH,
+        api_keys.SHARE_FETCH,
+        api_keys.SHARE_ACKNOWLEDGE,
+        api_keys.OFFSET_COMMIT,
+        api_keys.ADD_PARTITIONS_TO_TXN,
+        api_keys.END_TXN,
+    }
+)
+# A task starts after its turn, so its lane is charged this estimate. That limits how many tasks start together.
+TASK_START_S: Final = 0.00025
 
 UNENCODABLE = "the response does not exist in the version of the request"
 
@@ -75,12 +98,15 @@ def served_apis(paths: Mapping[int, FramePath], *, is_controller: bool) -> list[
 class Dispatcher:
     """The dispatcher of one node. `tasks` owns the tasks of delayed requests."""
 
-    __slots__ = ("_handlers", "_names_limit", "_node", "_on_broker", "_on_controller", "_tasks", "controller_listeners")
+    __slots__ = ("_decoding_pool", "_handlers", "_names_limit", "_node", "_on_broker", "_on_controller", "_tasks", "controller_listeners")
 
-    def __init__(self, node: Node, paths: Mapping[int, FramePath], tasks: Tasks, controller_listeners: frozenset[str]) -> None:
+    def __init__(
+        self, node: Node, paths: Mapping[int, FramePath], tasks: Tasks, controller_listeners: frozenset[str], decoding_pool: Executor
+    ) -> None:
         """`paths` are the fast paths for the broker's listeners, by API key."""
         self._node = node
         self._tasks = tasks
+        self._decoding_pool = decoding_pool
         self._names_limit = NamesLimit(node.settings[REQUEST_MAX_NAMES], REQUEST_MAX_NAMES.default)
         self._handlers: dict[int, Handler] = {}
         self._on_broker = served_apis(paths, is_controller=False)
@@ -114,20 +140,18 @@ class Dispatcher:
             self._refuse_version(connection, data, start, end, api_key, api_version, api.name)
             return
         try:
-            if end - start > self._names_limit.names_max:
-                self._names_limit.check(data, start, end, api_key, api_version, served is self._on_controller)
             path = api.path
-            if path is not None and path.handle(connection, data, start, end):
-                return
-            context, request = _read(connection, data[start:end], api_key, api_version)
+            is_large_frame = end - start >= LARGE_REQUEST_SIZE_MIN
+            # The decoding thread checks the other frames.
+            if end - start > self._names_limit.names_max and (not is_large_frame or (path is not None and api_key in PARSED_IN_PLACE)):
+                self._names_limit.check(data, start, end, api_key, api_version, served is self._on_controller)
+            if path is None or not path.handle(connection, data, start, end):
+                self.serve_by_handler(connection, data[start:end])
         except ProtocolViolation as error:
             connection.close(f"{api.name} version {api_version} cannot be read: {error}")
-            return
         except Exception as error:  # a bug in a fast path: close only this connection
             request_log.error("request failed", extra={"api": api.name, "version": api_version}, exc_info=error)
             connection.close(f"{api.name} version {api_version} failed without a response")
-            return
-        self._handle(connection, context, request)
 
     def use_paths(self, paths: Mapping[int, FramePath]) -> None:
         """Replace the fast paths of the broker's listeners."""
@@ -141,13 +165,33 @@ class Dispatcher:
         Raises:
             ProtocolViolation: the frame is malformed.
         """
-        context, request = _read(connection, frame, int(read_i16_be(frame, 0)), int(read_i16_be(frame, 2)))
+        api_key, api_version = int(read_i16_be(frame, 0)), int(read_i16_be(frame, 2))
+        if len(frame) >= LARGE_REQUEST_SIZE_MIN:
+            self._tasks.create_task(self._serve_large(connection, frame, api_key, api_version, _block(connection)), name="response")
+            return
+        context, request = _read(connection, frame, api_key, api_version)
         self._handle(connection, context, request)
+
+    async def _serve_large(self, connection: FrameConnection, frame: bytes, api_key: int, api_version: int, held: HeldResponse) -> None:
+        decode = partial(self._names_limit.decode, frame, api_key, api_version, connection.listener_name in self.controller_listeners)
+        try:
+            header, request = await asyncio.get_running_loop().run_in_executor(self._decoding_pool, decode)
+        except ProtocolViolation as error:
+            connection.close(f"{apis.API_BY_KEY[api_key].name} version {api_version} cannot be read: {error}")
+            held.fulfil([])
+            return
+        context = context_of(connection, api_key, api_version, header.correlation_id, header.client_id)
+        await self._node.slices.next_slice()
+        now_s = self._node.slices.now_s
+        started_s = now_s()
+        outcome = self._call_handler(context, request)
+        connection.note_task_time(api_key, context.client_id, now_s() - started_s)
+        self._start_task(connection, context, request, outcome, held)
 
     def _refuse_version(
         self, connection: FrameConnection, data: bytes, start: int, end: int, api_key: int, api_version: int, name: str
     ) -> None:
-        if api_key != API_VERSIONS:
+        if api_key != api_keys.API_VERSIONS:
             connection.close(f"{name} version {api_version} is not supported")
             return
         # KIP-511: a client that tries an unsupported version learns the supported range from a version 0 response.
@@ -160,27 +204,28 @@ class Dispatcher:
 
     def _handle(self, connection: FrameConnection, context: RequestContext, request: Message) -> None:
         """Call the handler. A delayed response blocks only this connection, which keeps its responses in order."""
-        try:
-            outcome = self._handler(context.api_key)(self._node, request, context)
-        except Exception as error:  # the boundary where every failure becomes an error code
-            outcome = refusal_for(error, request, context)
+        outcome = self._call_handler(context, request)
         if context.api_key in PROMPT_APIS and inspect.iscoroutine(outcome):
             self._finish_in_turn(connection, context, request, outcome)
-            return
-        if not inspect.isawaitable(outcome):
-            encoded = _encoded(cast(Message, outcome), request, context)
-            if encoded is None:
-                connection.close(UNENCODABLE)
-            else:
-                connection.send(encoded)
-            return
-        held = connection.hold()
-        connection.is_blocked = True
-        task = self._tasks.create_task(self._finish_later(connection, context, request, outcome, held), name="response")
-        if inspect.iscoroutine(outcome):
-            # During shutdown the task can be cancelled before its first step, which leaves the handler's coroutine unstarted.
-            handling = outcome
-            task.add_done_callback(lambda _: handling.close())
+        elif inspect.isawaitable(outcome):
+            self._start_task(connection, context, request, outcome, _block(connection))
+        else:
+            self._respond(connection, context, request, cast(Message, outcome), None)
+
+    def _call_handler(self, context: RequestContext, request: Message) -> object:
+        """Return the response, or an awaitable of it."""
+        try:
+            return self._handler(context.api_key)(self._node, request, context)
+        except Exception as error:  # the boundary where every failure becomes an error code
+            return refusal_for(error, request, context)
+
+    def _respond(
+        self, connection: FrameConnection, context: RequestContext, request: Message, response: Message, held: HeldResponse | None
+    ) -> None:
+        if is_large(response):
+            self._start_task(connection, context, request, response, _block(connection) if held is None else held)
+        else:
+            _send(connection, _encoded(response, request, context), held)
 
     def _finish_in_turn(self, connection: FrameConnection, context: RequestContext, request: Message, handling: Handling) -> None:
         """Drive a coordinator request without a task, so that it can respond in this turn if it waits only for this turn's writes."""
@@ -192,38 +237,71 @@ class Dispatcher:
             is_over = True
             if isinstance(response, Exception):
                 response = refusal_for(response, request, context)
-            encoded = _encoded(response, request, context)
-            if encoded is None:
-                connection.close(UNENCODABLE)
-            if held is not None:
-                connection.is_blocked = False
-                held.fulfil([] if encoded is None else [encoded])
-            elif encoded is not None:
-                connection.send(encoded)
+            scheduler = connection.scheduler
+            if held is None or scheduler is None:
+                self._respond(connection, context, request, response, held)
+            else:
+                # The end of a rebalance completes the requests of all members together.
+                lane = scheduler.lanes[connection.lanes[context.api_key]]
+                scheduler.submit(lane, partial(self._respond, connection, context, request, response, held))
 
         drive(handling, done, self._tasks)
         if not is_over:
-            held = connection.hold()
-            connection.is_blocked = True
+            held = _block(connection)
+
+    def _start_task(
+        self, connection: FrameConnection, context: RequestContext, request: Message, outcome: object, held: HeldResponse
+    ) -> None:
+        now_s = self._node.slices.now_s
+        scheduler = connection.scheduler
+        if scheduler is not None and now_s is not stopped_clock and connection.lanes[context.api_key] == OTHER:
+            scheduler.lanes[OTHER].left_s -= TASK_START_S
+        task = self._tasks.create_task(self._finish_later(connection, context, request, outcome, held), name="response")
+        if inspect.iscoroutine(outcome):
+            # During shutdown the task can be cancelled before its first step, which leaves the handler's coroutine unstarted.
+            handling = cast("Coroutine[Any, Any, Any]", outcome)
+            task.add_done_callback(lambda _: handling.close())
 
     async def _finish_later(
-        self, connection: FrameConnection, context: RequestContext, request: Message, outcome: Awaitable[Message], held: HeldResponse
+        self, connection: FrameConnection, context: RequestContext, request: Message, outcome: object, held: HeldResponse
     ) -> None:
+        on_ran = partial(connection.note_task_time, context.api_key, context.client_id)
+        encoded = await timed(self._encoded_outcome(context, request, outcome), self._node.slices.now_s, on_ran)
+        _send(connection, encoded, held)
+
+    async def _encoded_outcome(self, context: RequestContext, request: Message, outcome: object) -> bytes | None:
         try:
-            response = await outcome
+            if inspect.isawaitable(outcome):
+                response = await cast("Awaitable[Message]", outcome)
+            else:
+                response = cast(Message, outcome)
         except Exception as error:  # the boundary where every failure becomes an error code
             response = refusal_for(error, request, context)
-        connection.is_blocked = False
-        encoded = _encoded(response, request, context)
-        if encoded is None:
-            connection.close(UNENCODABLE)
-        held.fulfil([] if encoded is None else [encoded])
+        if is_large(response):
+            response = await self._node.slices.finish(with_encoded_arrays(response, context))
+        return _encoded(response, request, context)
 
     def _handler(self, api_key: int) -> Handler:
         handler = self._handlers.get(api_key)
         if handler is None:
             handler = self._handlers[api_key] = handler_on(self._node, api_key)
         return handler
+
+
+def _block(connection: FrameConnection) -> HeldResponse:
+    """Reserve the slot of a later response, and hold back the connection's next request."""
+    connection.is_blocked = True
+    return connection.hold()
+
+
+def _send(connection: FrameConnection, encoded: bytes | None, held: HeldResponse | None) -> None:
+    if encoded is None:
+        connection.close(UNENCODABLE)
+    if held is not None:
+        connection.is_blocked = False
+        held.fulfil([] if encoded is None else [encoded])
+    elif encoded is not None:
+        connection.send(encoded)
 
 
 def _read(connection: FrameConnection, frame: bytes, api_key: int, api_version: int) -> tuple[RequestContext, Message]:

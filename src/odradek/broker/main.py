@@ -18,7 +18,7 @@ from odradek.broker.background import report_failed_callback
 from odradek.broker.logs.opener import ProgressListener
 from odradek.broker.metrics.address import MetricsAddress
 from odradek.broker.ready_report import ReadyReport
-from odradek.broker.spare_memory import SurvivorFreezer
+from odradek.broker.spare_memory import BROKER_GC_THRESHOLDS, BROKER_LONG_COLLECTION_S, LONG_COLLECTION_S, SurvivorFreezer
 from odradek.config.broker.roles import is_broker
 from odradek.config.settings import Settings
 from odradek.net.turn_loop import TurnLoop
@@ -74,9 +74,11 @@ async def _serve(
     stop = asyncio.Event()
     # Nearly all objects created during startup stay alive, so garbage collections would only rescan them.
     gc.disable()
-    freezer = SurvivorFreezer()
-    if not is_broker(settings):
-        gc.callbacks.append(freezer)
+    freezer = SurvivorFreezer(long_s=BROKER_LONG_COLLECTION_S if is_broker(settings) else LONG_COLLECTION_S)
+    gc.callbacks.append(freezer)
+    thresholds = gc.get_threshold()
+    if is_broker(settings):
+        gc.set_threshold(*BROKER_GC_THRESHOLDS)
 
     def on_signal(number: signal.Signals) -> None:
         if number == signal.SIGINT and on_interrupt is not None:
@@ -123,8 +125,8 @@ async def _serve(
     finally:
         # A failed start never reaches `on_ready`, and the calling process keeps running.
         gc.enable()
-        if freezer in gc.callbacks:
-            gc.callbacks.remove(freezer)
+        gc.set_threshold(*thresholds)
+        gc.callbacks.remove(freezer)
         for number in signals:
             loop.remove_signal_handler(number)
     return 0

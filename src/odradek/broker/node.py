@@ -15,6 +15,7 @@ from odradek.base.identifiers import NodeId
 from odradek.base.quick_dataclass import dataclass
 from odradek.broker.cluster_view.encoded_topics import EncodedTopics
 from odradek.broker.metrics.client_telemetry import ClientTelemetry
+from odradek.broker.requests.slices import Slices
 from odradek.config.settings import Settings
 
 if TYPE_CHECKING:
@@ -93,6 +94,7 @@ class Node:
     mutations: MutationQuotas
     # None without `authorizer.class.name`, in which case all requests are allowed.
     access: Access | None = None
+    slices: Slices = field(default_factory=Slices)
     encoded_topics: EncodedTopics = field(default_factory=EncodedTopics)
     # Metrics that clients push.
     telemetry: ClientTelemetry = field(default_factory=ClientTelemetry)

@@ -29,7 +29,8 @@ if TYPE_CHECKING:
 class NodeMetrics:
     """Does nothing if `address` is None."""
 
-    def __init__(self, address: MetricsAddress | None, busy_s: Callable[[], float]) -> None:
+    def __init__(self, address: MetricsAddress | None, busy_s: Callable[[], float], overruns: Callable[[], Iterable[Family]]) -> None:
+        self._overruns = overruns
         self._busy_s = busy_s
         self._address = address
         self._endpoint: MetricsEndpoint | None = None
@@ -74,6 +75,7 @@ class NodeMetrics:
         node.metadata.add(quorum)
         self._sources += (
             quorum.families,
+            at_hand(self._overruns),
             at_hand(QuorumTraffic(node.quorum, node.clock).families),
             at_hand(ProcessMetrics(server.connections_by_listener, node.logs.directories, self._busy_s).families),
         )

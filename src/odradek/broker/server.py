@@ -302,6 +302,7 @@ def listener_options(settings: Settings, endpoint: Endpoint) -> ListenerOptions:
         login_ms_max=settings[LOGIN_MAX_MS],
         request_ms_max=settings[REQUEST_MAX_MS],
         security_protocol=endpoint.security_protocol,
+        is_for_controllers=endpoint.name in settings[CONTROLLER_LISTENER_NAMES],
     )
 
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import gc
+import sys
 import time
 from collections.abc import Callable, Mapping
 from contextlib import suppress
@@ -24,7 +25,12 @@ BUFFER_BYTES_MIN: Final = 1 << 20
 OPENED_PARTITIONS_MIN: Final = 4_000
 # A full collection takes this much CPU time for about 100,000 partitions.
 LONG_COLLECTION_S: Final = 0.1
+# A broker's clients wait for every collection. These thresholds start a full one after about 25,000 new objects, instead of 90,000.
+BROKER_LONG_COLLECTION_S: Final = 0.004
+BROKER_GC_THRESHOLDS: Final = (700, 10, 2)
 OLDEST_GENERATION: Final = 2
+THAW_INTERVAL_S: Final = 3600.0
+THAW_GROWTH: Final = 2
 
 
 class MemoryUser(Protocol):
@@ -56,12 +62,15 @@ class SurvivorFreezer:
     """An entry of `gc.callbacks` that excludes the survivors of a long full collection from later collections.
 
     Collecting the metadata of a million partitions would block a controller for half of the quorum's fetch timeout. Metadata has no
-    reference cycles, so it is still freed. A frozen cycle is never freed, so brokers, which have many connections, do not use this.
+    reference cycles, so it is still freed. A broker also freezes cycles, which only `FrozenGarbage` frees.
     """
 
-    __slots__ = ("_cpu_s", "_freeze", "_started_s")
+    __slots__ = ("_cpu_s", "_freeze", "_long_s", "_started_s")
 
-    def __init__(self, cpu_s: Callable[[], float] = time.thread_time, freeze: Callable[[], None] = gc.freeze) -> None:
+    def __init__(
+        self, cpu_s: Callable[[], float] = time.thread_time, freeze: Callable[[], None] = gc.freeze, long_s: float = LONG_COLLECTION_S
+    ) -> None:
+        self._long_s = long_s
         self._cpu_s = cpu_s
         self._freeze = freeze
         self._started_s = 0.0
@@ -71,8 +80,40 @@ class SurvivorFreezer:
             return
         if phase == "start":
             self._started_s = self._cpu_s()
-        elif self._cpu_s() - self._started_s >= LONG_COLLECTION_S:
+        elif self._cpu_s() - self._started_s >= self._long_s:
             self._freeze()
+
+
+def _collect_everything() -> None:
+    gc.unfreeze()
+    gc.collect()
+    gc.freeze()
+
+
+@final
+class FrozenGarbage:
+    """Bounds the memory of frozen cycles that have become garbage, such as the state of a coordinator that has moved.
+
+    Finding them pauses the node for a scan of all objects, so it happens only when the heap has doubled since the last scan.
+    """
+
+    __slots__ = ("_blocks", "_collect", "_live_blocks")
+
+    def __init__(self, blocks: Callable[[], int] = sys.getallocatedblocks, collect: Callable[[], None] = _collect_everything) -> None:
+        self._blocks = blocks
+        self._collect = collect
+        self._live_blocks = blocks()
+
+    async def run(self) -> None:
+        """Check periodically until cancelled."""
+        while True:
+            await asyncio.sleep(THAW_INTERVAL_S)
+            self.check()
+
+    def check(self) -> None:
+        if self._blocks() > THAW_GROWTH * self._live_blocks:
+            self._collect()
+            self._live_blocks = self._blocks()
 
 
 @final

@@ -5,7 +5,8 @@ spans several reads gets a dedicated buffer, which the transport reads into dire
 at a time (`SocketServer.scala` mutes the channel): while `is_blocked`, received frames stay unparsed.
 
 Limits: a frame larger than `frame_size_max` closes the connection. Parsing pauses while more than `OUTGOING_SIZE_MAX` bytes of responses
-are unsent, and yields to other connections after `FRAMES_PER_TURN_MAX` frames.
+are unsent, and yields to other connections after `FRAMES_PER_TURN_MAX` frames. A frame whose lane has no time left in this turn waits
+in the queue of the `scheduler`, and nothing more is read or parsed meanwhile.
 
 Compiled by mypyc; the module also runs interpreted.
 """
@@ -13,14 +14,19 @@ Compiled by mypyc; the module also runs interpreted.
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from functools import partial
 from io import BytesIO
 from typing import Final, Protocol, final
 
-from librt.strings import read_i32_be
+from librt.strings import read_i16_be, read_i32_be
 
+from odradek.net.lanes import CLIENT_LANES, OTHER
 from odradek.net.output import FileRange, HeldResponse, OutputPiece, SentMark
 from odradek.net.receive_budget import ReceiveBudget
+from odradek.net.scheduler import Lane, RequestOrigin, Scheduler
+from odradek.protocol.apis import API_BY_KEY
 from odradek.security.client_identity import ClientIdentity, anonymous_client
+from odradek.wire.frame_cursor import CLIENT_ID_POSITION
 
 FRAME_HEADER_SIZE: Final = 4
 # Unsent response bytes above which no more requests are parsed. A large cluster's Metadata response is half a megabyte.
@@ -70,6 +76,7 @@ class FrameConnection:
     __slots__ = (
         "_budget",
         "_data",
+        "_is_queued",
         "_largest_size",
         "_own_buffer",
         "_own_filled",
@@ -91,6 +98,7 @@ class FrameConnection:
         "is_flush_due",
         "is_over_for_this_turn",
         "is_paused",
+        "lanes",
         "listener_name",
         "on_closed",
         "on_error",
@@ -98,6 +106,8 @@ class FrameConnection:
         "outgoing",
         "outgoing_size",
         "read_started_ns",
+        "scheduler",
+        "task_time_s",
         "waiting_request",
     )
 
@@ -113,7 +123,15 @@ class FrameConnection:
         on_output: Callable[[], None],
         budget: ReceiveBudget | None = None,
         identity: ClientIdentity | None = None,
+        scheduler: Scheduler | None = None,
+        lanes: bytes = CLIENT_LANES,
     ) -> None:
+        """Without a `scheduler`, no frame waits for a time budget."""
+        self.scheduler = scheduler
+        self.lanes = lanes
+        self._is_queued = False
+        # The total time for which this connection's requests ran on the loop after their handler had returned. Quotas count it.
+        self.task_time_s = 0.0
         self.connection_id = connection_id
         self.listener_name = listener_name
         self.client_host, self.client_port = client
@@ -204,10 +222,69 @@ class FrameConnection:
                 return
             self._position = frame_end
             self.frames_count += 1
-            self.handler(self, data, start, frame_end)
+            self._admit(data, start, frame_end, 0)
             if self.frames_count >= frames_end and frame_end < end:
                 self.is_over_for_this_turn = True
                 self.request_flush()
+
+    def _admit(self, data: bytes, start: int, end: int, reserved_size: int) -> None:
+        """Handle a frame now, or queue it. `reserved_size` returns to the receive budget afterwards."""
+        scheduler = self.scheduler
+        if scheduler is None:
+            self._handle(data, start, end, reserved_size)
+            return
+        lane = scheduler.lanes[self.lanes[data[start + 1]] if end - start > 1 else OTHER]
+        if lane.is_open():
+            self._handle_timed(scheduler, lane, data, start, end, reserved_size)
+        else:
+            self._is_queued = True
+            scheduler.enqueue(lane, partial(self._on_dequeued, scheduler, lane, data, start, end, reserved_size))
+
+    def _on_dequeued(self, scheduler: Scheduler, lane: Lane, data: bytes, start: int, end: int, reserved_size: int) -> None:
+        self._is_queued = False
+        if self.close_reason is not None:
+            if reserved_size:
+                self._budget.give_back(reserved_size)
+            return
+        # The flush resumes reading.
+        self.request_flush()
+        # The connection's pipelined frames share this place in the queue, so that their responses still leave together.
+        lane.has_queue = False
+        try:
+            self._handle_timed(scheduler, lane, data, start, end, reserved_size)
+            self.process()
+        except Exception:
+            self.close("its requests could not be processed")
+            raise
+        finally:
+            lane.has_queue = bool(lane.queue)
+
+    def _handle_timed(self, scheduler: Scheduler, lane: Lane, data: bytes, start: int, end: int, reserved_size: int) -> None:
+        now_s = scheduler.now_s
+        started_s = now_s()
+        self._handle(data, start, end, reserved_size)
+        duration_s = now_s() - started_s
+        lane.left_s -= duration_s
+        if duration_s > scheduler.longest_s:
+            api_key, client_id = _read_origin(data, start, end)
+            scheduler.note_longest(self._origin(api_key, client_id), duration_s)
+
+    def _handle(self, data: bytes, start: int, end: int, reserved_size: int) -> None:
+        try:
+            self.handler(self, data, start, end)
+        finally:
+            if reserved_size:
+                self._budget.give_back(reserved_size)
+
+    def note_task_time(self, api_key: int, client_id: str | None, duration_s: float) -> None:
+        """Record that a task held the event loop for a request of this connection."""
+        self.task_time_s += duration_s
+        scheduler = self.scheduler
+        if scheduler is not None and duration_s > scheduler.longest_s:
+            scheduler.note_longest(self._origin(api_key, client_id), duration_s)
+
+    def _origin(self, api_key: int, client_id: str | None) -> RequestOrigin:
+        return RequestOrigin(api_key, client_id, f"{self.client_host}:{self.client_port}", self.identity.principal)
 
     def process_further(self) -> None:
         """Resume with the frames that the previous turn left."""
@@ -223,7 +300,7 @@ class FrameConnection:
     def wants_more(self) -> bool:
         """Whether the transport should read from the peer."""
         is_held_up = self.is_blocked or self.is_paused or self.is_over_for_this_turn or self.outgoing_size > OUTGOING_SIZE_MAX
-        return self.close_reason is None and not is_held_up
+        return self.close_reason is None and not is_held_up and not self._is_queued
 
     def _begin_own_buffer(self, size: int, start: int) -> None:
         if not self._budget.take(size):
@@ -287,10 +364,7 @@ class FrameConnection:
         self._own_room.release()
         frame = buffer.getvalue()
         self._budget.take_back(buffer)
-        try:
-            self.handler(self, frame, 0, size)
-        finally:
-            self._budget.give_back(size)
+        self._admit(frame, 0, size, size)
 
     def _refuse_size(self, size: int, greeting: bytes) -> None:
         for prefix, meaning in FOREIGN_GREETINGS:
@@ -368,6 +442,18 @@ class FrameConnection:
         if self.on_closed is not None:
             on_closed, self.on_closed = self.on_closed, None
             on_closed(self)
+
+
+def _read_origin(data: bytes, start: int, end: int) -> tuple[int, str | None]:
+    """Return the API key and client id of a frame, or -1 if it has no valid header. Such a frame may be a raw SASL token."""
+    text_start = start + int(CLIENT_ID_POSITION) + 2
+    if text_start > end:
+        return -1, None
+    api_key = int(read_i16_be(data, start))
+    text_end = text_start + int(read_i16_be(data, text_start - 2))
+    if api_key not in API_BY_KEY or not 0 <= int(read_i16_be(data, start + 2)) <= API_BY_KEY[api_key].version_max or text_end > end:
+        return -1, None
+    return api_key, data[text_start:text_end].decode("utf-8", "replace") if text_end > text_start else None
 
 
 def _nothing_to_send() -> None:

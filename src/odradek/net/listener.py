@@ -22,6 +22,7 @@ from odradek.base.quick_dataclass import dataclass
 from odradek.config.broker.listeners import SecurityProtocol
 from odradek.net.connection_limits import ConnectionCounter
 from odradek.net.frame_connection import FrameConnection, FrameHandler
+from odradek.net.lanes import BUDGETS_S, CLIENT_LANES, LOGINS, NODE_LANES
 from odradek.net.network import Socket
 from odradek.net.readiness import Readiness
 from odradek.net.receive_budget import ReceiveBudget
@@ -65,6 +66,7 @@ class ListenerOptions:
     login_ms_max: int = 60_000
     request_ms_max: int = 300_000
     security_protocol: SecurityProtocol = SecurityProtocol.PLAINTEXT
+    is_for_controllers: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -228,6 +230,8 @@ class Listener:
 
     def _on_acceptable(self) -> None:
         assert self._socket is not None
+        now_s = self._turn.scheduler.now_s
+        deadline_s = now_s() + BUDGETS_S[LOGINS]
         for _ in range(ACCEPTS_PER_TURN_MAX):
             if not self.counter.has_room(self.options.name):
                 self._await_room()
@@ -246,6 +250,8 @@ class Listener:
                     self._pause_accepting(ACCEPT_RETRY_DELAY_S)
                 return
             self._accept(accepted, address)
+            if now_s() >= deadline_s:
+                return
 
     def _await_room(self) -> None:
         """Leave new connections in the backlog until a connection closes or the limit is raised."""
@@ -314,6 +320,8 @@ class Listener:
             on_output=transport.touch,
             budget=self._budget,
             identity=identity,
+            scheduler=self._turn.scheduler,
+            lanes=NODE_LANES if self.options.is_for_controllers else CLIENT_LANES,
         )
         if secured is not None and self._tls is not None:
             secured.on_secured = partial(_identify, connection, self._tls.principal_of)

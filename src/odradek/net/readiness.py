@@ -80,7 +80,19 @@ def _system_epoll() -> Epoll:
 class EpollReadiness:
     """A node's epoll. Callers must remove a descriptor before closing it."""
 
-    __slots__ = ("_awake", "_epoll", "_host", "_idle_s", "_loop", "_loop_descriptor", "_readers", "_turn", "_writers", "is_wanted")
+    __slots__ = (
+        "_awake",
+        "_epoll",
+        "_host",
+        "_idle_s",
+        "_loop",
+        "_loop_descriptor",
+        "_readers",
+        "_turn",
+        "_woke_s",
+        "_writers",
+        "is_wanted",
+    )
 
     def __init__(self, loop: asyncio.AbstractEventLoop, turn: Turn, epoll: Epoll | None = None) -> None:
         """`epoll` defaults to a new system epoll. One that is passed in is nested in the loop, which watches its descriptor."""
@@ -96,11 +108,13 @@ class EpollReadiness:
         self._host: TurnLoop | None = None
         self._loop_descriptor = -1
         self._idle_s = 0.0
+        self._woke_s = time.monotonic()
         if epoll is None and isinstance(loop, TurnLoop) and loop.waiter is None:
             self._host = loop
             self._loop_descriptor = loop.selector_descriptor()
             self._epoll.register(self._loop_descriptor, READABLE)
             loop.waiter = self
+            turn.scheduler.is_timed_by_poller = True
         else:
             loop.add_reader(self._epoll.fileno(), self.call_ready)
 
@@ -148,8 +162,10 @@ class EpollReadiness:
         now_s = time.monotonic()
         deadline_s = now_s + timeout_s
         while True:
+            self._turn.scheduler.review(now_s - self._woke_s)
             ready = self._wait(timeout_s)
-            self._idle_s += time.monotonic() - now_s
+            self._woke_s = time.monotonic()
+            self._idle_s += self._woke_s - now_s
             if not ready:
                 return False
             if self._call_each(ready):

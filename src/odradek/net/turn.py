@@ -22,6 +22,7 @@ from collections.abc import Callable
 from typing import Protocol, final
 
 from odradek.net.offload import Offload
+from odradek.net.scheduler import Scheduler, stopped_clock
 
 log = logging.getLogger("odradek.net")
 
@@ -52,11 +53,14 @@ class Turn:
         "is_request_expected",
         "is_timing_reads",
         "offload",
+        "scheduler",
         "turns_count",
     )
 
-    def __init__(self, call_soon: Callable[[Callable[[], None]], object]) -> None:
+    def __init__(self, call_soon: Callable[[Callable[[], None]], object], now_s: Callable[[], float] = stopped_clock) -> None:
+        """`now_s` measures the time budget (`scheduler`)."""
         self._call_soon = call_soon
+        self.scheduler = Scheduler(call_soon, now_s)
         self._hooks: list[Callable[[], None]] = []
         self._touched: dict[Flushable, None] = {}
         self._afterwards: list[Callable[[], None]] = []
@@ -104,6 +108,7 @@ class Turn:
         """Run the hooks and flush the touched connections, then repeat for any deferred work."""
         self._ending = True
         self.turns_count += 1
+        self.scheduler.renew()
         try:
             self._settle()
             while self._afterwards:

@@ -123,6 +123,16 @@ class RecordCursor:
         """The position after the last field read."""
         return self._position
 
+    def skip_headers(self) -> None:
+        """Finish the record without reading its headers.
+
+        Raises:
+            NotPlain: the key or the value overruns the record.
+        """
+        if self._position >= self._record_end:
+            raise NotPlain
+        self._position = self._record_end
+
     def end_record(self) -> None:
         """Finish the record after reading its headers.
 

@@ -7,6 +7,7 @@ and a truncated fixed-size number raises `struct.error`. A message's `decode` co
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from struct import Struct, unpack_from
 
 from odradek.base.errors import ProtocolViolation
@@ -28,12 +29,16 @@ class LimitedFrame(bytes):
 
     array_max: int
     entries_left: int
+    # Called with each count, so that a decoding thread can release the GIL regularly.
+    on_count: Callable[[int], None] | None = None
 
     def spend(self, count: int) -> None:
         """Raises TooManyEntries if `count` more entries exceed a limit."""
         self.entries_left -= count
         if count > self.array_max or self.entries_left < 0:
             raise TooManyEntries("it has too many entries")
+        if self.on_count is not None:
+            self.on_count(count)
 
 
 class TooManyEntries(ProtocolViolation):

@@ -39,6 +39,7 @@ TakeBack = Callable[[int, bool], None]
 MS_PER_S: Final = 1_000
 # One percent of a CPU core for one second (KIP-124).
 NS_PER_PERCENT_SECOND: Final = 10_000_000
+PERCENT: Final = 100
 FRAME_SIZE_BYTES: Final = 4
 # The controller may already have set a throttle time in the responses of these APIs.
 CHANGES_OF_TOPICS: Final = frozenset({api_keys.CREATE_TOPICS, api_keys.DELETE_TOPICS, api_keys.CREATE_PARTITIONS})
@@ -90,6 +91,7 @@ class MeteredPath(FramePath):
         if is_consumer or is_share_consumer:
             frame = _limited(frame, position, header, self._quotas.fetch_bytes_max(connection.identity, header.client_id))
         queued_before = len(connection.outgoing)
+        task_time_s = connection.task_time_s
         began_ns = time.perf_counter_ns()
         if self._path is None or not self._path.handle(connection, frame, 0, len(frame)):
             self._serve(connection, frame)
@@ -98,7 +100,8 @@ class MeteredPath(FramePath):
             return True
 
         def finish(pieces: Pieces) -> Pieces:
-            wait_ms = self._quotas.record(REQUEST_PERCENTAGE, connection.identity, header.client_id, spent)
+            spent_later = (connection.task_time_s - task_time_s) * PERCENT
+            wait_ms = self._quotas.record(REQUEST_PERCENTAGE, connection.identity, header.client_id, spent + spent_later)
             if is_consumer or is_share_consumer:
                 size = sum(piece.size if isinstance(piece, FileRange) else len(piece) for piece in pieces)
                 fetch_wait_ms = self._quotas.record(CONSUMER_BYTE_RATE, connection.identity, header.client_id, size)

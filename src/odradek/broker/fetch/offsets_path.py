@@ -1,7 +1,7 @@
 """Fast path for consumers' ListOffsets requests for the earliest or latest offset, which every lag monitor sends.
 
 The request is parsed in place and the response is written directly as bytes. `handlers.list_offsets` defines the semantics and handles
-everything else: timestamp lookups, other special timestamps, followers and errors.
+everything else: timestamp lookups, other special timestamps, followers, errors and large requests.
 
 mypyc compiles this module.
 """
@@ -18,7 +18,7 @@ from odradek.base.identifiers import CONSUMER_REPLICA_ID, EARLIEST_TIMESTAMP, LA
 from odradek.broker.fetch.plan import READ_COMMITTED
 from odradek.broker.replicas.partition import Partition
 from odradek.broker.replicas.registry import PartitionRegistry
-from odradek.broker.requests.frame_path import FramePath
+from odradek.broker.requests.frame_path import LARGE_REQUEST_SIZE_MIN, FramePath
 from odradek.net.frame_connection import FrameConnection
 from odradek.protocol.field_versions import (
     LIST_OFFSETS_CURRENT_LEADER_EPOCH_SINCE,
@@ -47,7 +47,7 @@ class ListOffsetsPath(FramePath):
         Raises:
             ProtocolViolation: the frame is malformed.
         """
-        response = self.response_to(data, start, end)
+        response = self.response_to(data, start, end) if end - start < LARGE_REQUEST_SIZE_MIN else None
         if response is None:
             return False
         connection.send(response)

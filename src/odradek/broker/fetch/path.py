@@ -52,6 +52,7 @@ from odradek.broker.requests.frame_path import FramePath
 from odradek.broker.requests.purgatory import Purgatory
 from odradek.metadata.image import MetadataImage
 from odradek.net.frame_connection import FrameConnection
+from odradek.net.lanes import NODE_LANES
 from odradek.net.output import FileRange, HeldResponse
 from odradek.protocol.field_versions import (
     FETCH_FLEXIBLE_SINCE,
@@ -216,6 +217,8 @@ class FetchPath(FramePath):
             held.fulfil(pieces)
 
         waiting = self.fetch(context, frame, cursor.position, reply)
+        if context.is_from_follower:
+            connection.lanes = NODE_LANES
         if not is_sent and waiting is not None:
             held = connection.hold()
             connection.is_blocked = True
@@ -253,6 +256,7 @@ class FetchPath(FramePath):
         is_redirected = False
         if parts.gate is not None:
             known, unknown, is_redirected = parts.gate.sort_out(known, unknown, request, context)
+        context.is_from_follower = replica_id >= 0 and bool(known)
         throttle = parts.throttle
         is_held_back = False
         if replica_id >= 0 and throttle is not None and throttle.is_active:

@@ -7,6 +7,7 @@ from typing import Any, cast
 
 from odradek.broker.handlers import forwarding, quorum
 from odradek.broker.handlers import unsupported as refusals
+from odradek.broker.handlers.request_parts import SPLITS, in_parts
 from odradek.broker.handlers.signature import Handler
 from odradek.broker.node import Node
 from odradek.broker.requests.context import RequestContext
@@ -35,8 +36,10 @@ def handler_of(api_key: int) -> Handler:
 
 
 def handler_on(node: Node, api_key: int) -> Handler:
-    """Like `handler_of`, with the ACL checks of `node` and the limit on repeated resources."""
+    """Like `handler_of`, with the ACL checks of `node`, the limit on repeated resources, and the splitting of large requests."""
     handler = handler_of(api_key)
+    if api_key in SPLITS:
+        handler = in_parts(api_key, handler)
     if api_key in RESOURCES_BY_API:
         handler = _with_repeats_limit(handler)
     if node.access is None:

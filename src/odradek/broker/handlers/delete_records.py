@@ -11,13 +11,15 @@ Version 2: flexible (KIP-482).
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Coroutine, Hashable
+from collections.abc import Awaitable, Hashable
 from typing import TYPE_CHECKING, Final, final
 
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import StorageFailure
+from odradek.base.steps import Steps
 from odradek.broker.replicas.partition import Partition
 from odradek.broker.requests.context import RequestContext
+from odradek.broker.requests.slices import Pacer
 from odradek.protocol.messages.delete_records import (
     DeleteRecordsPartitionResult,
     DeleteRecordsRequest,
@@ -34,10 +36,12 @@ HIGH_WATERMARK: Final = -1
 NO_LOW_WATERMARK: Final = -1
 
 
-def handle(
-    node: Node, request: DeleteRecordsRequest, context: RequestContext
-) -> DeleteRecordsResponse | Coroutine[None, None, DeleteRecordsResponse]:
+def handle(node: Node, request: DeleteRecordsRequest, context: RequestContext) -> DeleteRecordsResponse | Awaitable[DeleteRecordsResponse]:
     """Each partition gets its low watermark, or an error."""
+    return node.slices.run(_delete(node, request))
+
+
+def _delete(node: Node, request: DeleteRecordsRequest) -> Steps[DeleteRecordsResponse | Awaitable[DeleteRecordsResponse]]:
     response = DeleteRecordsResponse()
     deletions: list[_Deletion] = []
     for topic in request.topics:
@@ -50,6 +54,7 @@ def handle(
             if code == ErrorCode.NONE and partition is not None:
                 offset = partition.log.log_start_offset if asked.offset == HIGH_WATERMARK else asked.offset
                 deletions.append(_Deletion(partition, offset, outcome))
+            yield
         response.topics.append(result)
     return _when_deleted(node, response, deletions, request.timeout_ms) if deletions else response
 
@@ -98,7 +103,9 @@ async def _when_deleted(node: Node, response: DeleteRecordsResponse, deletions: 
     """Return the response once neither a crash nor a leader change can restore the deleted records."""
     deadline_ms = node.clock.monotonic_ms() + timeout_ms
     await _make_durable(node, deletions)
+    pacer = Pacer(node.slices)
     for deletion in deletions:
+        await pacer.pause_if_due()
         await deletion.wait(deadline_ms)
     return response
 

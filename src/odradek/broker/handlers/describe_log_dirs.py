@@ -10,10 +10,11 @@ from __future__ import annotations
 
 import os
 from collections import defaultdict
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING
 
 from odradek.base.error_codes import ErrorCode
+from odradek.base.steps import Steps
 from odradek.broker.requests.context import RequestContext
 from odradek.config.broker.precedence import log_directories
 from odradek.metadata.feature_levels import CORDONED_DIRECTORIES_SINCE
@@ -31,8 +32,14 @@ if TYPE_CHECKING:
     from odradek.broker.node import Node
 
 
-def handle(node: Node, request: DescribeLogDirsRequest, context: RequestContext) -> DescribeLogDirsResponse:
+def handle(
+    node: Node, request: DescribeLogDirsRequest, context: RequestContext
+) -> DescribeLogDirsResponse | Awaitable[DescribeLogDirsResponse]:
     """Describe every configured directory, including failed ones. A null topic list selects all partitions."""
+    return node.slices.run(_describe_all(node, request))
+
+
+def _describe_all(node: Node, request: DescribeLogDirsRequest) -> Steps[DescribeLogDirsResponse]:
     if request.topics is None:
 
         def is_wanted(log: Log) -> bool:
@@ -43,11 +50,14 @@ def handle(node: Node, request: DescribeLogDirsRequest, context: RequestContext)
         def is_wanted(log: Log) -> bool:
             return log.topic_partition in wanted
 
-    found = [_describe(node, directory, is_wanted) for directory in node.logs.directories]
+    found = []
+    for directory in list(node.logs.directories):
+        result = yield from _describe(node, directory, is_wanted)
+        found.append(result)
     return DescribeLogDirsResponse(results=found + _never_opened(node))
 
 
-def _describe(node: Node, directory: LogDirectory, is_wanted: Callable[[Log], bool]) -> DescribeLogDirsResult:
+def _describe(node: Node, directory: LogDirectory, is_wanted: Callable[[Log], bool]) -> Steps[DescribeLogDirsResult]:
     path = os.path.abspath(directory.path)
     if not directory.is_online:
         return DescribeLogDirsResult(error_code=ErrorCode.KAFKA_STORAGE_ERROR, log_dir=path)
@@ -57,8 +67,9 @@ def _describe(node: Node, directory: LogDirectory, is_wanted: Callable[[Log], bo
         return DescribeLogDirsResult(error_code=ErrorCode.KAFKA_STORAGE_ERROR, log_dir=path)
     knows_cordoned = node.image.features.metadata_version_or_minimum >= CORDONED_DIRECTORIES_SINCE
     partitions_by_topic: dict[str, list[DescribeLogDirsPartition]] = defaultdict(list)
-    for log in node.logs.logs_in(directory):
-        if is_wanted(log):
+    for log in list(node.logs.logs_in(directory)):
+        yield
+        if is_wanted(log) and node.logs.get(log.topic_partition) is log:
             name = log.topic_partition
             partitions_by_topic[name.topic].append(
                 DescribeLogDirsPartition(

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from odradek.base.error_codes import ErrorCode, error_entry
 from odradek.base.errors import RequestRefused, SettingError
+from odradek.base.steps import Steps
 from odradek.broker.access.rules import RULES, RULES_ON_CONTROLLER, Need, Rule
 from odradek.broker.handlers import guarded_topics
 from odradek.broker.handlers import unsupported as refusals
@@ -65,6 +66,9 @@ def guarded(access: Access, api_key: int, handler: Handler) -> Handler:
     on_controller = RULES_ON_CONTROLLER.get(api_key, rule)
 
     def handle(node: Node, request: Message, context: RequestContext) -> Any:  # a response or an awaitable, like the handler
+        return node.slices.run(authorize(node, request, context))
+
+    def authorize(node: Node, request: Message, context: RequestContext) -> Steps[Any]:
         applied = on_controller if is_for_controller(node.settings, context) else rule
         refused: list[Message] = []
         if applied.instead is None or not access.suffices(context, applied.instead.operation, ResourceKind.CLUSTER):
@@ -73,7 +77,7 @@ def guarded(access: Access, api_key: int, handler: Handler) -> Handler:
                 if code is not ErrorCode.NONE:
                     return refusals.refusal(request, context, code, REFUSED)
             if applied.each is not None:
-                refused = _take_out(access, node, applied.each, request, context)
+                refused = yield from _take_out(access, node, applied.each, request, context)
         elif applied.shown is not None:
             applied = Rule()
         elif access.on_event is not None and api_key in (api_keys.CREATE_TOPICS, api_keys.DELETE_TOPICS):
@@ -102,7 +106,7 @@ async def _respond(
         if getattr(response, "error_code", ErrorCode.NONE):
             return response
     if rule.shown is not None:
-        _leave_out(access, rule.shown, response, context)
+        await node.slices.finish(_leave_out(access, rule.shown, response, context))
     if context.api_key == api_keys.CREATE_TOPICS:
         guarded_topics.hide_settings(access, response, context)
     for one in refused:
@@ -130,12 +134,13 @@ def _tell_of_stranger(context: RequestContext) -> None:
     log.warning("inter-node request was denied: a node's principal must be in super.users", extra=extra)
 
 
-def _take_out(access: Access, node: Node, need: Need, request: Message, context: RequestContext) -> list[Message]:
+def _take_out(access: Access, node: Node, need: Need, request: Message, context: RequestContext) -> Steps[list[Message]]:
     """Remove the denied items from `request`, and return one error response for each error code."""
     refused: dict[ErrorCode, list[object]] = {}
     list_name = _list_name(need, context)
     kept = []
     for element in getattr(request, list_name) or ():
+        yield
         kind, name = _subject(node, need, element)
         if kind is None or name is None:
             code = ErrorCode.NONE
@@ -226,8 +231,12 @@ def _names_anything(rule: Rule, request: Message) -> bool:
     return rule.each is None or any(getattr(request, name, None) for name in (rule.each.path[0], "topic_names"))
 
 
-def _leave_out(access: Access, need: Need, response: Message, context: RequestContext) -> None:
+def _leave_out(access: Access, need: Need, response: Message, context: RequestContext) -> Steps[None]:
     assert need.resource is not None, "what a response shows has one type"
     list_name, field = need.path
-    shown = [one for one in getattr(response, list_name) if access.can(context, need.operation, need.resource, getattr(one, field))]
+    shown = []
+    for one in getattr(response, list_name):
+        if access.can(context, need.operation, need.resource, getattr(one, field)):
+            shown.append(one)
+        yield
     setattr(response, list_name, shown)

@@ -26,7 +26,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections import Counter
-from collections.abc import Coroutine, Mapping, Sequence
+from collections.abc import Awaitable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from types import MappingProxyType
@@ -47,10 +47,12 @@ from odradek.base.identifiers import (
     NO_OFFSET,
     NO_TIMESTAMP,
 )
+from odradek.base.steps import Steps
 from odradek.broker.fetch import local_times
 from odradek.broker.fetch.plan import READ_COMMITTED
 from odradek.broker.replicas.partition import Partition
 from odradek.broker.requests.context import RequestContext
+from odradek.broker.requests.slices import Pacer
 from odradek.config.broker.remote_settings import REMOTE_LIST_OFFSETS_REQUEST_TIMEOUT_MS
 from odradek.protocol.field_versions import LIST_OFFSETS_LEADER_EPOCH_SINCE
 from odradek.protocol.messages.list_offsets import (
@@ -93,11 +95,18 @@ class _Search:
     outcome: ListOffsetsPartitionResponse
 
 
-def handle(
-    node: Node, request: ListOffsetsRequest, context: RequestContext
-) -> ListOffsetsResponse | Coroutine[None, None, ListOffsetsResponse]:
+def handle(node: Node, request: ListOffsetsRequest, context: RequestContext) -> ListOffsetsResponse | Awaitable[ListOffsetsResponse]:
     """Return an offset or an error for each partition."""
-    asked = Counter((topic.name, partition.partition_index) for topic in request.topics for partition in topic.partitions)
+    return node.slices.run(_look_up(node, request, context))
+
+
+def _look_up(
+    node: Node, request: ListOffsetsRequest, context: RequestContext
+) -> Steps[ListOffsetsResponse | Awaitable[ListOffsetsResponse]]:
+    asked: Counter[tuple[str, int]] = Counter()
+    for topic in request.topics:
+        asked.update((topic.name, partition.partition_index) for partition in topic.partitions)
+        yield
     response = ListOffsetsResponse()
     searches: list[_Search] = []
     for topic in request.topics:
@@ -116,6 +125,7 @@ def handle(
             else:
                 outcome = _response(question.partition_index, found, context.api_version)
             partitions.append(outcome)
+            yield
         response.topics.append(ListOffsetsTopicResponse(name=topic.name, partitions=partitions))
     return _when_found(node, request, response, searches, context.api_version) if searches else response
 
@@ -192,13 +202,21 @@ async def _when_found(
     timeout_ms = request.timeout_ms if request.timeout_ms > 0 else node.configuration[REMOTE_LIST_OFFSETS_REQUEST_TIMEOUT_MS]
     with suppress(TimeoutError):
         async with asyncio.timeout(timeout_ms / 1000):
-            await asyncio.gather(*(_search(node, request, search, version) for search in searches))
+            pacer = Pacer(node.slices)
+            await asyncio.gather(*(_search(node, request, search, version, pacer) for search in searches))
     return response
 
 
-async def _search(node: Node, request: ListOffsetsRequest, search: _Search, version: int) -> None:
+async def _search(node: Node, request: ListOffsetsRequest, search: _Search, version: int, pacer: Pacer) -> None:
+    await pacer.pause_if_due()
     times, partition = node.remote_times, search.partition
     found: TimestampAt | ErrorCode
+    is_leader_required = request.replica_id != DEBUGGING_REPLICA_ID
+    # The partition may have been closed since an earlier slice found it.
+    refusal = partition.refusal(-1, is_leader_required=is_leader_required)
+    if refusal != ErrorCode.NONE:
+        _fill(search.outcome, refusal, version)
+        return
     try:
         if search.timestamp == MAX_TIMESTAMP:
             record = await local_times.first_with_max_timestamp(partition.log, node.pool)
@@ -206,7 +224,7 @@ async def _search(node: Node, request: ListOffsetsRequest, search: _Search, vers
             record = await local_times.first_at_or_after(partition.log, search.timestamp, node.pool)
         else:
             record = await times.first_at_or_after(partition, search.timestamp, node.pool)
-        refusal = partition.refusal(-1, is_leader_required=request.replica_id != DEBUGGING_REPLICA_ID)
+        refusal = partition.refusal(-1, is_leader_required=is_leader_required)
         found = _if_visible(partition, record, request) if refusal == ErrorCode.NONE else refusal
     except StorageFailure:
         found = ErrorCode.KAFKA_STORAGE_ERROR

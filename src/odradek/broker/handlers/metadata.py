@@ -27,6 +27,7 @@ from typing import TYPE_CHECKING
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import RequestRefused
 from odradek.base.identifiers import ZERO_UUID, Uuid
+from odradek.base.steps import Steps, map_in_steps
 from odradek.broker.access.operations import cluster_operations, operations_on
 from odradek.broker.cluster_view.encoded_topics import View
 from odradek.broker.cluster_view.visible_replicas import VisibleReplicas
@@ -56,31 +57,34 @@ NO_CONTROLLER = -1
 
 
 def handle(node: Node, request: MetadataRequest, context: RequestContext) -> MetadataResponse | Awaitable[MetadataResponse]:
-    """Respond immediately, unless a topic must be created first."""
+    """Respond immediately, unless there are many topics, or one must be created first."""
+    return node.slices.run(_serve(node, request, context))
+
+
+def _serve(node: Node, request: MetadataRequest, context: RequestContext) -> Steps[MetadataResponse | Awaitable[MetadataResponse]]:
     asked = _asked(request, context.api_version)
     refused: dict[str, ErrorCode] = {}
     if asked is not None:
         _check(asked, context.api_version)
         if node.access is not None:
-            refused = _refused_topics(node, node.access, asked, context)
+            refused = yield from _refused_topics(node, node.access, asked, context)
         missing = [name for name in _names_to_create(node, request, asked) if name not in refused]
         if missing and node.access is not None:
             missing = _creatable(node.access, missing, refused, context)
         if missing:
             return _create_and_respond(node, request, context, asked, missing, refused)
-    return _respond(node, request, context, asked, refused)
+    return (yield from _respond(node, request, context, asked, refused))
 
 
-def _refused_topics(node: Node, access: Access, asked: Iterable[MetadataRequestTopic], context: RequestContext) -> dict[str, ErrorCode]:
+def _refused_topics(
+    node: Node, access: Access, asked: Iterable[MetadataRequestTopic], context: RequestContext
+) -> Steps[dict[str, ErrorCode]]:
     """Return an error for each topic name that the client may not describe, whether or not the topic exists."""
     names = {topic.name for topic in asked if topic.name or (topic.name == "" and topic.topic_id == ZERO_UUID)} | {
         known.name for topic in asked if (known := node.image.topics.by_id.get(topic.topic_id)) is not None
     }
-    return {
-        name: ErrorCode.TOPIC_AUTHORIZATION_FAILED
-        for name in names
-        if not access.may(context, AclOperation.DESCRIBE, ResourceKind.TOPIC, name)
-    }
+    allowed = yield from map_in_steps(lambda name: access.may(context, AclOperation.DESCRIBE, ResourceKind.TOPIC, name), names)
+    return {name: ErrorCode.TOPIC_AUTHORIZATION_FAILED for name, is_allowed in zip(names, allowed, strict=True) if not is_allowed}
 
 
 def _creatable(access: Access, missing: list[str], refused: dict[str, ErrorCode], context: RequestContext) -> list[str]:
@@ -101,7 +105,8 @@ async def _create_and_respond(
     missing: list[str],
     refused: dict[str, ErrorCode],
 ) -> MetadataResponse:
-    return _respond(node, request, context, asked, refused | await node.auto_topics.create(missing, context))
+    errors = refused | await node.auto_topics.create(missing, context)
+    return await node.slices.finish(_respond(node, request, context, asked, errors))
 
 
 def _asked(request: MetadataRequest, api_version: int) -> list[MetadataRequestTopic] | None:
@@ -141,12 +146,12 @@ def _respond(
     context: RequestContext,
     asked: list[MetadataRequestTopic] | None,
     errors: dict[str, ErrorCode],
-) -> MetadataResponse:
+) -> Steps[MetadataResponse]:
     """`errors` holds the topics that could not be created or that the client may not describe."""
     image = node.image
     replicas = VisibleReplicas(node.endpoints, image, context)
     builder = _TopicsBuilder(node, request, context, replicas, errors)
-    topics = builder.all() if asked is None else builder.asked(asked)
+    topics = yield from builder.all() if asked is None else builder.asked(asked)
     brokers = [
         MetadataResponseBroker(node_id=broker.node_id, host=host, port=port, rack=broker.rack)
         for broker, host, port in replicas.brokers()
@@ -186,21 +191,23 @@ class _TopicsBuilder:
         self._view = View(context.listener_name, context.api_version, self._operations_on(""))
         self._errors = errors
 
-    def all(self) -> list[MetadataResponseTopic]:
+    def all(self) -> Steps[list[MetadataResponseTopic]]:
         """Return every topic that the client may describe."""
-        topics = self._image.topics.by_name.values()
         access = self._access
-        if access is None:
-            return [self.known(topic) for topic in topics]
-        return [self.known(it) for it in topics if access.can(self._context, AclOperation.DESCRIBE, ResourceKind.TOPIC, it.name)]
+        topics = []
+        for topic in self._image.topics.by_name.values():
+            if access is None or access.can(self._context, AclOperation.DESCRIBE, ResourceKind.TOPIC, topic.name):
+                topics.append(self.known(topic))
+            yield
+        return topics
 
-    def asked(self, asked: Iterable[MetadataRequestTopic]) -> list[MetadataResponseTopic]:
+    def asked(self, asked: Iterable[MetadataRequestTopic]) -> Steps[list[MetadataResponseTopic]]:
         """Return each requested topic once. If the request has any topic ids, its names are ignored."""
         ids = {topic.topic_id: None for topic in asked if topic.topic_id != ZERO_UUID}
         if ids:
-            return [self._by_id(topic_id) for topic_id in ids]
+            return map_in_steps(self._by_id, ids)
         names = {topic.name: None for topic in asked if topic.name is not None}
-        return [self._by_name(name) for name in names]
+        return map_in_steps(self._by_name, names)
 
     def known(self, topic: TopicImage) -> MetadataResponseTopic:
         if self._access is not None and self._tells_operations:
@@ -225,6 +232,9 @@ class _TopicsBuilder:
             return MetadataResponseTopic(error_code=ErrorCode.UNKNOWN_TOPIC_ID, name=None, topic_id=topic_id)
         if topic.name in self._errors:
             return MetadataResponseTopic(error_code=self._errors[topic.name], name=None, topic_id=topic_id)
+        # The topic may have been created after the slice that authorized the request.
+        if self._access is not None and not self._access.can(self._context, AclOperation.DESCRIBE, ResourceKind.TOPIC, topic.name):
+            return MetadataResponseTopic(error_code=ErrorCode.TOPIC_AUTHORIZATION_FAILED, name=None, topic_id=topic_id)
         return self.known(topic)
 
     def _by_name(self, name: str) -> MetadataResponseTopic:

@@ -33,6 +33,7 @@ class RequestContext:
         "dialled_port",
         "identity",
         "is_forwarded",
+        "is_from_follower",
         "listener_name",
         "on_error",
     )
@@ -67,6 +68,8 @@ class RequestContext:
         self.identity = identity or anonymous_client(client_host, listener_name)
         self.is_forwarded = is_forwarded
         self.on_error = on_error
+        # The one mutable field: the fetch path sets it once it has authorized a follower.
+        self.is_from_follower = False
 
     @property
     def principal(self) -> str:

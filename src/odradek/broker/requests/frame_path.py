@@ -4,11 +4,14 @@ from __future__ import annotations
 
 from abc import ABC, abstractmethod
 from collections.abc import Callable
-from typing import final
+from typing import Final, final
 
 from mypy_extensions import i64
 
 from odradek.net.frame_connection import FrameConnection
+
+# A general handler gets a frame of this size from a thread that decodes it. A smaller one takes at most a few milliseconds to decode.
+LARGE_REQUEST_SIZE_MIN: Final = 32 << 10
 
 
 class FramePath(ABC):

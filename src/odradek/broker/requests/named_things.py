@@ -9,6 +9,7 @@ mypyc compiles this module.
 
 from __future__ import annotations
 
+import time
 from typing import Final, final
 
 from mypy_extensions import i64
@@ -18,6 +19,8 @@ from odradek.base.identifiers import UUID_SIZE
 from odradek.protocol import apis
 from odradek.protocol.api_keys import FETCH, PRODUCE
 from odradek.protocol.field_versions import PRODUCE_FLEXIBLE_SINCE, PRODUCE_TOPIC_ID_SINCE
+from odradek.protocol.headers import RequestHeader, decode_request_header
+from odradek.protocol.message import Message
 from odradek.protocol.messages.fetch import FetchRequest
 from odradek.wire.frame_cursor import CLIENT_ID_POSITION, FrameCursor
 from odradek.wire.reading import LimitedFrame, TooManyEntries
@@ -26,6 +29,23 @@ FLEXIBLE_HEADER: Final = 2
 ENTRIES_PER_NAME: Final = 2
 # A topic of a Fetch request takes at least this many bytes.
 FETCH_ENTRY_SIZE_MIN: Final = 3
+# A decoding thread releases the GIL after this many entries. The event loop would otherwise wait 5 ms for it after every system call.
+ENTRIES_PER_PAUSE: Final = 300
+PAUSE_S: Final = 0.00005
+
+
+@final
+class _Pauses:
+    __slots__ = ("_count",)
+
+    def __init__(self) -> None:
+        self._count = 0
+
+    def on_count(self, count: int) -> None:
+        self._count += count + 1
+        if self._count >= ENTRIES_PER_PAUSE:
+            self._count = 0
+            time.sleep(PAUSE_S)
 
 
 @final
@@ -60,10 +80,29 @@ class NamesLimit:
             if limit < self._of_nodes and fetch.replica_id < 0 and fetch.replica_state.replica_id < 0:
                 FetchRequest.decode(_limited(body, limit), 0, api_version)
         except TooManyEntries:
-            raise ProtocolViolation(f"it has more entries than odradek.request.max.names={limit} allows") from None
+            raise _violation(limit) from None
+
+    def decode(self, frame: bytes, api_key: int, api_version: int, is_on_controller: bool) -> tuple[RequestHeader, Message]:
+        """Check and decode a large request in one pass, on a thread. Raises as `check`."""
+        limit = self._of_nodes if is_on_controller else self.names_max
+        cursor = FrameCursor(frame, CLIENT_ID_POSITION, len(frame))
+        try:
+            cursor.skip_client_id()
+            if apis.request_header_version(api_key, api_version) == FLEXIBLE_HEADER:
+                _skip_tagged_fields(cursor, limit * ENTRIES_PER_NAME)
+            header, position = decode_request_header(frame, 0)
+            limited = _limited(frame, limit)
+            limited.on_count = _Pauses().on_count
+            return header, apis.request_type(api_key).decode(limited, position, api_version)[0]
+        except TooManyEntries:
+            raise _violation(limit) from None
 
 
-def _limited(body: bytes, limit: int) -> bytes:
+def _violation(limit: int) -> ProtocolViolation:
+    return ProtocolViolation(f"it has more entries than odradek.request.max.names={limit} allows")
+
+
+def _limited(body: bytes, limit: int) -> LimitedFrame:
     frame = LimitedFrame(body)
     frame.array_max, frame.entries_left = limit, limit * ENTRIES_PER_NAME
     return frame

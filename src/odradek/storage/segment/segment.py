@@ -17,8 +17,9 @@ from typing import Final, NamedTuple, final
 from odradek.base.errors import CorruptRecords
 from odradek.base.identifiers import NO_OFFSET, NO_TIMESTAMP
 from odradek.config.topic.log_configuration import LogConfiguration
-from odradek.records.batch import decode_records
-from odradek.records.header import CURRENT_MAGIC, HEADER_SIZE, BatchHeader, parse_header
+from odradek.records.batch import batch_body, decode_records
+from odradek.records.header import CURRENT_MAGIC, HEADER_SIZE, INT64_MAX, BatchHeader, parse_header
+from odradek.records.key_values import NotPlain
 from odradek.records.record import Record
 from odradek.storage.errors import CorruptIndex, NotInMemory
 from odradek.storage.files.cached_reads import read_part
@@ -31,13 +32,14 @@ from odradek.storage.segment.batch_search import HEADER_BLOCK_BYTES, boundary_at
 from odradek.storage.segment.log_slice import EMPTY_FILE, LogSlice
 from odradek.storage.segment.offset_index import ENTRY_SIZE as OFFSET_ENTRY_SIZE
 from odradek.storage.segment.offset_index import OffsetIndex
+from odradek.storage.segment.record_search import first_between
 from odradek.storage.segment.segment_end import SegmentEnd
 from odradek.storage.segment.segment_files import SegmentFiles
 from odradek.storage.segment.time_index import ENTRY_SIZE as TIME_ENTRY_SIZE
 from odradek.storage.segment.time_index import TimeIndex
 from odradek.storage.segment.transaction_index import TransactionIndex
 
-# A timestamp lookup blocks the event loop, so it decodes at most this much of one batch. That takes a fraction of a second.
+# A timestamp lookup blocks the event loop, so it scans at most this much of one batch.
 RECORDS_LOOKED_AT_MAX = 200_000
 BYTES_LOOKED_AT_MAX = 64 << 20
 # This many readers can be at different positions of one segment without needing an index lookup.
@@ -292,9 +294,9 @@ class Segment:
             may_match = batch.header.max_timestamp >= timestamp or (decodes_unset and batch.header.is_max_timestamp_unset())
             if not may_match or batch.header.last_offset() < first_offset:
                 continue
-            for record in self._timed_records(batch, first_offset):
-                if record.timestamp >= timestamp and record.offset >= first_offset:
-                    return TimestampAt(record.timestamp, record.offset, int(batch.header.partition_leader_epoch))
+            found = self._first_between(batch, timestamp, INT64_MAX, first_offset)
+            if found is not None:
+                return found
         return None
 
     def find_max_timestamp(self) -> TimestampAt | None:
@@ -306,9 +308,9 @@ class Segment:
             if greatest.timestamp < 0 and batch.header.is_max_timestamp_unset():
                 # The maximum is not in the index (`log.unset_timestamps`).
                 return None
-            for record in self._timed_records(batch, 0):
-                if record.timestamp == greatest.timestamp:
-                    return TimestampAt(record.timestamp, record.offset, int(batch.header.partition_leader_epoch))
+            found = self._first_between(batch, greatest.timestamp, greatest.timestamp, 0)
+            if found is not None:
+                return found
         return None
 
     def batches(self, first_offset: int, upper_bound: int) -> Iterator[BatchInFile]:
@@ -466,8 +468,21 @@ class Segment:
         position = self.offset_index.position_for(offset, never_waits)
         return position if 0 <= position < self.size else 0
 
-    def _timed_records(self, batch: BatchInFile, first_offset: int) -> Sequence[Record]:
-        return timed_records(self.log.file().pread(int(batch.header.size), batch.position), 0, batch.header, first_offset)
+    def _first_between(self, batch: BatchInFile, earliest: int, latest: int, first_offset: int) -> TimestampAt | None:
+        """The first record of `batch` from `first_offset` on whose timestamp is in the inclusive range."""
+        header = batch.header
+        data = self.log.file().pread(int(header.size), batch.position)
+        epoch = int(header.partition_leader_epoch)
+        if header.magic == CURRENT_MAGIC and header.record_count <= RECORDS_LOOKED_AT_MAX:
+            try:
+                found = first_between(batch_body(data, 0, header, size_max=BYTES_LOOKED_AT_MAX), header, earliest, latest, first_offset)
+                return None if found is None else TimestampAt(found[0], found[1], epoch)
+            except (NotPlain, CorruptRecords):
+                pass
+        for record in timed_records(data, 0, header, first_offset):
+            if earliest <= record.timestamp <= latest and record.offset >= first_offset:
+                return TimestampAt(record.timestamp, record.offset, epoch)
+        return None
 
     def _end_of_batch_at(self, position: int, never_waits: bool) -> tuple[int, int]:
         """The position and offset after the batch at `position`."""

@@ -1,0 +1,104 @@
+"""Encodes the arrays of a large response in steps, for any API. The generated encoder then only has to join the encoded arrays."""
+
+from __future__ import annotations
+
+import copy
+from collections.abc import Iterator
+from functools import cache
+from typing import Any, Final, cast, final
+
+from odradek.base.errors import Misuse
+from odradek.base.steps import Steps
+from odradek.broker.requests.context import RequestContext
+from odradek.broker.requests.response_errors import report_errors
+from odradek.protocol.message import Message
+from odradek.wire.refusals import UNENCODABLE
+from odradek.wire.structure import Structure
+
+# Encoding this many array entries takes about a millisecond.
+ENTRIES_PER_STEP_MAX: Final = 500
+_SCALARS: Final = frozenset({"int", "bool", "float", "str", "bytes", "Uuid", "None"})
+
+
+@final
+class _EncodedArray:
+    """Replaces a list for a generated encoder, which writes its length and then calls `encode` on what it iterates over."""
+
+    __slots__ = ("_count", "_encoded")
+
+    def __init__(self, count: int, encoded: bytearray) -> None:
+        self._count = count
+        self._encoded = encoded
+
+    def __len__(self) -> int:
+        return self._count
+
+    def __iter__(self) -> Iterator[_EncodedArray]:
+        yield self
+
+    def encode(self, out: bytearray, version: int) -> None:
+        out += self._encoded
+
+
+@cache
+def _nested_fields(structure_type: Any) -> tuple[str, ...]:
+    """The fields that hold arrays or structures."""
+    annotations = structure_type.__init__.__annotations__
+    return tuple(name for name, annotation in annotations.items() if not _SCALARS.issuperset(annotation.split(" | ")))
+
+
+def count_entries(structure: object, count_max: int) -> int:
+    """Count `structure` and its array entries at any depth. Counting stops once the result exceeds `count_max`."""
+    count = 1
+    for name in _nested_fields(cast(Any, type(structure))):
+        value = getattr(structure, name)
+        if not value:
+            continue
+        if isinstance(value, Structure):
+            count += count_entries(value, count_max - count)
+        elif len(value) <= count_max and isinstance(value[0], Structure) and _nested_fields(cast(Any, type(value[0]))):
+            for element in value:
+                count += count_entries(element, count_max - count)
+                if count > count_max:
+                    return count
+        else:
+            count += len(value)
+    return count
+
+
+def is_large(structure: object) -> bool:
+    return count_entries(structure, ENTRIES_PER_STEP_MAX) > ENTRIES_PER_STEP_MAX
+
+
+def with_encoded_arrays(response: Message, context: RequestContext) -> Steps[Message]:
+    """Return a copy of `response` that can only be encoded, in the version of `context`. Errors inside the arrays are reported here."""
+    try:
+        return cast(Message, (yield from _encode_arrays(response, context)))
+    except (Misuse, *UNENCODABLE):
+        # The generated encoder either skips that array in this version, or reports the error properly.
+        return response
+
+
+def _encode_arrays(structure: Any, context: RequestContext) -> Steps[Any]:
+    structure = copy.copy(structure)
+    for name in _nested_fields(cast(Any, type(structure))):
+        value = getattr(structure, name)
+        if isinstance(value, Structure):
+            if is_large(value):
+                setattr(structure, name, (yield from _encode_arrays(value, context)))
+        elif value and isinstance(value[0], Structure):
+            setattr(structure, name, (yield from _encode_array(value, context)))
+    return structure
+
+
+def _encode_array(elements: list[Any], context: RequestContext) -> Steps[_EncodedArray]:
+    out = bytearray()
+    on_error, version = context.on_error, context.api_version
+    for element in elements:
+        if _nested_fields(cast(Any, type(element))) and is_large(element):
+            element = yield from _encode_arrays(element, context)
+        if on_error is not None:
+            report_errors(on_error, context.api_key, element)
+        element.encode(out, version)
+        yield
+    return _EncodedArray(len(elements), out)
