@@ -7,6 +7,7 @@ from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from itertools import islice
 from typing import Any, Final, TypeAlias, final
 
+from odradek.changes.order import supersedes
 from odradek.client.consumer.core.fetched_part import ConsumerRecord
 from odradek.sql.adhoc.conditions import Bounds, Span
 from odradek.sql.adhoc.loop_bridge import LoopBridge
@@ -17,6 +18,7 @@ from odradek.sql.catalog import model
 from odradek.sql.errors import FormatError
 from odradek.sql.formats.codecs import Formats
 from odradek.sql.functions.values import hashable
+from odradek.sql.planner.change_rows import ChangeRows
 from odradek.sql.planner.source_rows import key_reader, query_columns, record_reader, source_columns
 from odradek.sql.types.sql_types import Row
 
@@ -66,6 +68,8 @@ class DeclaredSource:
             bounds = Bounds(bounds.has_partition, bounds.offsets)
         ranges = self._topics.ranges(source.topic, bounds)
         label = f"scan {source.kind.lower()} {source.name} from topic {source.topic}: {self._topics.describe(source.topic, ranges)}"
+        if source.value_format.is_debezium:
+            return Scan(label, lambda: self._captured_rows(ranges, used))
         if source.kind == "TABLE":
             return Scan(label, lambda: self._latest_rows(ranges, used))
         return Scan(label, lambda: self._stream_rows(ranges, used, bounds.timestamps))
@@ -132,7 +136,6 @@ class DeclaredSource:
             written: list[tuple[Any, _Version]] = []
             for record in records:
                 try:
-                    # The value comes first, because a TRUNCATE event has no key and must not be skipped.
                     row = read(record)
                     if record.key is None:
                         raise FormatError("a table's record needs a key")
@@ -150,6 +153,45 @@ class DeclaredSource:
             reserved_bytes += size_bytes
             self._run.reserve(size_bytes, purpose, _TABLE_HINT)
         yield from in_batches(self._merged(by_partition))
+        self._run.reserve(-reserved_bytes, purpose, _TABLE_HINT)
+
+    def _captured_rows(self, ranges: Ranges, used: Sequence[int]) -> Iterator[Batch]:
+        """Like `_latest_rows`, for a Debezium table."""
+        source, purpose = self._source, f"Reading the table {self._source.name}"
+        # Why the row of each tag was the first not to fit. Only rows that are not replaced later are reported.
+        reasons: dict[str, str] = {}
+        errors: list[FormatError] = []
+        changes = ChangeRows(source, self._formats, {self.columns[index].name for index in used}, lambda _, error: errors.append(error))
+        pick = picker([source_columns(source).index(self.columns[index]) for index in used])
+        keeps_deletes = self._topics.partition_count(source.topic) > 1
+        latest: dict[Any, tuple[Sequence[int], str, Row | None]] = {}
+        reserved_bytes = 0
+        for records in self._table_records(ranges):
+            count = len(latest)
+            for record in records:
+                try:
+                    key, row, stamp, tag = changes.read(record)
+                except FormatError as error:
+                    self._skip(record, error.message)
+                    errors.clear()
+                    continue
+                while errors:
+                    reasons.setdefault(tag, f"{location(record)}: {errors.pop().message}")
+                identity = key if isinstance(key, bytes) else hashable(list(key))
+                if not tag and not keeps_deletes:
+                    latest.pop(identity, None)
+                elif (known := latest.get(identity)) is None or supersedes(stamp, known[0]):
+                    latest[identity] = stamp[:3], tag, row and pick(row)
+            added = list(islice(reversed(latest.items()), max(0, len(latest) - count)))
+            # The rows share their tags.
+            size_bytes = size_of_all([(key, stamp, row) for key, (stamp, _, row) in added]) + len(added) * _ENTRY_BYTES
+            reserved_bytes += size_bytes
+            self._run.reserve(size_bytes, purpose, _TABLE_HINT)
+        for warning in changes.warnings_of(latest.values()):
+            self._run.warn(warning)
+        for tag in (tag for _, tag, _ in latest.values() if tag and tag in reasons):
+            self._run.report_unreadable(source.name, f"Rows of {source.name} with a value that cannot be read", reasons[tag])
+        yield from in_batches([row for _, _, row in latest.values() if row is not None])
         self._run.reserve(-reserved_bytes, purpose, _TABLE_HINT)
 
     def _merged(self, by_partition: dict[int, dict[Any, _Version]]) -> Batch:

@@ -11,12 +11,14 @@ import pickle
 import re
 import sqlite3
 import sys
+from collections import Counter
 from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator, Sequence
 from contextlib import aclosing, closing
 from dataclasses import replace
 from typing import Final, final
 
 from odradek.base.identifiers import LATEST_TIMESTAMP
+from odradek.changes.order import PARTITION, supersedes
 from odradek.client import ConsumerRecord, TopicPartition
 from odradek.sql.adhoc.run import picker
 from odradek.sql.catalog.catalog import Catalog
@@ -30,6 +32,7 @@ from odradek.sql.engine.services import Services
 from odradek.sql.engine.settings import PUSH_STATE_BYTES, SqlSettings
 from odradek.sql.errors import FormatError, LimitExceeded, SqlError
 from odradek.sql.functions.registry import Functions
+from odradek.sql.planner.change_rows import ChangeRow, ChangeRows
 from odradek.sql.planner.queries import plan_source_table
 from odradek.sql.planner.source_rows import key_reader, record_reader, source_columns
 from odradek.sql.results import Rows, Tombstone
@@ -78,7 +81,13 @@ class Follower:
         if self._weight is not None:
             columns.insert(self._weight[0], Column(self._weight[1], INTEGER))
         used = {one.name for root in (*projection.expressions, select.where) if root for one in walk(root) if isinstance(one, ColumnRef)}
-        self._read, self._read_key = record_reader(source, permissions.formats, used), key_reader(source, permissions.formats)
+        self._captured: ChangeRows | None = None
+        self._tag_counts = Counter[str]()
+        self._counts_until: dict[tuple[str, int], int] = {}
+        if source.value_format.is_debezium:
+            self._captured = ChangeRows(source, permissions.formats, used, lambda record, error: None)
+        else:
+            self._read, self._read_key = record_reader(source, permissions.formats, used), key_reader(source, permissions.formats)
         stored = (*source.schema.keys, *(one for one in source.schema.columns if one.part != "key"), ROWTIME)
         self._as_stored = picker([source_columns(source).index(one) for one in stored])
         self.plan = replace(plan_source_table(source), columns=tuple(columns))
@@ -105,7 +114,7 @@ class Follower:
             with as_sql_errors(), closing(sqlite3.connect("")) as database:
                 database.executescript(
                     f"PRAGMA page_size={_PAGE_BYTES}; PRAGMA max_page_count={bytes_max // _PAGE_BYTES + 1}; PRAGMA journal_mode=OFF;"
-                    "CREATE TABLE sent (key TEXT PRIMARY KEY, partition INTEGER, row BLOB)"
+                    "CREATE TABLE sent (key TEXT PRIMARY KEY, time_ms INTEGER, position INTEGER, partition INTEGER, tag TEXT, row BLOB)"
                 )
                 async with aclosing(self._changes(database)) as batches:
                     async for rows in batches:
@@ -134,49 +143,82 @@ class Follower:
                 await self._apply(database, snapshot)
                 yield []
             consumer.resume(partitions)
+            self._check_copy(database)
             if not (settings.starts_at_latest and "auto.offset.reset" in settings.given):
-                cursor = database.execute("SELECT row FROM sent")
+                cursor = database.execute("SELECT row FROM sent WHERE row IS NOT NULL")
                 while found := cursor.fetchmany(_BATCH_ROWS):
                     yield [row for (data,) in found for row in self._shown(None, pickle.loads(data))]
             while True:
-                yield [row for change in await self._apply(database, later) for row in self._shown(*change)]
+                if changes := await self._apply(database, later):
+                    self._check_copy(database)
+                yield [row for change in changes for row in self._shown(*change)]
                 later = await consumer.get_many(_BATCH_ROWS, timeout_s=IDLE_S)
                 await self._check_source()
 
     async def _check_source(self) -> None:
-        """A view that has failed or was dropped must not look merely idle. Warnings that differ only in their numbers appear once."""
+        """A view that has failed or was dropped must not look merely idle."""
         if self._source.name not in self._services.state.catalog.sources:
             raise SqlError(f"The {self._source.noun} {self._source.name} was dropped.")
-        found, shown = await self._source_warnings(), {_NUMBER.sub("", one) for one in self.rows.warnings}
+        self._add_warnings(await self._source_warnings())
+
+    def _check_copy(self, database: sqlite3.Connection) -> None:
+        def count_until(version_id: str, time_ms: int) -> int:
+            query = "SELECT COUNT(*) FROM sent WHERE tag LIKE ? AND time_ms <= ?"
+            # A warning appears once, so an outdated count does no harm.
+            if (version_id, time_ms) not in self._counts_until:
+                self._counts_until[version_id, time_ms] = database.execute(query, [f"{version_id}%", time_ms]).fetchone()[0]
+            return self._counts_until[version_id, time_ms]
+
+        if self._captured is not None:
+            self._add_warnings(self._captured.warnings(+self._tag_counts, count_until))
+
+    def _add_warnings(self, found: Sequence[str]) -> None:
+        """Warnings that differ only in their numbers appear once."""
+        shown = {_NUMBER.sub("", one) for one in self.rows.warnings}
         self.rows.warnings += [one for one in found if _NUMBER.sub("", one) not in shown]
 
     async def _apply(self, database: sqlite3.Connection, records: Sequence[ConsumerRecord]) -> list[tuple[Row | None, Row | None]]:
         """Return the result row of each record's key before and after it."""
-        results: list[tuple[str, int, Row | None] | None] = []
+        results: list[ChangeRow | None] = []
         await self._permissions.thread.in_slices(lambda chunk: results.extend(map(self._evaluate, chunk)), records, self.rows.check_running)
-        return [self._store(database, *one) for one in results if one is not None]
+        return [self._store(database, one) for one in results if one is not None]
 
-    def _evaluate(self, record: ConsumerRecord) -> tuple[str, int, Row | None] | None:
+    def _read_change(self, record: ConsumerRecord) -> ChangeRow:
+        if self._captured is not None:
+            return self._captured.read(record)
+        if record.key is None:
+            raise FormatError("a table's record needs a key")
+        return self._read_key(record.key, record.headers), self._read(record), (record.timestamp_ms, 0, record.partition, record.offset), ""
+
+    def _evaluate(self, record: ConsumerRecord) -> ChangeRow | None:
         try:
-            row = self._read(record)
-            if record.key is None:
-                raise FormatError("a table's record needs a key")
-            key = repr(self._read_key(record.key, record.headers))
+            key, row, stamp, tag = self._read_change(record)
         except FormatError as error:
             self._warn_once("At least one record could not be processed", error.message)
             return None
         row = row and self._as_stored(row)
-        return key, record.partition, self._project(row) if row and (self._matches is None or self._matches(row)) else None
+        return key, self._project(row) if row and (self._matches is None or self._matches(row)) else None, stamp, tag
 
-    def _store(self, database: sqlite3.Connection, key: str, partition: int, new: Row | None) -> tuple[Row | None, Row | None]:
-        old = database.execute("SELECT partition, row FROM sent WHERE key = ?", [key]).fetchone()
-        if old is not None and old[0] != partition:
+    def _store(self, database: sqlite3.Connection, change: ChangeRow) -> tuple[Row | None, Row | None]:
+        _, new, stamp, tag = change
+        key, partition = repr(change[0]), stamp[PARTITION]
+        old = database.execute("SELECT time_ms, position, partition, tag, row FROM sent WHERE key = ?", [key]).fetchone()
+        if self._captured is not None:
+            if old is not None and not supersedes(stamp, old):
+                return None, None
+            self._tag_counts[tag] += bool(tag)
+            if old is not None:
+                self._tag_counts[old[3]] -= bool(old[3])
+        elif old is not None and old[PARTITION] != partition:
             self._warn_once("A key is in several partitions, so its changes may be out of order", key)
-        if new is None:
+        # A Debezium table also keeps the keys that the reader does not have, for their stamps and tags.
+        if new is None and self._captured is None:
             database.execute("DELETE FROM sent WHERE key = ?", [key])
         else:
-            database.execute("REPLACE INTO sent VALUES (?, ?, ?)", [key, partition, pickle.dumps(new)])
-        return old and pickle.loads(old[1]), new
+            database.execute(
+                "REPLACE INTO sent VALUES (?, ?, ?, ?, ?, ?)", [key, *stamp[:3], tag, None if new is None else pickle.dumps(new)]
+            )
+        return old and old[-1] and pickle.loads(old[-1]), new
 
     def _shown(self, old: Row | None, new: Row | None) -> Iterator[Row]:
         if old == new:

@@ -5,21 +5,21 @@ from __future__ import annotations
 import struct
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import replace
-from functools import lru_cache
+from functools import lru_cache, partial
 from typing import Any, Protocol, TypeAlias
 from uuid import UUID
 
+from odradek.changes.envelopes import JsonParts, Part
 from odradek.records.record import Header
 from odradek.serde.errors import RegistryError, SerdeError
 from odradek.serde.formats.codec import Codec, open_codec
 from odradek.serde.frame import find_frame, payload_of
 from odradek.serde.reader import SCHEMAS_MAX
 from odradek.serde.registered_schema import Schema
-from odradek.sql.errors import FormatError, IncompleteChange, SqlError
+from odradek.sql.errors import FormatError, SqlError
 from odradek.sql.formats.adaptation import adapter
-from odradek.sql.formats.debezium import change_reader
 from odradek.sql.formats.generated_schemas import generated_schema
-from odradek.sql.formats.json_format import bare_json_reader, json_reader, json_writer
+from odradek.sql.formats.json_format import bare_json_reader, decode_json, json_reader, json_writer
 from odradek.sql.formats.plain_formats import delimited_reader, delimited_writer, kafka_reader, kafka_writer, text_reader, text_writer
 from odradek.sql.formats.registered_formats import RegisteredFormat, subject_of
 from odradek.sql.formats.registry import SchemaRegistry
@@ -29,6 +29,7 @@ from odradek.sql.formats.time_counts import with_parts
 from odradek.sql.types.schema import Column
 from odradek.sql.types.sql_types import BIGINT, STRING, Field, MapType, Row, SqlType, StructType, backquoted, is_time, nested_types
 from odradek.values.conversion import nullable
+from odradek.values.model import ANY, Type
 
 Writer: TypeAlias = Callable[[Sequence[Any]], bytes | None]
 
@@ -102,16 +103,8 @@ class Formats:
 
     def reader(self, spec: FormatSpec, columns: Sequence[Column], topic: str, is_key: bool, used: Collection[str] | None = None) -> Reader:
         """Return the function that converts bytes to a row, or to None if they encode null. Columns that are not `used` may be None."""
-
-        def fail(error: Exception) -> Exception:
-            if isinstance(error, SerdeError) and isinstance(error.__cause__, ValueError):
-                error = error.__cause__
-            reason = "the record is nested too deeply" if isinstance(error, RecursionError) else str(error) or type(error).__name__
-            return FormatError(f"Failed to deserialize {'key' if is_key else 'value'} from topic: {topic}. {reason}")
-
-        if spec.is_debezium:
-            decoder_for = self._registered(spec, topic, is_key).decoder if spec.uses_registry else None
-            return _guarded(change_reader(columns, used, topic, decoder_for, is_key=is_key), fail, takes_headers=True)
+        assert not spec.is_debezium, "change events need `part_reader`"
+        fail = partial(_read_error, topic, is_key)
         if not columns:
             return lambda data, headers=(): ()
         types = [column.type for column in columns]
@@ -140,6 +133,15 @@ class Formats:
 
         return _guarded(read_row, fail, takes_headers=True)
 
+    def part_reader(self, spec: FormatSpec, topic: str, is_key: bool) -> Callable[[bytes, Sequence[Header]], Part]:
+        """Return the function that decodes a change event or its key, with the type that it was written with."""
+        decode = self._registered(spec, topic, is_key).part_decoder() if spec.uses_registry else JsonParts(decode_json).decode
+        return _guarded(decode, partial(_read_error, topic, is_key), takes_headers=spec.uses_registry)
+
+    def pinned_type(self, spec: FormatSpec, topic: str, is_key: bool) -> Type:
+        """Return the type of the subject's latest schema when the source was declared, or ANY."""
+        return self._registered(spec, topic, is_key).pinned_type() if spec.uses_registry else ANY
+
     def writer(self, spec: FormatSpec, columns: Sequence[Column], topic: str, is_key: bool, use_latest: bool = False) -> Writer:
         """Return the function that converts a row to bytes. With `use_latest`, it uses the subject's schema instead of registering one."""
 
@@ -165,11 +167,18 @@ class Formats:
         return _guarded(lambda row: encode(dict(zip(names, row, strict=True))), fail)
 
 
+def _read_error(topic: str, is_key: bool, error: Exception) -> Exception:
+    if isinstance(error, SerdeError) and isinstance(error.__cause__, ValueError):
+        error = error.__cause__
+    reason = "the record is nested too deeply" if isinstance(error, RecursionError) else str(error) or type(error).__name__
+    return FormatError(f"Failed to deserialize {'key' if is_key else 'value'} from topic: {topic}. {reason}")
+
+
 def _guarded(convert: Callable[..., Any], fail: Callable[[Exception], Exception], *, takes_headers: bool = False) -> Callable[..., Any]:
     def guarded(value: Any, headers: Sequence[Header] = ()) -> Any:
         try:
             return convert(value, headers) if takes_headers else convert(value)
-        except (RegistryError, IncompleteChange, ImportError, MemoryError, OSError):
+        except (RegistryError, ImportError, MemoryError, OSError):
             raise
         except struct.error as error:
             raise fail(ValueError(f"the data does not have the size or range of its type ({error})")) from error

@@ -7,6 +7,7 @@ from functools import partial
 from typing import Any, Final
 from uuid import UUID
 
+from odradek.changes.envelopes import Part
 from odradek.records.record import Header
 from odradek.schema.parsed_schema import SchemaType
 from odradek.schema.protobuf.message_indexes import FIRST_MESSAGE
@@ -25,11 +26,15 @@ from odradek.sql.formats.schema_types import decoder_of, encoder_of, outline_of,
 from odradek.sql.formats.spec import AS_WRITTEN, FormatSpec
 from odradek.sql.formats.time_counts import time_counts, with_parts
 from odradek.sql.types.schema import Column
-from odradek.sql.types.sql_types import PRIMITIVES, SqlType, StructType
+from odradek.sql.types.sql_types import PRIMITIVES, ArrayType, DecimalType, Field, SqlType, StructType
 from odradek.values.conversion import Convert
+from odradek.values.model import ANY, Type
 
 SCHEMA_TYPES: Final = {"AVRO": SchemaType.AVRO, "JSON_SR": SchemaType.JSON, "PROTOBUF": SchemaType.PROTOBUF}
 FORMAT_NAMES: Final = {schema_type: name for name, schema_type in SCHEMA_TYPES.items()}
+# PostgreSQL's `numeric` without a precision gives each value its own scale.
+_PLAIN_NUMERIC: Final = DecimalType(38, 18)
+_PLAIN_NUMERIC_FIELDS: Final = [("SCALE", "INTEGER"), ("VALUE", "BYTES")]
 
 
 class SchemaUnavailable(RegistryError):
@@ -89,6 +94,7 @@ class RegisteredFormat:
             # Finer times stay numbers, because SQL's times have milliseconds.
             counts = ((path, count) for path, count, _ in time_counts(schema_type, sql_type) if count.units_per_ms == 1)
             sql_type = with_parts(sql_type, {path: PRIMITIVES[count.time.kind.upper()] for path, count in counts})
+            sql_type = _with_plain_numerics(sql_type, 1 if self._is_key else 2)
         part: Any = "key" if self._is_key else "value"
         if sql_type and self._spec.unwrap:
             return (Column("ROWKEY" if self._is_key else "ROWVAL", sql_type, part),)
@@ -145,6 +151,22 @@ class RegisteredFormat:
         )
         return partial(reader.read, self._topic)
 
+    def part_decoder(self) -> Callable[[bytes, Sequence[Header]], Part]:
+        """Return the function that reads a change event or its key as it was written."""
+
+        def typed_decoder(codec: Decoding) -> Callable[[bytes], Part]:
+            written, decode = codec.type, codec.decoder()
+            if not self._is_key and any(one.name == "OP" for one in written.fields):
+                # A SQL query has written these events.
+                return lambda payload: (written, {name.lower(): one for name, one in decode(payload).items()})
+            return lambda payload: (written, decode(payload))
+
+        return partial(RecordReader(self._registry, typed_decoder, is_key=self._is_key, only=SchemaType.AVRO).read, self._topic)
+
+    def pinned_type(self) -> Type:
+        schema = self._registry.schema(self._spec.reader_id) if self._spec.reader_id else None
+        return ANY if schema is None else self._opened(schema)[0].type
+
     def encoder(self, sql_type: SqlType, *, use_latest: bool) -> Convert:
         """Return the function that writes a value. It looks up or registers the schema on first use."""
         prepared: Callable[[Any], bytes] | None = None
@@ -172,3 +194,13 @@ class RegisteredFormat:
             return prepared(value)
 
         return encode
+
+
+def _with_plain_numerics(inferred: SqlType, column_depth: int) -> SqlType:
+    if isinstance(inferred, ArrayType):
+        return ArrayType(_with_plain_numerics(inferred.item, column_depth))
+    if not isinstance(inferred, StructType):
+        return inferred
+    if column_depth:
+        return StructType(tuple(Field(name, _with_plain_numerics(one, column_depth - 1)) for name, one in inferred.fields))
+    return _PLAIN_NUMERIC if [(name, one.base) for name, one in inferred.fields] == _PLAIN_NUMERIC_FIELDS else inferred

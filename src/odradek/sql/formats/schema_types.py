@@ -10,6 +10,7 @@ from collections.abc import Iterable, Mapping
 from functools import partial
 from typing import Any, Final
 
+from odradek.changes.column_types import DEBEZIUM_TIMES
 from odradek.serde.formats.codec import Codec, Decoding
 from odradek.serde.formats.json_schema import JsonSchemaCodec
 from odradek.sql.errors import LimitExceeded
@@ -35,21 +36,15 @@ _KINDS: Final[Mapping[str, Kind]] = {
     "TIME": "time",
     "TIMESTAMP": "timestamp",
 }
-# Debezium writes times as integers, and marks their unit with a name.
-DEBEZIUM_TIMES: Final = {
-    "io.debezium.time.Date": Type("date"),
-    "io.debezium.time.Time": Type("time"),
-    "io.debezium.time.MicroTime": Type("time", unit="us"),
-    "io.debezium.time.NanoTime": Type("time", unit="ns"),
-    "io.debezium.time.Timestamp": Type("timestamp"),
-    "io.debezium.time.MicroTimestamp": Type("timestamp", unit="us"),
-    "io.debezium.time.NanoTimestamp": Type("timestamp", unit="ns"),
-}
 _NANOS_PER_MS: Final = 10**6
 
 
 def sql_type_of(codec: Decoding) -> t.SqlType:
     """Field names keep their case. Raises LimitExceeded."""
+    return _sql_type(codec.type)
+
+
+def _sql_type(root: Type) -> t.SqlType:
     expansion = Expansion()
 
     def struct(fields: Iterable[Field], enclosing: tuple[int, ...]) -> tuple[t.Field, ...]:
@@ -73,7 +68,7 @@ def sql_type_of(codec: Decoding) -> t.SqlType:
         return _scalar(type_)
 
     try:
-        return of(codec.type, ())
+        return of(root, ())
     except TypeTooLarge as error:
         raise LimitExceeded(str(error)) from None
 
@@ -126,10 +121,15 @@ def _oneofs(struct: Type) -> dict[str, list[Field]]:
 
 def decoder_of(codec: Decoding, declared: t.SqlType) -> Convert:
     """Return the function from a payload to a value of the declared type."""
-    adapt = adapter(sql_type_of(codec), declared)
-    read = chained(chained(codec.decoder(), conversion(codec.type, partial(_read_rule, codec))), adapt)
+    read = chained(codec.decoder(), value_reader(codec.type, declared, codec.name))
     assert read is not None
     return read
+
+
+def value_reader(written: Type, declared: t.SqlType, schema_name: str | None = None) -> Convert | None:
+    """Return the conversion of exact values other than null to the declared type."""
+    adapt = adapter(_sql_type(written), declared)
+    return chained(conversion(written, partial(_read_rule, schema_name)), adapt)
 
 
 def encoder_of(codec: Codec, declared: t.SqlType) -> Convert:
@@ -140,7 +140,7 @@ def encoder_of(codec: Codec, declared: t.SqlType) -> Convert:
     return encode if write is None else lambda value: encode(write(value))
 
 
-def _read_rule(codec: Decoding, type_: Type) -> Convert | None:
+def _read_rule(schema_name: str | None, type_: Type) -> Convert | None:
     match type_.kind:
         case "union":
             nulls = dict.fromkeys(one.name for one in type_.fields)
@@ -151,7 +151,7 @@ def _read_rule(codec: Decoding, type_: Type) -> Convert | None:
             # A Protobuf value has its own scale.
             return _fitter(_decimal(type_))
         case "time" | "timestamp" if type_.name:
-            return _to_milliseconds(type_.kind.upper(), codec.name)
+            return _to_milliseconds(type_.kind.upper(), schema_name)
     return entries_to_map if type_.is_entries else None
 
 

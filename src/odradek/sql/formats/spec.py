@@ -43,7 +43,7 @@ class FormatSpec:
     unwrap: bool = False
     # The id of the subject's latest schema when the source was declared. Records are resolved to it.
     reader_id: int | None = field(default=None, compare=False)
-    # Whether the records are Debezium's change events, of which a reader returns the new row.
+    # Whether the records are Debezium's change events, which `ChangeRows` reads.
     is_debezium: bool = False
 
     @property

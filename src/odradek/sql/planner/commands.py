@@ -40,7 +40,7 @@ COMMAND_STATEMENTS: Final = (CreateSource, CreateAsSelect, CreateView, InsertSel
 _RESERVED_ID_PREFIXES: Final = ("INSERTQUERY_", "CTAS_", "CSAS_", "CST_")
 _TRUNCATE_NOTICE: Final = (
     "By default, a connector does not publish TRUNCATE, so truncated rows would stay in this table. "
-    "With the connector's skipped.operations=none, queries fail instead."
+    "The connector's topic.repair=true deletes them. With skipped.operations=none, queries fail instead."
 )
 _EAGER_JOIN_NOTICE: Final = (
     "This outer join emits a record with NULLs immediately, even if its match arrives later. "

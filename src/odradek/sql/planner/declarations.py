@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Sequence
 
+from odradek.changes.differences import is_same_key
 from odradek.sql.analysis.names import located
 from odradek.sql.catalog.model import RESERVED_NAMES, Source
 from odradek.sql.errors import SqlError
-from odradek.sql.formats.debezium import check_key_fields
 from odradek.sql.formats.spec import FormatSpec
 from odradek.sql.planner.environment import Facts
 from odradek.sql.planner.keys import check_key_types
@@ -109,8 +109,12 @@ def _change_part(
         struct = next((one.type for one in facts.infer(spec, topic, is_key)[0] if is_key or one.name == "AFTER"), None)
         if not isinstance(struct, StructType):
             raise clause.error("ENVELOPE", f"The {part_name(is_key).lower()} schema of {topic} is not that of Debezium's change events.")
-        if is_key and columns:
-            check_key_fields([one.name for one in struct.fields], [one.name for one in columns], topic)
+        found, declared = [one.name for one in struct.fields], [one.name for one in columns]
+        if is_key and columns and not is_same_key(found, declared):
+            raise SqlError(
+                f"The keys of the topic {topic} have the fields ({', '.join(found)}), but the PRIMARY KEY is ({', '.join(declared)}).",
+                hint="Declare exactly those fields as PRIMARY KEY columns.",
+            )
         columns = columns or tuple(Column(one.name, one.type, "key" if is_key else "value") for one in struct.fields)
     return columns, facts.pinned(spec, topic, is_key)
 

@@ -68,12 +68,14 @@ class Assertions:
 
     def _row(self, source: Source, record: TopicRecord) -> tuple[dict[str, Any], bool]:
         names = [column.name for column in source_columns(source)]
-        row = record_reader(replace(source, timestamp=None), self._engine.formats)(record)
+        source, formats = replace(source, timestamp=None), self._engine.formats
+        if source.value_format.is_debezium:
+            key, row, _, _ = self._engine.change_rows(source).read(record)
+        else:
+            key, row = key_reader(source, formats)(record.key, record.headers), record_reader(source, formats)(record)
         if row is not None:
             return dict(zip(names, row, strict=True)), False
-        return dict(
-            zip(names, key_reader(source, self._engine.formats)(record.key, record.headers), strict=False), ROWTIME=record.timestamp_ms
-        ), True
+        return dict(zip(names, key if isinstance(key, tuple) else (), strict=False), ROWTIME=record.timestamp_ms), True
 
     def check_source(self, statement: CreateSource) -> None:
         """Compare a source's columns, and those of its properties that the statement lists."""

@@ -9,10 +9,12 @@ from typing import Any, Final
 
 from odradek.client import Header
 from odradek.sql.catalog.catalog import Catalog, PersistentQuery
-from odradek.sql.errors import LimitExceeded, SqlError
+from odradek.sql.catalog.model import Source
+from odradek.sql.errors import FormatError, LimitExceeded, SqlError
 from odradek.sql.formats.codecs import Formats
 from odradek.sql.formats.registry import MemoryRegistry
 from odradek.sql.functions.registry import Functions
+from odradek.sql.planner.change_rows import ChangeRows
 from odradek.sql.planner.commands import COMMAND_STATEMENTS, plan_command
 from odradek.sql.planner.environment import Environment, TopicInfo
 from odradek.sql.planner.insert_values import insert_records
@@ -151,10 +153,23 @@ class MemoryEngine:
     def rows(self, name: str) -> list[Row]:
         """Return the rows of a stream, or the current rows of a table or view."""
         source = self.catalog.source(name)
-        read, read_key = record_reader(source, self.formats), key_reader(source, self.formats)
         records, indexes = self.topics[source.topic].records, list(map(source_columns(source).index, source.visible_columns))
+        if source.value_format.is_debezium:
+            changes = self.change_rows(source)
+            versions = {repr(key): (stamp, tag, row) for key, row, stamp, tag in map(changes.read, records)}
+            changes.warnings_of(versions.values())
+            return [tuple(row[index] for index in indexes) for _, _, row in versions.values() if row is not None]
+        read, read_key = record_reader(source, self.formats), key_reader(source, self.formats)
         latest = {repr(read_key(one.key, one.headers)) if source.kind == "TABLE" else one.offset: read(one) for one in records}
         return [tuple(row[index] for index in indexes) for row in latest.values() if row is not None]
+
+    def change_rows(self, source: Source) -> ChangeRows:
+        """Return a reader of a Debezium table that raises FormatError for a value that does not fit."""
+
+        def fail(record: object, error: FormatError) -> None:
+            raise error
+
+        return ChangeRows(source, self.formats, [one.name for one in source.schema.columns], fail)
 
     def append(self, topic: str, key: bytes | None, value: bytes | None, timestamp: int, headers: Sequence[Header] = ()) -> TopicRecord:
         """Store a record without passing it to any query."""

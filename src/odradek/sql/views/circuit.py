@@ -9,10 +9,12 @@ from collections.abc import Iterator
 from functools import partial
 from typing import Final, final
 
+from odradek.sql.planner.change_rows import declared_copy
 from odradek.sql.views.encoding import unpack
 from odradek.sql.views.exchange import Exchange, View
 from odradek.sql.views.operators.aggregate import Aggregate, ExpiringAggregate
 from odradek.sql.views.operators.base import OneRow, Operator, Resources
+from odradek.sql.views.operators.change_table import ChangeTable
 from odradek.sql.views.operators.explode import Explode
 from odradek.sql.views.operators.join import Join
 from odradek.sql.views.operators.result import KeyedResult, KeylessResult, Publish
@@ -126,6 +128,9 @@ def _check_format(found: str, expected: str) -> None:
 def _operator(step: Step, resources: Resources, publish: Publish) -> Operator:
     match step:
         case TableStep():
+            read = step.inputs[0].flows[0].producer
+            if isinstance(read, ReadStep) and (source := read.source.captured):
+                return ChangeTable(step, resources, source.name, declared_copy(source, [one.name for one in read.columns]))
             return Table(step, resources)
         case ExplodeStep():
             return Explode(step, resources)

@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Mapping
 from typing import Final, final
 
+from odradek.changes.differences import Cause, Difference, most_serious
 from odradek.sql.expressions.text_order import NumericTextWarning
+from odradek.sql.planner.change_rows import copy_warnings
 from odradek.sql.planner.processing_log import ProcessingFailure, row_error_handler
 from odradek.sql.types.sql_types import Row
 from odradek.streams.context import TaskContext
@@ -20,6 +22,11 @@ REREAD: Final = "view:reread"
 ZONES_CHANGED: Final = "view:zones-changed"
 # 1 if a compute task has stored work, and otherwise 0.
 PENDING: Final = "view:pending"
+# Starts the name of a difference from a source table. The step, the table, the cause and the column follow, each after a NUL.
+_DIFFERENCE: Final = "view:differs"
+# Brokers limit the size of the metadata. Beyond this much for all differences, a table gets one entry without names.
+_DIFFERENCES_BYTES_MAX: Final = 1_000
+_NAME_LENGTH_MAX: Final = 64
 _COUNT_MAX: Final = (1 << 63) - 1
 _SEE_LOG: Final = "The processing log has the details."
 _RECREATE: Final = "Drop the view and create it again."
@@ -46,7 +53,11 @@ def total_counts(metadata: Iterable[str]) -> Counter[str]:
 def warnings_of(metadata: Iterable[str]) -> list[str]:
     """Return a view's warnings, given the metadata of all its committed offsets."""
     counts = total_counts(metadata)
-    return [f"{what}: {counts[name]:,}. {hint}" for name, (what, hint) in _TEXTS.items() if counts[name] > 0]
+    found = [f"{what}: {counts[name]:,}. {hint}" for name, (what, hint) in _TEXTS.items() if counts[name] > 0]
+    for name in sorted(one for one in counts if one.startswith(_DIFFERENCE)):
+        _, _, table, cause, column = name.split("\0", 4)
+        found += copy_warnings(table or "Another table", {(Cause(cause), column): counts[name]})
+    return found
 
 
 def has_stored_work(metadata: str) -> bool:
@@ -70,7 +81,21 @@ class Problems:
 
     def report(self, name: str, failure: ProcessingFailure) -> None:
         self.count(name, 1)
+        self.log(failure)
+
+    def log(self, failure: ProcessingFailure) -> None:
         self._log(failure._replace(step=self._step_id))
+
+    def set_differences(self, table: str, found: Mapping[Difference, int]) -> None:
+        """Replace the differences of this step's Debezium table from its source."""
+        prefix, table = f"{_DIFFERENCE}\0{self._step_id}\0", table[:_NAME_LENGTH_MAX].replace("\0", "")
+        for name in [one for one in self._counts if one.startswith(prefix)]:
+            del self._counts[name]
+        for index, (cause, column) in enumerate(most_serious(found)):
+            if sum(len(one.encode()) for one in self._counts if one.startswith(_DIFFERENCE)) < _DIFFERENCES_BYTES_MAX:
+                self.count(f"{prefix}{table}\0{cause}\0{column[:_NAME_LENGTH_MAX]}", found[cause, column])
+            elif not index:
+                self.count(f"{prefix}\0{cause}\0...", found[cause, column])
 
     def on_error(self, message: str, cause: BaseException | None, row: Row | None) -> None:
         is_warning = isinstance(cause, NumericTextWarning)

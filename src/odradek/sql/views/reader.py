@@ -2,15 +2,22 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
+from functools import cached_property
 from operator import attrgetter
 from typing import Final, final
 
+from odradek.sql.adhoc.run import picker
+from odradek.sql.catalog.model import Source
 from odradek.sql.errors import FormatError
+from odradek.sql.planner.change_rows import ChangeRows
 from odradek.sql.planner.environment import is_true
 from odradek.sql.planner.processing_log import ProcessingFailure, causes_of
+from odradek.sql.planner.source_rows import source_columns
+from odradek.sql.types.sql_types import Row
 from odradek.sql.views.encoding import Change, key_getter, pack
 from odradek.sql.views.exchange import Exchange, View
+from odradek.sql.views.operators.change_table import VERSIONS_KEY
 from odradek.sql.views.plan import ReadStep
 from odradek.sql.views.problems import UNREADABLE, Problems
 from odradek.sql.views.source_starts import start_headers
@@ -28,10 +35,13 @@ class Reader:
         self._view, self._step, self._context = view, step, node.context
         self._exchange = Exchange(view, node, is_reader=True)
         self._problems = Problems(node.context, view.log, step.id)
-        indexes = {column.name: index for index, column in enumerate(step.source.columns)}
-        self._read_row = step.source.open_rows(view.env.formats, [indexes[column.name] for column in step.columns])
         self._changes: list[Change] = []
         self._row_count = self._size_bytes = 0
+
+    @cached_property
+    def _read_row(self) -> Callable[[RawRecord], Row | None]:
+        indexes = {column.name: index for index, column in enumerate(self._step.source.columns)}
+        return self._step.source.open_rows(self._view.env.formats, [indexes[column.name] for column in self._step.columns])
 
     def process(self, records: Sequence[RawRecord]) -> None:
         if records and self._step.source.key is None and (headers := start_headers(records[0], self._context.offset_metadata)):
@@ -61,8 +71,12 @@ class Reader:
         self._changes = []
 
     def _skip(self, record: RawRecord, error: FormatError) -> None:
+        self._problems.count(UNREADABLE, 1)
+        self._log_failure(record, error)
+
+    def _log_failure(self, record: RawRecord, error: FormatError) -> None:
         message = f"Failed to read offset {record.offset} of {record.topic}-{record.partition}: {error.message}"
-        self._problems.report(UNREADABLE, ProcessingFailure("deserialization", message, causes_of(error), record.topic, record.value))
+        self._problems.log(ProcessingFailure("deserialization", message, causes_of(error), record.topic, record.value))
         if is_true(self._view.env.settings.get("ksql.fail.on.deserialization.error")):
             self._context.record = record
             raise error
@@ -97,3 +111,41 @@ class TableReader(Reader):
         self._view.counts[self._step.id] += len(self._versions)
         self._exchange.distribute(self._table, 0, list(self._versions.items()), self._versions)
         self._versions = {}
+
+
+@final
+class ChangeTableReader(Reader):
+    """Like `TableReader`, for a Debezium table. After each batch, it sends the table versions that it has seen to all tasks."""
+
+    def __init__(self, view: View, step: ReadStep, node: NodeContext, source: Source) -> None:
+        super().__init__(view, step, node)
+        names, self._table = [one.name for one in step.columns], view.plan.steps[step.number]
+        self._rows = ChangeRows(source, view.env.formats, names, self._log_failure)
+        self._pick = picker(list(map([one.name for one in source_columns(source)].index, names)))
+        self._key_of = key_getter(self._table.inputs[0].keys)
+        self._versions: dict[bytes, tuple[int, int, bytes, int, str]] = {}
+
+    def _read(self, records: Iterable[RawRecord]) -> None:
+        read, pick, key_of, versions = self._rows.read, self._pick, self._key_of, self._versions
+        for record in records:
+            try:
+                key, row, (timestamp_ms, position, partition, _), tag = read(record)
+            except FormatError as error:
+                self._skip(record, error)
+                continue
+            data = b"" if row is None else pack(pick(row))
+            versions[pack(key if isinstance(key, bytes) else key_of(key))] = timestamp_ms, partition, data, position, tag
+
+    def _send(self) -> None:
+        self._view.counts[self._step.id] += len(self._versions)
+        self._exchange.distribute(self._table, 0, list(self._versions.items()), self._versions)
+        seen = self._rows.events.take_versions()
+        seen.limit()
+        self._exchange.broadcast(self._table, 0, [(VERSIONS_KEY, seen.text)])
+        self._versions = {}
+
+
+def open_reader(view: View, step: ReadStep, node: NodeContext) -> Reader:
+    if step.source.captured is not None:
+        return ChangeTableReader(view, step, node, step.source.captured)
+    return Reader(view, step, node) if step.source.key is None else TableReader(view, step, node)

@@ -32,6 +32,8 @@ class ViewSource:
     open_keys: Callable[[Formats], Callable[[bytes | None, Sequence[Header]], Row]] | None = None
     # False if the columns were inferred. Text that holds ISO times is then compared by time.
     is_declared: bool = True
+    # Set for a Debezium table, which is read with `ChangeRows` instead of the functions above.
+    captured: Source | None = None
 
 
 def declared(source: Source, columns: Sequence[Column] | None = None, hidden: frozenset[str] = PSEUDO_NAMES) -> ViewSource:
@@ -52,7 +54,14 @@ def declared(source: Source, columns: Sequence[Column] | None = None, hidden: fr
 
     key = tuple(column.name for column in (*source.schema.keys, *(WINDOW_COLUMNS if source.window else ())))
     return ViewSource(
-        source.name, source.topic, shown, hidden, key if source.kind == "TABLE" else None, open_rows, partial(key_reader, source)
+        source.name,
+        source.topic,
+        shown,
+        hidden,
+        key if source.kind == "TABLE" else None,
+        open_rows,
+        partial(key_reader, source),
+        captured=source if source.value_format.is_debezium else None,
     )
 
 

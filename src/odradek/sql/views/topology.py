@@ -20,7 +20,7 @@ from odradek.sql.views.exchange import TOPIC, View
 from odradek.sql.views.operators.result import Publish
 from odradek.sql.views.plan import ReadStep, ViewPlan
 from odradek.sql.views.problems import UNWRITABLE, Problems
-from odradek.sql.views.reader import Reader, TableReader
+from odradek.sql.views.reader import open_reader
 from odradek.sql.views.state import ViewStateSpec
 from odradek.streams import Serde, Streams
 from odradek.streams.processors.node import NodeContext, Process
@@ -100,7 +100,7 @@ def build_view(
 
 def _reading(view: View, topic: str, node: NodeContext) -> Process:
     steps = [step for step in view.plan.steps if isinstance(step, ReadStep) and step.source.topic == topic]
-    readers = [Reader(view, step, node) if step.source.key is None else TableReader(view, step, node) for step in steps]
+    readers = [open_reader(view, step, node) for step in steps]
 
     def process(key: None, records: Iterator[RawRecord]) -> None:
         batch = list(records)

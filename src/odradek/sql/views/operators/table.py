@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from typing import Any, final
+from collections.abc import Callable
+from typing import Any
 
 from odradek.sql.views.encoding import pack, row_decoder, unpack
 from odradek.sql.views.operators.base import Operator, Resources
 from odradek.sql.views.plan import TableStep
 
 
-@final
 class Table(Operator):
     """An item is a packed key and a version: the timestamp, the source partition, and the packed row, which is empty for a deletion.
 
@@ -22,6 +22,8 @@ class Table(Operator):
         self.decoders = [unpack]
         self._versions = resources.section(0)
         self._decode = row_decoder(step.inputs[0].types)
+        # Receives the previous and the new greatest version of each key.
+        self.on_replaced: Callable[[Any, Any], None] | None = None
 
     def accept(self, side: int, items: list[Any]) -> None:
         prefix, writes, decode, output = self._versions.prefix, self._versions.writes, self._decode, self.output
@@ -31,11 +33,13 @@ class Table(Operator):
             updates[key] = [version] if earlier is None else _merged(earlier, [version])
         stored = self._versions.get_many(updates)
         for key, versions in updates.items():
-            old = b""
+            old, previous = b"", None
             if key in stored:
                 earlier = unpack(stored[key])
-                old, versions = earlier[-1][2], _merged(earlier, versions)
+                old, previous, versions = earlier[-1][2], earlier[-1], _merged(earlier, versions)
             writes[key] = pack(versions)
+            if self.on_replaced:
+                self.on_replaced(previous, versions[-1])
             if (new := versions[-1][2]) != old:
                 if old:
                     output.append((decode(old), -1))
@@ -46,4 +50,9 @@ class Table(Operator):
 def _merged(earlier: list[Any], later: list[Any]) -> list[Any]:
     if len(earlier) == 1 and earlier[0][1] == later[0][1]:
         return later
-    return sorted({version[1]: version for version in earlier + later}.values())
+    return sorted({version[1]: version for version in earlier + later}.values(), key=_order)
+
+
+def _order(version: Any) -> tuple[int, int, int]:
+    """The start of a stamp; see `odradek.changes.order`. Only a change event has a log position."""
+    return version[0], version[3] if len(version) > 3 else 0, version[1]

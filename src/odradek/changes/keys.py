@@ -1,0 +1,36 @@
+"""Identifies a key by its content, because its bytes change with its schema's id or text. The identities are stored."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Mapping
+from decimal import Decimal
+from typing import Any, Final
+
+from odradek.changes.column_types import exact_decimal, logical_type
+from odradek.values.model import PER_SECOND, Type
+
+_encode: Final = json.JSONEncoder(separators=(",", ":"), sort_keys=True, default=str).encode
+
+
+def written_identity(key: object) -> bytes:
+    """For a copy that stores keys as they were written. `key` is JSON data."""
+    return _encode(key).encode()
+
+
+def value_identity(key: Mapping[str, Any], written: Type) -> bytes:
+    """For a copy that converts keys to its own column types, so that 5, 5.00 and "5" are one key, as are the units of a time."""
+    types = {one.name: one.type for one in written.fields}
+    return ascii([(name, _text(key[name], types.get(name))) for name in sorted(key)]).encode()
+
+
+def _text(value: Any, written: Type | None) -> str:
+    if written is not None and written.properties and value is not None:
+        logical = logical_type(written)
+        if logical.kind == "decimal":
+            value = exact_decimal(value, logical.scale)
+        elif logical.kind in ("time", "timestamp") and isinstance(value, int):
+            value *= PER_SECOND["ns"] // PER_SECOND[logical.unit]
+    if isinstance(value, Decimal):
+        return text.rstrip("0").rstrip(".") if "." in (text := f"{value:f}") else text
+    return str(value)

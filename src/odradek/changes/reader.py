@@ -1,0 +1,93 @@
+"""Reads decoded records as the changes of a table, each by its own schema.
+
+A copy applies a change if it `supersedes` the key's previous one, and stores the id of the change's table version with the row.
+`differences` then derives from the number of rows of each version whether the copy can equal its source.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+from functools import lru_cache
+from typing import Any, Final, final
+
+from odradek.changes.column_types import connect_name, type_label
+from odradek.changes.envelopes import DELETE, ROW_OPERATIONS, SCHEMAS_CACHED, Part, field_type, operation_of
+from odradek.changes.order import Stamp, log_position
+from odradek.changes.placeholders import DEFAULT_PLACEHOLDER, Placeholder
+from odradek.changes.versions import SourceColumn, TableVersion, Versions
+from odradek.values.model import ANY, Field, Type
+
+# A source's repair deletes keys with the schemas that they were written with.
+_REPAIR_HEADER: Final = "__odradek.repair"
+
+
+@final
+@dataclass(slots=True)
+class Change:
+    """`operation` is None for a value that is not an event, which is then the `row`. A tombstone is a DELETE."""
+
+    operation: str | None
+    stamp: Stamp
+    row: Any = None
+    # The columns that have a placeholder instead of their value.
+    unavailable: tuple[str, ...] = ()
+    # Only for the row of an event. Without a schema, each field of the type is ANY.
+    row_type: Type = ANY
+    version_id: str = ""
+
+
+@final
+class ChangeReader:
+    """Reads one topic. `versions` collects the table versions of its events."""
+
+    def __init__(self, placeholder: Placeholder = DEFAULT_PLACEHOLDER, *, has_only_events: bool = False) -> None:
+        """With `has_only_events`, any object with an `op` counts as an event."""
+        self.versions = Versions()
+        self._placeholder = placeholder
+        self._operation_of = _declared_operation if has_only_events else operation_of
+        # A record without a log position has that of the previous event in its partition.
+        self._positions: dict[int, int] = {}
+
+    def take_versions(self) -> Versions:
+        """Return the versions that were seen since the last call."""
+        taken, self.versions = self.versions, Versions()
+        return taken
+
+    def read(self, key: object, value: Part, timestamp_ms: int, partition: int, offset: int, headers: Iterable[Sequence[Any]]) -> Change:
+        """`headers` are read only for a delete."""
+        event_type, event = value
+        operation = DELETE if event is None else self._operation_of(event)
+        if operation and event is not None and (position := log_position(event.get("source"))) is not None:
+            self._positions[partition] = position
+        stamp = timestamp_ms, self._positions.get(partition, 0), partition, offset
+        if operation is None:
+            return Change(None, stamp, event, self._placeholder.columns(event) if isinstance(event, dict) else ())
+        key_names = tuple(key) if isinstance(key, dict) else () if key is None else ("",)
+        if operation in ROW_OPERATIONS:
+            row = event["after"]
+            row_type, version = _described(event_type, key_names, ())
+            if not version.columns:
+                row_type, version = _described(ANY, key_names, tuple(row))
+            self.versions.note(version, stamp)
+            return Change(operation, stamp, row, self._placeholder.columns(row), row_type, version.id)
+        if operation == DELETE and (key_names or event) and all(one[0] != _REPAIR_HEADER for one in headers):
+            self.versions.note(_described(event_type, key_names, ())[1], stamp)
+        return Change(operation, stamp)
+
+
+def _declared_operation(event: object) -> str | None:
+    operation = event.get("op") if isinstance(event, dict) else None
+    return None if operation in ROW_OPERATIONS and isinstance(event, dict) and not isinstance(event.get("after"), dict) else operation
+
+
+@lru_cache(SCHEMAS_CACHED)
+def _described(event: Type, key: tuple[str, ...], untyped: tuple[str, ...]) -> tuple[Type, TableVersion]:
+    row = Type("struct", fields=[Field(name, ANY) for name in sorted(untyped)]) if untyped else field_type(event, "after")
+    columns = tuple(SourceColumn(one.name, type_label(one.type), _is_filled(one)) for one in row.fields)
+    return row, TableVersion(tuple(sorted(key)), columns, ".postgresql." in connect_name(field_type(event, "source")))
+
+
+def _is_filled(column: Field) -> bool:
+    has_default = column.default is not None or "connect.default" in column.type.properties
+    return has_default or not column.type.is_nullable or column.type.kind == "any"
