@@ -24,8 +24,7 @@ from odradek.tables.iceberg_table import IcebergTable
 from odradek.tables.layout import Form, Layout
 from odradek.tables.log_position import LogPosition
 from odradek.tables.maintenance import Maintenance
-from odradek.tables.record_columns import RAW_SCHEMA
-from odradek.tables.upserts import KEY_ID
+from odradek.tables.record_columns import KEY_ID, RAW_SCHEMA
 
 HOUR_MS = 3_600_000
 LOAD_RECORDS = 250_000

@@ -214,3 +214,25 @@ def test_row_that_is_older_than_a_forgotten_delete_is_reported(tmp_path, monkeyp
     for timestamp in (6, 4):
         writer.commit((timestamp, {"id": timestamp}), partition=1, timestamp=timestamp)
         assert ("older than the deletes" in caplog.text) == (timestamp == 4)
+
+
+def test_compatible_versions_of_a_key_schema_find_the_same_row(tmp_path):
+    def record(*fields):
+        return {"type": "record", "name": "Key", "fields": list(fields)}
+
+    def content(schema, key):
+        return key if isinstance(schema, str) else {schema["fields"][0]["name"]: key}
+
+    old, region = {"name": "id", "type": "int"}, {"name": "region", "type": ["null", "string"], "default": None}
+    evolutions = [
+        (record(old), record({"name": "number", "type": "int", "aliases": ["id"]}, region)),
+        ("int", "long"),
+    ]
+    with Kafka() as kafka, RegistryServer(kafka.bootstrap) as server, RegistryClient(server.url) as registry:
+        registry.ask("PUT", "/config", {"compatibility": "NONE"})
+        for index, (before, after) in enumerate(evolutions):
+            writer = Writer(tmp_path / str(index), RegisteredValues(registry, unwraps_events=True))
+            for schema, changes in ((before, {1: {"id": 1}, 2: {"id": 2}}), (after, {1: {"id": 8}, 2: None}), (before, {1: {"id": 9}})):
+                serde = AvroSerde(registry, json.dumps(schema))
+                writer.commit(*((serde.serialize("orders", content(schema, key), is_key=True), value) for key, value in changes.items()))
+            assert writer.values() == [{"id": 9}]

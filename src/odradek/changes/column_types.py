@@ -9,7 +9,6 @@ from decimal import Decimal
 from typing import Any, Final
 
 from odradek.values import model
-from odradek.values.conversion import Convert, conversion
 from odradek.values.json_schema import CONNECT_TYPES
 from odradek.values.model import Field, Type
 from odradek.values.scalars import decimal_from_bytes
@@ -69,11 +68,6 @@ def exact_decimal(value: Any, scale: int | None = None) -> Decimal:
     raise ValueError("the value is not a decimal")
 
 
-def exact_values(logical: Type) -> Convert | None:
-    """Return the conversion of written values to those of their logical type. Only decimals change."""
-    return conversion(logical, lambda one: (lambda value: exact_decimal(value, one.scale)) if one.kind == "decimal" else None)
-
-
 def type_label(written: Type) -> str:
     """Name a type by what decides the meaning of its values, such as `decimal 2`. Labels are stored. An unknown type has an empty one."""
     match (logical := logical_type(written)).kind:
@@ -83,6 +77,8 @@ def type_label(written: Type) -> str:
             return "decimal" if logical.scale is None else f"decimal {logical.scale}"
         case "time" | "timestamp":
             return f"{logical.kind} {_DIGITS[logical.unit]}"
+        case "int":
+            return f"int {logical.bits}"
         case "float":
             return f"float{logical.bits}"
         case "any":
@@ -100,4 +96,4 @@ def keeps_values(old: str, new: str) -> bool:
     (old_kind, _, old_digits), (new_kind, _, new_digits) = old.partition(" "), new.partition(" ")
     if old_kind == new_kind:
         return not new_digits or (bool(old_digits) and int(new_digits) >= int(old_digits))
-    return (old, new_kind) in (("int", "decimal"), ("date", "timestamp")) or (new == "string" and old in ("int", "Uuid", "Enum"))
+    return (old_kind, new_kind) in (("int", "decimal"), ("date", "timestamp")) or (new == "string" and old_kind in ("int", "Uuid", "Enum"))

@@ -92,10 +92,11 @@ def differences(copy: Copy, versions: Versions, counts: Mapping[str, int], count
     """
     found, rows = Counter[Difference](), Counter[str]()
     periods = sorted((one for one in versions.periods.values() if one.version.columns), key=lambda one: one.first)
-    if (latest := versions.latest) is None:
-        return found
     for tag, count in counts.items():
         found.update(dict.fromkeys(marks_of(tag), count))
+    if (latest := versions.latest) is None:
+        return +found
+    for tag, count in counts.items():
         rows[version_of(tag) if version_of(tag) in versions.periods else periods[0].version.id] += count
     names = {form for name in latest.by_name for form in (name, name.upper())}
     found.update({(Cause.GONE, name): rows.total() for name in copy.columns or () if name not in names and name not in (copy.key or ())})
@@ -130,7 +131,7 @@ def _later_changes(copy: Copy, own: Period, periods: list[Period], latest: Table
 
 def _changed_columns(copy: Copy, old: TableVersion, new: TableVersion, latest: TableVersion) -> Iterator[Difference]:
     moved = _moved_columns(old, new) if old.has_fixed_order and new.has_fixed_order else ()
-    for name, label, _ in old.columns:
+    for name, label, *_ in old.columns:
         if name not in latest.by_name:
             yield Cause.DROPPED, name
         elif name not in new.by_name or name in moved or _is_retyped(copy, name, label, new.by_name[name].label):
@@ -138,7 +139,7 @@ def _changed_columns(copy: Copy, old: TableVersion, new: TableVersion, latest: T
 
 
 def _is_retyped(copy: Copy, name: str, old: str, new: str) -> bool:
-    if old == new or not old or not new:
+    if old == new or not old or not new or all(one.lstrip("[]").startswith("int ") for one in (old, new)):
         return False
     return copy.is_verbatim(name, old) or copy.is_verbatim(name, new) or not keeps_values(old, new)
 

@@ -34,7 +34,8 @@ def operation_of(value: object) -> str | None:
     operation: str = value["op"]
     if operation in ROW_OPERATIONS:
         return operation if isinstance(value.get("after"), dict) else None
-    is_event = all(isinstance(value.get(name), dict | None) for name in _MAIN_FIELDS)
+    present = [one for one in map(value.get, _MAIN_FIELDS) if one is not None]
+    is_event = any(isinstance(one, dict) for one in present) if present else _EVENT_FIELDS.issuperset(value)
     return operation if is_event and operation in (DELETE, TRUNCATE, MESSAGE) else None
 
 
@@ -49,11 +50,10 @@ def row_type(event: Type) -> Type | None:
 
 
 def _are_event_fields(names: Collection[str]) -> bool:
-    """An event has all of Debezium's main fields, or some of them and nothing else, because a serializer may omit nulls."""
+    """An event has both row images, or some of Debezium's fields and nothing else, because a serializer may omit nulls."""
     if "op" not in names:
         return False
-    count = ("before" in names) + ("after" in names) + ("source" in names)
-    return count == len(_MAIN_FIELDS) or (count > 0 and _EVENT_FIELDS.issuperset(names))
+    return ("before" in names and "after" in names) or (not _MAIN_FIELDS.isdisjoint(names) and _EVENT_FIELDS.issuperset(names))
 
 
 @final

@@ -19,11 +19,11 @@ from odradek.changes.versions import SourceColumn, TableVersion, Versions
 from odradek.values.model import ANY, Field, Type
 
 # A source's repair deletes keys with the schemas that they were written with.
-_REPAIR_HEADER: Final = "__odradek.repair"
+REPAIR_HEADER: Final = "__odradek.repair"
 
 
 @final
-@dataclass(slots=True)
+@dataclass(slots=True, eq=False)
 class Change:
     """`operation` is None for a value that is not an event, which is then the `row`. A tombstone is a DELETE."""
 
@@ -35,6 +35,8 @@ class Change:
     # Only for the row of an event. Without a schema, each field of the type is ANY.
     row_type: Type = ANY
     version_id: str = ""
+    # What the record shows of the source table, which a delete does too.
+    version: TableVersion | None = None
 
 
 @final
@@ -70,9 +72,10 @@ class ChangeReader:
             if not version.columns:
                 row_type, version = _described(ANY, key_names, tuple(row))
             self.versions.note(version, stamp)
-            return Change(operation, stamp, row, self._placeholder.columns(row), row_type, version.id)
-        if operation == DELETE and (key_names or event) and all(one[0] != _REPAIR_HEADER for one in headers):
-            self.versions.note(_described(event_type, key_names, ())[1], stamp)
+            return Change(operation, stamp, row, self._placeholder.columns(row), row_type, version.id, version)
+        if operation == DELETE and (key_names or event) and all(one[0] != REPAIR_HEADER for one in headers):
+            self.versions.note(version := _described(event_type, key_names, ())[1], stamp)
+            return Change(operation, stamp, version=version)
         return Change(operation, stamp)
 
 
@@ -84,7 +87,7 @@ def _declared_operation(event: object) -> str | None:
 @lru_cache(SCHEMAS_CACHED)
 def _described(event: Type, key: tuple[str, ...], untyped: tuple[str, ...]) -> tuple[Type, TableVersion]:
     row = Type("struct", fields=[Field(name, ANY) for name in sorted(untyped)]) if untyped else field_type(event, "after")
-    columns = tuple(SourceColumn(one.name, type_label(one.type), _is_filled(one)) for one in row.fields)
+    columns = tuple(SourceColumn(one.name, type_label(one.type), _is_filled(one), one.type.is_nullable) for one in row.fields)
     return row, TableVersion(tuple(sorted(key)), columns, ".postgresql." in connect_name(field_type(event, "source")))
 
 

@@ -21,6 +21,7 @@ class SourceColumn(NamedTuple):
     label: str
     # Whether existing rows may have got a value when the column was added.
     is_filled: bool
+    is_nullable: bool = True
 
 
 @final
@@ -80,7 +81,7 @@ class Versions:
 
     @property
     def latest_key(self) -> tuple[str, ...]:
-        return max(self.periods.values(), key=lambda one: one.last).version.key
+        return max(self.periods.values(), key=lambda one: one.last).version.key if self.periods else ()
 
     def labels(self, column: str) -> set[str]:
         """Return the types that a column is known to have had."""

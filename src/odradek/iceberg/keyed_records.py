@@ -1,7 +1,6 @@
 """Reduces the records of one commit to the latest change of each key.
 
-A key is identified by its content where it has a schema, because its bytes change with the schema's id or text. A change event stands for
-its `after` row. JSON is unwrapped here, and registry-encoded events by `RegisteredValues`.
+A change event stands for its `after` row. JSON is unwrapped here, and registry-encoded events by `RegisteredValues`.
 """
 
 from __future__ import annotations
@@ -9,22 +8,26 @@ from __future__ import annotations
 import json
 from collections.abc import Iterable, Iterator
 from itertools import repeat
-from typing import Any, Final, NamedTuple, final
+from typing import Any, Final, final
 
 import pyarrow as pa
+import pyarrow.compute as pc
 
-from odradek.iceberg.change_events import DEFAULT_PLACEHOLDER, DELETE, TRUNCATE, Placeholder, has_connect_envelope, operation_of
-from odradek.iceberg.registered_values import CHUNK_RECORDS
+from odradek.changes.differences import Cause, tag_of
+from odradek.changes.envelopes import MESSAGE, NO_PART, TRUNCATE, JsonParts, Part
+from odradek.changes.keys import written_identity
+from odradek.changes.order import PARTITION, TIMESTAMP, supersedes
+from odradek.changes.placeholders import DEFAULT_PLACEHOLDER, Placeholder
+from odradek.changes.reader import REPAIR_HEADER, Change, ChangeReader
+from odradek.iceberg.event_columns import stored_row
+from odradek.iceberg.registered_keys import DecodedKey
+from odradek.iceberg.registered_values import CHUNK_RECORDS, ORIGINALS
 from odradek.tables.upserts import STORED, UNKNOWN, KeyChange, Upserts, timestamps_ms
+from odradek.values.model import ANY, Type
 
 _NOTHING_OMITTED: Final[dict[str, int]] = {}
-
-
-class _Value(NamedTuple):
-    # None deletes the key.
-    row: bytes | None
-    operation: str | None = None
-    omitted: tuple[str, ...] = ()
+_REPAIR_HEADERS: Final = ((REPAIR_HEADER, None),)
+_decode_json: Final = json.JSONDecoder().decode
 
 
 @final
@@ -34,52 +37,105 @@ class KeyedRecords:
     def __init__(
         self,
         raw: pa.Table,
-        keys: Iterable[bytes | None] | None,
-        values: Iterable[bytes | None] | None,
+        keys: Iterable[DecodedKey | None] | None,
+        values: Iterable[Part | None] | None,
         *,
         has_one_partition: bool,
+        is_exact: bool = False,
         placeholder: Placeholder = DEFAULT_PLACEHOLDER,
     ) -> None:
-        """`keys` and `values` have the JSON of those that a registry has decoded."""
+        """`keys` and `values` have those that a registry has decoded. With `is_exact`, rows are converted by `stored_row`."""
         self.upserts = Upserts(has_one_partition=has_one_partition)
-        self.keyless_count = self.skipped_truncates_count = 0
-        new_keys, key_ids, new_values = [], [], []
-        columns = (_items(raw["key"]), keys or repeat(None), _items(raw["value"]), values or repeat(None), _items(raw["partition"]))
-        for index, (key, key_json, data, value_json, partition, time_ms) in enumerate(zip(*columns, timestamps_ms(raw), strict=False)):
-            is_decoded = key_json is not None and key_json.startswith((b"{", b'"'))
-            key_id = _canonical(json.loads(key_json)) if is_decoded else _without_envelope(key)
-            value = _read_value(data, value_json, placeholder)
-            self._add(key_id, value, KeyChange(partition, time_ms, None if value.row is None else index, _NOTHING_OMITTED))
-            new_keys.append(key if is_decoded else key_id)
-            key_ids.append(key_id)
-            new_values.append(value.row)
+        self.events = ChangeReader(placeholder)
+        self.keyless_count = 0
+        self.skipped_truncates_ms: list[int] = []
+        # The type of the rows of each table version.
+        self.row_types: dict[str, Type] = {}
+        self._is_exact = is_exact
+        self._version_ids: list[str] = []
+        self._json_keys, self._json_values = JsonParts(_loads), JsonParts(_loads)
+        self._identities: dict[bytes, bytes] = {}
+        new_keys, key_ids, new_values = self._read(raw, keys or repeat(None), values or repeat(None))
+        self.upserts.other_identities = {other: one for other, one in self._identities.items() if other != one}
         needed = {*self.upserts.keyless_rows, *(row for one in self.upserts.by_key.values() for row in (one.row, *one.omitted.values()))}
         new_values = [one if index in needed else None for index, one in enumerate(new_values)]
         for name, column in (("key", new_keys), ("value", new_values)):
             raw = raw.set_column(raw.schema.get_field_index(name), name, pa.array(column, pa.binary()))
         self.records, self.key_ids = raw, pa.array(key_ids, pa.binary())
 
-    def _add(self, key: bytes | None, value: _Value, change: KeyChange) -> None:
-        if value.operation == TRUNCATE:
-            # The event is in one partition, and has no position in the others.
-            if self.upserts.has_one_partition:
-                self.upserts = Upserts(truncates=True, has_one_partition=True)
-            else:
-                self.skipped_truncates_count += 1
+    def tags(self, rows: pa.Table, misfit_paths: Iterable[str]) -> pa.Array:
+        """Return the tag of each record, given the arranged rows and the paths of their misfits."""
+        tags = [one or None for one in self._version_ids]
+        marks = [(Cause.UNFIT, path.removeprefix("value.")) for path in misfit_paths if path.startswith("value")]
+        for index in pc.indices_nonzero(rows[ORIGINALS].is_valid()).to_pylist() if marks else ():
+            value = rows["value"][index].as_py()
+            own = [one for one in marks if not isinstance(value, dict) or isinstance(value.get(one[1]), list | dict | None)]
+            tags[index] = tags[index] and tag_of(self._version_ids[index], own)
+        return pa.array(tags, pa.string())
+
+    def _read(self, raw: pa.Table, keys: Iterable[DecodedKey | None], values: Iterable[Part | None]) -> tuple[list[bytes | None], ...]:
+        new_keys, key_ids, new_values = [], [], []
+        columns = (keys, values, *(_items(raw[name]) for name in ("key", "value", "partition", "offset")), timestamps_ms(raw))
+        repairs = _repair_flags(raw)
+        for index, (decoded_key, decoded, key, data, partition, offset, time_ms) in enumerate(zip(*columns, strict=False)):
+            value = decoded or _json_part(self._json_values, data)
+            is_event = value[1] is None or (type(value[1]) is dict and "op" in value[1])
+            content, key_id = self._json_key(key, is_event) if decoded_key is None else self._registered_key(key, decoded_key)
+            change = self.events.read(content, value, time_ms, partition, offset, _REPAIR_HEADERS if index in repairs else ())
+            self._add(key_id, change, index)
+            new_keys.append(key_id if decoded_key is None else key)
+            key_ids.append(key_id)
+            new_values.append(data if decoded or change.row is data else self._unwrapped(data, change))
+        return new_keys, key_ids, new_values
+
+    def _json_key(self, key: bytes | None, is_event: bool) -> tuple[Any, bytes | None]:
+        """Return the content and the identity. Without a schema, the bytes identify a key."""
+        if key is None or not (is_event or b'"payload"' in key):
+            return key, key
+        if (content := _json_part(self._json_keys, key)[1]) is key or not self._json_keys.had_envelope:
+            return content, key
+        return content, None if content is None else written_identity(content)
+
+    def _registered_key(self, key: bytes, decoded: DecodedKey) -> tuple[Any, bytes]:
+        """All forms of a key get the identity of its first record in the commit."""
+        identity = decoded.identity or key
+        if decoded.other_identities or self._identities:
+            identity = self._identities.setdefault(identity, identity)
+            for other in decoded.other_identities:
+                self._identities.setdefault(other, identity)
+        return decoded.content, identity
+
+    def _unwrapped(self, data: bytes | None, change: Change) -> bytes | None:
+        if change.row is None or not (change.operation or self._json_values.had_envelope):
+            return data
+        return json.dumps(stored_row(change.row_type, False)[1](change.row) if self._is_exact else change.row).encode()
+
+    def _add(self, key: bytes | None, change: Change, index: int) -> None:
+        self._version_ids.append(change.version_id)
+        self.row_types[change.version_id] = change.row_type
+        row = None if change.row is None else index
+        if change.operation in (TRUNCATE, MESSAGE):
+            self._add_table_event(change)
             return
         if key is None:
             self.keyless_count += 1
-            if change.row is not None:
-                self.upserts.keyless_rows.append(change.row)
+            if row is not None:
+                self.upserts.keyless_rows.append(row)
             return
         previous = self.upserts.by_key.get(key)
-        if previous is not None and previous.partition != change.partition:
+        if previous is not None and previous.stamp[PARTITION] != change.stamp[PARTITION]:
             self.upserts.moved_keys.add(key)
-            if previous.timestamp_ms > change.timestamp_ms:
+            if not supersedes(change.stamp, previous.stamp):
                 return
-        if value.omitted:
-            change = change._replace(omitted={name: _source_of(name, previous) for name in value.omitted})
-        self.upserts.by_key[key] = change
+        omitted = {name: _source_of(name, previous) for name in change.unavailable} if change.unavailable else _NOTHING_OMITTED
+        self.upserts.by_key[key] = KeyChange(change.stamp, row, omitted)
+
+    def _add_table_event(self, change: Change) -> None:
+        # A TRUNCATE is in one partition, and has no position in the others.
+        if change.operation == TRUNCATE and self.upserts.has_one_partition:
+            self.upserts = Upserts(truncates=True, has_one_partition=True)
+        elif change.operation == TRUNCATE:
+            self.skipped_truncates_ms.append(change.stamp[TIMESTAMP])
 
 
 def _source_of(name: str, previous: KeyChange | None) -> int:
@@ -88,38 +144,24 @@ def _source_of(name: str, previous: KeyChange | None) -> int:
     return UNKNOWN if previous.row is None else previous.omitted.get(name, previous.row)
 
 
-def _read_value(data: bytes | None, decoded: bytes | None, placeholder: Placeholder) -> _Value:
-    content = whole = _object(decoded or data)
-    if whole is None:
-        return _Value(data)
-    if decoded is None and has_connect_envelope(whole):
-        content = whole["payload"]
-    operation = operation_of(content)
-    if content is None or operation in (DELETE, TRUNCATE):
-        return _Value(None, operation)
-    row = content["after"] if operation else content
-    omitted = tuple(name for name, one in row.items() if placeholder.matches(one)) if isinstance(row, dict) else ()
-    return _Value(data if decoded is not None or row is whole else json.dumps(row).encode(), operation, omitted)
+def _repair_flags(raw: pa.Table) -> set[int]:
+    """Return the indexes of the records of a source's repair."""
+    headers = raw["headers"].combine_chunks()
+    return set(pc.list_parent_indices(headers).filter(pc.equal(headers.flatten().field("key"), REPAIR_HEADER)).to_pylist())
 
 
-def _without_envelope(key: bytes | None) -> bytes | None:
-    if key is None or b'"payload"' not in key or (found := _object(key)) is None or not has_connect_envelope(found):
-        return key
-    return None if found["payload"] is None else _canonical(found["payload"])
+def _loads(data: bytes) -> Any:
+    return _decode_json(data.decode(errors="surrogatepass"))
 
 
-def _canonical(key: object) -> bytes:
-    return json.dumps(key, separators=(",", ":"), sort_keys=True).encode()
-
-
-def _object(data: bytes | None) -> dict[str, Any] | None:
-    if data is None or not data.lstrip().startswith(b"{"):
-        return None
+def _json_part(parts: JsonParts, data: bytes | None) -> Part:
+    """Anything but a JSON object stays as it is."""
+    if data is None:
+        return NO_PART
     try:
-        found: dict[str, Any] = json.loads(data)
+        return parts.decode(data) if data.lstrip().startswith(b"{") else (ANY, data)
     except (ValueError, RecursionError):
-        return None
-    return found
+        return ANY, data
 
 
 def _items(column: pa.ChunkedArray) -> Iterator[Any]:

@@ -24,6 +24,7 @@ from typing import Final, final
 from odradek.base.errors import OdradekError
 from odradek.base.identifiers import TopicPartition, Uuid, uuid_to_text
 from odradek.base.structured_log import LogFormat, configure
+from odradek.changes.placeholders import Placeholder
 from odradek.client.admin.admin_client import AdminClient, connected
 from odradek.client.connection.broker_connection import VERSION, ClientIdentity
 from odradek.client.connection.connector import connector_for
@@ -31,7 +32,6 @@ from odradek.client.connection.core.address import parse_addresses
 from odradek.client.consumer.partition_reader import PartitionReader
 from odradek.config.client.load import load_client_settings
 from odradek.config.client.security_settings import SECURITY_SETTINGS
-from odradek.iceberg.change_events import Placeholder
 from odradek.iceberg.registered_values import RegisteredValues
 from odradek.iceberg.topic_writer import TopicKeeping
 from odradek.serde.registry_client import RegistryClient

@@ -12,7 +12,7 @@ from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
-from functools import lru_cache, partial, reduce
+from functools import cached_property, lru_cache, partial, reduce
 from typing import Any, Final, TypeAlias, TypeVar, final
 from uuid import UUID
 
@@ -20,8 +20,11 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from odradek.base.errors import OdradekError
-from odradek.iceberg.change_events import row_type
+from odradek.changes.envelopes import row_type
+from odradek.iceberg.event_columns import stored_row
+from odradek.iceberg.registered_keys import DecodedKey, key_decoder
 from odradek.records.record import Header
+from odradek.schema.parsed_schema import SchemaType
 from odradek.serde.errors import RegistryError, RegistryRefused, SerdeError
 from odradek.serde.evolution import Evolution, RegistrySubjects
 from odradek.serde.formats.codec import Codec, Decoding
@@ -33,8 +36,8 @@ from odradek.tables.column_names import without_clashes
 from odradek.tables.layout import Form, Layout
 from odradek.tables.typed_columns import column_type, fitter, merged, outline_of, typed_array
 from odradek.values.conversion import Convert, conversion
-from odradek.values.model import CONNECT_NAMES, Type, TypeTooLarge
-from odradek.values.text import COLUMNS
+from odradek.values.model import ANY, CONNECT_NAMES, Type, TypeTooLarge
+from odradek.values.text import COLUMNS, renderer
 
 log = logging.getLogger("odradek.tables.keeping")
 
@@ -53,14 +56,18 @@ Typed: TypeAlias = tuple[Type, Any]
 class RegisteredValues:
     """Its methods raise RegistryError if the registry is unreachable or denies access, and OdradekError if a library is missing."""
 
-    def __init__(self, registry: RegistryClient, *, unwraps_events: bool = False) -> None:
-        """With `unwraps_events`, a Debezium change event is decoded as its `after` row."""
-        self._unwraps_events = unwraps_events
-        self._renderers = {part: RecordReader(registry, self._json_decoder, is_key=part == KEY) for part in (KEY, VALUE)}
+    def __init__(self, registry: RegistryClient, *, unwraps_events: bool = False, is_exact: bool = False) -> None:
+        """With `unwraps_events`, a Debezium change event is decoded as its `after` row. `is_exact` applies `stored_row` to that."""
+        self._unwraps_events, self._is_exact = unwraps_events, is_exact
+        self._written = RecordReader(registry, _written_decoder, is_key=False)
         # Whether JSON was rendered for a schema with decimals, times, UUIDs or bytes.
         self.has_rendered_types = False
         self._registry, self._subjects = registry, RegistrySubjects(registry)
         self._reader = lru_cache(READERS_MAX)(self._new_reader)
+
+    @cached_property
+    def exact(self) -> RegisteredValues:
+        return RegisteredValues(self._registry, unwraps_events=self._unwraps_events, is_exact=True)
 
     def _new_reader(self, topic: str, part: str, column: pa.DataType, is_typed: bool, may_grow: bool) -> RecordReader[Any]:
         """Return the reader that resolves all schema versions for a column. The null type stands for a column that does not exist yet."""
@@ -81,7 +88,7 @@ class RegisteredValues:
             if may_grow and (paths := list(_new_defaults(codec, row, columns.outline, part))):
                 log.warning("earlier rows have null instead of a new column's default", extra={"topic": topic, "columns": ", ".join(paths)})
             if row is not None:
-                return _row_decoder(codec, row, is_typed=is_typed)
+                return (_exact_row_decoder if self._is_exact else _row_decoder)(codec, row, is_typed=is_typed)
             return _typed_decoder(codec) if is_typed else self._json_decoder(codec)
 
         return RecordReader(self._registry, decoder_of, is_key=part == KEY, resolve=resolve)
@@ -131,9 +138,15 @@ class RegisteredValues:
         index = raw.schema.get_field_index(VALUE)
         return raw.set_column(index, raw.schema.field(index), pc.coalesce(rendered, raw.column(VALUE)))
 
-    def as_written(self, topic: str, raw: pa.Table, part: str) -> Iterator[bytes | None]:
-        """Yield the JSON of each key or value in its writer's schema, or None if it is not registry-encoded."""
-        return _decoded(self._renderers[part], topic, raw, part)
+    def written_values(self, topic: str, raw: pa.Table) -> Iterator[Typed | None]:
+        """Yield each value in its writer's schema, or None if it is not registry-encoded."""
+        return _decoded(self._written, topic, raw, VALUE)
+
+    def written_keys(self, topic: str, raw: pa.Table) -> Iterator[DecodedKey | None]:
+        """Like `written_values`. Each call has a new reader, which finds the current versions of the schema."""
+        return _decoded(
+            RecordReader(self._registry, partial(key_decoder, self._registry, self._subjects, topic), is_key=True), topic, raw, KEY
+        )
 
     def _json_decoder(self, codec: Decoding) -> Callable[[bytes], bytes]:
         with suppress(TypeTooLarge):
@@ -192,6 +205,26 @@ def _new_defaults(codec: Decoding, row: Type | None, outline: Type, part: str) -
 def _typed_decoder(codec: Decoding) -> Callable[[bytes], Typed]:
     type_, decode = codec.type, codec.decoder()
     return lambda payload: (type_, decode(payload))
+
+
+def _written_decoder(codec: Decoding) -> Callable[[bytes], Typed]:
+    written, decode = ANY, codec.decoder() if codec.schema.schema_type is SchemaType.AVRO else codec.renderer(COLUMNS)
+    with suppress(TypeTooLarge):
+        written = codec.type
+    # An encoded null is not a tombstone.
+    return lambda payload: (written, payload if (value := decode(payload)) is None else value)
+
+
+def _exact_row_decoder(codec: Decoding, row: Type, *, is_typed: bool) -> Convert:
+    stored, convert = stored_row(row, is_typed)
+    decode, render, encode = codec.decoder(), renderer(stored, COLUMNS), json.JSONEncoder(default=str).encode
+
+    def decode_row(payload: bytes) -> Typed | bytes | None:
+        if (after := decode(payload).get("after")) is None:
+            return None
+        return (stored, convert(after)) if is_typed else encode(render(convert(after))).encode()
+
+    return decode_row
 
 
 def _row_decoder(codec: Decoding, row: Type, *, is_typed: bool) -> Convert:

@@ -11,29 +11,33 @@ import logging
 from collections import Counter
 from collections.abc import Callable, Collection, Mapping, Sequence
 from concurrent.futures import Executor
-from contextlib import aclosing
+from contextlib import aclosing, suppress
 from dataclasses import dataclass, field
 from functools import partial
 from typing import Final, TypeVar, final
 
 import pyarrow as pa
+from pyiceberg.exceptions import CommitFailedException
 
 from odradek.base.errors import OdradekError
 from odradek.base.identifiers import TopicPartition
+from odradek.changes.differences import Cause, Difference
+from odradek.changes.placeholders import DEFAULT_PLACEHOLDER
 from odradek.client.admin.admin_client import AdminClient
 from odradek.client.admin.core.offset_plan import ToEarliest
 from odradek.client.consumer.arrow_batches import as_table
 from odradek.client.consumer.core.reading_plan import OffsetRange, ReadingPlan
 from odradek.client.consumer.partition_reader import PartitionReader
-from odradek.iceberg.change_events import DEFAULT_PLACEHOLDER
+from odradek.iceberg.event_columns import drop_columns, follow_types
 from odradek.iceberg.keyed_records import KeyedRecords
 from odradek.iceberg.registered_values import RegisteredValues
 from odradek.iceberg.table_history import TableHistory
+from odradek.tables.copy_audit import EXACT_PROPERTY, TAG, VERSIONS_PROPERTY, WARNING_PROPERTY, CopyAudit
 from odradek.tables.iceberg_table import DECODES_KEYS_PROPERTY, IcebergTable, with_storable_timestamps
 from odradek.tables.layout import Form, Layout, misfits_text
 from odradek.tables.log_position import LogPosition
 from odradek.tables.maintenance import Maintenance
-from odradek.tables.upserts import KEY_ID
+from odradek.tables.record_columns import KEY_ID
 
 log = logging.getLogger("odradek.tables.keeping")
 
@@ -85,7 +89,8 @@ class TopicKeeping:
         """
         self.placeholder = DEFAULT_PLACEHOLDER
         self._topic = topic
-        self._values = values
+        self._registered = values
+        self._logged: set[Difference] = set()
         self._form = form
         self._admin = admin
         self._reader = reader
@@ -96,6 +101,19 @@ class TopicKeeping:
         self._has_one_partition = False
         if table.is_keyed:
             table.defaults[DECODES_KEYS_PROPERTY] = str(values is not None).lower()
+            table.defaults[EXACT_PROPERTY] = "true"
+
+    @property
+    def _properties(self) -> Mapping[str, str]:
+        return self._table.defaults if self._table.table is None else self._table.table.properties
+
+    @property
+    def _is_exact(self) -> bool:
+        return self._properties.get(EXACT_PROPERTY) == "true"
+
+    @property
+    def _values(self) -> RegisteredValues | None:
+        return self._registered.exact if self._registered and self._is_exact else self._registered
 
     async def catch_up(self, partitions: Collection[TopicPartition]) -> int:
         """Add everything that can be read of these partitions now; returns the number of records added.
@@ -170,7 +188,7 @@ class TopicKeeping:
             raw = keyed.records
             tables = [raw, raw.filter(raw.column("value").is_valid())]
             self._report({})
-        layout = self._layout(tables)
+        layout = self._layout(tables) if keyed is None else self._followed(self._layout(tables), keyed)
         if self._values is not None:
             rows = self._values.arranged(self._topic, layout, raw, may_grow=True, misfits=misfits)
         elif layout.typed or self._form is Form.SCHEMA:
@@ -180,27 +198,54 @@ class TopicKeeping:
         self._report({})
         if keyed is not None:
             rows = rows.append_column(KEY_ID, keyed.key_ids)
+            rows = rows if keyed.upserts.audit is None else rows.append_column(TAG, keyed.tags(rows, misfits))
         self._table.append(rows, expected, positions, misfits_count=misfits.total(), upserts=keyed.upserts if keyed else None)
+        if keyed is not None and keyed.upserts.audit is not None:
+            self._after_audit(keyed.upserts.audit)
         if misfits:
             log.warning("fields do not fit their columns and are null", extra={"topic": self._topic, "fields": misfits_text(misfits)})
         self._report({"topic": self._topic, "misfits": misfits.total(), "unapplied": self._warn_of_unapplied(keyed) if keyed else 0})
 
     def _keyed(self, raw: pa.Table) -> KeyedRecords:
-        properties = self._table.defaults if self._table.table is None else self._table.table.properties
         keys = None
-        if properties.get(DECODES_KEYS_PROPERTY) == "true":
+        if self._properties.get(DECODES_KEYS_PROPERTY) == "true":
             if self._values is None:
                 raise OdradekError("the keyed table was created with a registry, which identifies its keys: set odradek.iceberg.registry")
-            keys = self._values.as_written(self._topic, raw, "key")
-        values = None if self._values is None else self._values.as_written(self._topic, raw, "value")
-        return KeyedRecords(raw, keys, values, has_one_partition=self._has_one_partition, placeholder=self.placeholder)
+            keys = self._values.written_keys(self._topic, raw)
+        values = None if self._values is None else self._values.written_values(self._topic, raw)
+        keyed = KeyedRecords(
+            raw, keys, values, has_one_partition=self._has_one_partition, is_exact=self._is_exact, placeholder=self.placeholder
+        )
+        if keyed.events.versions.latest or keyed.skipped_truncates_ms or VERSIONS_PROPERTY in self._properties:
+            keyed.upserts.audit = CopyAudit(keyed.events.versions, keyed.skipped_truncates_ms)
+        return keyed
+
+    def _followed(self, layout: Layout, keyed: KeyedRecords) -> Layout:
+        """Give retyped columns their new types, if the commit has rows of the source's newest version."""
+        if keyed.upserts.audit is None or not self._is_exact:
+            return layout
+        versions = keyed.upserts.audit.versions(self._table.table)
+        row = keyed.row_types.get(versions.latest.id) if versions.latest else None
+        return layout if row is None else follow_types(self._table.table, layout, row, versions)
+
+    def _after_audit(self, audit: CopyAudit) -> None:
+        # The other causes have their own warnings.
+        if any(cause in (Cause.OLD_KEY, Cause.DROPPED, Cause.ADDED, Cause.CHANGED) for cause, _ in audit.found.keys() - self._logged):
+            log.warning(
+                "a keyed table may differ from its source", extra={"topic": self._topic, "reason": self._properties[WARNING_PROPERTY]}
+            )
+        self._logged = set(audit.found)
+        if audit.obsolete_columns and self._table.table is not None:
+            # If another writer was faster, the next commit retries.
+            with suppress(CommitFailedException):
+                drop_columns(self._table.table, audit.obsolete_columns)
 
     def _warn_of_unapplied(self, keyed: KeyedRecords) -> int:
         """Log the changes after which the table may differ from its source, and return their number."""
         moved, unknown = keyed.upserts.moved_keys, keyed.upserts.unknown_fields
         if keyed.keyless_count:
             log.warning("records without a key replace no rows", extra={"topic": self._topic, "records": keyed.keyless_count})
-        if keyed.skipped_truncates_count:
+        if keyed.skipped_truncates_ms:
             log.warning("a TRUNCATE was skipped because the topic has several partitions", extra={"topic": self._topic})
         if moved:
             log.warning("keys occur in several partitions", extra={"topic": self._topic, "keys": len(moved)})
@@ -208,7 +253,7 @@ class TopicKeeping:
             log.warning("rows are older than the deletes that the table remembers", extra={"topic": self._topic, "rows": unchecked})
         if unknown:
             log.warning("unchanged fields have no earlier value", extra={"topic": self._topic, "fields": misfits_text(unknown)})
-        return keyed.keyless_count + keyed.skipped_truncates_count + len(moved) + unknown.total()
+        return keyed.keyless_count + len(keyed.skipped_truncates_ms) + len(moved) + unknown.total()
 
     def _layout(self, tables: Sequence[pa.Table]) -> Layout:
         known = self._table.layout or self._first_layout(_sample(tables))

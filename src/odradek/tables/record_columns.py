@@ -15,6 +15,8 @@ import pyarrow.compute as pc
 from odradek.records.columns import PartColumn
 from odradek.tables.gathering import GatheredRecords
 
+# The column that identifies a row of a keyed table.
+KEY_ID: Final = "key_id"
 HEADER_FIELDS: Final = (pa.field("key", pa.string(), nullable=False), pa.field("value", pa.binary()))
 HEADERS: Final = pa.list_(pa.struct(HEADER_FIELDS))
 TIMESTAMP: Final = pa.timestamp("ms", tz="UTC")

@@ -1,8 +1,7 @@
 """Applies the latest change of each key to an Iceberg table: new rows go to a new file, and replaced rows get position deletes.
 
 A data file has at most one of our delete files, which each commit that affects it replaces. Finding the rows reads the key columns of every
-data file, one file at a time. Within a partition, the later record wins. Partitions have no common order, so between them the later
-timestamp wins.
+data file, one file at a time. `odradek.changes.order` decides between the changes of a key.
 """
 
 from __future__ import annotations
@@ -16,19 +15,20 @@ import pyarrow as pa
 import pyarrow.compute as pc
 from pyiceberg.table import FileScanTask, Table
 
+from odradek.changes.order import PARTITION, TIMESTAMP, Stamp, supersedes
+from odradek.tables.copy_audit import CopyAudit, LiveFile, with_unavailable
 from odradek.tables.data_files import exclusive_deletes, read_deletes, read_rows, write_deletes, write_rows
 from odradek.tables.recent_deletes import RecentDeletes
+from odradek.tables.record_columns import KEY_ID
 from odradek.tables.snapshots import FileChanges
 
-KEY_ID: Final = "key_id"
 # The sources of an omitted field other than a row of the same commit: the key's row in the table, or none.
 STORED: Final = -1
 UNKNOWN: Final = -2
 
 
 class KeyChange(NamedTuple):
-    partition: int
-    timestamp_ms: int
+    stamp: Stamp
     # The index of the key's new row, or None if the key is deleted.
     row: int | None
     # For each field that the record omits because it is unchanged: the index of the row that has it, STORED or UNKNOWN.
@@ -41,6 +41,10 @@ class Upserts:
     """The net effect of the records of one commit. The indexes refer to the rows that are passed to `write`."""
 
     by_key: dict[bytes, KeyChange] = field(default_factory=dict)
+    # The identities that keys have in other versions of their schema, each with the one in `by_key`.
+    other_identities: dict[bytes, bytes] = field(default_factory=dict)
+    # Set for a table of change events.
+    audit: CopyAudit | None = None
     keyless_rows: list[int] = field(default_factory=list)
     # Whether all earlier rows are deleted.
     truncates: bool = False
@@ -55,23 +59,40 @@ class Upserts:
     def write(self, table: Table, rows: pa.Table) -> FileChanges:
         """Write the files that apply these changes to the table's current snapshot."""
         changes, pending = FileChanges(), dict(self.by_key)
-        recent, superseded, found = RecentDeletes(table), [], set()
-        for key, partition, timestamp_ms in recent.find(self.by_key):
-            found.add(key)
+        others = {other: key for other, key in self.other_identities.items() if key in pending}
+        recent, superseded, found = RecentDeletes(table), [], set[bytes]()
+        for stored_key, partition, timestamp_ms in recent.find([*pending, *others]):
+            found.add(key := others.get(stored_key, stored_key))
             if self._supersedes(key, partition, timestamp_ms):
-                superseded.append(key)
+                superseded.append(stored_key)
             else:
-                del pending[key]
-        keys = pa.array(list(pending), pa.large_binary())
-        stored = []
-        for task in table.scan().plan_files() if pending or self.truncates else ():
+                pending.pop(key, None)
+        stored, live = self._delete_replaced(table, pending, found, changes) if pending or self.truncates or self.audit else ([], [])
+        changes.removed = list(dict.fromkeys(changes.removed))
+        changes.added += (written := write_rows(table, self._new_rows(rows, pending, stored)))
+        if not self.has_one_partition:
+            deletes = {key: (one.stamp[PARTITION], one.stamp[TIMESTAMP]) for key, one in pending.items() if one.row is None}
+            recent.write(superseded, deletes, changes)
+            old = (key for key, one in pending.items() if one.stamp[TIMESTAMP] < recent.forgotten_ms and one.row is not None)
+            self.unchecked_count = sum(key not in found for key in old)
+        if self.audit is not None:
+            changes.properties |= self.audit.run(table, [*live, *((one, pa.array([], pa.int64())) for one in written)])
+        return changes
+
+    def _delete_replaced(
+        self, table: Table, pending: dict[bytes, KeyChange], found: set[bytes], changes: FileChanges
+    ) -> tuple[list[pa.Table], list[LiveFile]]:
+        """Return the replaced rows that have omitted fields, and the files that remain. Outdated changes are removed from `pending`."""
+        keys = pa.array([*pending, *(other for other, key in self.other_identities.items() if key in pending)], pa.large_binary())
+        stored, live = [], []
+        for task in table.scan().plan_files():
             if self.truncates:
                 changes.removed += (task.file, *task.delete_files)
                 continue
             deleted = read_deletes(table, task)
             replaced, donors = [], []
-            for position, key, partition, timestamp_ms in _live_rows(table, task, keys, deleted):
-                found.add(key)
+            for position, stored_key, partition, timestamp_ms in _live_rows(table, task, keys, deleted):
+                found.add(key := self.other_identities.get(stored_key, stored_key))
                 if not self._supersedes(key, partition, timestamp_ms):
                     pending.pop(key, None)
                     continue
@@ -82,32 +103,27 @@ class Upserts:
                 stored.append(read_rows(table, FileScanTask(task.file), KEY_ID, "value").take(donors))
             if replaced:
                 changes.removed += exclusive_deletes(task)
-                if len(deleted) + len(replaced) == task.file.record_count:
+                deleted = pa.concat_arrays([deleted, pa.array(replaced, pa.int64())])
+                if len(deleted) == task.file.record_count:
                     changes.removed.append(task.file)
-                else:
-                    changes.added.append(write_deletes(table, task.file, pa.concat_arrays([deleted, pa.array(replaced, pa.int64())])))
-        changes.removed = list(dict.fromkeys(changes.removed))
-        changes.added += write_rows(table, self._new_rows(rows, pending, stored))
-        if not self.has_one_partition:
-            recent.write(superseded, {key: (one.partition, one.timestamp_ms) for key, one in pending.items() if one.row is None}, changes)
-            old = (key for key, one in pending.items() if one.timestamp_ms < recent.forgotten_ms and one.row is not None)
-            self.unchecked_count = sum(key not in found for key in old)
-        return changes
+                    continue
+                changes.added.append(write_deletes(table, task.file, deleted))
+            live.append((task.file, deleted))
+        return stored, live
 
     def _supersedes(self, key: bytes, partition: int, timestamp_ms: int) -> bool:
-        """Whether the key's change replaces its stored row or delete. It notes a key that has moved."""
-        change = self.by_key[key]
-        if partition == change.partition:
-            return True
-        self.moved_keys.add(key)
-        return change.timestamp_ms >= timestamp_ms
+        """Whether the key's change replaces its stored row or delete, whose log position is unknown. It notes a key that has moved."""
+        if partition != (stamp := self.by_key[key].stamp)[PARTITION]:
+            self.moved_keys.add(key)
+        return supersedes(stamp, (timestamp_ms, 0, partition))
 
     def _new_rows(self, rows: pa.Table, pending: Mapping[bytes, KeyChange], stored: Sequence[pa.Table]) -> pa.Table:
         kept = sorted([*self.keyless_rows, *(one.row for one in pending.values() if one.row is not None)])
         result = rows.take(pa.array(kept, pa.int64()))
         self.unknown_fields.clear()
         # The stored rows are numbered after the new ones.
-        stored_at = {key: index for index, key in enumerate((key for part in stored for key in part[KEY_ID].to_pylist()), len(rows))}
+        stored_keys = (self.other_identities.get(key, key) for part in stored for key in part[KEY_ID].to_pylist())
+        stored_at = {key: index for index, key in enumerate(stored_keys, len(rows))}
         sources: dict[str, dict[int | None, int | None]] = {}
         for key, change in pending.items():
             for name, source in change.omitted.items():
@@ -118,14 +134,19 @@ class Upserts:
         if not sources or not pa.types.is_struct(rows["value"].type):
             return result
         values, columns = result["value"].combine_chunks(), []
+        unavailable: dict[int, list[str]] = {}
         for one in values.type:
             if one.name in sources:
                 chunks = [chunk.field(one.name).cast(one.type) for part in (rows, *stored) for chunk in part["value"].chunks]
                 columns.append(pa.concat_arrays(chunks).take(pa.array([sources[one.name].get(row, row) for row in kept], pa.int64())))
+                # A TOASTed value is never null.
+                for index in pc.indices_nonzero(columns[-1].is_null()).to_pylist():
+                    if kept[index] in sources[one.name]:
+                        unavailable.setdefault(index, []).append(one.name)
             else:
                 columns.append(values.field(one.name))
         completed = pa.StructArray.from_arrays(columns, fields=list(values.type), mask=values.is_null())
-        return result.set_column(result.schema.get_field_index("value"), "value", completed)
+        return with_unavailable(result.set_column(result.schema.get_field_index("value"), "value", completed), unavailable)
 
 
 def timestamps_ms(rows: pa.Table) -> list[int]:

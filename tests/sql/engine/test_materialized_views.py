@@ -212,6 +212,12 @@ def test_a_truncate_fails_every_reader_of_a_debezium_table(server, broker, topic
             == [(2, 5)]
         )
 
+        produce(broker, topic, ({"id": 3}, {"op": "c", "after": {"renamed": 5}}))
+        refreshed(sql, "v")
+        for statement in ("SELECT * FROM v", "SELECT * FROM t", "SELECT * FROM t EMIT CHANGES LIMIT 2"):
+            list(result := sql.execute(statement))
+            assert "The source has no column N" in " ".join(result.warnings)
+
         produce(broker, topic, (None, {"op": "t"}))
 
         for statement in ("SELECT COUNT(*) FROM t", "SELECT * FROM t EMIT CHANGES", "REFRESH MATERIALIZED VIEW v"):

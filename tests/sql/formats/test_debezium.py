@@ -180,3 +180,13 @@ def test_a_key_is_never_truncated_because_that_would_merge_rows(is_avro, name, b
 )
 def test_a_key_with_a_coarse_time_is_exact(kind, value, read):
     assert avro_table("(t TIMESTAMP PRIMARY KEY)", {"t": (kind, value)}, {"v": ("int", 1)}).rows("T") == [(read, 1)]
+
+
+@pytest.mark.parametrize("columns", ["", "(id INT PRIMARY KEY, v DECIMAL(20, 6))"])
+def test_a_plain_numeric_is_a_decimal(columns):
+    fields = [{"name": "scale", "type": "int"}, {"name": "value", "type": "bytes"}]
+    numeric = {"type": "record", "name": "io.debezium.data.VariableScaleDecimal", "fields": fields}
+    engine = avro_table(columns, {"id": ("int", 1)}, {"v": (numeric, {"scale": 1, "value": b"\x0f"})})
+    engine.run("CREATE MATERIALIZED VIEW w AS SELECT SUM(v) FROM t;")
+
+    assert engine.rows("W") == [(Decimal("1.5"),)]

@@ -35,8 +35,8 @@ def find_source(reference):
     return replace(declared(source), is_declared=name != "INFERRED")
 
 
-def plan_of(text, functions=None, **options):
-    return plan_view(parse_statement(text + ";").query, find_source, functions or Functions(), **options)
+def plan_of(text, functions=None, sources=find_source, **options):
+    return plan_view(parse_statement(text + ";").query, sources, functions or Functions(), **options)
 
 
 class RunningView:

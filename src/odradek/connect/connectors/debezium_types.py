@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-import uuid
 from collections.abc import Mapping
 from decimal import Decimal
-from hashlib import md5
 from typing import Any, Final
 
-from odradek.connect.data.logical_types import as_logical, decimal_schema, unscaled_bytes
+from odradek.changes import placeholders
+from odradek.changes.column_types import DEBEZIUM_TIMES
+from odradek.connect.data.logical_types import unscaled_bytes
 from odradek.connect.data.schema import (
     BYTES,
     FLOAT32,
@@ -23,11 +23,12 @@ from odradek.connect.data.schema import (
     replace_schema,
     struct_of,
 )
+from odradek.values.model import PER_SECOND
 
 # The header of a change event that names the kind of its database.
 CONNECTOR_HEADER: Final = "__debezium.context.connectorName"
 # The placeholder for a TOASTed value that an update did not change, and that is therefore not in the WAL.
-UNAVAILABLE_VALUE: Final = "__debezium_unavailable_value"
+UNAVAILABLE_VALUE: Final = placeholders.UNAVAILABLE_VALUE
 # PostgreSQL's infinities in Debezium 3.7. `logical_types` has those in milliseconds, and those of earlier versions.
 INFINITE_MICROSECONDS: Final = {"infinity": (1 << 63) - 1, "-infinity": -(1 << 63)}
 
@@ -78,20 +79,10 @@ TSVECTOR: Final = _named(STRING, "data.Tsvector")
 
 # The unit of each integer type that counts time, in nanoseconds.
 _UNITS_NS: Final[Mapping[str | None, int]] = {
-    f"io.debezium.time.{name}": unit
-    for unit, names in (
-        (86_400 * 10**9, ("Date",)),
-        (10**6, ("Time", "Timestamp")),
-        (10**3, ("MicroTime", "MicroTimestamp", "MicroDuration")),
-        (1, ("NanoTime", "NanoTimestamp", "NanoDuration")),
-    )
-    for name in names
+    **{name: 86_400 * 10**9 if one.kind == "date" else 10**9 // PER_SECOND[one.unit] for name, one in DEBEZIUM_TIMES.items()},
+    "io.debezium.time.MicroDuration": 10**3,
+    "io.debezium.time.NanoDuration": 1,
 }
-
-
-def unavailable_uuid(placeholder: str) -> str:
-    """The placeholder in an array of UUIDs."""
-    return str(uuid.UUID(bytes=md5(placeholder.encode(), usedforsecurity=False).digest(), version=3))
 
 
 def unavailable_decimals(placeholder: str) -> list[dict[str, Any]]:
@@ -110,9 +101,3 @@ def variable_scale_struct(number: Decimal) -> dict[str, Any]:
     exponent = number.as_tuple().exponent
     scale = max(-exponent, 0) if isinstance(exponent, int) else 0
     return {"scale": scale, "value": unscaled_bytes(number, scale)}
-
-
-def variable_scale_number(struct: Mapping[str, Any]) -> Decimal:
-    """The number in a `VariableScaleDecimal`."""
-    number: Decimal = as_logical(decimal_schema(struct["scale"]), struct["value"])
-    return number

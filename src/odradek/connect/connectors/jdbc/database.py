@@ -123,7 +123,7 @@ class Database:
         """Create a table, unless another task has just created it."""
         made = [
             sqlalchemy.Column(
-                column, self._type_of(one, is_key=column in keys), primary_key=column in keys, autoincrement=False,
+                column, self.type_of(one, is_key=column in keys), primary_key=column in keys, autoincrement=False,
                 nullable=column not in keys and one.is_optional,
             )
             for column, one in columns.items()
@@ -138,7 +138,7 @@ class Database:
         """Add columns. They are nullable, because the existing rows have no values for them."""
         quote = self.engine.dialect.identifier_preparer
         for name, schema in columns.items():
-            kind = self._type_of(schema, is_key=False).compile(self.engine.dialect)
+            kind = self.type_of(schema, is_key=False).compile(self.engine.dialect)
             # SQLAlchemy has already escaped percent signs if the driver requires it.
             connection.exec_driver_sql(f"ALTER TABLE {quote.format_table(table)} ADD {quote.quote_identifier(name)} {kind}")
         self._tables.pop((table.schema, table.name), None)
@@ -150,7 +150,7 @@ class Database:
         """Clear the cache, because a table may have been altered."""
         self._tables.clear()
 
-    def _type_of(self, schema: Schema, *, is_key: bool) -> TypeEngine[Any]:
+    def type_of(self, schema: Schema, *, is_key: bool) -> TypeEngine[Any]:
         """The column type that Confluent's connector uses for a field."""
         if self.creates_debezium_types and (found := self._debezium_type(schema.name or "")) is not None:
             return found

@@ -5,14 +5,26 @@ It unwraps each event and passes the row to the JDBC sink. Records that are alre
 
 from __future__ import annotations
 
+import asyncio
+import logging
 import re
+import time
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, fields
+from itertools import islice
 from typing import ClassVar, Final, final
 
 from odradek.base.identifiers import TopicPartition
+from odradek.changes.differences import REPORTED_MAX
+from odradek.changes.envelopes import MESSAGE, TRUNCATE
+from odradek.changes.placeholders import Placeholder
+from odradek.changes.reader import Change, ChangeReader
 from odradek.connect.connectors.debezium_types import CONNECTOR_HEADER, UNAVAILABLE_VALUE
-from odradek.connect.connectors.jdbc.rows import TRUNCATION
+from odradek.connect.connectors.jdbc.copies import Copies
+from odradek.connect.connectors.jdbc.database import is_passing, reason_of
+from odradek.connect.connectors.jdbc.ledger import DIALECTS, Ledger
+from odradek.connect.connectors.jdbc.library import sqlalchemy
+from odradek.connect.connectors.jdbc.rows import TRUNCATION, Row, written_type
 from odradek.connect.connectors.jdbc.settings import JdbcSinkSettings
 from odradek.connect.connectors.jdbc.sink import JdbcSink
 from odradek.connect.connectors.jdbc.tombstone_sources import TombstoneSources
@@ -20,11 +32,16 @@ from odradek.connect.connectors.tls import TlsSettings
 from odradek.connect.data.errors import DataError
 from odradek.connect.data.losses import Loss, count_loss, warn_of_skipped_truncate
 from odradek.connect.data.record import ConnectHeader, ConnectRecord
-from odradek.connect.data.schema import replace_schema
 from odradek.connect.plugin.compatibility import Unsupported, each
 from odradek.connect.plugin.connector import SinkConnector
 from odradek.connect.plugin.settings import Password, setting
 
+log = logging.getLogger("odradek.connect")
+
+# An audit scans the ledger, so the pause after it is this many times its duration, within these limits.
+AUDIT_PAUSE_FACTOR: Final = 20
+AUDIT_PAUSE_S_MIN: Final = 1.0
+AUDIT_PAUSE_S_MAX: Final = 600.0
 _PLACEHOLDER: Final = re.compile(r"\$\{(topic|source\.\w+)\}")
 _SCHEMA_AND_TABLE: Final = re.compile(r"(?:([^.$]+)\.)?((?:[^.$]|\$\{(?:topic|source\.\w+)\})+)")
 _JDBC_NAMES: Final = {"pk.mode": "primary.key.mode", "db.timezone": "use.time.zone"}
@@ -47,7 +64,11 @@ class DebeziumSinkSettings(TlsSettings):
         "The source of the primary key.", default="none", one_of=("none", "kafka", "record_key", "record_value")
     )
     primary_key_fields: tuple[str, ...] = setting("The primary key columns; all fields if empty.", default=())
-    schema_evolution: str = setting("basic creates missing tables and columns.", default="none", one_of=("none", "basic"))
+    schema_evolution: str = setting(
+        "basic creates missing tables and columns, and alters columns that the source has retyped.",
+        default="none",
+        one_of=("none", "basic"),
+    )
     collection_name_format: str = setting(
         "[SCHEMA.]TABLE. In the table, ${topic} and ${source.FIELD} are replaced, with `_` for dots.", default="${topic}"
     )
@@ -55,6 +76,11 @@ class DebeziumSinkSettings(TlsSettings):
     quote_identifiers: bool = setting("Keep the case of table names in PostgreSQL. New columns always keep their case.", default=False)
     unavailable_value_placeholder: str = setting(
         "The value that marks an unchanged column, as set on the CDC source.", default=UNAVAILABLE_VALUE
+    )
+    ledger_table_prefix: str = setting(
+        "Names two tables that the sink creates in the target's schema, to order changes across partitions and to report differences from "
+        "the source. Empty disables both. They are not used with insert.mode=insert.",
+        default="odradek_copy",
     )
     use_time_zone: str = setting("The time zone of timestamp columns that have none.", default="UTC")
     batch_size: int = setting("The maximum number of rows per statement.", default=500, minimum=1)
@@ -115,11 +141,45 @@ class DebeziumJdbcSink(SinkConnector[DebeziumSinkSettings]):
         self._sources = TombstoneSources(needed) if needed and self.settings.delete_enabled else None
         self._sink.infers_delete_tables = self._sources is not None
         self._partitioned_topics: set[str] = set()
+        self._source_fields = [one.removeprefix("source.") for one in (*needed, "source.connector")]
+        self._placeholder = Placeholder(self.settings.unavailable_value_placeholder)
+        self._readers: dict[str, ChangeReader] = {}
+        self._assigned: set[TopicPartition] = set()
+        self._audit_due_s = 0.0
+        self._key_mode = self.settings.primary_key_mode.lower()
         await self._sink.open()
+        is_copy = self.settings.insert_mode.lower() != "insert" and self._key_mode != "kafka"
+        if is_copy and self.settings.ledger_table_prefix and self._sink.database.kind in DIALECTS:
+            ledger = Ledger(name[1], self.settings.ledger_table_prefix, self.context.connector)
+            self._sink.copies = Copies(self._sink.database, ledger, evolves=self._sink.settings.auto_evolve)
 
     async def on_assigned(self, partitions: Collection[TopicPartition]) -> None:
         """Note the topics whose records have no total order."""
         self._partitioned_topics |= {one.topic for one in partitions if one.partition}
+        self._assigned.update(partitions)
+        if self._sink.copies is not None:
+            self._sink.copies.on_assigned()
+
+    async def on_revoked(self, partitions: Collection[TopicPartition]) -> None:
+        self._assigned.difference_update(partitions)
+
+    async def on_idle(self) -> None:
+        """Update the status."""
+        if (copies := self._sink.copies) is None or (started_s := time.monotonic()) < self._audit_due_s:
+            return
+        failures = []
+        try:
+            if copies.needs_audit:
+                await asyncio.to_thread(copies.audit)
+        except (sqlalchemy.exc.SQLAlchemyError, OSError) as error:
+            failures = [] if is_passing(error) else [f"The target cannot be compared with its source: {reason_of(error)}"]
+        self._audit_due_s = time.monotonic() + min(
+            max(AUDIT_PAUSE_S_MIN, (time.monotonic() - started_s) * AUDIT_PAUSE_FACTOR), AUDIT_PAUSE_S_MAX
+        )
+        notice = "\n".join([*failures, *islice(copies.warnings({one.topic for one in self._assigned}), REPORTED_MAX)]) or None
+        if notice and not self.notice:
+            log.warning("a sink's table may differ from its source", extra={"connector": self.context.connector, "reason": notice})
+        self.notice = notice
 
     async def close(self) -> None:
         """Close the connections."""
@@ -135,25 +195,36 @@ class DebeziumJdbcSink(SinkConnector[DebeziumSinkSettings]):
                     rows.append(row)
             except DataError as error:
                 await self.context.report(record, error)
-        await self._sink.write(rows)
+        for reader in self._readers.values():
+            # Each row has its own version.
+            reader.take_versions()
+        await self._sink.write_rows(rows)
+        await self.on_idle()
 
-    def _row(self, record: ConnectRecord) -> ConnectRecord | None:
-        value, schema = record.value, record.value_schema
+    def _change(self, record: ConnectRecord) -> Change:
+        if (reader := self._readers.get(record.original_topic)) is None:
+            reader = self._readers[record.original_topic] = ChangeReader(self._placeholder)
+        key = record.key if self._key_mode == "record_key" else dict.fromkeys(self.settings.primary_key_fields or [""])
+        value = written_type(record.value_schema), record.value
+        return reader.read(key, value, record.timestamp or 0, record.original_partition or 0, record.offset or 0, record.headers)
+
+    def _row(self, record: ConnectRecord) -> Row | None:
+        if isinstance(record.key, str):
+            record = record.with_key(*self._sink.rules.parsed_key(record))
+        value, schema, change = record.value, record.value_schema, self._change(record)
         names = {"topic": record.topic}
-        # An unwrapped row can have columns with the names of an event's fields, but no column holds a struct.
-        is_event = isinstance(value, dict) and isinstance(value.get("source"), dict)
-        if is_event and value.keys() >= {"databaseName", "ddl"}:
+        if change.operation == MESSAGE or (change.operation is None and _is_schema_change(value)):
             return None
-        if isinstance(value, dict) and value.keys() >= {"before", "after", "op"} and (is_event or _has_row_images(value)):
-            if value["op"] == "m" or (value["op"] == "t" and not self._applies_truncation(record)):
-                return None
-            names |= {f"source.{name}": str(one) for name, one in (value.get("source") or {}).items()}
+        if change.operation and value is not None:
+            origin = value["source"] if isinstance(value.get("source"), dict) else {}
+            names |= {f"source.{name}": str(origin[name]) for name in self._source_fields if name in origin}
             if self._sources is not None:
                 self._sources.on_event(record, names)
-            if value["op"] == "t":
-                return record.with_value(TRUNCATION).with_topic(self._table_of(names))
-            row_schema = schema and replace_schema(schema.by_name["after"], is_optional=False)
-            record = record.with_value(None) if value["op"] == "d" else record.with_value(value["after"], row_schema)
+            if change.operation == TRUNCATE:
+                row = self._sink.rules.row(record.with_value(TRUNCATION).with_topic(self._table_of(names)), change)
+                row.is_skipped = not self._applies_truncation(record)
+                return row
+            record = record.with_value(change.row, None if change.row is None else schema and schema.by_name["after"])
         elif value is None and self._sources is not None:
             if (source := self._sources.of(record)) is None:
                 return None
@@ -163,7 +234,7 @@ class DebeziumJdbcSink(SinkConnector[DebeziumSinkSettings]):
         if record.value is None and not self.settings.delete_enabled:
             count_loss(Loss.DELETE)
             return None
-        return record.with_topic(self._table_of(names))
+        return self._sink.rules.row(record.with_topic(self._table_of(names)), change)
 
     def _applies_truncation(self, record: ConnectRecord) -> bool:
         """Raises DataError if the truncation could delete rows that were written after it."""
@@ -193,5 +264,5 @@ class DebeziumJdbcSink(SinkConnector[DebeziumSinkSettings]):
         return record.with_headers([ConnectHeader(CONNECTOR_HEADER, self._connector), *record.headers])
 
 
-def _has_row_images(value: Mapping[str, object]) -> bool:
-    return isinstance(value["before"], dict) or isinstance(value["after"], dict)
+def _is_schema_change(value: object) -> bool:
+    return isinstance(value, dict) and isinstance(value.get("source"), dict) and value.keys() >= {"databaseName", "ddl"}

@@ -2,36 +2,52 @@
 
 from __future__ import annotations
 
-from base64 import b64encode
 from collections.abc import Collection, Mapping
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
+from functools import lru_cache
 from typing import Any, Final, final
 
-from odradek.connect.connectors.debezium_types import CONNECTOR_HEADER, unavailable_decimals, unavailable_uuid
+from odradek.changes.column_types import connect_type
+from odradek.changes.envelopes import SCHEMAS_CACHED
+from odradek.changes.placeholders import Placeholder
+from odradek.changes.reader import Change
+from odradek.connect.connectors.debezium_types import CONNECTOR_HEADER
 from odradek.connect.connectors.jdbc.settings import JdbcSinkSettings
 from odradek.connect.converters.json_converter import LenientValues
+from odradek.connect.converters.json_schema_text import schema_as_json
 from odradek.connect.data.errors import DataError
 from odradek.connect.data.inference import inferred_schema
 from odradek.connect.data.record import ConnectRecord
 from odradek.connect.data.schema import INT32, INT64, STRING, Schema
 from odradek.connect.transforms.part import Part
+from odradek.values.model import ANY, Type
 
 # The value of a record that deletes all rows of its table.
 TRUNCATION: Final = object()
 KAFKA_COLUMNS: Final = ("__connect_topic", "__connect_partition", "__connect_offset")
+# For a record that was not read as a change event.
+NO_CHANGE: Final = Change(None, (0, 0, 0, 0))
+# By the schema's `id`, because comparing two equal schemas takes longer than writing a row.
+_types: Final[dict[int, tuple[Schema, Type]]] = {}
 
 
-def _placeholders(text: str) -> tuple[object, ...]:
-    """What Debezium sends for an unchanged TOASTed value, by the type of the column. Schemaless JSON has binary values as base64."""
-    binary, decimals = (text.encode(), b64encode(text.encode()).decode()), unavailable_decimals(text)
-    spatial = [{"wkb": wkb, **dict.fromkeys(others)} for wkb in binary for others in (["srid"], ["srid", "extensions"])]
-    single = (text, *binary, *spatial)
-    numbers = (list(text.encode()), decimals, [{**one, "value": b64encode(one["value"]).decode()} for one in decimals])
-    return (*single, *([one] for one in single), *numbers, {text: text}, [unavailable_uuid(text)])
+def written_type(schema: Schema | None) -> Type:
+    if schema is None:
+        return ANY
+    if (found := _types.get(id(schema))) is None:
+        if len(_types) >= SCHEMAS_CACHED:
+            _types.clear()
+        found = _types[id(schema)] = schema, _type_of(schema)
+    return found[1]
 
 
-@dataclass(frozen=True, slots=True)
+@lru_cache(SCHEMAS_CACHED)
+def _type_of(schema: Schema) -> Type:
+    return connect_type(schema_as_json(schema, lambda _, default: default))
+
+
+@dataclass(slots=True)
 class Row:
     """`keys`, `values` and `schemas` are by field. `values` is None for a delete. `unavailable` names the fields with a placeholder."""
 
@@ -45,6 +61,11 @@ class Row:
     # For the row of a change event: the fields that came without a schema, and `source.connector` if it is known.
     untyped: Collection[str] = ()
     connector: str = ""
+    change: Change = NO_CHANGE
+    # Set while the row is written: its key in the ledger, whether it must not be applied, and whether it was inserted with a placeholder.
+    entry: str = ""
+    is_skipped: bool = False
+    has_stored_placeholder: bool = False
 
     @property
     def is_truncation(self) -> bool:
@@ -59,7 +80,8 @@ class Row:
     @property
     def shape(self) -> tuple[object, ...]:
         """Rows with the same shape can be written with one statement."""
-        return self.schema, self.table, tuple(self.keys), None if self.values is None else tuple(self.values), self.unavailable
+        values = None if self.values is None else tuple(self.values)
+        return self.schema, self.table, tuple(self.keys), values, self.unavailable, self.change.version_id
 
 
 @final
@@ -70,20 +92,21 @@ class RowRules:
         self._settings, self._has_change_events = settings, has_change_events
         self._mode = settings.pk_mode.lower()
         self._fields = settings.pk_fields
-        self._placeholders = _placeholders(settings.unavailable_value_placeholder)
+        self._placeholder = Placeholder(settings.unavailable_value_placeholder)
         self._json = LenientValues()
         self._allowed = frozenset(settings.fields_whitelist)
         # Split the format before substitution, because a dot in a topic name does not separate schema and table.
         self._schema_format, _, self._table_format = settings.table_name_format.rpartition(".")
 
-    def row(self, record: ConnectRecord) -> Row | None:
+    def row(self, record: ConnectRecord, change: Change = NO_CHANGE) -> Row:
         """Return the row for a record.
 
         Raises:
             DataError: the record lacks the key or the fields that the settings require.
         """
-        key = self._parsed_key(record)
-        row = self._row(record, key)
+        key = self.parsed_key(record)
+        row = self._row(record, key, change)
+        row.change = change
         has_key_schema = key.schema is not None if self._mode == "record_key" else record.value_schema is not None
         if (has_key_schema and record.value_schema is not None) or not (record.headers or self._has_change_events):
             return row
@@ -91,16 +114,17 @@ class RowRules:
         if connector is None and not self._has_change_events:
             return row
         untyped = {*(() if has_key_schema else row.keys), *(() if record.value_schema else row.values or ())}
-        return replace(row, untyped=untyped, connector=connector or "")
+        row.untyped, row.connector = untyped, connector or ""
+        return row
 
-    def _parsed_key(self, record: ConnectRecord) -> Part:
+    def parsed_key(self, record: ConnectRecord) -> Part:
         if self._mode == "record_key" and isinstance(record.key, str) and record.key.startswith("{"):
             # The default converter reads keys as strings. This one is a JSON object, perhaps an envelope, or else text such as a GUID.
             with suppress(DataError):
                 return Part(*self._json.read(record.topic, record.key.encode(), ()))
         return Part(record.key, record.key_schema)
 
-    def _row(self, record: ConnectRecord, key: Part) -> Row:
+    def _row(self, record: ConnectRecord, key: Part, change: Change) -> Row:
         schema = self._schema_format.replace("${topic}", record.topic) or None
         table = self._table_format.replace("${topic}", record.topic)
         if record.value is TRUNCATION:
@@ -120,7 +144,7 @@ class RowRules:
         if missing := [name for name, one in keys.items() if one is None]:
             raise DataError(f"the key column {missing[0]} is null")
         rest = {name: one for name, one in value.items() if name not in keys and (not self._allowed or name in self._allowed)}
-        unavailable = tuple(name for name, one in rest.items() if isinstance(one, str | bytes | list | dict) and one in self._placeholders)
+        unavailable = self._placeholder.columns(rest) if change is NO_CHANGE or change.unavailable else ()
         return Row(record, schema, table, keys, rest, {**schemas, **{name: value_schemas[name] for name in rest}}, unavailable)
 
     def _keys(

@@ -8,12 +8,14 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Iterator, Mapping, Sequence
+from contextlib import nullcontext
 from itertools import groupby
 from typing import TYPE_CHECKING, ClassVar, final
 
 from odradek.base.errors import OdradekError
 from odradek.connect.connectors.jdbc.change_values import SCHEMA_HINT
 from odradek.connect.connectors.jdbc.connection_checks import connection_problems
+from odradek.connect.connectors.jdbc.copies import Copies
 from odradek.connect.connectors.jdbc.database import Database, reason_of
 from odradek.connect.connectors.jdbc.library import sqlalchemy
 from odradek.connect.connectors.jdbc.rows import Row, RowRules
@@ -47,6 +49,8 @@ class JdbcSink(SinkConnector[JdbcSinkSettings]):
     creates_debezium_types = False
     # Whether the table of a delete may be a guess; see `TombstoneSources`.
     infers_delete_tables = False
+    # Set if the rows are the changes of source tables.
+    copies: Copies | None = None
 
     @classmethod
     async def validate(cls, settings: JdbcSinkSettings) -> Mapping[str, str]:
@@ -64,29 +68,31 @@ class JdbcSink(SinkConnector[JdbcSinkSettings]):
     async def open(self) -> None:
         """Prepare the sink. The first write connects to the database."""
         settings = self.settings
-        self._database = Database(settings.connection_url, settings.connection_user, settings.connection_password, settings.tls_over)
-        self._database.creates_debezium_types = self.creates_debezium_types
-        self._database.warn_of_ignored_options(self.context.connector)
+        self.database = Database(settings.connection_url, settings.connection_user, settings.connection_password, settings.tls_over)
+        self.database.creates_debezium_types = self.creates_debezium_types
+        self.database.warn_of_ignored_options(self.context.connector)
         unwraps = any(str(text).endswith(("ExtractNewRecordState", "UnwrapFromEnvelope")) for text in self.context.config.values())
-        self._rules = RowRules(self.settings, has_change_events=unwraps)
+        self.rules = RowRules(self.settings, has_change_events=unwraps)
         values = ColumnValues(zone_named(self.settings.db_timezone))
-        self._statements = Statements(self._database.engine.dialect, self.settings.insert_mode.lower(), values)
+        self._statements = Statements(self.database.engine.dialect, self.settings.insert_mode.lower(), values)
         self._failures = 0
 
     async def close(self) -> None:
         """Close the connections."""
-        if hasattr(self, "_database"):
-            await asyncio.to_thread(self._database.close)
+        if hasattr(self, "database"):
+            await asyncio.to_thread(self.database.close)
 
     async def write(self, records: Sequence[ConnectRecord]) -> None:
         """Write the rows. Raises RetriableError while the database is unavailable."""
         rows = []
         for record in records:
             try:
-                if (row := self._rules.row(record)) is not None:
-                    rows.append(row)
+                rows.append(self.rules.row(record))
             except DataError as error:
                 await self.context.report(record, error)
+        await self.write_rows(rows)
+
+    async def write_rows(self, rows: Sequence[Row]) -> None:
         if not rows:
             return
         try:
@@ -113,41 +119,64 @@ class JdbcSink(SinkConnector[JdbcSinkSettings]):
                 self._in_transaction([row])
             except (sqlalchemy.exc.SQLAlchemyError, DataError, OSError) as error:
                 self._raise_if_passing(error)
+                self._mark_rejected(row)
                 refused.append(
                     (row.record, f"{reason_of(error)}. {SCHEMA_HINT}" if row.untyped and _is_about_value(error) else reason_of(error))
                 )
         return refused
 
     def _raise_if_passing(self, error: Exception) -> None:
-        found = self._database.as_connect_error(error)
+        found = self.database.as_connect_error(error)
         if found is not error:
             raise found from error
 
     def _in_transaction(self, rows: Sequence[Row]) -> None:
         try:
-            with counted_on_success(), self._connection() as connection, connection.begin():
-                for batch in self._batches(rows):
-                    first = batch[0]
-                    if first.values is None and self._database.table(connection, first.schema, first.table) is None:
-                        if self.infers_delete_tables and not first.is_truncation:
-                            warn_of_unknown_table(first.record)
-                            continue
-                        if self.settings.auto_create:
-                            continue  # there is nothing to delete, and only a row has all columns of the new table
-                    table, names = self._table(connection, batch)
-                    self._statements.execute(connection, table, names, batch)
+            with counted_on_success(), self._connection() as connection:
+                copies = self.copies if self.copies and self.copies.prepare(connection) else None
+                with connection.begin(), copies.writing(connection, rows) if copies else nullcontext():
+                    for batch in self._batches([row for row in rows if not row.is_skipped]):
+                        if copies:
+                            copies.follow(connection, batch[0])
+                        self._execute(connection, batch)
         except Exception:
             # A table may have been altered since its definition was cached, and the rollback undoes this transaction's own DDL.
-            self._database.forget_tables()
+            self.database.forget_tables()
+            if self.copies:
+                self.copies.on_rollback()
             raise
+
+    def _execute(self, connection: Connection, batch: Sequence[Row]) -> None:
+        first = batch[0]
+        if first.values is None and self.database.table(connection, first.schema, first.table) is None:
+            if self.infers_delete_tables and not first.is_truncation:
+                warn_of_unknown_table(first.record)
+                return
+            if self.settings.auto_create:
+                return  # there is nothing to delete, and only a row has all columns of the new table
+        table, names = self._table(connection, batch)
+        self._statements.execute(connection, table, names, batch)
+
+    def _mark_rejected(self, row: Row) -> None:
+        if self.copies is None:
+            return
+        try:
+            with self._connection() as connection:
+                if self.copies.prepare(connection):
+                    with connection.begin():
+                        self.copies.mark_rejected(connection, row)
+        except sqlalchemy.exc.SQLAlchemyError as error:
+            self.copies.on_rollback()
+            self._raise_if_passing(error)
+            raise ConnectError(f"cannot write the ledger tables: {reason_of(error)}") from error
 
     def _connection(self) -> Connection:
         """Raises ConnectError if the database rejects the connection. That is no fault of a record, so none may be skipped for it."""
         try:
-            return self._database.engine.connect()
+            return self.database.engine.connect()
         except sqlalchemy.exc.SQLAlchemyError as error:
             self._raise_if_passing(error)
-            raise ConnectError(f"cannot connect to {self._database.shown}: {reason_of(error)}") from error
+            raise ConnectError(f"cannot connect to {self.database.shown}: {reason_of(error)}") from error
 
     def _batches(self, rows: Sequence[Row]) -> Iterator[list[Row]]:
         """Group consecutive rows of the same shape, so that rows are written in record order."""
@@ -160,18 +189,18 @@ class JdbcSink(SinkConnector[JdbcSinkSettings]):
         """Return the table, created or altered to fit the rows if necessary, and the column name of each field."""
         first = batch[0]
         shown = f"{first.schema}.{first.table}" if first.schema else first.table
-        table = self._database.table(connection, first.schema, first.table)
+        table = self.database.table(connection, first.schema, first.table)
         if table is None:
             if not self.settings.auto_create:
-                raise ConnectError(f"the table {shown} does not exist in {self._database.shown}; auto.create=true creates it")
-            table = self._database.create_table(connection, first.schema, first.table, first.schemas, frozenset(first.keys))
+                raise ConnectError(f"the table {shown} does not exist in {self.database.shown}; auto.create=true creates it")
+            table = self.database.create_table(connection, first.schema, first.table, first.schemas, frozenset(first.keys))
         names = _column_names(table, first.schemas)
         if missing := {name: schema for name, schema in first.schemas.items() if name not in names}:
             if not self.settings.auto_evolve:
                 raise ConnectError(
                     f"the table {shown} has no column {', '.join(missing)}; auto.evolve=true adds it, and fields.whitelist omits fields"
                 )
-            table = self._database.widen_table(connection, table, missing)
+            table = self.database.widen_table(connection, table, missing)
             names = _column_names(table, first.schemas)
         return table, names
 

@@ -55,6 +55,7 @@ class Statements:
         for row in rows:
             if not self._write(connection, table, names, [row], "update", available) and mode == "upsert":
                 self._write(connection, table, names, [row], mode, tuple(row.values or ()))
+                row.has_stored_placeholder = True
                 self._report_placeholders([row])
 
     def _report_placeholders(self, rows: Sequence[Row]) -> None:

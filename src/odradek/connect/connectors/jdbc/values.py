@@ -7,7 +7,6 @@ time zone holds the local time of `db.timezone`. Debezium's types have no zone t
 from __future__ import annotations
 
 import json
-from base64 import b64decode
 from datetime import UTC, date, datetime, time, timedelta, tzinfo
 from decimal import Decimal
 from typing import Any, Final, final
@@ -15,6 +14,7 @@ from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
 from odradek.base.errors import SettingError
 from odradek.base.long_numbers import LongNumber
+from odradek.changes.column_types import exact_decimal
 from odradek.connect.connectors import debezium_types as debezium
 from odradek.connect.connectors.jdbc.connecting import JsonText
 from odradek.connect.connectors.jdbc.library import mysql, sqlalchemy
@@ -65,7 +65,7 @@ def as_json(value: Any, *, has_schema: bool) -> JsonText:
 def without_debezium_struct(value: Any, schema: Schema | None) -> Any:
     """A `VariableScaleDecimal` as a number. Protobuf does not keep the name of a nested message, so the fields identify it too."""
     if isinstance(value, dict) and value.keys() == {"scale", "value"} and schema is not None and isinstance(value["value"], bytes):
-        return debezium.variable_scale_number(value)
+        return exact_decimal(value)
     return value
 
 
@@ -73,7 +73,7 @@ def schemaless_decimal(struct: dict[str, Any]) -> Decimal:
     """The number in a `VariableScaleDecimal` that was written as plain JSON. Raises ValueError for any other object."""
     match struct:
         case {"scale": int(scale), "value": str(digits), **rest} if not rest and abs(scale) <= _SCALE_MAX:
-            return debezium.variable_scale_number({"scale": scale, "value": b64decode(digits, validate=True)})
+            return exact_decimal(digits, scale)
     raise ValueError("it is not a number")
 
 

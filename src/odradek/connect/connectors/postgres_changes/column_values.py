@@ -10,6 +10,7 @@ from functools import partial
 from typing import Any, Final, NamedTuple, final
 
 from odradek.base.java_hashes import in_hash_map_order
+from odradek.changes.placeholders import unavailable_uuid
 from odradek.connect.connectors import debezium_types as debezium
 from odradek.connect.connectors.postgres import text_format
 from odradek.connect.connectors.postgres.column_types import ColumnType
@@ -297,7 +298,7 @@ def unavailable_value(schema: Schema, placeholder: str) -> Any:
     if schema.items is None:
         return placeholder if schema.type == "string" else placeholder.encode() if schema.type == "bytes" and not schema.name else None
     if schema.items.name == debezium.UUID.name:
-        return [debezium.unavailable_uuid(placeholder)]
+        return [unavailable_uuid(placeholder)]
     if schema.items.name == debezium.VARIABLE_SCALE_DECIMAL.name:
         return debezium.unavailable_decimals(placeholder)
     if schema.items.name == logical.DECIMAL_NAME:

@@ -1,0 +1,98 @@
+"""The columns of a keyed table of change events. They follow the source table, and their values do not depend on a unit or a scale.
+
+Iceberg cannot change a column to another kind of type. Such a column is renamed and replaced, and dropped once no row needs it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from dataclasses import replace
+from functools import lru_cache
+from typing import Any, Final
+
+import pyarrow as pa
+from pyiceberg.table import Table
+
+from odradek.changes.column_types import exact_decimal, logical_type
+from odradek.changes.envelopes import SCHEMAS_CACHED
+from odradek.changes.versions import Versions
+from odradek.tables.copy_audit import REPLACED_INFIX
+from odradek.tables.json_values import arrow_type
+from odradek.tables.layout import Layout
+from odradek.tables.snapshots import write_version_hint
+from odradek.tables.typed_columns import column_type, outline_of
+from odradek.values.conversion import Convert, nullable
+from odradek.values.model import INT64, PER_SECOND, STRING, Type
+from odradek.values.text import COLUMNS, renderer
+
+# A topic of several tables can switch between two types forever.
+REPLACEMENTS_MAX: Final = 8
+
+
+@lru_cache(SCHEMAS_CACHED)
+def stored_row(row: Type, is_typed: bool) -> tuple[Type, Convert]:
+    """Return the type with which an event's row is stored, and the conversion, which changes the row in place."""
+    stored = {one.name: _stored(logical_type(one.type), is_typed) for one in row.fields}
+    converts = [(name, convert) for name, (_, convert) in stored.items() if convert]
+
+    def convert_row(values: dict[str, Any]) -> dict[str, Any]:
+        for name, convert in converts:
+            if (value := values.get(name)) is not None:
+                try:
+                    values[name] = convert(value)
+                except (ValueError, TypeError):
+                    continue  # JSON that contradicts its schema is stored as it is
+        return values
+
+    return replace(row, fields=[one._replace(type=stored[one.name][0]) for one in row.fields]), convert_row
+
+
+def _stored(logical: Type, is_typed: bool) -> tuple[Type, Convert | None]:
+    match logical.kind:
+        case "list":
+            item, convert = _stored(logical.item, is_typed)
+            return replace(logical, parts=(item,)), convert and (lambda items: list(map(nullable(convert), items)))
+        case "decimal" if logical.scale is None or not is_typed:
+            return STRING, lambda value: f"{exact_decimal(value, logical.scale):f}"
+        case "time":
+            # MySQL's TIME is a duration, which Iceberg's time of day cannot hold.
+            return INT64, lambda count: int(count) * PER_SECOND["us"] // PER_SECOND[logical.unit]
+        case "date" | "timestamp" if not is_typed:
+            render = renderer(replace(logical, properties={}), COLUMNS)
+            return STRING, lambda count: str(render(int(count)))
+    return logical, None
+
+
+def follow_types(table: Table | None, layout: Layout, row: Type, versions: Versions) -> Layout:
+    """Return the layout in which each retyped column suits `row`, the type of the source's newest version. It renames replaced columns."""
+    if not pa.types.is_struct(layout.value):
+        return layout
+    is_typed, columns = "value" in layout.typed, {one.name: one.type for one in layout.value}
+    stored = table.schema().find_type("value").fields if table is not None and "value" in table.schema().column_names else ()
+    field_ids = {one.name: one.field_id for one in stored}
+    for field in (one for one in stored_row(row, is_typed)[0].fields if len(versions.labels(one.name)) > 1):
+        name, wanted = field.name, column_type(field.type, has_nanos=False) if is_typed else arrow_type(field.type)
+        is_exhausted = sum(one.startswith(name + REPLACED_INFIX) for one in columns) >= REPLACEMENTS_MAX
+        if is_exhausted or (name in columns and _is_same_kind(columns[name], wanted)):
+            continue
+        if table is not None and name in field_ids:
+            former = f"{name}{REPLACED_INFIX}{field_ids[name]}"
+            table.update_schema().rename_column(("value", name), former).commit()
+            columns = {former if one == name else one: kind for one, kind in columns.items()}
+        columns[name] = wanted
+    return replace(layout, value=pa.struct(columns.items()))
+
+
+def _is_same_kind(column: pa.DataType, wanted: pa.DataType) -> bool:
+    if pa.types.is_list(column) and pa.types.is_list(wanted):
+        return _is_same_kind(column.value_type, wanted.value_type)
+    if pa.types.is_decimal(column) and pa.types.is_decimal(wanted):
+        return bool(column.scale == wanted.scale)
+    return outline_of(column, is_typed=True).kind == outline_of(wanted, is_typed=True).kind
+
+
+def drop_columns(table: Table, names: Collection[str]) -> None:
+    with table.update_schema() as update:
+        for name in names:
+            update.delete_column(("value", name))
+    write_version_hint(table)

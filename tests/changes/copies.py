@@ -1,0 +1,122 @@
+"""Each kind of copy without a broker. `apply` restarts it and returns its warnings, and `rows` has the columns `id` and `v`."""
+
+import asyncio
+from types import SimpleNamespace
+from uuid import uuid4
+
+from odradek.base.identifiers import TopicPartition
+from odradek.connect.connectors.jdbc.debezium_sink import DebeziumJdbcSink, DebeziumSinkSettings
+from odradek.connect.converters.json_converter import LenientValues
+from odradek.connect.data.record import ConnectRecord
+from odradek.connect.plugin.harness import SinkRun
+from odradek.connect.plugin.settings import settings_from
+from odradek.records.record import Record
+from odradek.sql.adhoc.declared_source import DeclaredSource
+from odradek.sql.adhoc.run import Run
+from odradek.sql.errors import IncompleteChange
+from odradek.sql.formats.codecs import Formats
+from odradek.sql.views.problems import warnings_of
+from odradek.sql.views.sources import declared
+from odradek.streams.runtime.offset_metadata import encode_offset_metadata
+from odradek.tables.copy_audit import WARNING_PROPERTY
+from odradek.tables.log_position import LogPosition
+from tests.connect.connectors.test_jdbc import database_at
+from tests.iceberg.test_keyed_tables import Writer
+from tests.sql.formats.test_debezium import table
+from tests.sql.views.circuits import RunningView
+from tests.tables.test_layout import raw
+
+
+def _source(kind):
+    return table(f"id BIGINT PRIMARY KEY, v {kind}").catalog.sources["T"]
+
+
+class View:
+    def __init__(self, kind):
+        self._view = RunningView("SELECT id, v FROM t", sources=lambda _: declared(_source(kind)))
+
+    def apply(self, records):
+        for one in records:
+            self._view.waiting["t", one.partition].append(one)
+            while self._view.step(restarts=True):
+                pass
+        return "\n".join(warnings_of(encode_offset_metadata(-1, one.context.offset_metadata) for one in self._view.tasks.values()))
+
+    def rows(self):
+        return self._view.rows()
+
+
+class Query:
+    def __init__(self, kind):
+        self._source, self._records = _source(kind), []
+
+    def apply(self, records):
+        self._records += records
+        topics = SimpleNamespace(records=lambda *_: [self._records], appended=lambda _: (), partition_count=lambda _: 2)
+        try:
+            batches = DeclaredSource(self._source, None, topics, Formats(), None, run := Run())._captured_rows({}, [0, 1])
+            self._rows = [row for batch in batches for row in batch]
+        except IncompleteChange as error:
+            return str(error)
+        return "\n".join(run.warnings())
+
+    def rows(self):
+        return self._rows
+
+
+class Iceberg:
+    def __init__(self, folder, **properties):
+        self._folder, self._properties = folder, properties
+
+    def apply(self, records):
+        self.writer = writer = Writer(self._folder, has_one_partition=False)
+        writer.table.defaults |= self._properties
+        tables = [
+            raw([Record(timestamp=one.timestamp_ms, key=one.key, value=one.value, headers=one.headers)], one.partition) for one in records
+        ]
+        writer.keeping._append(tables, writer.positions, {one.partition: LogPosition(one.offset + 1) for one in records})
+        return writer.table.table.properties[WARNING_PROPERTY]
+
+    def rows(self):
+        return [(one["id"], one["v"]) for one in self.writer.values()]
+
+
+class Jdbc:
+    def __init__(self, url):
+        self.table = f"copy_{uuid4().hex}"
+        self.config = {
+            "connection.url": url, "insert.mode": "upsert", "primary.key.mode": "record_key", "delete.enabled": "true",
+            "schema.evolution": "basic", "collection.name.format": self.table,
+        }  # fmt: skip
+
+    def apply(self, records):
+        asyncio.run(self._run(list(map(self.converted, records))))
+        return asyncio.run(self._run([]))
+
+    def converted(self, record):
+        (key, key_schema), (value, schema) = (LenientValues().read("t", one, ()) for one in (record.key, record.value))
+        where = {"partition": record.partition, "offset": record.offset, "timestamp": record.timestamp_ms}
+        return ConnectRecord("t", value, key, key_schema=key_schema, value_schema=schema, headers=record.headers, **where)
+
+    async def opened(self):
+        context = SinkRun(self.config)
+        context.connector = self.table
+        await (sink := DebeziumJdbcSink(settings_from(DebeziumSinkSettings, self.config), context)).open()
+        await sink.on_assigned([TopicPartition("t", 0)])
+        return sink
+
+    async def _run(self, records):
+        sink = await self.opened()
+        try:
+            await sink.write(records)
+        finally:
+            await sink.close()
+        return sink.notice or ""
+
+    def execute(self, statement):
+        with database_at(self.config["connection.url"]).engine.begin() as connection:
+            result = connection.exec_driver_sql(statement.format(self.table))
+            return list(map(tuple, result)) if result.returns_rows else None
+
+    def rows(self):
+        return self.execute("SELECT id, v FROM {}")

@@ -1,0 +1,211 @@
+"""After a migration, each copy equals its source or names the column. The warning survives restarts and clears with the last old row."""
+
+import asyncio
+from contextlib import ExitStack
+from decimal import Decimal
+from functools import cache
+
+import pytest
+
+from odradek.changes.placeholders import UNAVAILABLE_VALUE
+from odradek.connect.connectors.jdbc import debezium_sink
+from odradek.tables.copy_audit import EXACT_PROPERTY
+from tests.changes.copies import Iceberg, Jdbc, Query, View
+from tests.changes.histories import BIGINT, INT, NUMERIC, TEXT, History, decimal
+from tests.connect.connectors.test_jdbc import DatabaseServer, database_at, missing_reason
+
+SERVERS = ["postgresql", "mariadb"]
+
+
+def only(*names):
+    return pytest.mark.parametrize("new_copy", names, indirect=True)
+
+
+@pytest.fixture(scope="module")
+def url_of(tmp_path_factory):
+    @cache
+    def start(name):
+        if name != "sqlite" and (reason := missing_reason(name)):
+            pytest.skip(reason)
+        url = f"jdbc:sqlite:{tmp_path_factory.mktemp('db')}/db" if name == "sqlite" else stack.enter_context(DatabaseServer(name)).jdbc_url
+        stack.callback(database_at(url).close)
+        return url
+
+    with ExitStack() as stack:
+        yield start
+
+
+@pytest.fixture(params=["view", "query", "iceberg", "sqlite"])
+def new_copy(request, tmp_path, url_of):
+    classes = {"view": View, "query": Query, "iceberg": lambda _: Iceberg(tmp_path)}
+    return lambda kind="DECIMAL(20, 4)": classes.get(request.param, lambda _: Jdbc(url_of(request.param)))(kind)
+
+
+def numbers(copy):
+    return sorted((key, value and Decimal(str(value))) for key, value in copy.rows())
+
+
+def test_a_renamed_column_is_reported(new_copy):
+    copy, history = new_copy(), History(v=INT).write(1, 100).write(2, 200)
+    assert copy.apply(history.take()) == ""
+    history.columns = {"id": INT, "amount": INT}
+
+    assert "column v" in copy.apply(history.write(1, 100).take()).lower()
+
+
+@pytest.mark.parametrize(
+    ("versions", "warning"),
+    [
+        ([{}, {"v": INT | {"default": 7}}], "was added"),
+        ([{"v": decimal(2)}, {"v": INT}], "was retyped"),
+        ([{"v": INT}, {}, {"v": INT}], "was retyped or replaced"),
+        ([{"v": INT, "a": INT, "b": INT}, {"a": INT, "b": INT, "v": INT}], "was retyped or replaced"),
+    ],
+)
+def test_older_rows_are_reported_until_they_are_replaced(new_copy, versions, warning):
+    copy, history = new_copy(), History(**versions[0]).write(1).write(2).write(3)
+    for columns in versions[1:]:
+        copy.apply(history.take())
+        history.columns = {"id": INT, **columns}
+        history.write(1, 7, 7, 7)
+
+    found = copy.apply(history.take())
+    assert (f"column v {warning}" in found, "(rows: 2)" in found, found.count("\n")) == (True, True, 0), found
+    assert copy.apply(history.write(2, 7, 7, 7).write(3, op="d").take()) == ""
+    assert numbers(copy) == [(1, 7), (2, 7)]
+
+
+def test_harmless_migrations_are_not_reported(new_copy):
+    copy, history = new_copy(), History().write(1)
+    for key, column in enumerate([INT, INT | {"default": 1}, BIGINT], 2):
+        history.columns["v"] = column
+        history.write(key, key)
+
+    assert (copy.apply(history.take()), numbers(copy)) == ("", [(1, None), (2, 2), (3, 3), (4, 4)])
+
+
+@only("view", "query", "iceberg", *SERVERS)
+def test_numbers_stay_exact_when_their_type_changes(new_copy):
+    copy, history = new_copy(), History()
+    for column, value in [
+        (INT, 5),
+        (BIGINT, 2**40),
+        (decimal(2), Decimal("1.25")),
+        (decimal(4), Decimal("1.2345")),
+        (NUMERIC, Decimal("-0.5")),
+    ]:
+        history.columns["v"] = column
+        assert (copy.apply(history.write(1, value).take()), numbers(copy)) == ("", [(1, value)])
+
+
+@only("view", "query", "iceberg", "sqlite", *SERVERS)
+@pytest.mark.parametrize("step_ms", [0, 1])
+def test_a_key_that_moves_to_another_partition_keeps_its_latest_change(new_copy, step_ms):
+    copy, history = new_copy(), History(v=INT)
+    history.step_ms = step_ms
+    old = history.write(1, 1, partition=1).write(2, 2, partition=1).write(3, 3, partition=1).take()
+    history.columns["id"] = BIGINT
+    new = history.write(1, 9).write(2, op="d").take()
+
+    assert {copy.apply(batch) for batch in ([new, old] if step_ms else [new + old])} == {""}
+    assert numbers(copy) == [(1, 9), (3, 3)]
+
+
+@only("view", "query", "iceberg", *SERVERS)
+def test_a_wider_key_is_reported(new_copy):
+    copy, history = new_copy(), History(v=INT).write(1, 1)
+    copy.apply(history.take())
+    history.key = ["id", "v"]
+
+    assert ("former key (id)" if isinstance(copy, Iceberg) else "key is (id, v)") in copy.apply(history.write(1, 2).take())
+
+
+@only("view", "query", "iceberg")
+def test_a_repair_removes_the_rows_of_a_former_key(new_copy):
+    copy, history = new_copy(), History(v=INT)
+    history.key = ["id", "v"]
+    history.write(1, 1).key = ["id"]
+    assert "former key (id, v)" in copy.apply(history.write(1, 2).take())
+    history.key = ["id", "v"]
+
+    assert (copy.apply(history.write(1, 1, op="d", is_repair=True).take()), numbers(copy)) == ("", [(1, 2)])
+
+
+def test_a_placeholder_without_an_earlier_value_is_reported_until_an_event_has_one(new_copy):
+    copy, history = new_copy("STRING"), History(v=TEXT)
+    for _ in range(2):
+        assert "toasted value of v (rows: 1)" in copy.apply(history.write(1, UNAVAILABLE_VALUE).take()).lower()
+
+    assert (copy.apply(history.write(1, "whole").take()), copy.rows()) == ("", [(1, "whole")])
+
+
+@only("view", "query")
+def test_a_value_that_does_not_fit_is_reported_until_it_is_replaced(new_copy):
+    copy, history = new_copy("INT"), History(v=BIGINT)
+
+    assert "column V do not fit" in copy.apply(history.write(1, 2**40).take())
+    assert (copy.apply(history.write(1, 2).take()), copy.rows()) == ("", [(1, 2)])
+
+
+@only("iceberg", "sqlite")
+def test_a_skipped_truncate_is_reported_while_its_rows_remain(new_copy):
+    copy, history = new_copy(), History(v=INT).write(1, 1).write(op="t").write(2, 2)
+
+    assert "its rows remain (rows: 1)" in copy.apply(history.take())
+    assert copy.apply(history.write(1, op="d").take()) == ""
+
+
+def test_iceberg_keeps_former_columns_only_while_rows_need_them(tmp_path):
+    copy, history = Iceberg(tmp_path), History(v=INT, gone=INT).write(1, 1, 1).write(2, 2, 2)
+    copy.apply(history.take())
+    history.columns = {"id": INT, "v": BIGINT | {"name": "io.debezium.time.MicroTimestamp"}}
+    copy.apply(history.write(1, 1).take())
+    assert list(copy.writer.values()[1].values()) == [2, 2, 2, None]
+
+    assert copy.apply(history.write(2, op="d").take()) == ""
+    assert copy.writer.values() == [{"id": 1, "v": "1970-01-01T00:00:00.000001"}]
+
+
+def test_an_earlier_iceberg_table_keeps_its_encoding_and_reports_mixed_scales(tmp_path):
+    copy, history = Iceberg(tmp_path, **{EXACT_PROPERTY: ""}), History(v=decimal(2)).write(1, Decimal("19.99"))
+    history.columns["v"] = decimal(4)
+
+    assert "column v was retyped" in copy.apply(history.write(2, Decimal("0.1999")).take())
+    assert copy.rows() == [(1, "B88="), (2, "B88=")]
+
+
+def test_the_sink_reports_rounding_until_the_user_alters_the_column(url_of):
+    copy, history = Jdbc(url_of("postgresql")), History(v=decimal(2)).write(1, Decimal(1))
+    copy.config["schema.evolution"] = "none"
+    copy.execute("CREATE TABLE {} (id int PRIMARY KEY, v numeric(9, 2), own text)")
+    history.columns["v"] = decimal(4)
+    assert "column v do not fit" in copy.apply(history.write(1, Decimal("1.2345")).take())
+    copy.execute("ALTER TABLE {} ALTER v TYPE numeric(9, 4)")
+
+    assert copy.apply(history.write(1, Decimal("1.2345")).take()) == ""
+
+
+def test_the_sink_writes_and_warns_if_it_cannot_use_its_ledger(url_of):
+    copy = Jdbc(url_of("sqlite"))
+    # SQLite reserves such names.
+    copy.config["ledger.table.prefix"] = "sqlite"
+
+    assert "ledger tables cannot be used" in copy.apply(History(v=INT).write(1, 1).take())
+    assert copy.rows() == [(1, 1)]
+
+
+def test_a_lagging_task_notices_the_version_that_another_task_has_seen(url_of, monkeypatch):
+    monkeypatch.setattr(debezium_sink, "AUDIT_PAUSE_S_MAX", 0)
+    copy, history = Jdbc(url_of("sqlite")), History(v=TEXT).write(1, "01").write(2, "02")
+    history.columns["v"] = INT
+    first, second, newer = map(copy.converted, history.write(1, 1, partition=1).take())
+
+    async def run():
+        lagging, other, notices = await copy.opened(), await copy.opened(), []
+        for sink, record in ((lagging, first), (other, newer), (lagging, second)):
+            await sink.write([record])
+            notices.append(bool(sink.notice))
+        await asyncio.gather(lagging.close(), other.close())
+        return notices
+
+    assert asyncio.run(run()) == [False, False, True]
