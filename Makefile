@@ -17,7 +17,7 @@ BIN := $(VENV)/bin
 unexport PYTHONDONTWRITEBYTECODE
 HOT_LIST := src/odradek/compiled_modules.txt
 HOT_SOURCES := $(wildcard $(addsuffix .py,$(addprefix src/,$(subst .,/,$(shell grep -v '^\#' $(HOT_LIST))))))
-COMPILED_FROM := setup.py $(HOT_LIST) $(HOT_SOURCES)
+COMPILED_FROM := setup.py $(HOT_LIST) $(HOT_SOURCES) $(wildcard src/odradek/*/_*.c)
 SHARED_LIBRARY := $(wildcard src/odradek__mypyc.*.so)
 ifdef SAMPLE
 export ODRADEK_SAMPLE := $(SAMPLE)
@@ -65,6 +65,8 @@ help:
 	@echo 'make torture          kill a node under load ROUNDS=100 times and check its records (SEED= repeats a run)'
 	@echo 'make torture-cluster  kill, stop and freeze three nodes under load, ROUNDS=20 times or for SECONDS='
 	@echo '                      SPLIT_NETWORK=1 adds network partitions, DELAY=50 adds 50 ms of latency'
+	@echo 'make torture-tls      kill three TLS nodes in turn under librdkafka at full speed, ROUNDS=20 times'
+	@echo 'make fuzz-c           compare the C modules with their Python equivalents under sanitizers (CASES=500000)'
 	@echo 'make soak             the whole pipeline under kills, restores, failovers and renewals for MINUTES=60 (SEED=)'
 	@echo 'make churn            group members join, leave, die and stall for SECONDS=120 (PROTOCOL=, SEED=, AGAINST=kafka)'
 	@echo 'make exactly-once     copy 100,000 records in transactions while the clients and the node are killed, ROUNDS=5 times'
@@ -168,6 +170,13 @@ torture: $(VENV)/.development $(VENV)/.compiled
 torture-cluster: $(VENV)/.development $(VENV)/.compiled
 	PYTHONPATH=src:. $(BIN)/python -m tests.system.integration.cluster_torture --rounds $(or $(ROUNDS),$(if $(SECONDS),1,20)) \
 	  $(if $(SECONDS),--seconds $(SECONDS)) $(if $(SEED),--seed $(SEED)) $(if $(SPLIT_NETWORK),--cables) $(if $(DELAY),--delay $(DELAY))
+
+.PHONY: torture-tls fuzz-c
+torture-tls: $(VENV)/.development $(VENV)/.compiled
+	$(BIN)/python -m tests.system.integration.tls_torture $(or $(ROUNDS),20) $(SEED)
+
+fuzz-c: $(VENV)/.development $(VENV)/.compiled
+	$(BIN)/python -m tests.system.fuzz.c_modules $(or $(CASES),500000) $(SEED)
 
 # Fifty members in five processes. Without PROTOCOL=, both protocols run in turn.
 churn: $(VENV)/.development $(VENV)/.compiled

@@ -125,7 +125,7 @@ class BuildCompiled(build_ext):
         if os.environ.get("ODRADEK_PURE") == "1":
             raise NotCompiled("ODRADEK_PURE=1 was set during the build")
         check_compiler()
-        self.distribution.ext_modules = translated_to_c(hot_modules())
+        self.distribution.ext_modules = [*translated_to_c(hot_modules()), *written_in_c()]
         # Finalize again now that the extensions exist. The first pass turned this option into a value that is not valid input.
         self.swig_opts = None
         self.parallel = True
@@ -141,7 +141,8 @@ class BuildCompiled(build_ext):
         """Build the shared library on all cores. In a checkout, build only a few of the small modules that load it."""
         self.compiler.compile = file_by_file(self.compiler.compile, self.compiler.object_filenames)
         if self.is_for_checkout:
-            self.links = gather_entry_points([extension for extension in self.extensions if extension.name != SHARED_LIBRARY])
+            translated = hot_modules()
+            self.links = gather_entry_points([extension for extension in self.extensions if extension.name in translated])
             self.extensions = [extension for extension in self.extensions if extension.name not in self.links]
         super().build_extensions()
 
@@ -225,6 +226,12 @@ def hot_modules() -> list[str]:
 def source_of(module_name: str) -> Path:
     """The path is relative to the project root, where every build runs."""
     return SOURCE / Path(*module_name.split(".")).with_suffix(".py")
+
+
+def written_in_c() -> list[Extension]:
+    """The hand-written modules. Each is one file that needs only Python's headers, and has an equivalent in Python."""
+    sources = sorted(SOURCE.glob("odradek/*/_*.c"))
+    return [Extension(".".join(source.relative_to(SOURCE).with_suffix("").parts), [str(source)]) for source in sources]
 
 
 def check_compiler() -> None:

@@ -29,6 +29,7 @@ from benchmarks.rows.table import chosen_rows
 TABLES: Final = (
     ("application", encrypted.COMPARED, application.ROWS),
     ("node", command.NODES, chosen_rows("killed-partitions-10000,start,idle,produce-16k,produce-single,interpreted,fetch-1m")),
+    ("tools", command.NODES, chosen_rows("kafka-producer-perf,kafka-consumer-perf")),
     ("cluster", CLUSTERS, chosen_rows("cluster-produce-16k,cluster-failover", cluster.ROWS)),
 )
 ROWS: Final = {row.name: (section, compared, row) for section, compared, rows in TABLES for row in rows}

@@ -29,12 +29,6 @@ def cpu_s(process_id: int) -> float:
     return used_s
 
 
-def main_thread_cpu_s(process_id: int) -> float:
-    """The CPU time of a process's first thread."""
-    fields = Path(f"/proc/{process_id}/task/{process_id}/stat").read_text().rpartition(")")[2].split()
-    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
-
-
 def resident_bytes(process_id: int) -> int:
     """The resident set of a process.
 

@@ -16,6 +16,8 @@ HEADLINES: Final = (
     ("Capacity of one node with TLS and zstd, thousand records/s", "capacity", "records"),
     ("CPU for 10 MB/s with TLS, lz4, 100 partitions and two groups, % of a core", "wide", "CPU"),
     ("End-to-end p99 at 10 MB/s, ms", "wide", "end-to-end p99"),
+    ("kafka-producer-perf-test, thousand records/s", "kafka-producer-perf", "records"),
+    ("kafka-consumer-perf-test, thousand records/s", "kafka-consumer-perf", "records"),
     ("Produce 16 KiB batches from a load generator in C, MB/s", "produce-16k", "throughput"),
     ("Fetch 1 MiB per request with a load generator in C, MB/s", "fetch-1m", "throughput"),
     ("librdkafka's pause if a leader's process dies but its machine stays up, s", "cluster-failover", "longest pause"),
@@ -51,6 +53,8 @@ def with_headlines(readme: str, page: str) -> str:
     lines = ["| | Odradek | Apache Kafka | Ratio | Better | Setup |", "|---|--:|--:|--:|---|--:|"]
     setups: dict[str, int] = {}
     for title, row, metric in HEADLINES:
+        if f"(`{row}`) |" not in page:
+            continue
         ours, theirs, ratio, better_is = _cells(page[page.index(f"(`{row}`) |") :], f"{metric}, ")
         median, *limits = re.findall(r"[\d.]+", ratio.replace(",", ""))
         if not limits or float(limits[0]) <= 1 <= float(limits[1]):

@@ -13,9 +13,9 @@ from pathlib import Path
 from typing import Final
 
 from benchmarks import topics
-from benchmarks.brokers import processes
 from benchmarks.brokers.candidates import KAFKA_NAME, Broker, pinned
 from benchmarks.brokers.odradek_install import NotMeasurable
+from benchmarks.brokers.serial_time import SerialTime
 from benchmarks.brokers.session import Session
 from benchmarks.load.generator import BUILD_DIRECTORY, SOURCES
 from benchmarks.report.comparison import less, more
@@ -30,7 +30,8 @@ VALUE_BYTES: Final = 1_000
 VALUES_COUNT: Final = 2_000
 # What a producer of the bulk row gathers per partition in 20 ms at about 240,000 records/s.
 SATURATING_BATCH_RECORDS: Final = 100
-MAIN_THREAD: Final = "share of the event loop's thread"
+CPU_PER_BATCH: Final = "CPU per batch"
+SERIAL: Final = "serial time per batch"
 PACED_METRICS: Final = (less("CPU", "% of a core"), less("end-to-end p99", "ms"), more("records", "k/s"))
 
 
@@ -76,15 +77,21 @@ def _run(session: Session, broker: Broker, partitions: int, load: Mapping[str, o
         timeout = threading.Timer(RUN_S_MAX, program.kill)
         timeout.start()
         try:
-            lines = [(line, (time.monotonic(), broker.cpu_s(), processes.main_thread_cpu_s(broker.process_id))) for line in program.stdout]
+            program.stdout.readline()
+            samples = session.directory / "samples" if "batch" in load and session.name != KAFKA_NAME else None
+            serial, started_s, cpu_before_s = SerialTime(broker.process_id, samples), time.monotonic(), broker.cpu_s()
+            program.stdout.readline()
+            elapsed_s, cpu_s, serial_s = time.monotonic() - started_s, broker.cpu_s() - cpu_before_s, serial.stop()
+            result = program.stdout.read()
         finally:
             timeout.cancel()
     if program.returncode != 0:
         raise NotMeasurable(f"the load program exited with code {program.returncode}")
-    (_, start), (_, stop), (result, _) = lines
-    elapsed_s, cpu_s, main_thread_s = (after - before for before, after in zip(start, stop, strict=True))
     figures = {**json.loads(result), "CPU": 100 * cpu_s / elapsed_s}
-    return figures if session.name == KAFKA_NAME else figures | {MAIN_THREAD: 100 * main_thread_s / cpu_s}
+    if "batch" not in load:
+        return figures
+    batches = figures["records"] * 1000 * elapsed_s / SATURATING_BATCH_RECORDS
+    return figures | {CPU_PER_BATCH: 1e6 * cpu_s / batches, SERIAL: 1e6 * serial_s / batches}
 
 
 ROWS: Final = (
@@ -108,7 +115,7 @@ ROWS: Final = (
         name="capacity",
         title="Full speed with zstd to 12 partitions",
         load="franz-go: one precompressed batch of 100 records, and two readers that do not decompress",
-        metrics=(more("records", "k/s"), less("CPU", "% of a core"), less(MAIN_THREAD, "%")),
+        metrics=(more("records", "k/s"), less(CPU_PER_BATCH, "µs"), less(SERIAL, "µs")),
         measure=_saturating,
         warms_up=True,
     ),

@@ -47,6 +47,7 @@ AT_THE_START = {
     "odradek.broker.metrics.process",
     "odradek.broker.metrics.quorum",
     "odradek.broker.metrics.quorum_traffic",
+    "odradek.broker.metrics.workers",
     "odradek.broker.metrics.replicas",
     "odradek.broker.metrics.request_errors",
     "odradek.broker.metrics.request_times",

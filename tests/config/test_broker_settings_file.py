@@ -89,14 +89,14 @@ def test_file_of_an_earlier_kafka_or_of_a_vendor_starts_and_one_line_names_what_
         confluent_license="secret",
         retention_ms="5",
         fetch_min_bytes="1",
-        num_io_threads="16",
-        num_network_threads="3",
+        queued_max_requests="16",
+        background_threads="10",
         odradek_metrics_listener="9000",
         **{"listener.name.plaintext.nonsense": "1", "rsm.config.bucket": "b"},
     )
 
     assert start_notice(settings) == (
-        "settings without effect: num.io.threads=16, rsm.config.bucket (not used by this version); "
+        "settings without effect: queued.max.requests=16, rsm.config.bucket (not used by this version); "
         "inter.broker.protocol.version, offsets.commit.required.acks, zookeeper.connect (dropped by Kafka); "
         "confluent.license, fetch.min.bytes, listener.name.plaintext.nonsense, retention.ms (unknown to Kafka)"
     )
@@ -199,10 +199,13 @@ def test_refused_setting_may_be_given_its_default() -> None:
 
 
 def test_setting_without_effect_is_reported_unless_it_is_the_default_or_nobody_gave_it() -> None:
-    settings = load(num_io_threads="16", num_network_threads="3", ssl_keymanager_algorithm="PKIX")
+    settings = load(queued_max_requests="16", background_threads="10", ssl_keymanager_algorithm="PKIX")
 
-    assert start_notice(settings) == "settings without effect: num.io.threads=16, ssl.keymanager.algorithm=PKIX (not used by this version)"
-    assert start_notice(settings, {"num.io.threads", "ssl.keymanager.algorithm"}) is None
+    assert (
+        start_notice(settings)
+        == "settings without effect: queued.max.requests=16, ssl.keymanager.algorithm=PKIX (not used by this version)"
+    )
+    assert start_notice(settings, {"queued.max.requests", "ssl.keymanager.algorithm"}) is None
 
 
 def test_secret_is_not_shown_in_an_error() -> None:

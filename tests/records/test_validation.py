@@ -9,6 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from odradek.base.error_codes import ErrorCode
+from odradek.base.source_finder import c_module
 from odradek.config.topic.log_configuration import LONG_MAX, LogConfiguration, TimestampType
 from odradek.records.batch import decode_records
 from odradek.records.builder import assemble_batch, encode_batch
@@ -16,7 +17,8 @@ from odradek.records.compression import Codec, compress
 from odradek.records.header import is_crc_right, parse_header, restamp_timestamps
 from odradek.records.produce_rules import ProduceRules
 from odradek.records.record import Record, write_record
-from odradek.records.validation import PORTION_RECORDS, RECORD_ERRORS_MAX, RecordError, ValidationResult, validate_batch
+from odradek.records.record_survey import PORTION_RECORDS
+from odradek.records.validation import RECORD_ERRORS_MAX, RecordError, ValidationResult, validate_batch
 from tests.records.strategies import CODECS, records
 
 NOW_MS = 1_700_000_000_000
@@ -246,7 +248,8 @@ def test_large_batch_is_looked_at_in_portions() -> None:
     outcome = validate_batch(batch, ProduceRules(LogConfiguration(compression_type="zstd")), NOW_MS, pause=lambda: pauses.append(None))
 
     assert outcome.replacement == encode_batch([Record(0, NOW_MS)] * (3 * PORTION_RECORDS), compression=Codec.ZSTD)
-    assert len(pauses) == 2
+    # The C module releases the GIL for the whole scan.
+    assert len(pauses) == (0 if c_module("odradek.records._record_scan") else 2)
 
 
 def test_number_of_reasons_is_limited() -> None:

@@ -51,6 +51,7 @@ TIMEOUT_MS = 10_000
 SMALL_SEGMENT_BYTES = ("9000", "60000")
 # By the rest of a seed: how many brokers, and how many machines that are controllers alone. All others have three of both in one.
 SHAPES = {3: (5, 0), 7: (5, 0), 11: (5, 0), 15: (7, 0), 2: (3, 3), 10: (4, 3)}
+THROUGH_WORKERS = {"odradek.worker.task.min.us": "0"}
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -77,7 +78,8 @@ def plan_of(seed: int, seconds: int = SECONDS_DEFAULT) -> ClusterPlan:
     """Most clusters have three nodes; every eighth is without a majority at times."""
     budget = WITHOUT_A_MAJORITY if seed % 8 == 5 else ClusterFaultBudget()
     brokers_count, controllers_count = SHAPES.get(seed % 16, (3, 0))
-    return ClusterPlan(seconds=seconds, brokers_count=brokers_count, controllers_count=controllers_count, budget=budget)
+    settings = THROUGH_WORKERS if seed % 5 == 4 else {}
+    return ClusterPlan(seconds=seconds, brokers_count=brokers_count, controllers_count=controllers_count, budget=budget, settings=settings)
 
 
 def stalling_plan(seconds: int = SECONDS_DEFAULT) -> ClusterPlan:

@@ -10,7 +10,7 @@ from typing import Final
 
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes
-from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.hazmat.primitives.asymmetric import ec, ed25519
 from cryptography.hazmat.primitives.serialization import BestAvailableEncryption, Encoding, NoEncryption, PrivateFormat, pkcs12
 from cryptography.x509.oid import NameOID
 
@@ -22,7 +22,7 @@ DAY: Final = datetime.timedelta(days=1)
 class Certificate:
     """A certificate with its key, and that of who has signed it."""
 
-    key: ec.EllipticCurvePrivateKey
+    key: ec.EllipticCurvePrivateKey | ed25519.Ed25519PrivateKey
     certificate: x509.Certificate
     authority: x509.Certificate
 
@@ -45,8 +45,11 @@ class Certificate:
 class Authority:
     """Signs whatever a test wants."""
 
-    def __init__(self) -> None:
-        self._key = ec.generate_private_key(ec.SECP256R1())
+    def __init__(self, *, has_fixed_sizes: bool = False) -> None:
+        """With `has_fixed_sizes`, keys are Ed25519, so that every handshake has the same length and a simulation is repeatable."""
+        self._new_key = ed25519.Ed25519PrivateKey.generate if has_fixed_sizes else lambda: ec.generate_private_key(ec.SECP256R1())
+        self._digest = None if has_fixed_sizes else hashes.SHA256()
+        self._key = self._new_key()
         self._name = named("test authority")
         self.certificate = self._sign(self._name, self._key.public_key(), days=2, host=None, is_authority=True)
 
@@ -61,7 +64,7 @@ class Authority:
         self, name: str | x509.Name = "odradek", *, host: str = LOOPBACK, days: int = 2, begins: datetime.timedelta = -10 * DAY
     ) -> Certificate:
         """A certificate for `host`; one that has expired where `days` is negative, and is not valid yet where `begins` is not."""
-        key = ec.generate_private_key(ec.SECP256R1())
+        key = self._new_key()
         subject = named(name) if isinstance(name, str) else name
         return Certificate(
             key, self._sign(subject, key.public_key(), days=days, host=host, is_authority=False, begins=begins), self.certificate
@@ -70,7 +73,7 @@ class Authority:
     def _sign(
         self,
         subject: x509.Name,
-        key: ec.EllipticCurvePublicKey,
+        key: ec.EllipticCurvePublicKey | ed25519.Ed25519PublicKey,
         *,
         days: int,
         host: str | None,
@@ -83,7 +86,7 @@ class Authority:
             .subject_name(subject)
             .issuer_name(self._name)
             .public_key(key)
-            .serial_number(x509.random_serial_number())
+            .serial_number(x509.random_serial_number() | 1 << 158)
             .not_valid_before(now + begins)
             .not_valid_after(now + days * DAY)
             .add_extension(x509.BasicConstraints(ca=is_authority, path_length=None), critical=True)
@@ -93,7 +96,7 @@ class Authority:
         if host is not None:
             name = x509.IPAddress(ip_address(host)) if host[0].isdecimal() else x509.DNSName(host)
             builder = builder.add_extension(x509.SubjectAlternativeName([name]), critical=False)
-        return builder.sign(self._key, hashes.SHA256())
+        return builder.sign(self._key, self._digest)
 
 
 def named(common_name: str) -> x509.Name:

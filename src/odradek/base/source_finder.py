@@ -12,6 +12,7 @@ from __future__ import annotations
 import os
 import sys
 from collections.abc import Sequence
+from importlib import import_module
 from importlib.machinery import SOURCE_SUFFIXES, FileFinder, ModuleSpec, PathFinder, SourceFileLoader
 from types import ModuleType
 
@@ -38,3 +39,13 @@ def choose_module_kind() -> None:
     root = os.path.dirname(os.path.dirname(os.path.dirname(__file__)))
     if os.environ.get("ODRADEK_PURE") == "1" or PathFinder.find_spec(SHARED_LIBRARY, [root]) is None:
         sys.meta_path.insert(0, SourceFinder)
+
+
+def c_module(name: str) -> ModuleType | None:
+    """Import a module that is written in C. Returns None if this process loads only source, or the module was not built."""
+    if SourceFinder in sys.meta_path:
+        return None
+    try:
+        return import_module(name)
+    except ModuleNotFoundError:
+        return None

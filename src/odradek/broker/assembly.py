@@ -41,7 +41,7 @@ from odradek.broker.metrics.overruns import Overruns
 from odradek.broker.node import Node
 from odradek.broker.node_metrics import NodeMetrics, NodeProbes
 from odradek.broker.produce.append_turn import AppendTurn
-from odradek.broker.produce.conversions import Conversions, conversion_threads, pause, usable_cores
+from odradek.broker.produce.conversions import Conversions, pause
 from odradek.broker.produce.inline_validation import InlineValidation
 from odradek.broker.quorum.assembly import Resources
 from odradek.broker.quorum.broker_peers import BrokerPeers
@@ -61,11 +61,12 @@ from odradek.broker.tiering.missing_store import MissingStoreReporter, require_n
 from odradek.broker.tracing.points import TracePoints
 from odradek.broker.transactions.coordinator import TransactionCoordinator
 from odradek.broker.upkeep import Upkeep
+from odradek.broker.worker_pools import WorkerPools, usable_cores
 from odradek.config.broker import table as setting
 from odradek.config.broker.dynamic import REPLICA_ALTER_LOG_DIRS_IO_MAX_BYTES_PER_SECOND
 from odradek.config.broker.listeners import broker_listeners, has_secured_listeners, inter_broker_listener_name
 from odradek.config.broker.own_listener import own_address
-from odradek.config.broker.own_settings import OPENED_BATCH_MAX_BYTES, VALIDATE_RECORDS
+from odradek.config.broker.own_settings import OPENED_BATCH_MAX_BYTES, VALIDATE_RECORDS, WORKER_TASK_MIN_US
 from odradek.config.broker.precedence import log_directories, metadata_log_directory
 from odradek.config.broker.remote_settings import REMOTE_LOG_STORAGE_SYSTEM_ENABLE
 from odradek.config.broker.roles import is_broker
@@ -74,12 +75,12 @@ from odradek.net.dialler import Dialler
 from odradek.net.listener import FrameDispatcher
 from odradek.net.loop_load import LoopLoad
 from odradek.net.network import Network
-from odradek.net.offload import Offload
 from odradek.net.peer_client import PeerClient
 from odradek.net.readiness import EpollReadiness, Readiness
 from odradek.net.scheduler import stopped_clock
 from odradek.net.server_network import ServerNetwork, SystemServerNetwork
 from odradek.net.turn import Turn
+from odradek.net.workers import Workers
 from odradek.records.validation import do_not_pause
 from odradek.storage.directories.log_directories import LogDirectories
 from odradek.storage.directories.restore_marker import require_finished_restores
@@ -140,7 +141,6 @@ class NodeRun:
         self._given_pool = pool
         self._pool: Executor = pool or disk_pool()
         self._metadata_pool: Executor = pool or disk_pool(METADATA_THREADS)
-        self._conversion_pool: Executor = pool or conversion_threads()
         now_s = time.monotonic if pool is None else self._loop.time
         self._disks = [DiskHealth(path, filesystem, now_s, (disk_pools or {}).get(path, pool)) for path in log_directories(settings)]
         self._turn = Turn(self._loop.call_soon, budget_clock or (time.monotonic if pool is None else stopped_clock))
@@ -157,24 +157,37 @@ class NodeRun:
         self._readiness: Readiness = network.readiness(self._loop, self._turn)
         self._load = LoopLoad(self._readiness.busy_s if isinstance(self._readiness, EpollReadiness) else time.thread_time)
         # Real time must not influence a node whose caller controls the order of events.
-        self._is_saturated: Callable[[], bool] = self._load.is_saturated if pool is None and usable_cores() > 1 else lambda: False
+        cores = usable_cores() if pool is None else 1
+        self._is_saturated: Callable[[], bool] = self._load.is_saturated if cores > 1 else lambda: False
         if pool is None:
             self._large_writes = LargeWrites(self._loop, WriteBack().is_under_way, self._is_saturated, bytes_min=large_write_bytes)
         else:
             # With a given pool, the clock does not advance while the event loop blocks.
             self._large_writes = LargeWrites(self._loop, lambda: True, bytes_min=large_write_bytes, patience_s=0)
-        self._encryption_pool: Executor = pool or conversion_threads("odradek-encryption")
-        self._turn.offload = Offload(self._loop, self._encryption_pool, self._is_saturated)
+        self._workers = Workers(self._loop, self._readiness, self._is_saturated, settings[WORKER_TASK_MIN_US], pool)
+        self._pools = WorkerPools(self._workers, settings, cores)
+        self._configuration.on_change(lambda _: self._pools.configure(self._configuration.current))
+        self._load.has_backlog = lambda: self._pools.validation.pending_count > 1
         self._entrance = self._secured_entrance(network)
         entrance = self._entrance
         to_controllers, to_brokers = (network, network) if entrance is None else (entrance.to_controllers, entrance.to_brokers)
         name = f"node-{settings[setting.NODE_ID]}"
         self._peers = PeerClient(to_controllers, name)
         self._brokers = BrokerPeers(PeerClient(to_brokers, name), self._publisher, inter_broker_listener_name(settings))
-        self._dialler = Dialler(to_brokers, self._readiness, self._turn)
+        self._dialler = Dialler(to_brokers, self._readiness, self._turn, self._pools.replication)
         tls_of = None if entrance is None else entrance.tls_of
-        self._server = Server(settings, self._loop, self._turn, clock, network, self._readiness, tls_of, descriptors_max=descriptors_max)
-        self._metrics = NodeMetrics(metrics, self._load.busy_s, self._overruns.families)
+        self._server = Server(
+            settings,
+            self._loop,
+            self._turn,
+            clock,
+            network,
+            self._readiness,
+            tls_of,
+            pools_of=self._pools.of_listener,
+            descriptors_max=descriptors_max,
+        )
+        self._metrics = NodeMetrics(metrics, self._workers, self._load.busy_s, self._overruns.families)
         self._probes = NodeProbes(health)
         self._descriptors_max = descriptors_max
         self._on_loaded = on_loaded
@@ -200,6 +213,7 @@ class NodeRun:
             self._entrance.check()
         ports = self._server.bind()
         try:
+            self._workers.open()
             self._metrics.bind()
             self._probes.bind()
             require_finished_restores(self._filesystem, [metadata_log_directory(self._settings), *log_directories(self._settings)])
@@ -223,12 +237,13 @@ class NodeRun:
                 logs.release()
         finally:
             self._server.close()
+            self._workers.close()
             self._metrics.close()
             self._probes.close()
             if isinstance(self._readiness, EpollReadiness):
                 self._readiness.close()
             self._purgatory.close()
-            for pool in (self._pool, self._metadata_pool, self._decoding_pool, self._conversion_pool, self._encryption_pool):
+            for pool in (self._pool, self._metadata_pool, self._decoding_pool):
                 pool.shutdown(wait=True, cancel_futures=True)
             for disk in self._disks:
                 disk.close()
@@ -449,9 +464,8 @@ class NodeRun:
         self._publisher.add(node.transactions)
         # A caller that supplies the pool also controls time, so conversions must not sleep.
         pausing = pause if self._given_pool is None else do_not_pause
-        inline = InlineValidation(self._is_saturated, trusts_producers=not self._settings[VALIDATE_RECORDS])
-        conversions = Conversions(self._loop, self._conversion_pool, pausing, self._settings[OPENED_BATCH_MAX_BYTES], inline=inline)
-        self._load.has_backlog = conversions.has_backlog
+        inline = InlineValidation(self._pools.validation, trusts_producers=not self._settings[VALIDATE_RECORDS])
+        conversions = Conversions(inline, self._pools.conversion, pausing, self._settings[OPENED_BATCH_MAX_BYTES])
         paths = frame_paths(node, parts, conversions)
         dispatching = self._dispatcher(node, paths, tasks)
         points = node.trace_points = TracePoints(

@@ -18,6 +18,7 @@ from odradek.broker.upkeep import Upkeep
 from odradek.config.broker.roles import is_broker
 from odradek.net.listener import FrameDispatcher
 from odradek.net.turn import Turn
+from odradek.net.workers import Workers
 
 if TYPE_CHECKING:
     from odradek.base.prometheus import Family
@@ -29,7 +30,10 @@ if TYPE_CHECKING:
 class NodeMetrics:
     """Does nothing if `address` is None."""
 
-    def __init__(self, address: MetricsAddress | None, busy_s: Callable[[], float], overruns: Callable[[], Iterable[Family]]) -> None:
+    def __init__(
+        self, address: MetricsAddress | None, workers: Workers, busy_s: Callable[[], float], overruns: Callable[[], Iterable[Family]]
+    ) -> None:
+        self._workers = workers
         self._overruns = overruns
         self._busy_s = busy_s
         self._address = address
@@ -70,12 +74,14 @@ class NodeMetrics:
         from odradek.broker.metrics.process import ProcessMetrics
         from odradek.broker.metrics.quorum import QuorumMetrics
         from odradek.broker.metrics.quorum_traffic import QuorumTraffic
+        from odradek.broker.metrics.workers import worker_families
 
         quorum = QuorumMetrics(node.quorum, node.metadata, node.node_id, node.clock)
         node.metadata.add(quorum)
         self._sources += (
             quorum.families,
             at_hand(self._overruns),
+            at_hand(lambda: worker_families(self._workers.pools)),
             at_hand(QuorumTraffic(node.quorum, node.clock).families),
             at_hand(ProcessMetrics(server.connections_by_listener, node.logs.directories, self._busy_s).families),
         )

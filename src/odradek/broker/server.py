@@ -35,7 +35,7 @@ from odradek.config.settings import Settings
 from odradek.net.addresses import number_of
 from odradek.net.connection_limits import UNLIMITED, ConnectionCounter, ConnectionLimits, ListenerLimits
 from odradek.net.frame_connection import WaitingRequest
-from odradek.net.listener import FrameDispatcher, Listener, ListenerOptions, TlsTerms
+from odradek.net.listener import FrameDispatcher, Listener, ListenerOptions, TlsPools, TlsTerms
 from odradek.net.readiness import Readiness
 from odradek.net.receive_budget import ReceiveBudget
 from odradek.net.server_network import ServerNetwork
@@ -70,6 +70,7 @@ class Server:
         readiness: Readiness,
         tls_of: Callable[[Endpoint], TlsTerms | None] | None = None,
         *,
+        pools_of: Callable[[str], TlsPools],
         descriptors_max: int = UNLIMITED,
     ) -> None:
         """`descriptors_max` is the process's limit on open files and connections."""
@@ -102,6 +103,7 @@ class Server:
                 unsent=unsent,
                 connection_ids=connection_ids,
                 tls=None if tls_of is None else tls_of(endpoint),
+                tls_pools=pools_of(endpoint.name) if endpoint.security_protocol.has_tls else None,
             )
             for endpoint in listeners(settings)
             for host in hosts_to_bind(endpoint.host)

@@ -18,7 +18,9 @@ from odradek.net.readiness import Readiness
 from odradek.net.sasl_session import SaslFrames, SaslSession, connect_with_session
 from odradek.net.socket_transport import SocketTransport
 from odradek.net.tls_stream import TlsStream
+from odradek.net.tls_transfer import TlsTransfer
 from odradek.net.turn import Turn
+from odradek.net.workers import WorkerPool
 
 RECEIVE_BYTES: Final = 64 << 10
 
@@ -27,9 +29,11 @@ RECEIVE_BYTES: Final = 64 << 10
 class Dialler:
     """Opens connections in the turns of one event loop."""
 
-    __slots__ = ("_network", "_readiness", "_receive_buffer", "_turn")
+    __slots__ = ("_network", "_pool", "_readiness", "_receive_buffer", "_turn")
 
-    def __init__(self, network: Network, readiness: Readiness, turn: Turn) -> None:
+    def __init__(self, network: Network, readiness: Readiness, turn: Turn, pool: WorkerPool | None = None) -> None:
+        """`pool` decrypts large responses."""
+        self._pool = pool
         self._network = network
         self._readiness = readiness
         self._turn = turn
@@ -48,8 +52,9 @@ class Dialler:
         if session is not None:
             handler = _Reauthentication(session, handler).on_frame
         # With TLS, the stream may buffer plaintext that epoll cannot see.
-        readiness = connected if isinstance(connected, TlsStream) else self._readiness
-        transport = SocketTransport(readiness, connected, self._turn, self._receive_buffer, lambda _: on_closed())
+        tls = TlsTransfer(connected, self._pool) if isinstance(connected, TlsStream) else None
+        readiness = self._readiness if tls is None else tls.stream
+        transport = SocketTransport(readiness, connected, self._turn, self._receive_buffer, lambda _: on_closed(), tls=tls)
         connection = FrameConnection(
             handler,
             connection_id=0,

@@ -74,7 +74,6 @@ class FrameConnection:
     """Parses frames and keeps responses in order, with backpressure."""
 
     __slots__ = (
-        "_budget",
         "_data",
         "_is_queued",
         "_largest_size",
@@ -83,6 +82,7 @@ class FrameConnection:
         "_own_room",
         "_own_size",
         "_position",
+        "budget",
         "client_host",
         "client_port",
         "close_reason",
@@ -109,6 +109,7 @@ class FrameConnection:
         "scheduler",
         "task_time_s",
         "waiting_request",
+        "worker_ns",
     )
 
     def __init__(
@@ -150,6 +151,8 @@ class FrameConnection:
         self.frames_count = 0
         # The performance counter before the latest socket read. Updated only while `Turn.is_timing_reads` is set.
         self.read_started_ns = 0
+        # The CPU time that a worker spent on the previous request, until a quota has been charged for it.
+        self.worker_ns = 0
         self.on_output = on_output
         self.waiting_request: WaitingRequest | None = None
         # Called once after the transport has closed. Share sessions end with their connection.
@@ -159,7 +162,7 @@ class FrameConnection:
         # Both change when the client has authenticated.
         self.handler = handler
         self.frame_size_max = frame_size_max
-        self._budget = budget or ReceiveBudget()
+        self.budget = budget or ReceiveBudget()
         self._data = b""
         self._position = 0
         # The dedicated buffer for the frame of `_own_size` bytes that is being received, and a view of it. It may have to grow.
@@ -244,7 +247,7 @@ class FrameConnection:
         self._is_queued = False
         if self.close_reason is not None:
             if reserved_size:
-                self._budget.give_back(reserved_size)
+                self.budget.give_back(reserved_size)
             return
         # The flush resumes reading.
         self.request_flush()
@@ -274,7 +277,7 @@ class FrameConnection:
             self.handler(self, data, start, end)
         finally:
             if reserved_size:
-                self._budget.give_back(reserved_size)
+                self.budget.give_back(reserved_size)
 
     def note_task_time(self, api_key: int, client_id: str | None, duration_s: float) -> None:
         """Record that a task held the event loop for a request of this connection."""
@@ -303,13 +306,13 @@ class FrameConnection:
         return self.close_reason is None and not is_held_up and not self._is_queued
 
     def _begin_own_buffer(self, size: int, start: int) -> None:
-        if not self._budget.take(size):
+        if not self.budget.take(size):
             self.is_paused = True
-            self._budget.wait(self.go_on)
+            self.budget.wait(self.go_on)
             return
         received = memoryview(self._data)[start:]
         believed_size = max(OWN_BUFFER_SIZE_MIN, BUFFER_GROWTH * len(received), 2 * self._largest_size)
-        self._own_buffer = self._budget.buffer_of(min(size, believed_size))
+        self._own_buffer = self.budget.buffer_of(min(size, believed_size))
         self._own_room = self._own_buffer.getbuffer()
         self._own_room[: len(received)] = received
         self._own_size = size
@@ -319,11 +322,11 @@ class FrameConnection:
 
     def _grow(self, buffer: BytesIO) -> None:
         """Enlarge the buffer of the frame that is being received."""
-        larger = self._budget.buffer_of(min(self._own_size, BUFFER_GROWTH * len(self._own_room)))
+        larger = self.budget.buffer_of(min(self._own_size, BUFFER_GROWTH * len(self._own_room)))
         room = larger.getbuffer()
         room[: self._own_filled] = self._own_room[: self._own_filled]
         self._own_room.release()
-        self._budget.take_back(buffer)
+        self.budget.take_back(buffer)
         self._own_buffer = larger
         self._own_room = room
 
@@ -363,7 +366,7 @@ class FrameConnection:
         self.frames_count += 1
         self._own_room.release()
         frame = buffer.getvalue()
-        self._budget.take_back(buffer)
+        self.budget.take_back(buffer)
         self._admit(frame, 0, size, size)
 
     def _refuse_size(self, size: int, greeting: bytes) -> None:
@@ -433,7 +436,7 @@ class FrameConnection:
         # `broker.produce.queued_response` may still look up a response of this turn by its bytes.
         self.outgoing = [piece for piece in self.outgoing if isinstance(piece, bytes)]
         if self._own_buffer is not None:
-            self._budget.give_back(self._own_size)
+            self.budget.give_back(self._own_size)
             self._own_buffer = None
             self._own_room.release()
         if self.waiting_request is not None:

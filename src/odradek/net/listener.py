@@ -29,8 +29,10 @@ from odradek.net.receive_budget import ReceiveBudget
 from odradek.net.server_network import ReservedPort, ServerNetwork
 from odradek.net.socket_transport import SocketTransport
 from odradek.net.tls_stream import TlsStream
+from odradek.net.tls_transfer import TlsTransfer
 from odradek.net.turn import Turn
 from odradek.net.unsent_responses import UnsentResponses
+from odradek.net.workers import WorkerPool
 from odradek.security.client_identity import ClientIdentity, anonymous_client
 
 log = logging.getLogger("odradek.net")
@@ -80,6 +82,14 @@ class TlsTerms:
     principal_of: Callable[[bytes], str]
 
 
+@dataclass(frozen=True, slots=True)
+class TlsPools:
+    """The workers of a TLS listener."""
+
+    handshakes: WorkerPool
+    transfers: WorkerPool
+
+
 class _Observed:
     """A connection's state at the last sweep. Times are monotonic."""
 
@@ -118,6 +128,7 @@ class Listener:
         unsent: UnsentResponses | None = None,
         connection_ids: Iterator[int] | None = None,
         tls: TlsTerms | None = None,
+        tls_pools: TlsPools | None = None,
     ) -> None:
         self.options = options
         self.counter = counter
@@ -132,6 +143,7 @@ class Listener:
         self._budget = budget
         self._unsent = unsent
         self._tls = tls
+        self._tls_pools = tls_pools
         self._connection_ids = connection_ids or itertools.count(1)
         self._transports: dict[SocketTransport, _Observed] = {}
         self._reserved: ReservedPort | None = None
@@ -306,10 +318,14 @@ class Listener:
         if self._tls is None:
             transport = SocketTransport(self._readiness, accepted, self._turn, self._receive_buffer, self._on_transport_closed)
         else:
+            pools = self._tls_pools
+            assert pools is not None
             secured = TlsStream(
-                accepted, self._tls.context(), self._readiness, self._loop.call_soon, is_server=True, offload=self._turn.offload
+                accepted, self._tls.context(), self._readiness, self._loop.call_soon, is_server=True, handshakes=pools.handshakes
             )
-            transport = SocketTransport(secured, secured, self._turn, self._receive_buffer, self._on_transport_closed, uses_sendfile=False)
+            transport = SocketTransport(
+                secured, secured, self._turn, self._receive_buffer, self._on_transport_closed, tls=TlsTransfer(secured, pools.transfers)
+            )
         connection = FrameConnection(
             self._handler,
             connection_id=next(self._connection_ids),

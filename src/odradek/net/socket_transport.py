@@ -27,6 +27,7 @@ from odradek.net.output import FileRange, OutputPiece, SentMark
 from odradek.net.readiness import Readiness
 from odradek.net.send_room import ROOM_BYTES
 from odradek.net.tls_refusal import TlsFailure
+from odradek.net.tls_transfer import TlsTransfer
 from odradek.net.turn import Turn
 from odradek.net.unsent_responses import UnsentResponses
 
@@ -35,6 +36,7 @@ log = logging.getLogger("odradek.net")
 RECEIVE_SIZE: Final = 256 << 10
 # How much to read of a frame that is probably large, to learn its size: one full TLS record.
 FRONT_SIZE: Final = 17 << 10
+LARGE_READ_SIZE_MIN: Final = 96 << 10
 # The most bytes joined for one `send`. The socket would not accept more, so joining more would only copy.
 SEND_SIZE_MAX: Final = 1 << 20
 # A piece of at least this size is sent separately, because joining copies it.
@@ -71,6 +73,7 @@ class SocketTransport:
         "_has_fixed_buffers",
         "_has_peer_ended",
         "_has_thrown_away",
+        "_is_behind_large_read",
         "_is_closed",
         "_is_corked",
         "_is_leaving",
@@ -82,6 +85,7 @@ class SocketTransport:
         "_readiness",
         "_receive_buffer",
         "_socket",
+        "_tls",
         "_turn",
         "connection",
         "last_active_turn",
@@ -99,7 +103,12 @@ class SocketTransport:
         *,
         uses_sendfile: bool = HAS_SENDFILE,
         msg_more: int = MSG_MORE,
+        tls: TlsTransfer | None = None,
     ) -> None:
+        """With `tls`, its stream is both `readiness` and `sock`."""
+        self._tls = tls
+        # After a large TLS read, the loop decrypts only the front of the next frame, so that a worker can take the rest.
+        self._is_behind_large_read = False
         self._readiness = readiness
         self._socket = sock
         self._descriptor = sock.fileno()
@@ -147,11 +156,16 @@ class SocketTransport:
         view = connection.receive_view()
         is_shared = view is None
         if view is None:
-            view = self._receive_buffer[:FRONT_SIZE] if connection.is_behind_large else self._receive_buffer
+            is_large_expected = connection.is_behind_large or self._is_behind_large_read
+            view = self._receive_buffer[:FRONT_SIZE] if is_large_expected else self._receive_buffer
         elif self._has_fixed_buffers and len(view) >= RECEIVE_SIZE:
             self._let_buffers_grow()
         if self._turn.is_timing_reads:
             connection.read_started_ns = time.perf_counter_ns()
+        tls = self._tls
+        if tls is not None and not is_shared and tls.hands_over_read(view, self._on_decrypted):
+            self._is_behind_large_read = True
+            return
         try:
             size = self._socket.recv_into(view)
         except (BlockingIOError, InterruptedError):
@@ -165,6 +179,9 @@ class SocketTransport:
             self._on_peer_ended()
             return
         self.last_active_turn = self._turn.turns_count
+        if tls is not None:
+            tls.received_size = size
+            self._is_behind_large_read = size >= LARGE_READ_SIZE_MIN
         try:
             if is_shared:
                 connection.feed(view[:size].tobytes())
@@ -174,6 +191,13 @@ class SocketTransport:
         except Exception:  # an internal bug closes only this connection
             log.exception("a connection failed unexpectedly")
             self._end("its requests could not be processed")
+
+    def _on_decrypted(self) -> None:
+        """A worker has read into the buffer of the current frame."""
+        assert self._tls is not None
+        self.last_active_turn = self._turn.turns_count
+        if self.connection.close_reason is None:
+            self.connection.received_into_view(self._tls.received_size)
 
     def _let_buffers_grow(self) -> None:
         """Let the kernel tune the socket's buffer sizes to the data that the peer has in flight.
@@ -188,7 +212,7 @@ class SocketTransport:
     def _on_peer_ended(self) -> None:
         """Handle end of input. The peer may still be reading, so send its pending responses."""
         connection = self.connection
-        if not connection.outgoing:
+        if not self.has_output:
             self._end("")
             return
         self._has_peer_ended = True
@@ -243,9 +267,15 @@ class SocketTransport:
     def _send_ready(self, connection: FrameConnection) -> bool:
         """Send until nothing is ready (True) or the socket is full (False)."""
         outgoing = connection.outgoing
+        tls = self._tls
+        if tls is not None and tls.stream.is_busy:
+            return False
         while outgoing:
             first = outgoing[0]
-            if isinstance(first, bytes):
+            if tls is not None and isinstance(first, (bytes, FileRange)):
+                if not self._send_encrypted(tls):
+                    return False
+            elif isinstance(first, bytes):
                 if not self._send_bytes(connection):
                     return False
             elif isinstance(first, FileRange):
@@ -263,6 +293,13 @@ class SocketTransport:
                     return True
                 _take_place_of_first(connection, first.pieces)
         return True
+
+    def _send_encrypted(self, tls: TlsTransfer) -> bool:
+        if tls.is_bulk and self._has_fixed_buffers:
+            self._let_buffers_grow()
+        # The stream is not busy, so the peer has taken all earlier output.
+        self.last_active_turn = self._turn.turns_count
+        return tls.send(self.connection)
 
     def _cork(self, is_corked: bool) -> None:
         """Set TCP_CORK so that the socket sends only full packets, or clear it to send the rest.
@@ -387,7 +424,8 @@ class SocketTransport:
             self._is_writing = True
         if self.unsent is not None:
             # A piece stays in memory until all of it is sent.
-            self.unsent.note(self, sum([_size_in_memory(piece) for piece in self.connection.outgoing]))
+            ciphertext_size = 0 if self._tls is None else self._tls.stream.unsent_size
+            self.unsent.note(self, ciphertext_size + sum([_size_in_memory(piece) for piece in self.connection.outgoing]))
 
     def _stop_waiting_for_room(self) -> None:
         if self._is_writing:
@@ -422,7 +460,7 @@ class SocketTransport:
         then not know the outcome of a write, which librdkafka may treat as fatal.
         """
         is_at_work = self._has_thrown_away or self.connection.frames_count > self._frames_before_stop
-        return self._is_leaving and (bool(self.connection.outgoing) or is_at_work)
+        return self._is_leaving and (self.has_output or is_at_work)
 
     def _end_sending(self) -> None:
         self._has_ended_sending = True
@@ -458,7 +496,7 @@ class SocketTransport:
     @property
     def has_output(self) -> bool:
         """Whether any responses are unsent."""
-        return bool(self.connection.outgoing)
+        return bool(self.connection.outgoing) or (self._tls is not None and self._tls.stream.unsent_size > 0)
 
     def _end(self, reason: str, *, level: int = logging.INFO) -> None:
         if self._is_closed:

@@ -3,35 +3,37 @@
 OpenSSL encrypts and decrypts through memory BIOs. Plaintext can therefore be buffered here without epoll knowing, so this class calls the
 transport's read callback for it. Plaintext connections do not use this module.
 
-Encryption cannot be undone. When the socket is full, `send` raises like a socket does; the next call must start with the same bytes and
-only reports how many of them were sent. With MSG_MORE, small writes are buffered, so that a response's header, records and trailer are sent
-together.
+Encryption cannot be undone, so the stream keeps the ciphertext that the socket did not accept, and sends it when it can. It takes no more
+plaintext until then.
 
-While the event loop is saturated, a thread encrypts large writes. The stream neither reads nor writes meanwhile, because an OpenSSL
-connection is not thread-safe. It reports the last byte as unsent, so that the transport waits as it would for a full socket.
+An OpenSSL connection is not thread-safe. While the stream is lent to a worker, the event loop uses neither it nor its socket, and a
+`close` takes effect when the worker is done.
 
 Compiled by mypyc; the module also runs interpreted.
 """
 
 from __future__ import annotations
 
+import logging
 import ssl
 from collections.abc import Callable
 from contextlib import suppress
+from functools import partial
 from typing import Any, Final, final
 
 from odradek.net.network import Socket
-from odradek.net.offload import Offload
 from odradek.net.readiness import Callback, Readiness
 from odradek.net.tls_refusal import refusal_of
+from odradek.net.workers import WorkerPool
+
+log = logging.getLogger("odradek.net")
 
 # The chunk size for encrypting and sending, chosen to stay in the CPU cache. Twice the size costs 25% more, and eight times the size costs
 # twice as much.
 PIECE_SIZE: Final = 128 << 10
-# Below the minimum, the handover to a thread costs the event loop as much as the encryption.
-OFFLOADED_SIZE_MIN: Final = 96 << 10
-OFFLOADED_SIZE_MAX: Final = 256 << 10
 HANDSHAKE_SIZE: Final = 16 << 10
+# With less room, another read is left to the next call. It would usually find an incomplete record and raise an exception.
+READ_ROOM_MIN: Final = 2 << 10
 
 
 @final
@@ -47,34 +49,32 @@ class TlsStream:
         *,
         is_server: bool,
         server_host: str | None = None,
-        offload: Offload | None = None,
+        handshakes: WorkerPool | None = None,
     ) -> None:
-        self._offload = offload
-        self._is_encrypting = False
-        # The parts of a response that were sent with MSG_MORE and may yet go to a thread.
-        self._gathered: list[memoryview] = []
-        self._gathered_size = 0
+        """A server's handshake runs in the pool `handshakes`. A client calls `shake_hands`."""
+        self._handshakes = handshakes
+        self._is_lent = False
         self._is_closed = False
-        self._encryption_error = ""
+        # What a worker or a delayed send has raised. Every later read and write raises it.
+        self._failure: OSError | None = None
         self._socket = plain
         self._readiness = readiness
         self._call_soon = call_soon
         self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
         self._tls = context.wrap_bio(self._incoming, self._outgoing, server_side=is_server, server_hostname=server_host)
         self._ciphertext = b""
-        # Plaintext bytes that are encrypted and being sent, but not yet reported to the caller.
-        self._encrypted_size = 0
         self.is_secured = False
         self._has_ended = False
         # Whether plaintext may be buffered even though the socket is not readable.
         self._has_more = False
         self._reader: Callback | None = None
         self._writer: Callback | None = None
+        self._is_watching_reader = False
         self._is_watching_writer = False
         self.on_secured: Callable[[ssl.SSLObject], None] = lambda _: None
 
     def shake_hands(self) -> bool:
-        """Advance the client handshake and return whether it is complete. If not, call again when the socket is readable.
+        """Advance the handshake and return whether it is complete. If not, call again when the socket is readable.
 
         Raises:
             OSError: the connection was lost, or one side rejected the other.
@@ -89,8 +89,96 @@ class TlsStream:
         except ssl.SSLError as error:
             self._flush_in_vain()
             raise refusal_of(error) from error
-        self._flush()
+        if self._has_ended and not self.is_secured:
+            raise refusal_of(ssl.SSLEOFError())
+        self._flush_in_vain()
         return self.is_secured
+
+    def _after_handshake_step(self) -> None:
+        if self.is_secured:
+            # The callback refers to the connection, which refers to this stream.
+            on_secured, self.on_secured = self.on_secured, lambda _: None
+            on_secured(self._tls)
+
+    # Workers
+
+    @property
+    def is_open(self) -> bool:
+        """Whether more input can arrive."""
+        return not self._has_ended and self._failure is None
+
+    @property
+    def is_busy(self) -> bool:
+        """Whether a worker has the stream or ciphertext is waiting. The write callback runs when that is over."""
+        return self._is_lent or len(self._ciphertext) > 0
+
+    @property
+    def unsent_size(self) -> int:
+        return len(self._ciphertext)
+
+    def lend(self, pool: WorkerPool, work: Callable[[], object], on_received: Callback | None) -> None:
+        """Run `work` in `pool`. If it reads, `on_received` follows on the event loop, unless it fails or the stream is closed."""
+        assert not self._is_lent
+        self._is_lent = True
+        self._watch_writer()
+        if on_received is not None:
+            self._watch_reader()
+        pool.submit(partial(self._run_lent, work), partial(self._on_returned, on_received))
+
+    def _run_lent(self, work: Callable[[], object]) -> None:
+        if not self._is_closed:
+            work()
+
+    def _on_returned(self, on_received: Callback | None, error: BaseException | None) -> None:
+        self._is_lent = False
+        if self._is_closed:
+            self.close()
+            return
+        if error is not None:
+            self._fail(error)
+        elif on_received is not None:
+            try:
+                on_received()
+            except Exception as failure:  # such as a certificate that maps to no principal
+                self._fail(failure)
+        if self._writer is not None and not self.is_busy:
+            self._writer()
+        else:
+            self._watch_writer()
+        self._watch_reader()
+
+    def _fail(self, error: BaseException) -> None:
+        if not isinstance(error, OSError):
+            log.error("a connection failed unexpectedly", exc_info=error)
+            error = OSError(repr(error))
+        self._failure, self._ciphertext, self._has_more = error.with_traceback(None), b"", True
+
+    def raise_failure(self) -> None:
+        if self._failure is not None:
+            raise self._failure
+
+    def fill(self, view: memoryview, scratch: memoryview) -> int:
+        """Read plaintext until `view` is full or nothing more has arrived. Returns its size."""
+        filled = 0
+        while filled < len(view):
+            if not self._has_more:
+                try:
+                    self._receive(scratch)
+                except BlockingIOError:
+                    break
+            filled += max(0, self._decrypt(view[filled:]))
+            if self._has_ended:
+                # The next `recv_into` reports the end.
+                self._has_more = True
+                break
+        return filled
+
+    def write(self, data: bytes | memoryview) -> bool:
+        """Encrypt all of `data`. Returns whether the socket has accepted all of it."""
+        size = 0
+        while size < len(data):
+            size += self._tls.write(data[size:] if size else data)
+        return self._flush()
 
     # Socket interface
 
@@ -101,29 +189,29 @@ class TlsStream:
             BlockingIOError: no plaintext is available yet.
             OSError: the connection was lost, or one side rejected the other. The message gives the reason.
         """
-        if self._is_encrypting:
+        if self._is_lent:
+            raise BlockingIOError
+        self.raise_failure()
+        if not self.is_secured:
+            assert self._handshakes is not None
+            self.lend(self._handshakes, self.shake_hands, self._after_handshake_step)
             raise BlockingIOError
         view = memoryview(buffer)
         if not self._has_more:
             self._receive(view)
-        try:
-            if not self.is_secured:
-                self._tls.do_handshake()
-                self.is_secured = True
-                self.on_secured(self._tls)
-            size = self._read(view)
-        except ssl.SSLWantReadError:
-            size = -1
-        except ssl.SSLError as error:
-            self._flush_in_vain()
-            raise refusal_of(error) from error
-        self._flush_in_vain()
-        if size < 0:
-            self._has_more = False
-            if self._has_ended:
-                return 0
+        size = self._decrypt(view)
+        if size < 0 and not self._has_ended:
             raise BlockingIOError
-        return size
+        return max(size, 0)
+
+    def _decrypt(self, view: memoryview) -> int:
+        try:
+            return self._read(view)
+        except ssl.SSLError as error:
+            raise refusal_of(error) from error
+        finally:
+            if self._outgoing.pending:
+                self._flush_in_vain()
 
     def _receive(self, view: memoryview) -> None:
         """Receive ciphertext into the plaintext buffer. OpenSSL copies it before it writes any plaintext there."""
@@ -157,85 +245,31 @@ class TlsStream:
                 # Another read would only raise an exception, which costs more than decrypting a small request.
                 self._has_more = False
                 break
+            if len(view) - filled < READ_ROOM_MIN:
+                break
         return filled or -1
 
     def send(self, data: bytes | memoryview, flags: int = 0, /) -> int:
-        """Encrypt and send. Return the number of bytes of `data` that were sent.
+        """Encrypt and send one piece of `data`, and return its size.
 
         Raises:
-            BlockingIOError: the socket is full. The next call must start with the same bytes.
+            BlockingIOError: the socket is full.
         """
-        if self._encryption_error:
-            raise OSError(self._encryption_error)
-        if self._is_encrypting or (self._ciphertext and not self._flush(flags)):
+        self.raise_failure()
+        if self._is_lent or (self._ciphertext and not self._flush()):
             raise BlockingIOError
-        gone, self._encrypted_size = self._encrypted_size, 0
-        view = memoryview(data)
-        offload = self._offload
-        size = self._gathered_size + len(view) - gone
-        if offload is not None and gone < len(view) and (flags or size >= OFFLOADED_SIZE_MIN) and offload.is_wanted():
-            piece = view[gone : gone + OFFLOADED_SIZE_MAX]
-            self._gathered.append(piece)
-            self._gathered_size = size
-            if flags and size < OFFLOADED_SIZE_MAX:
-                return len(view)
-            self._is_encrypting, self._encrypted_size = True, 1
-            self._watch_writer()
-            offload.start(self._encrypt_in_thread, self._on_encrypted)
-            if gone + len(piece) == 1:
-                raise BlockingIOError
-            return gone + len(piece) - 1
-        if self._gathered:
-            self._encrypt_gathered()
-        while gone < len(view):
-            piece = view[gone : gone + PIECE_SIZE]
-            encrypted = self._encrypt(piece)
-            if flags and gone + encrypted == len(view) and self._outgoing.pending < PIECE_SIZE:
-                return len(view)
-            if not self._flush(flags):
-                self._encrypted_size = encrypted
-                break
-            gone += encrypted
-        if not gone and data:
-            raise BlockingIOError
-        return gone
+        self.write(data[:PIECE_SIZE])
+        return min(len(data), PIECE_SIZE)
 
-    def _encrypt(self, piece: memoryview) -> int:
-        encrypted = 0
-        while encrypted < len(piece):
-            encrypted += self._tls.write(piece[encrypted:])
-        return encrypted
-
-    def _encrypt_gathered(self) -> None:
-        pieces, self._gathered, self._gathered_size = self._gathered, [], 0
-        self._encrypt(pieces[0] if len(pieces) == 1 else memoryview(b"".join(pieces)))
-
-    def _encrypt_in_thread(self) -> None:
-        try:
-            self._encrypt_gathered()
-        except Exception as error:  # raised by the next `send`
-            self._encryption_error = f"encryption failed: {error}"
-
-    def _on_encrypted(self) -> None:
-        self._is_encrypting = False
-        if self._is_closed:
-            return
-        self._ciphertext = self._outgoing.read()
-        if self._reader is not None:
-            self.add_reader(self._socket.fileno(), self._reader)
-        if self._writer is not None:
-            self._writer()
-        else:
-            self._watch_writer()
-
-    def _flush(self, flags: int = 0) -> bool:
+    def _flush(self) -> bool:
         """Send as much ciphertext as the socket accepts. Return whether all of it was sent."""
-        self._ciphertext += self._outgoing.read()
+        new = self._outgoing.read()
+        ciphertext = self._ciphertext + new if self._ciphertext else new
         try:
-            while self._ciphertext:
-                self._ciphertext = self._ciphertext[self._socket.send(self._ciphertext, flags) :]
+            sent = self._socket.send(ciphertext) if ciphertext else 0
         except (BlockingIOError, InterruptedError):
-            pass
+            sent = 0
+        self._ciphertext = ciphertext[sent:]
         self._watch_writer()
         return not self._ciphertext
 
@@ -245,14 +279,17 @@ class TlsStream:
         self._socket.shutdown(how)
 
     def close(self) -> None:
+        self._reader, self._writer, self._is_closed = None, None, True
+        self._watch_reader()
+        if self._is_lent:
+            return
         self._say_goodbye()
-        self._ciphertext, self._writer, self._is_closed = b"", None, True
+        # The failure's traceback refers to this stream.
+        self._ciphertext, self._failure = b"", None
         self._watch_writer()
         self._socket.close()
 
     def _say_goodbye(self) -> None:
-        if self._is_encrypting:
-            return
         try:
             if self.is_secured:
                 self._tls.unwrap()
@@ -287,13 +324,11 @@ class TlsStream:
     def add_reader(self, descriptor: int, callback: Callback, /) -> None:
         """Call `callback` when there is plaintext."""
         self._reader = callback
-        self._readiness.add_reader(descriptor, self._on_readable)
-        if self._has_more:
-            self._call_soon(self._on_readable)
+        self._watch_reader()
 
     def remove_reader(self, descriptor: int, /) -> None:
         self._reader = None
-        self._readiness.remove_reader(descriptor)
+        self._watch_reader()
 
     def add_writer(self, descriptor: int, callback: Callback, /) -> None:
         """Call `callback` when the stream is writable."""
@@ -306,15 +341,28 @@ class TlsStream:
 
     def _on_readable(self) -> None:
         while self._reader is not None:
-            if self._is_encrypting:
-                self._readiness.remove_reader(self._socket.fileno())
+            if self._is_lent:
+                self._watch_reader()
                 return
             self._reader()
             if not self._has_more:
                 return
 
+    def _watch_reader(self) -> None:
+        is_wanted = not self._is_lent and self._reader is not None
+        if is_wanted and self._has_more:
+            self._call_soon(self._on_readable)
+        if is_wanted == self._is_watching_reader:
+            return
+        self._is_watching_reader = is_wanted
+        if is_wanted:
+            self._readiness.add_reader(self._socket.fileno(), self._on_readable)
+        else:
+            self._readiness.remove_reader(self._socket.fileno())
+
     def _watch_writer(self) -> None:
-        is_wanted = not self._is_encrypting and (self._writer is not None or bool(self._ciphertext))
+        """In a worker this changes nothing, because `lend` has stopped watching."""
+        is_wanted = not self._is_lent and (self._writer is not None or bool(self._ciphertext))
         if is_wanted == self._is_watching_writer:
             return
         self._is_watching_writer = is_wanted
@@ -324,5 +372,12 @@ class TlsStream:
             self._readiness.remove_writer(self._socket.fileno())
 
     def _on_writable(self) -> None:
-        if not self._is_encrypting and self._flush() and self._writer is not None:
+        if self._is_lent:
+            return
+        try:
+            self._flush()
+        except OSError as error:
+            self._fail(error)
+            self._watch_writer()
+        if not self._ciphertext and self._writer is not None:
             self._writer()

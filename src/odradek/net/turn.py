@@ -21,7 +21,6 @@ import logging
 from collections.abc import Callable
 from typing import Protocol, final
 
-from odradek.net.offload import Offload
 from odradek.net.scheduler import Scheduler, stopped_clock
 
 log = logging.getLogger("odradek.net")
@@ -52,7 +51,6 @@ class Turn:
         "_touched",
         "is_request_expected",
         "is_timing_reads",
-        "offload",
         "scheduler",
         "turns_count",
     )
@@ -67,7 +65,6 @@ class Turn:
         self._is_scheduled = False
         self._ending = False
         self.turns_count = 0
-        self.offload: Offload | None = None
         # Whether a peer is likely to send its next request right after its response. Reset by the poller (see `busy_poll`).
         self.is_request_expected = False
         # While a trace runs, transports set `FrameConnection.read_started_ns`.

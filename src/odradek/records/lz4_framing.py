@@ -26,6 +26,8 @@ _DESCRIPTOR: Final = b"\x60\x40\x82"
 _BLOCK_SIZE: Final = 1 << 16
 # The start of the frames that Java clients and Odradek write.
 _USUAL_FRONT: Final = _MAGIC + _DESCRIPTOR
+# Go clients declare blocks of 4 MiB and a content checksum.
+_GO_FRONT: Final = _MAGIC + b"\x64\x70\xb9"
 _END_MARK: Final = bytes(4)
 _STORED_FLAG: Final = 0x8000_0000
 # Kafka's levels go up to 17, like lz4-java's. The C library has twelve and treats higher levels as 12.
@@ -107,6 +109,8 @@ def read_frame(data: bytes, size_max: int, *, is_descriptor_checked: bool = True
 def _read_descriptor(data: bytes, is_checked: bool) -> tuple[int, int, int]:
     if data.startswith(_USUAL_FRONT):
         return _DESCRIPTOR[0], _BLOCK_SIZE, len(_USUAL_FRONT)
+    if data.startswith(_GO_FRONT):
+        return _GO_FRONT[4], 4 << 20, len(_GO_FRONT)
     if not data.startswith(_MAGIC):
         raise CorruptRecords("lz4 data does not start with the frame magic")
     descriptor = _uint32(data, 4)

@@ -6,17 +6,19 @@ timestamps. If a check fails, `records.validation` decodes the records to find t
 Every produced record passes through `_scan`, which inlines the short varints: calls would nearly triple its cost. It checks bounds once
 per record: the position only grows, so a field that overruns its record makes the record end in the wrong place.
 
-Compiled by mypyc; the module also runs interpreted. Compiled code holds the GIL until it returns, so a thread scans a large batch in chunks
-to let the event loop run.
+Compiled by mypyc; the module also runs interpreted. Compiled code holds the GIL until it returns, so a worker scans all but small
+batches with `_record_scan.c`. Without that module, or to collect schema ids, it scans in chunks and lets the event loop run between them.
 """
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import TYPE_CHECKING, Final, final
 
 from librt.strings import read_i32_le
 from mypy_extensions import i64
 
+from odradek.base.source_finder import c_module
 from odradek.records.key_values import NotPlain
 from odradek.records.produce_rules import ProduceRules
 
@@ -30,6 +32,12 @@ NO_TIMESTAMP: Final[i64] = -1
 SIZE_BITS: Final[i64] = 28
 TIME_BITS: Final[i64] = 56
 ID_PREFIX_SIZE: Final[i64] = 5
+# Records scanned between pauses: a few tenths of a millisecond.
+PORTION_RECORDS: Final[i64] = 4096
+# Fewer records take less time than releasing the GIL and waiting for it again.
+UNLOCKED_RECORDS_MIN: Final[i64] = 256
+
+_C: Final = c_module("odradek.records._record_scan")
 
 
 @final
@@ -99,6 +107,19 @@ class RecordSurvey:
         if self._position != self._end:
             raise NotPlain
         return True
+
+    def scan_all(self, data: bytes, pause: Callable[[], None]) -> None:
+        """Scan all records, without holding the GIL for long. Raises like `go_on`."""
+        if _C is None or self._count < UNLOCKED_RECORDS_MIN or self._key_ids is not None or self._value_ids is not None:
+            while not self.go_on(data, PORTION_RECORDS):
+                pause()
+            return
+        summary = _C.scan(data, self._position, self._end, self._count)
+        if summary is None or self._base_timestamp <= -TIMESTAMP_MAX or self._base_timestamp >= TIMESTAMP_MAX:
+            raise NotPlain
+        min_delta, max_delta, self.has_null_key, self.is_in_sequence = summary
+        self.min_timestamp = min(self.min_timestamp, self._base_timestamp + i64(min_delta))
+        self.max_timestamp = max(self.max_timestamp, self._base_timestamp + i64(max_delta))
 
     def satisfies(self, rules: ProduceRules, now_ms: i64) -> bool:
         """Whether a topic with `rules` accepts all the records unchanged."""

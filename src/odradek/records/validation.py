@@ -32,8 +32,6 @@ if TYPE_CHECKING:
 
 # The error code already covers every record. This limits the per-record details for a batch with a million invalid records.
 RECORD_ERRORS_MAX: Final = 1000
-# Records scanned between pauses: a few tenths of a millisecond.
-PORTION_RECORDS: Final = 4096
 
 # The default memory limit for a batch's decoded records, and the overhead per record. A megabyte of compressed zeros can expand to
 # gigabytes of records.
@@ -135,8 +133,7 @@ def _survey(
     survey.collect_ids(key_ids, value_ids)
     survey.start(0, len(body), header.record_count, header.base_timestamp)
     try:
-        while not survey.go_on(body, PORTION_RECORDS):
-            pause()
+        survey.scan_all(body, pause)
     except NotPlain:
         return None
     return survey

@@ -144,7 +144,7 @@ def test_response_holds_only_the_keys_and_details_that_were_asked_for() -> None:
 
 
 def test_documentation_says_what_this_version_does_not_act_on() -> None:
-    (entry,) = ConfigNode().describe(BROKER, "1", "num.io.threads", documentation=True).configs
+    (entry,) = ConfigNode().describe(BROKER, "1", "queued.max.requests", documentation=True).configs
 
     assert entry.documentation is not None
     assert entry.documentation.endswith("This version does not act on it.")

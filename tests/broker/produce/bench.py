@@ -10,6 +10,7 @@ from typing import ParamSpec, TypeVar
 from odradek.broker.logs.group_commit import GroupCommit
 from odradek.broker.produce.append_turn import AppendTurn
 from odradek.broker.produce.conversions import Conversions
+from odradek.broker.produce.inline_validation import InlineValidation
 from odradek.broker.produce.path import ProducePath
 from odradek.broker.produce.slow_path import ProduceSlowPath
 from odradek.broker.replicas.large_writes import LargeWrites
@@ -18,6 +19,7 @@ from odradek.config.topic.log_configuration import LogConfiguration
 from odradek.net.frame_connection import FrameConnection
 from odradek.net.output import HeldResponse
 from odradek.net.turn import Turn
+from odradek.net.workers import Workers
 from odradek.protocol.messages.produce import (
     PartitionProduceData,
     PartitionProduceResponse,
@@ -57,13 +59,19 @@ class PatientPool(Executor):
         return future
 
 
+def conversions_in(executor, *, is_saturated=False, trusts_producers=False, task_us_min=500, **options):
+    loop = asyncio.get_running_loop()
+    pool = Workers(loop, loop, lambda: is_saturated, task_us_min, executor).add_pool("validation", 1)
+    return Conversions(InlineValidation(pool, trusts_producers=trusts_producers), pool, do_not_pause, **options)
+
+
 class Bench:
     """A node without sockets whose topic `CONVERTED` has a codec of its own. What leaves a connection is what is queued there.
 
     In a turn it converts `quick_max` small batches itself. Its disk is busy: large writes are left to `writers`.
     """
 
-    def __init__(self, quick_max: int, inline=None, open_schemas=None) -> None:
+    def __init__(self, quick_max: int, open_schemas=None, **validation) -> None:
         loop = asyncio.get_running_loop()
         self.node = SmallNode()
         self.node.log_configuration_by_topic[CONVERTED] = LogConfiguration(compression_type="zstd", max_message_bytes=2_000)
@@ -76,7 +84,7 @@ class Bench:
         parts = coordinator_parts(self.node, appends)
         transactional = TransactionalProduce(transaction_coordinator(parts), parts.partitions, parts.configuration, parts.clock)
         slow_path = ProduceSlowPath(parts.partitions, parts.metadata, self.node.endpoints)
-        conversions = Conversions(loop, self.pool, do_not_pause, quick_max=quick_max, inline=inline)
+        conversions = conversions_in(self.pool, quick_max=quick_max, **validation)
         self._produce = ProducePath(parts.partitions, appends, parts.clock, slow_path, transactional, conversions, open_schemas)
         self.topic_id = self.node.create_topic(CONVERTED, replicas=(NODE_ID,))
         self.node.create_topic(PLAIN)
@@ -121,9 +129,9 @@ class Bench:
         return [record.value for batch in iterate_batches(data) for record in decode_records(data, batch.position)]
 
 
-def run(scenario: Callable[[Bench], Coroutine[None, None, None]], quick_max: int = 0, inline=None) -> None:
+def run(scenario: Callable[[Bench], Coroutine[None, None, None]], quick_max: int = 0, **validation) -> None:
     async def whole() -> None:
-        await scenario(Bench(quick_max, inline))
+        await scenario(Bench(quick_max, **validation))
 
     asyncio.run(whole())
 

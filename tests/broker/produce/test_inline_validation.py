@@ -7,7 +7,6 @@ import zstandard
 
 from odradek.base.error_codes import ErrorCode
 from odradek.broker.produce import inline_validation
-from odradek.broker.produce.inline_validation import InlineValidation
 from odradek.records.builder import encode_batch
 from odradek.records.compression import Codec, compress
 from odradek.records.header import HEADER_SIZE, restamp_timestamps
@@ -19,14 +18,14 @@ BODY = encode_batch(RECORDS)[HEADER_SIZE:]
 UNSIZED_ZSTD = zstandard.ZstdCompressor(write_content_size=False, write_checksum=True).compress(BODY)
 
 
-def with_body(codec, body, max_timestamp=1_900):
-    data = bytearray(encode_batch(RECORDS, compression=codec)[:HEADER_SIZE] + body)
+def with_body(codec, body, max_timestamp=1_900, count=3):
+    data = bytearray(encode_batch(RECORDS[:1] * count, compression=codec)[:HEADER_SIZE] + body)
     data[8:12] = (len(data) - 12).to_bytes(4)
     restamp_timestamps(data, 0, len(data), max_timestamp, False)
     return bytes(data)
 
 
-def produce(*batches, is_saturated=False, trusts_producers=False):
+def produce(*batches, **validation):
     """Send one request. Returns the last error code, whether a thread was used, and the stored bytes from the magic on."""
     results = []
 
@@ -37,7 +36,7 @@ def produce(*batches, is_saturated=False, trusts_producers=False):
         await bench.convert()
         results.extend([outcomes(connection)[-1][0], used_thread, bench.node.partition(PLAIN).log.read(0, 1 << 20).read()[16:]])
 
-    run(scenario, inline=InlineValidation(lambda: is_saturated, trusts_producers=trusts_producers))
+    run(scenario, **validation)
     return tuple(results)
 
 
@@ -100,3 +99,27 @@ def test_input_that_decompresses_to_little_counts_against_the_turn():
         assert len(bench.pool.works) == 1
 
     run(scenario)
+
+
+@pytest.mark.parametrize("codec", Codec)
+@pytest.mark.parametrize("count", [3, 300])
+def test_worker_gives_the_result_of_the_loop(codec, count):
+    valid = encode_batch([Record(index, 1_000 + index * 7 % 50, None, b"value") for index in range(count)])
+    body = valid[HEADER_SIZE:]
+    for records, is_valid in ((body, True), (body[:-3], False), (body + b"\0", False)):
+        data = with_body(codec, compress(codec, records), -1, count)
+        code, _, stored = produce(data)
+        assert (code == 0) == is_valid
+        assert produce(data, task_us_min=0) == (code, True, stored)
+
+
+def test_request_in_a_worker_counts_towards_the_memory_limit_and_the_quota():
+    async def scenario(bench):
+        connection, data = bench.connect(), batch(b"value")
+        send(connection, [(PLAIN, data)])
+        assert connection.budget.used > len(data)
+        await bench.convert()
+        assert connection.budget.used == 0
+        assert connection.worker_ns > 0
+
+    run(scenario, task_us_min=0)

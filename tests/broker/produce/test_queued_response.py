@@ -11,7 +11,6 @@ import pytest
 from odradek.base.error_codes import ErrorCode
 from odradek.broker.logs.group_commit import GroupCommit
 from odradek.broker.produce.append_turn import AppendTurn
-from odradek.broker.produce.conversions import Conversions
 from odradek.broker.produce.path import ProducePath
 from odradek.broker.produce.slow_path import ProduceSlowPath
 from odradek.broker.replicas.large_writes import LargeWrites
@@ -24,6 +23,7 @@ from odradek.protocol.messages.produce import PartitionProduceData, ProduceReque
 from odradek.storage.errors import NoRoom
 from odradek.storage.files.memory_filesystem import MemoryFile
 from tests.broker.coordinators.lone_shard import coordinator_parts, transaction_coordinator
+from tests.broker.produce.bench import conversions_in
 from tests.broker.produce.test_produce_path import request_frame
 from tests.broker.small_node import NODE_ID, SmallNode, batch_of, partition_record
 from tests.support.held_threads import HeldThreads
@@ -51,7 +51,7 @@ class Scenario:
         parts = coordinator_parts(self.node, appends)
         transactional = TransactionalProduce(transaction_coordinator(parts), parts.partitions, parts.configuration, parts.clock)
         slow_path = ProduceSlowPath(parts.partitions, parts.metadata, self.node.endpoints)
-        self._produce = ProducePath(parts.partitions, appends, parts.clock, slow_path, transactional, Conversions(loop, self.node.pool))
+        self._produce = ProducePath(parts.partitions, appends, parts.clock, slow_path, transactional, conversions_in(self.node.pool))
         self.connection = FrameConnection(
             self._on_frame,
             connection_id=1,

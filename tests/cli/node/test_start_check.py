@@ -28,7 +28,7 @@ def everything_in(directory: Path) -> dict[Path, bytes | None]:
 
 def test_node_that_would_start_is_described_and_nothing_is_written(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     data = tmp_path / "data"
-    file = properties_file(tmp_path, [data], num_io_threads="16", confluent_license="x")
+    file = properties_file(tmp_path, [data], queued_max_requests="16", confluent_license="x")
     assert main(["storage", "format", "-s", "-t", CLUSTER_ID, "-c", str(file)]) == ExitCode.DONE
     before = everything_in(tmp_path)
 
@@ -42,7 +42,7 @@ def test_node_that_would_start_is_described_and_nothing_is_written(tmp_path: Pat
         "roles": ["broker", "controller"],
         "listeners": ["PLAINTEXT://127.0.0.1:0", "CONTROLLER://127.0.0.1:0"],
         "advertised_listeners": [],
-        "without_effect": {"not used by this version": ["num.io.threads=16"], "unknown to Kafka": ["confluent.license"]},
+        "without_effect": {"not used by this version": ["queued.max.requests=16"], "unknown to Kafka": ["confluent.license"]},
         "problems": [],
     }
     assert isinstance(directories, list)

@@ -178,7 +178,7 @@ class VirtualLoop(asyncio.BaseEventLoop):
         self._timers_count = 0
         # By the number of a socket: where whoever watches it notes that it may have become readable or writable, and the number of the
         # epoll that watches it, which may have become readable with it.
-        self._watching: dict[int, tuple[dict[int, None], int | None]] = {}
+        self._watching: dict[int, tuple[dict[int, None], int]] = {}
         self._tasks_count = 0
         self._passes_since_jump = 0
         self.set_task_factory(self._new_task)
@@ -234,9 +234,7 @@ class VirtualLoop(asyncio.BaseEventLoop):
         if number in watched:
             watched[number].cancel()
         watched[number] = call
-        stirred = self._readiness.stirred
-        self._watching[number] = stirred, None
-        stirred[number] = None
+        self._readiness.stirred[number] = None
 
     def watch_below(self, epoll_number: int, number: int, stirred: dict[int, None]) -> None:
         """An epoll watches the socket `number`: it is to be in `stirred` whenever it may have become readable or writable."""
@@ -244,7 +242,7 @@ class VirtualLoop(asyncio.BaseEventLoop):
         self.stir(number)
 
     def forget(self, number: int) -> None:
-        """Nobody watches the socket of that number any more."""
+        """No epoll watches the socket of that number any more."""
         self._watching.pop(number, None)
 
     def stir(self, number: int) -> None:
@@ -253,8 +251,10 @@ class VirtualLoop(asyncio.BaseEventLoop):
         if watching is not None:
             stirred, epoll_number = watching
             stirred[number] = None
-            if epoll_number is not None:
-                self._readiness.stirred[epoll_number] = None
+            self._readiness.stirred[epoll_number] = None
+        # A connection to another node waits for input in the loop, and for room to send ciphertext in the epoll.
+        if number in self._readiness.readers or number in self._readiness.writers:
+            self._readiness.stirred[number] = None
 
     def end_life(self, life: Life) -> None:
         """Nothing that was asked for in `life` runs any more, nor anything that it still asks for."""

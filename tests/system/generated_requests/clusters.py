@@ -84,6 +84,9 @@ class Cluster:
         for kind in ("consumer", "share", "streams"):
             settings |= {f"group.{kind}.{name}": LONG_MS for name in ("session.timeout.ms", "max.session.timeout.ms")}
             settings[f"group.{kind}.assignment.interval.ms"] = 0
+        if self._program and node != 2:
+            # All validation goes through the workers, except on one node of three.
+            settings["odradek.worker.task.min.us"] = 0
         if self.has_authorizer:
             settings["authorizer.class.name"] = "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
             settings["super.users"] = "User:ANONYMOUS"

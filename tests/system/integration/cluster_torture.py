@@ -75,6 +75,8 @@ class ClusterNode(NodeProcess):
             "default.replication.factor": "3",
             "min.insync.replicas": "2",
         }
+        if node_id == 1:
+            settings["odradek.worker.task.min.us"] = "0"
         super().__init__(directory / f"node-{node_id}", settings)
 
     def _start_command(self, properties: Path) -> list[str]:

@@ -263,7 +263,12 @@ class FetchPath(FramePath):
             known, held_back = hold_back(throttle, known, parameters, parts.partitions)
             unknown += held_back
             is_held_back = bool(held_back)
-        results = read_all(known, parameters, parts.partitions, image)
+        # A follower's fetch advances the high watermarks of many partitions.
+        parts.purgatory.defer()
+        try:
+            results = read_all(known, parameters, parts.partitions, image)
+        finally:
+            parts.purgatory.resume()
         can_wait = bool(results) or is_held_back or (isinstance(session, Incremental) and session.partitions.has_idle)
         is_enough = not can_wait or is_redirected or parameters.wait_max_ms <= 0 or _is_enough(results, parameters.bytes_min)
         remote_fetches = parts.remote_fetches
@@ -272,6 +277,10 @@ class FetchPath(FramePath):
         if is_enough and not cold and not is_remote:
             reply(self._response(context, session, [*results, *unknown], parameters))
             return None
+        if not is_enough and not is_remote and len(results) > 1 and isinstance(session, Incremental):
+            # Most of these have just been consumed to their end, and will not change during the wait.
+            results = [result for result in results if not session.partitions.deactivate(result, parameters, parts.purgatory)]
+            known = [result.fetch for result in results]
         later = _LaterResponse(
             parts, parameters, known, lambda found: self._response(context, session, [*found, *unknown], parameters), reply
         )

@@ -127,6 +127,7 @@ class PartitionResult:
         "cold",
         "current_leader_epoch",
         "current_leader_id",
+        "data",
         "diverging_end_offset",
         "diverging_epoch",
         "error",
@@ -151,6 +152,8 @@ class PartitionResult:
         self.aborted: AbortedTransactions | None = None
         # A range of a local segment or of data fetched from remote storage.
         self.records: FileRange | None = None
+        # The bytes of `records`, if the log has them in memory.
+        self.data: bytes | None = None
         # Set if the records are only in remote storage. `records` is None until they arrive.
         self.remote: RemoteRange | None = None
         # Pages to load before the records can be located and sent. `records` is None until then.
@@ -338,6 +341,7 @@ def read_one(
     if found.size > 0:
         result.size = found.size
         result.records = FileRange(found.file, found.position, found.size)
+        result.data = log.tail.last_write_from(offset, found.size)
         if aborted:
             result.aborted = [(it.producer_id, it.first_offset) for it in aborted]
     return result

@@ -1,6 +1,6 @@
 """Encodes a Fetch response as pieces: encoded fields, interleaved with file ranges that are sent unchanged.
 
-This encoder is hand-written because the generated one needs the records as bytes, and records for a plaintext consumer never enter Python.
+This encoder is hand-written because the generated one needs the records as bytes, and only small, recent ones are in memory.
 A test compares the two encoders byte for byte, for every version.
 """
 
@@ -105,7 +105,10 @@ class ResponseWriter:
         else:
             write_i32_be(out, i32(size))
         records = result.records
-        if records is not None:
+        data = result.data
+        if data is not None:
+            out.write(data)
+        elif records is not None:
             self._close_piece()
             self._pieces.append(records)
             self._size += size

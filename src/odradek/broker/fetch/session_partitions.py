@@ -41,7 +41,7 @@ class _IdlePartition:
         self.purgatory = purgatory
 
     def on_change(self) -> None:
-        self.owner.activate(self.fetch.key)
+        self.owner.activate(self.fetch.key, is_watched=False)
 
 
 @final
@@ -78,8 +78,10 @@ class SessionPartitions:
     def update(self, fetches: Iterable[PartitionFetch], forgotten: Iterable[PartitionKey]) -> None:
         """Apply a request. New partitions go to the end of the reading order, and known ones keep their position."""
         for fetch in fetches:
-            self.activate(fetch.key)
             known = self._active.get(fetch.key)
+            if known is None:
+                self.activate(fetch.key)
+                known = self._active.get(fetch.key)
             if known is None:
                 self._active[fetch.key] = fetch
                 self.move_to_end(fetch)
@@ -94,12 +96,13 @@ class SessionPartitions:
         fetch.position = self._next_position
         self._next_position += 1
 
-    def activate(self, key: PartitionKey) -> None:
+    def activate(self, key: PartitionKey, *, is_watched: bool = True) -> None:
         """Make the partition active if it is idle."""
         idle = self._idle.pop(key, None)
         if idle is None:
             return
-        idle.purgatory.unwatch(idle.partition, idle)
+        if is_watched:
+            idle.purgatory.unwatch(idle.partition, idle)
         self._active[key] = idle.fetch
         follower = idle.follower
         # The leader resets the progress of a follower that left the ISR, and these fetches must not restore it.
@@ -114,21 +117,22 @@ class SessionPartitions:
         for key in list(self._idle):
             self.activate(key)
 
-    def deactivate(self, result: PartitionResult, parameters: FetchParameters, purgatory: Purgatory) -> None:
-        """Make a partition idle if further reads would repeat `result`, which the client already knows, until the partition changes."""
+    def deactivate(self, result: PartitionResult, parameters: FetchParameters, purgatory: Purgatory) -> bool:
+        """Make a partition idle if reads would tell the client nothing new until the partition changes. Returns whether it did."""
         partition = result.partition
         fetch = result.fetch
         if partition is None or not _is_caught_up(partition, fetch, parameters):
-            return
+            return False
         follower: FollowerProgress | None = None
         if parameters.replica_id >= 0:
             followers = partition.followers
             follower = None if followers is None else followers.in_sync_at(parameters.replica_id, fetch.offset)
             if follower is None:
-                return
+                return False
         del self._active[fetch.key]
         idle = self._idle[fetch.key] = _IdlePartition(self, fetch, partition, follower, purgatory)
         purgatory.watch(partition, idle)
+        return True
 
 
 def _position_of(fetch: PartitionFetch) -> int:

@@ -191,15 +191,19 @@ class AppendTurn:
         # A dict keeps the append order, unlike a set, so the waits of a turn complete in a deterministic order.
         to_flush: dict[Partition, None] = {}
         due = list(dirty)
-        for partition in due:
-            if not self._write(partition, due):
-                is_waiting = True
-                if partition.log.is_offline:
-                    continue
-            if partition.high_watermark < partition.log.staged_end_offset:
-                is_waiting = True
-            if partition.log.is_flush_due:
-                to_flush[partition] = None
+        self._purgatory.defer()
+        try:
+            for partition in due:
+                if not self._write(partition, due):
+                    is_waiting = True
+                    if partition.log.is_offline:
+                        continue
+                if partition.high_watermark < partition.log.staged_end_offset:
+                    is_waiting = True
+                if partition.log.is_flush_due:
+                    to_flush[partition] = None
+        finally:
+            self._purgatory.resume()
         if is_waiting or to_flush:
             leave_or_wait(responses, self._purgatory, self._clock.monotonic_ms())
         if to_flush:

@@ -1,40 +1,37 @@
 """Validates and recompresses the batches that `inline_validation` has left. Slow work runs on threads.
 
 A topic with its own `compression.type` needs its producers' batches decompressed and recompressed. At a high level that can take a second,
-which must not delay the event loop. The codecs release the GIL, and record validation pauses periodically.
+which must not delay the event loop. Such requests have their own pool, so that they do not delay those that need only validation.
 
 A typical batch takes 0.05 ms, and a round trip to a thread takes several times that. The event loop therefore converts a few small batches
 itself in each turn and sends the rest to the threads.
 
 No batch of a request is staged until all of them are ready (`held_request`).
 
-The pool is small, so that the event loop keeps a core. Work is queued while all threads are busy.
+mypyc compiles this module.
 """
 
 from __future__ import annotations
 
-import asyncio
-import os
-import sys
 import time
-from collections.abc import Callable, Sequence
-from concurrent.futures import Executor, ThreadPoolExecutor
-from functools import partial
+from collections.abc import Callable
 from typing import Final, final
 
 from odradek.base.error_codes import ErrorCode
+from odradek.base.errors import CorruptRecords
 from odradek.broker.produce.held_request import HeldRequest
-from odradek.broker.produce.inline_validation import InlineValidation
+from odradek.broker.produce.inline_validation import InlineValidation, accept_surveyed, needs_conversion
 from odradek.broker.produce.request import ProducedPart, ProduceFrame
 from odradek.broker.produce.stages import ProduceStages
 from odradek.net.frame_connection import FrameConnection
-from odradek.records.compression import LEVEL_DEFAULT, Codec
-from odradek.records.header import BatchHeader
+from odradek.net.workers import WorkerPool
+from odradek.records.compression import LEVEL_DEFAULT, Codec, decompressor
+from odradek.records.header import HEADER_SIZE, BatchHeader
+from odradek.records.key_values import NotPlain
 from odradek.records.produce_rules import KEEPS_CODEC, ProduceRules
+from odradek.records.record_survey import RecordSurvey
 from odradek.records.validation import OPENED_BYTES_MAX, ValidationResult, do_not_pause, validate_batch
 
-# More threads would take cores from other processes.
-THREADS_MAX: Final = 4
 # Validating this many uncompressed bytes is faster than handing them to a thread.
 PROMPT_SIZE_MAX: Final = 64 << 10
 # The most compressed batches that the event loop converts per turn: about 1 ms of work at typical batch sizes.
@@ -46,19 +43,6 @@ QUICK_ZSTD_LEVEL_MAX: Final = 3
 PAUSE_S: Final = 0.000_05
 
 
-def usable_cores() -> int:
-    """The number of cores that this process may run on."""
-    if sys.platform == "linux":
-        return len(os.sched_getaffinity(0))
-    return os.cpu_count() or 1
-
-
-def conversion_threads(name: str = "odradek-conversion") -> Executor:
-    """Create a pool for CPU-bound work. Its threads start on first use."""
-    count = max(1, min(THREADS_MAX, usable_cores() - 1))
-    return ThreadPoolExecutor(count, thread_name_prefix=name)
-
-
 def pause() -> None:
     """Yield the GIL to the event loop."""
     time.sleep(PAUSE_S)
@@ -68,27 +52,23 @@ def pause() -> None:
 class Conversions:
     """Runs the batch validation and conversion of one node."""
 
-    __slots__ = ("_held_count", "_loop", "_opened_bytes_max", "_pause", "_quick_count", "_quick_max", "_quick_ms", "_threads", "inline")
+    __slots__ = ("_opened_bytes_max", "_pause", "_pool", "_quick_count", "_quick_max", "_quick_ms", "inline")
 
     def __init__(
         self,
-        loop: asyncio.AbstractEventLoop,
-        threads: Executor,
+        inline: InlineValidation,
+        pool: WorkerPool,
         pause: Callable[[], None] = pause,
         opened_bytes_max: int = OPENED_BYTES_MAX,
         quick_max: int = QUICK_BATCHES_MAX,
-        *,
-        inline: InlineValidation | None = None,
     ) -> None:
         """`opened_bytes_max` limits the decompressed size of a batch. The event loop converts up to `quick_max` batches per turn."""
         self._opened_bytes_max = opened_bytes_max
-        self.inline = inline or InlineValidation(lambda: False, trusts_producers=False)
+        self.inline = inline
         self._quick_max = quick_max
         self._quick_count = 0
         self._quick_ms = 0
-        self._held_count = 0
-        self._loop = loop
-        self._threads = threads
+        self._pool = pool
         self._pause = pause
 
     def finish(self, connection: FrameConnection, frame: ProduceFrame, data: bytes, now_ms: int, produce: ProduceStages) -> bool:
@@ -97,30 +77,24 @@ class Conversions:
         Returns False if work moved to a thread; the frame is then passed back to `produce` later.
         """
         works: list[Work] = []
+        pool = self.inline.pool
         for part in frame.parts:
             if not part.is_to_look_into:
                 continue
             assert part.header is not None, "the header was already checked"
             rules: ProduceRules = part.partition.produce_rules
             work = Work(part, data, rules, now_ms, self._opened_bytes_max)
-            if is_prompt(part.header, rules):
+            if is_prompt(part.header, rules) and not self.inline.is_for_worker(frame, part.header):
                 work.run(do_not_pause)
             elif not self._is_quickly_done(work, part.header, rules, now_ms):
                 works.append(work)
+                if needs_conversion(part.header, rules):
+                    pool = self._pool
         if not works:
             return True
-        request = HeldRequest(connection, frame, data, produce)
-        self._held_count += 1
-        self._loop.run_in_executor(self._threads, _run_all, works, self._pause).add_done_callback(partial(self._on_done, request))
+        task = _RequestTask(connection, HeldRequest(connection, frame, data, produce), works, len(data), self._pause)
+        pool.submit(task.run, task.finish)
         return False
-
-    def has_backlog(self) -> bool:
-        """Whether several requests are waiting for the threads."""
-        return self._held_count > 1
-
-    def _on_done(self, request: HeldRequest, finished: asyncio.Future[None]) -> None:
-        self._held_count -= 1
-        _go_on(request, finished)
 
     def _is_quickly_done(self, work: Work, header: BatchHeader, rules: ProduceRules, now_ms: int) -> bool:
         """Run `work` on the event loop if it is cheap enough. `now_ms` is constant within a turn."""
@@ -170,7 +144,26 @@ class Work:
 
     def run(self, pause: Callable[[], None]) -> None:
         """Store the outcome in the part, which nothing else accesses meanwhile."""
-        self._part.outcome = self._outcome(self._opened_bytes_max, pause)
+        if not self._is_accepted(pause):
+            self._part.outcome = self._outcome(self._opened_bytes_max, pause)
+
+    def _is_accepted(self, pause: Callable[[], None]) -> bool:
+        """The usual case, a valid batch that keeps its codec. It holds the GIL far less than `validate_batch`."""
+        part, header = self._part, self._part.header
+        assert header is not None
+        if needs_conversion(header, self._rules) or self._rules.has_schema_validation or header.size > self._opened_bytes_max:
+            return False
+        survey = RecordSurvey()
+        body, start, end = self._data, part.start + HEADER_SIZE, part.start + header.size
+        try:
+            if header.codec() != 0:
+                body = decompressor(header.codec())(body[start:end], self._opened_bytes_max)
+                start, end = 0, len(body)
+            survey.start(start, end, header.record_count, header.base_timestamp)
+            survey.scan_all(body, pause)
+        except (CorruptRecords, NotPlain):
+            return False
+        return accept_surveyed(survey, part, header, self._data, self._rules, self._now_ms)
 
     def is_done_within(self, opened_bytes_max: int) -> bool:
         """Like `run`, but return False and store nothing if the records decompress to more than `opened_bytes_max`."""
@@ -194,17 +187,31 @@ class Work:
         )
 
 
-def _run_all(works: Sequence[Work], pause: Callable[[], None]) -> None:
-    for work in works:
-        work.run(pause)
+@final
+class _RequestTask:
+    """The batches of one request in a worker. Its `size` counts towards `queued.max.request.bytes` meanwhile."""
 
+    def __init__(self, connection: FrameConnection, request: HeldRequest, works: list[Work], size: int, pause: Callable[[], None]) -> None:
+        self._connection = connection
+        self._request = request
+        self._works = works
+        self._size = size
+        self._pause = pause
+        self._cpu_ns = 0
+        connection.budget.used += size
 
-def _go_on(request: HeldRequest, finished: asyncio.Future[None]) -> None:
-    if finished.cancelled():
-        return
-    error = finished.exception()
-    if error is None:
-        request.go_on()
-    else:
-        # A bug, or a codec that is not installed.
-        request.give_up("a produce request could not be converted", error)
+    def run(self) -> None:
+        started_ns = time.thread_time_ns()
+        for work in self._works:
+            if not self._request.is_over:
+                work.run(self._pause)
+        self._cpu_ns = time.thread_time_ns() - started_ns
+
+    def finish(self, error: BaseException | None) -> None:
+        self._connection.budget.give_back(self._size)
+        self._connection.worker_ns = self._cpu_ns
+        if error is None:
+            self._request.go_on()
+        else:
+            # A bug, or a codec that is not installed.
+            self._request.give_up("a produce request could not be converted", error)

@@ -22,14 +22,14 @@ log = logging.getLogger("odradek.broker.produce")
 class HeldRequest:
     """A suspended request. Its holder must call `go_on` or `give_up`."""
 
-    __slots__ = ("_connection", "_data", "_frame", "_held", "_is_over", "_produce")
+    __slots__ = ("_connection", "_data", "_frame", "_held", "_produce", "is_over")
 
     def __init__(self, connection: FrameConnection, frame: ProduceFrame, data: bytes, produce: ProduceStages) -> None:
         self._connection = connection
         self._frame = frame
         self._data = data
         self._produce = produce
-        self._is_over = False
+        self.is_over = False
         # Keeps the connection open for the response, and makes a graceful shutdown wait for it.
         self._held: HeldResponse = connection.hold()
         connection.is_blocked = True
@@ -37,14 +37,14 @@ class HeldRequest:
 
     def cancel(self) -> None:
         """Drop the request because its connection has closed."""
-        self._is_over = True
+        self.is_over = True
 
     def hurry(self) -> None:
         """Do nothing: the request waits for this node's own work, not for more data."""
 
     def go_on(self) -> None:
         """Resume the request. It may be suspended again."""
-        if self._is_over:
+        if self.is_over:
             return
         connection = self._connection
         self._release()
@@ -56,12 +56,12 @@ class HeldRequest:
 
     def give_up(self, reason: str, error: BaseException) -> None:
         """Close the connection, because the awaited operation failed."""
-        if not self._is_over:
+        if not self.is_over:
             self._release()
             self._fail(reason, error)
 
     def _release(self) -> None:
-        self._is_over = True
+        self.is_over = True
         self._connection.waiting_request = None
         self._held.fulfil([])
 

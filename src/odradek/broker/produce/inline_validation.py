@@ -1,25 +1,25 @@
 """Validates produced batches on the event loop, which is much faster than a round trip to a thread for all but large ones.
 
-It only accepts batches. Those that are invalid, need another codec or would take too long are left to `conversions`. So are the compressed
-batches of large requests while the loop is saturated, because threads decompress without the GIL.
+It only accepts batches. Those that are invalid, need another codec or would take too long are left to `conversions`. So are those of a
+request that is worth a handover to a worker.
 
 mypyc compiles this module.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from typing import Final, final
 
 from mypy_extensions import i64
 
 from odradek.base.errors import CorruptRecords
 from odradek.broker.produce.request import ProducedPart, ProduceFrame
+from odradek.net.workers import WorkerPool
 from odradek.records.compression import decompressor
 from odradek.records.header import HEADER_SIZE, BatchHeader, needs_looking_into
 from odradek.records.key_values import NotPlain
 from odradek.records.produce_rules import KEEPS_CODEC, ProduceRules
-from odradek.records.record_survey import RecordSurvey
+from odradek.records.record_survey import UNLOCKED_RECORDS_MIN, RecordSurvey
 from odradek.records.validation import with_max_timestamp
 
 # The limits for one batch. Each stands for about a millisecond.
@@ -28,19 +28,21 @@ COMPRESSED_BYTES_MAX: Final[i64] = 128 << 10
 DECOMPRESSED_BYTES_MAX: Final[i64] = 512 << 10
 # The most bytes that one turn decompresses.
 TURN_BYTES_MAX: Final[i64] = 4 << 20
-# A saturated loop hands over a request of this size, unless its batches are so small that a thread would mostly hold the GIL.
-OFFLOADED_REQUEST_BYTES_MIN: Final[i64] = 16 << 10
-OFFLOADED_BATCH_BYTES_MIN: Final[i64] = 2 << 10
+# Approximate speeds, for estimating a request's cost.
+COMPRESSED_BYTES_PER_US: Final[i64] = 400
+RECORDS_PER_US: Final[i64] = 150
+# With smaller compressed batches, a worker would mostly hold the GIL.
+UNLOCKED_BYTES_MIN: Final[i64] = 2 << 10
 
 
 @final
 class InlineValidation:
     """With `trusts_producers`, records are validated only where the topic or the batch header requires it."""
 
-    __slots__ = ("_bytes_left", "_is_saturated", "_survey", "_trusts_producers")
+    __slots__ = ("_bytes_left", "_survey", "_trusts_producers", "pool")
 
-    def __init__(self, is_saturated: Callable[[], bool], *, trusts_producers: bool) -> None:
-        self._is_saturated = is_saturated
+    def __init__(self, pool: WorkerPool, *, trusts_producers: bool) -> None:
+        self.pool = pool
         self._trusts_producers = trusts_producers
         self._survey = RecordSurvey()
         self._bytes_left: i64 = TURN_BYTES_MAX
@@ -56,9 +58,7 @@ class InlineValidation:
             return True
         part.is_validated = True
         codec = header.codec()
-        if header.is_log_append_time() or header.record_count > RECORDS_MAX or rules.target_codec not in (KEEPS_CODEC, codec):
-            return False
-        if codec != 0 and self._is_for_thread(frame, header):
+        if needs_conversion(header, rules) or self.is_for_worker(frame, header):
             return False
         survey = self._survey
         body, start, end = data, part.start + HEADER_SIZE, part.start + header.size
@@ -75,14 +75,30 @@ class InlineValidation:
             survey.go_on(body, RECORDS_MAX)
         except (CorruptRecords, NotPlain):
             return False
-        if not survey.satisfies(rules, now_ms):
-            return False
-        if survey.max_timestamp != header.max_timestamp and not rules.is_log_append_time:
-            part.outcome = with_max_timestamp(data, part.start, header, survey.max_timestamp)
-        return True
+        return accept_surveyed(survey, part, header, data, rules, now_ms)
 
-    def _is_for_thread(self, frame: ProduceFrame, header: BatchHeader) -> bool:
+    def is_for_worker(self, frame: ProduceFrame, header: BatchHeader) -> bool:
+        """The estimate assumes that the request's other batches resemble this one."""
+        if header.record_count > RECORDS_MAX:
+            return True
+        if header.codec() == 0:
+            records_count: i64 = header.record_count * len(frame.parts) if header.record_count >= UNLOCKED_RECORDS_MIN else 0
+            return self.pool.wants(records_count // RECORDS_PER_US)
         if header.size > COMPRESSED_BYTES_MAX or self._bytes_left <= 0:
             return True
-        request_size = frame.parts[-1].end - frame.start
-        return header.size >= OFFLOADED_BATCH_BYTES_MIN and request_size >= OFFLOADED_REQUEST_BYTES_MIN and self._is_saturated()
+        size: i64 = frame.parts[-1].end - frame.start if header.size >= UNLOCKED_BYTES_MIN else 0
+        return self.pool.wants(size // COMPRESSED_BYTES_PER_US)
+
+
+def needs_conversion(header: BatchHeader, rules: ProduceRules) -> bool:
+    """Whether the batch has another codec than its topic, or a timestamp type that a producer must not set."""
+    return header.is_log_append_time() or rules.target_codec not in (KEEPS_CODEC, header.codec())
+
+
+def accept_surveyed(survey: RecordSurvey, part: ProducedPart, header: BatchHeader, data: bytes, rules: ProduceRules, now_ms: i64) -> bool:
+    """Whether the topic accepts the surveyed batch. One with a corrected header becomes the part's outcome."""
+    if not survey.satisfies(rules, now_ms):
+        return False
+    if survey.max_timestamp != header.max_timestamp and not rules.is_log_append_time:
+        part.outcome = with_max_timestamp(data, part.start, header, survey.max_timestamp)
+    return True

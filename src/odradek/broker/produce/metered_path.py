@@ -42,8 +42,9 @@ class MeteredProducePath(FramePath):
         wait_ms = max(
             self._quotas.record(PRODUCER_BYTE_RATE, identity, client_id, float(end - start)),
             # Covers earlier requests only: this request's time is not known until its response is built.
-            self._quotas.record(REQUEST_PERCENTAGE, identity, client_id, 0),
+            self._quotas.record(REQUEST_PERCENTAGE, identity, client_id, connection.worker_ns / NS_PER_PERCENT_SECOND),
         )
+        connection.worker_ns = 0
         frame.throttle_ms = wait_ms
         self._path.take(connection, frame, data)
         self._quotas.record(REQUEST_PERCENTAGE, identity, client_id, (time.perf_counter_ns() - began_ns) / NS_PER_PERCENT_SECOND)

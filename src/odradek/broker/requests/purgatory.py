@@ -86,6 +86,8 @@ class Purgatory:
         "_call_later",
         "_clock",
         "_completed_count",
+        "_deferrals_count",
+        "_deferred",
         "_expired_count",
         "_handle",
         "_one_shot_watchers",
@@ -112,6 +114,8 @@ class Purgatory:
         self._armed_for_ms = 0
         self._completed_count = 0
         self._expired_count = 0
+        self._deferrals_count = 0
+        self._deferred: list[Hashable] = []
 
     def park(self, operation: ParkedOperation, keys: Iterable[Hashable], deadline_ms: int, *, is_limited: bool = True) -> Parking:
         """Park `operation` under `keys` until `deadline_ms` on the monotonic clock.
@@ -148,13 +152,31 @@ class Purgatory:
             if not watchers:
                 del self._one_shot_watchers[key]
 
+    def defer(self) -> None:
+        """Try no parked operation until `resume`, so that one response covers all the partitions that are about to change."""
+        self._deferrals_count += 1
+
+    def resume(self) -> None:
+        """End one `defer`. The last one tries the operations under the keys that have changed meanwhile."""
+        self._deferrals_count -= 1
+        if self._deferrals_count == 0 and self._deferred:
+            keys, self._deferred = self._deferred, []
+            for key in keys:
+                self._try_parked(key)
+
     def complete(self, key: Hashable) -> int:
         """`key` has changed: notify its watchers and try its parked operations. Returns how many operations completed."""
         if key in self._one_shot_watchers:
             for watcher in self._one_shot_watchers.pop(key):
                 watcher.on_change()
+        return self._try_parked(key)
+
+    def _try_parked(self, key: Hashable) -> int:
         watchers = self._watchers.get(key)
         if not watchers:
+            return 0
+        if self._deferrals_count:
+            self._deferred.append(key)
             return 0
         completed_count = 0
         # Iterate over a copy: a response may close its connection, which cancels other parkings, or park the next request.

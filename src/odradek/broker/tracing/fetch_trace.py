@@ -7,10 +7,12 @@ therefore decoded after it has been sent, without its records.
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from time import perf_counter_ns
 from typing import Any, Final, final
 
 from odradek.base.clock import Clock
+from odradek.base.errors import CorruptRecords
 from odradek.broker.fetch.cold_reads import Warming
 from odradek.broker.fetch.parked import ParkedFetch
 from odradek.broker.fetch.request import read_fetch
@@ -28,6 +30,8 @@ Pieces = Sequence[bytes | FileRange]
 # A response with more bytes than this, excluding records, takes too long to decode on the event loop. It has about 1,500 partitions.
 DECODED_BYTES_MAX: Final = 64 << 10
 OFFSET_SIZE: Final = 8
+# What `_without_records` leaves of a file range. Small, recent records are part of the response's bytes instead.
+PLACEHOLDER: Final = b"\0"
 
 
 @final
@@ -134,23 +138,25 @@ def _rows(response: FetchResponse, version: int, pieces: Pieces, session: Sessio
     for topic in response.responses:
         is_traced = topic.topic_id == session.topic_id if version >= FETCH_TOPIC_ID_SINCE else topic.topic == session.topic
         for one in topic.partitions:
-            records = next(ranges) if one.records else None
+            records = next(ranges) if one.records == PLACEHOLDER else one.records or None
             diverges_at = one.diverging_epoch.end_offset if one.diverging_epoch.epoch >= 0 else None
             if not is_traced or (records is None and not one.error_code and diverges_at is None):
                 continue
             row: dict[str, Any] = {"partition": one.partition_index, "offset": None, "bytes": 0, "segment": None, "position": None}
             if records is not None:
-                row["bytes"] = records.size
+                row["bytes"] = records.size if isinstance(records, FileRange) else len(records)
                 if len(rows) < PARTITIONS_SHOWN:
                     row.update(_located(records, session.topic, one.partition_index, partitions))
             rows.append({**row, "high_watermark": one.high_watermark, "diverges_at": diverges_at, "error": error_name(one.error_code)})
     return rows
 
 
-def _located(records: FileRange, topic: str, index: int, partitions: PartitionRegistry) -> dict[str, int]:
+def _located(records: FileRange | bytes | memoryview, topic: str, index: int, partitions: PartitionRegistry) -> dict[str, int]:
     """Read the base offset of the first batch. Its page is in memory, because it has just been sent."""
     try:
-        offset = int.from_bytes(records.file.pread(OFFSET_SIZE, records.position), "big")
+        offset = int.from_bytes(
+            records.file.pread(OFFSET_SIZE, records.position) if isinstance(records, FileRange) else records[:OFFSET_SIZE]
+        )
     except OSError:
         return {}
     partition = partitions.get(topic, index)
@@ -158,7 +164,13 @@ def _located(records: FileRange, topic: str, index: int, partitions: PartitionRe
     if partition is None or not 0 <= offset < partition.log.log_end_offset:
         return {}
     segment = partition.log.segments.floor(offset)
-    return {"offset": offset} if segment is None else {"offset": offset, "segment": segment.base_offset, "position": records.position}
+    position = None
+    if segment is not None:
+        with suppress(OSError, CorruptRecords):
+            position = records.position if isinstance(records, FileRange) else segment.position_of(offset)
+    if segment is None or position is None:
+        return {"offset": offset}
+    return {"offset": offset, "segment": segment.base_offset, "position": position}
 
 
 def _described(row: dict[str, Any]) -> str:

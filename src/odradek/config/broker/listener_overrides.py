@@ -8,6 +8,7 @@ from odradek.config.broker.network_settings import (
     CONNECTIONS_MAX_REAUTH_MS,
     MAX_CONNECTION_CREATION_RATE,
     MAX_CONNECTIONS,
+    NUM_NETWORK_THREADS,
 )
 from odradek.config.broker.security_settings import (
     SASL_ENABLED_MECHANISMS,
@@ -65,6 +66,7 @@ OF_EACH_LISTENER = frozenset(
     for row in (
         MAX_CONNECTIONS,
         MAX_CONNECTION_CREATION_RATE,
+        NUM_NETWORK_THREADS,
         CONNECTIONS_MAX_IDLE_MS,
         CONNECTIONS_MAX_REAUTH_MS,
         SASL_ENABLED_MECHANISMS,

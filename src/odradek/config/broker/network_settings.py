@@ -96,10 +96,9 @@ SOCKET_CONNECTION_SETUP_TIMEOUT_MAX_MS = long(
 NUM_NETWORK_THREADS = integer(
     "num.network.threads",
     3,
-    "Threads that read and write sockets in a Java broker; Odradek has one event loop.",
+    "The most threads per listener that encrypt and decrypt, and the most that run TLS handshakes, within the available cores.",
     importance=HIGH,
     scope=CLUSTER_WIDE,
-    effect=INERT,
     minimum=1,
 )
 

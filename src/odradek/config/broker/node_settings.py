@@ -379,9 +379,8 @@ BACKGROUND_THREADS = integer(
 NUM_IO_THREADS = integer(
     "num.io.threads",
     8,
-    "Threads that handle requests in a Java broker; Odradek has one event loop.",
+    "The most threads that decompress and validate records, and the most that recompress them, within the available cores.",
     importance=HIGH,
     scope=CLUSTER_WIDE,
-    effect=INERT,
     minimum=1,
 )

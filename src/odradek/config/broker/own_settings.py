@@ -220,6 +220,13 @@ OPENED_BATCH_MAX_BYTES = integer(
     minimum=1 << 20,
 )
 
+WORKER_TASK_MIN_US = integer(
+    "odradek.worker.task.min.us",
+    500,
+    "TLS and validation tasks that are estimated to take this long go to a worker thread. A saturated node also hands over shorter ones.",
+    minimum=0,
+)
+
 VALIDATE_RECORDS = boolean(
     "odradek.validate.records",
     True,

@@ -13,6 +13,7 @@ from collections import deque
 
 from odradek.storage.files.descriptors import is_descriptor_shortage
 from odradek.storage.files.filesystem import File, FileSystem
+from odradek.storage.files.last_writes import LastWrites
 
 # A quarter of the usual hard limit of 4,096 descriptors; sockets need the rest.
 OPEN_FILES_MAX = 1024
@@ -21,11 +22,12 @@ OPEN_FILES_MAX = 1024
 class OpenFiles:
     """The bounded set of open files of one node."""
 
-    __slots__ = ("_files_max", "_handles", "filesystem")
+    __slots__ = ("_files_max", "_handles", "filesystem", "last_writes")
 
     def __init__(self, filesystem: FileSystem, files_max: int = OPEN_FILES_MAX) -> None:
         assert files_max > 0
         self.filesystem = filesystem
+        self.last_writes = LastWrites()
         self._files_max = files_max
         self._handles: deque[FileHandle] = deque()
 

@@ -27,8 +27,9 @@ def slice_from(
         available = tail.end.written_size - tail.last_write_position
         if available <= bytes_max:
             # If two writes come before the next read, it would otherwise search the index and the file.
-            segments.active.remember(upper_bound, int(tail.end.written_size))
+            tail.mark_read_to_end()
             return LogSlice(tail.file_handle.file(), int(tail.last_write_position), int(available), upper_bound)
+    tail.recall_read_end(offset)
     segment = segments.floor(offset)
     if segment is None:
         raise MovedToRemote(offset, local_log_start_offset=segments.first.base_offset)

@@ -34,6 +34,7 @@ from odradek.records.header import (
 )
 from odradek.storage.errors import DiskStalled
 from odradek.storage.files.filesystem import File
+from odradek.storage.files.last_writes import LastWrite
 from odradek.storage.files.open_files import FileHandle
 from odradek.storage.producers.entry import CachedBatch, ProducerEntry
 from odradek.storage.segment.segment import Segment
@@ -191,6 +192,9 @@ class LogTail:
 
     __slots__ = (
         "_begun",
+        "_earlier_read_end",
+        "_last_write",
+        "_read_end",
         "_segment",
         "_stuck",
         "appended_bytes",
@@ -252,6 +256,10 @@ class LogTail:
         # The start of the last write. Readers that have caught up start there and need no index lookup.
         self.last_write_offset: i64 = -1
         self.last_write_position: i64 = -1
+        self._last_write: LastWrite | None = None
+        # The offset and position at which the latest two reads to the log's end stopped.
+        self._read_end: tuple[i64, i64] = (-1, -1)
+        self._earlier_read_end: tuple[i64, i64] = (-1, -1)
         # Both are None while empty, because they take 360 bytes and most logs are idle.
         self.staged_parts: list[bytes | memoryview] | None = None
         self.staged_small: BytesWriter | None = None
@@ -437,6 +445,7 @@ class LogTail:
         end = self.end
         self.last_write_offset = self.log_end_offset
         self.last_write_position = end.written_size
+        self._keep_last_write(None)
         end.mark_written_up_to(begun.mark)
         self.log_end_offset = begun.end_offset
         self.owner.write_ended()
@@ -491,14 +500,45 @@ class LogTail:
         self.found_end_offset = min(self.found_end_offset, log_end_offset)
         self.last_write_offset = -1
         self.last_write_position = -1
+        self._read_end = (-1, -1)
+        self._earlier_read_end = (-1, -1)
+
+    def mark_read_to_end(self) -> None:
+        """Note where a reader continues. This is much cheaper than `Segment.remember`, and the position is rarely needed."""
+        if self._read_end[0] != self.log_end_offset:
+            self._earlier_read_end = self._read_end
+            self._read_end = (self.log_end_offset, self.end.written_size)
+
+    def recall_read_end(self, offset: i64) -> None:
+        """Tell the active segment the position of `offset`, if a recent read stopped there."""
+        found_offset, position = self._read_end if self._read_end[0] == offset else self._earlier_read_end
+        if found_offset == offset:
+            self._segment.remember(offset, position)
+
+    def last_write_from(self, offset: i64, size: i64) -> bytes | None:
+        """The `size` bytes at `offset`, if they are the latest write and in memory. Asking for that write keeps the next ones."""
+        if offset != self.last_write_offset:
+            return None
+        slot = self._last_write
+        if slot is None or slot.is_evicted:
+            slot = self._last_write = self._segment.open_files.last_writes.new_slot()
+        data = slot.data
+        return data if data is not None and len(data) == size else None
+
+    def _keep_last_write(self, data: bytes | None) -> None:
+        if self._last_write is not None:
+            self._last_write.replace(data)
 
     def _write(self) -> None:
         file = self.file_handle.file()
         small = self.staged_small
         if self.staged_parts is None and small is not None:
-            file.append(small.getvalue())
+            data = small.getvalue()
+            file.append(data)
+            self._keep_last_write(data)
         else:
             file.append_gathered(self._all_parts())
+            self._keep_last_write(None)
             self.staged_parts = None
         self.staged_small = None
         self.staged_bytes = 0

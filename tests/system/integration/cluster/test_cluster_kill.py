@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from tests.sampling import random_seed
+from tests.system.integration import tls_torture
 from tests.system.integration.cluster_torture import ACKNOWLEDGED_MIN, Scenario
 from tests.system.integration.isolated_network import missing_reason
 
@@ -28,6 +29,14 @@ def test_nothing_acknowledged_is_lost_when_nodes_of_a_cluster_are_killed_under_l
 
     assert verdict.faults == [], f"TORTURE_SEED={seed}: {verdict}"
     assert verdict.acknowledged > ACKNOWLEDGED_MIN
+
+
+@pytest.mark.always
+@pytest.mark.timeout(SCENARIO_SECONDS_MAX)
+def test_workers_lose_nothing_when_a_tls_node_is_killed_at_full_speed(tmp_path):
+    _, tasks = tls_torture.run(tmp_path, 1, random_seed())
+
+    assert {"validation", "replication", "network-SSL", "handshake-SSL"} <= set(tasks)
 
 
 @pytest.mark.skipif(missing_reason() is not None, reason=str(missing_reason()))
