@@ -72,6 +72,11 @@ COMMAND: Final = Entry(
             "odradek.cli.connect.offsets",
             examples=("odradek connect offsets orders-to-search", "odradek connect offsets orders-to-search --reset --yes"),
         ),
+        "compare": Entry(
+            "compare captured tables with their topics, and repair the topics",
+            "odradek.cli.connect.compare",
+            examples=("odradek connect compare orders-cdc", "odradek connect compare orders-cdc public.orders --repair --yes"),
+        ),
         "plugins": Entry(
             "list a worker's connectors, transformations and converters, or the settings of one",
             "odradek.cli.connect.plugins",

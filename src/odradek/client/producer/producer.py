@@ -433,10 +433,11 @@ class Producer(BulkSending, TransactionalSending, ClosedWhenAbandoned):
         await self.flush(timeout_s=timeout_s)
         self._failure_log.write()
 
-    async def partitions(self, topic: str, *, timeout_s: float | None = None) -> int:
+    async def partitions(self, topic: str, *, timeout_s: float | None = None, refresh: bool = False) -> int:
         """Return the number of partitions of a topic.
 
         `timeout_s` replaces `max.block.ms`, and makes the call fail immediately if the cluster has never been reachable.
+        `refresh` also starts a metadata update, so that later calls and records use partitions that were just added.
 
         Raises:
             ClientError: the broker returns an error for the topic, or its metadata does not arrive in time.
@@ -445,6 +446,8 @@ class Producer(BulkSending, TransactionalSending, ClosedWhenAbandoned):
         1
         """
         self._check_open()
+        if refresh:
+            self._leaders.doubt([topic])
         try:
             async with asyncio.timeout(self._block_s if timeout_s is None else timeout_s):
                 while (described := self._leaders.topic(topic)) is None:

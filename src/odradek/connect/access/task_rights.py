@@ -30,6 +30,11 @@ class TaskRights:
         if denial := self._rights.denial(self._config, [use]) or await self._rights.creation_denial(self._config, [use]):
             raise self.error(denial)
 
+    def problem(self, operation: AclOperation, topic: str) -> str:
+        """The denial of an operation without which the task can continue; empty if it is allowed."""
+        denial = self._rights.denial(self._config, [Use(operation, topic)])
+        return "" if denial is None else f"the connector's owner may not {denial.what}"
+
     async def confirm_rights(self) -> None:
         await self._rights.access.refresh()
         if denial := self.denial():

@@ -23,6 +23,7 @@ from odradek.serde.formats.codec import Decoding, UnknownMessage
 from odradek.serde.formats.protobuf import ProtobufCodec
 from odradek.serde.protobuf_serde import ProtobufSerde
 from odradek.serde.reader import RecordReader
+from odradek.serde.registry_client import RegistryClient
 from odradek.serde.schema_choice import SchemaChoice
 from odradek.values.conversion import Convert, conversion, nullable
 
@@ -50,6 +51,10 @@ class ProtobufConverter:
         self._given: BoundedCache[tuple[registered_schema.Schema, Schema], Convert] = BoundedCache(SCHEMAS_MAX)
         self._choice = SchemaChoice(self._registry, self._settings, subject=None, rules=None)
         self._types = RegisteredTypes(self._choice, lambda registered, own: _schema_of(self._codec(registered, own)), is_key=is_key)
+
+    @property
+    def registry(self) -> RegistryClient:
+        return self._registry
 
     @classmethod
     def from_config(cls, config: Mapping[str, str], *, is_key: bool) -> Self:

@@ -21,6 +21,7 @@ from odradek.serde.bounded_cache import BoundedCache
 from odradek.serde.errors import RegistryUnreachable, SerdeError
 from odradek.serde.formats.codec import Decoding, Serde, open_codec
 from odradek.serde.reader import RecordReader
+from odradek.serde.registry_client import RegistryClient
 from odradek.serde.schema_choice import SchemaChoice
 from odradek.values.conversion import Convert, Rule, conversion, nullable
 
@@ -55,6 +56,10 @@ class RegistryConverter(ABC):
         self._last: tuple[Schema, Serde, Convert] | None = None
         choice = SchemaChoice(self._registry, self._settings, subject=None, rules=None)
         self._types = RegisteredTypes(choice, self._connect_schema, is_key=is_key)
+
+    @property
+    def registry(self) -> RegistryClient:
+        return self._registry
 
     @classmethod
     def from_config(cls, config: Mapping[str, str], *, is_key: bool) -> Self:

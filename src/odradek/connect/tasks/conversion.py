@@ -11,6 +11,7 @@ from odradek.connect.converters.converter import Converter, HeaderConverter
 from odradek.connect.converters.json_converter import JsonConverter
 from odradek.connect.core.error_handling import Stage
 from odradek.connect.data.record import ConnectHeader, ConnectRecord
+from odradek.connect.data.schema import STRING
 from odradek.connect.tasks.java_keys import JavaKeys
 from odradek.connect.tasks.source_writing import Outgoing, Row
 from odradek.connect.transforms.chain import Step, chain_of
@@ -117,6 +118,22 @@ class SourceOutlet:
         if isinstance(self._key, JsonConverter):
             self._key = JavaKeys(self._key)
 
+    @property
+    def converters(self) -> tuple[Converter, Converter]:
+        """For keys and for values."""
+        return self._key, self._value
+
+    def header(self, topic: str, name: str, text: str) -> Header:
+        return Header(name, self._header.write(topic, name, text, STRING))
+
+    def routed(self, topic: str) -> str:
+        """The topic after the transformations that rename whole topics."""
+        record = ConnectRecord(topic)
+        for step in self._transformations:
+            if step.renames_topics:
+                record = step.apply(record) or record
+        return record.topic
+
     def plain(self, records: Sequence[ConnectRecord]) -> list[Row]:
         """See `Outlet.plain`."""
         found: list[Row] = []
@@ -134,7 +151,7 @@ class SourceOutlet:
             return found
         return found
 
-    def write(self, record: ConnectRecord) -> Outgoing | None:
+    def write(self, record: ConnectRecord, *, has_value: bool = True) -> Outgoing | None:
         if self._transformations:
             self.stage = Stage.TRANSFORMATION
             for transformation in self._transformations:
@@ -150,7 +167,7 @@ class SourceOutlet:
         self.stage, self.class_name = KEY_STAGE, key_name
         key = self._key.write(topic, record.key, record.key_schema, headers)
         self.stage, self.class_name = VALUE_STAGE, value_name
-        value = self._value.write(topic, record.value, record.value_schema, headers)
+        value = self._value.write(topic, record.value, record.value_schema, headers) if has_value else None
         return Outgoing(topic, key, value, record.partition, record.timestamp, headers)
 
     def _headers_of(self, record: ConnectRecord) -> list[Header]:

@@ -51,7 +51,7 @@ class ExactWriting:
         self._interval_s = interval_ms / 1_000 if settings.transaction_boundary.lower() == "interval" else 0.0
         needed = {**NEEDED, "transaction.timeout.ms": str(min(round(self._interval_s * 1_000) + GRACE_MS, TRANSACTION_MS_MAX))}
         own = {"transactional.id": transactional_id(plan.worker.group_id, plan.id), "enable.idempotence": "true"}
-        self._producer = Producer(settings=plan.client.producer(needed) | own)
+        self.producer = Producer(settings=plan.client.producer(needed) | own)
         self._offsets = SourceOffsets()
         self._read: dict[bytes, tuple[Fields, Fields]] = {}
         self._is_open = False
@@ -67,23 +67,23 @@ class ExactWriting:
                 )
                 await self._signals.pause_s(PAUSE_S)
                 continue
-            await self._producer.start()
+            await self.producer.start()
             try:
                 self._offsets.by_connector[self._plan.id.connector] = await self._host.owned_offsets()
             except BaseException:
-                await self._producer.close()
+                await self.producer.close()
                 raise
             return self._offsets.of(self._plan.id.connector)
         return None
 
     async def end(self) -> None:
-        await close_within(self._producer, self._plan.worker.offset_flush_timeout_ms)
+        await close_within(self.producer, self._plan.worker.offset_flush_timeout_ms)
 
     async def write(self, outgoing: Outgoing | None, partition: Fields, offset: Fields) -> None:
         self._open()
         if outgoing is not None:
             try:
-                await sent_to(self._producer, outgoing)
+                await sent_to(self.producer, outgoing)
             except Misuse as error:
                 # A skipped record would be lost permanently, so fail regardless of `errors.tolerance`.
                 raise ToleranceExceeded(error) from error
@@ -92,7 +92,7 @@ class ExactWriting:
     def write_together(self, topic: str, rows: Sequence[Row], places: Places) -> int:
         """A record that fails later also fails the commit."""
         self._open()
-        count = placed_together(self._producer, topic, rows, BlockDelivery())
+        count = placed_together(self.producer, topic, rows, BlockDelivery())
         self._read |= {compact_json(place[0]): place for place in last_places(places[:count])}
         return count
 
@@ -100,9 +100,12 @@ class ExactWriting:
         """The start of a transaction that is due."""
         return self._since_s if self._is_open and asyncio.get_running_loop().time() - self._since_s >= self._interval_s else None
 
+    def is_stored(self) -> bool:
+        return not self._is_open
+
     def _open(self) -> None:
         if not self._is_open:
-            self._producer.begin_transaction()
+            self.producer.begin_transaction()
             self._is_open = True
             self._since_s = asyncio.get_running_loop().time()
 
@@ -118,8 +121,8 @@ class ExactWriting:
         read = list(self._read.values())
         for partition, offset in read:
             key, value = self._offsets.record(self._plan.id.connector, partition, offset)
-            await sent_to(self._producer, Outgoing(self._plan.worker.offset_storage_topic, key, value, None, None, ()))
-        await self._producer.commit_transaction()
+            await sent_to(self.producer, Outgoing(self._plan.worker.offset_storage_topic, key, value, None, None, ()))
+        await self.producer.commit_transaction()
         self._is_open = False
         self._read.clear()
         return read
@@ -129,6 +132,6 @@ class ExactWriting:
         if self._is_open:
             with suppress(ClientError, TimeoutError):
                 async with asyncio.timeout(self._plan.worker.offset_flush_timeout_ms / 1_000):
-                    await self._producer.abort_transaction()
+                    await self.producer.abort_transaction()
             self._is_open = False
         return []

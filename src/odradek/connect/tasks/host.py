@@ -15,6 +15,7 @@ from odradek.connect.core.isolation import runs_in_process
 from odradek.connect.core.source_offsets import Fields
 from odradek.connect.core.worker_settings import WorkerSettings
 from odradek.connect.plugin.catalog import ConnectorClass
+from odradek.connect.repair.state import TableRequest
 from odradek.security.acl import AclOperation
 
 
@@ -98,6 +99,14 @@ class Host(Protocol):
 
     async def readable_topics(self) -> list[str]:
         """The existing topics that the owner may read. Raises ConnectError."""
+        ...
+
+    async def topic_problem(self, operation: AclOperation, topic: str) -> str:
+        """Why a source may not treat a topic as its own: its owner lacks the permission, or another source writes to it; else empty."""
+        ...
+
+    async def table_requests(self) -> dict[str, TableRequest]:
+        """The last requests to compare and to repair the connector's tables."""
         ...
 
     async def fence(self) -> None:

@@ -34,6 +34,8 @@ class OwnOffsetsHost:
         self.authorize = host.authorize
         self.confirm_rights = host.confirm_rights
         self.readable_topics = host.readable_topics
+        self.topic_problem = host.topic_problem
+        self.table_requests = host.table_requests
         self.fence = host.fence
 
     async def first_offsets(self) -> list[tuple[Fields, Fields]]:

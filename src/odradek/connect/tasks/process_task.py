@@ -30,6 +30,7 @@ from odradek.connect.core.restarts import is_worth_restarting
 from odradek.connect.core.source_offsets import Fields
 from odradek.connect.plugin.errors import ConnectError
 from odradek.connect.plugin.settings import settings_from
+from odradek.connect.repair.state import TableRequest
 from odradek.connect.tasks.host import Signals, TaskPlan
 from odradek.connect.tasks.process_messages import Answer, Call, End, Line, MemoryLimit, Told
 from odradek.connect.tasks.task_run import run_task
@@ -164,6 +165,12 @@ class _WorkerHost:
 
     async def readable_topics(self) -> list[str]:
         return list(await self._asked("readable_topics"))
+
+    async def topic_problem(self, operation: AclOperation, topic: str) -> str:
+        return str(await self._asked("topic_problem", operation, topic))
+
+    async def table_requests(self) -> dict[str, TableRequest]:
+        return dict(await self._asked("table_requests"))
 
     async def fence(self) -> None:
         await self._asked("fence")

@@ -5,18 +5,19 @@ from __future__ import annotations
 import asyncio
 import logging
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from itertools import groupby, islice
 from operator import attrgetter
-from typing import Any, Final, Protocol, final
+from typing import Any, Final, Protocol, TypeVar, final
 
 from odradek.base.backoff import Backoff
 from odradek.base.json_value import compact_json
+from odradek.client.errors import ClientError
 from odradek.connect.core.error_handling import FILTERED, Failure, Stage
 from odradek.connect.core.owners import OWNER
 from odradek.connect.core.source_offsets import Fields
 from odradek.connect.data.record import ConnectRecord
-from odradek.connect.plugin.connector import SourceConnector
+from odradek.connect.plugin.connector import RETAINED, SourceConnector
 from odradek.connect.plugin.errors import ConnectError, RetriableError
 from odradek.connect.tasks.host import Host, Signals, TaskPlan
 from odradek.connect.tasks.record_errors import RecordErrors
@@ -28,9 +29,12 @@ from odradek.security.acl import AclOperation
 
 log = logging.getLogger("odradek.connect")
 
+T = TypeVar("T")
+
 EMPTY_POLL_S: Final = 0.1
 # For a transient error that specifies no delay.
 RETRY_BACKOFF: Final = Backoff(0.1, 2.0)
+METADATA_ATTEMPTS_MAX: Final = 6
 # Fewer consecutive records of one topic are cheaper to send individually.
 TOGETHER_MIN: Final = 4
 # Converted records are appended to their batches while they are still in the CPU cache.
@@ -54,9 +58,26 @@ class Outlet(Protocol):
         ...
 
 
+class Companion(Protocol):
+    """Work that alternates with a source's polls, and writes through its task. A stop cancels a pending call."""
+
+    async def start(self) -> None: ...
+
+    def is_due(self) -> bool:
+        """Whether the last poll needs the next two calls."""
+
+    async def before_send(self, records: Sequence[ConnectRecord]) -> None:
+        """The poll's records and offsets are sent only if this returns."""
+
+    async def after_send(self, *, is_idle: bool) -> bool:
+        """Returns whether it has work, in which case the task polls again without a pause."""
+
+    async def close(self) -> None: ...
+
+
 @final
 class SourceTask:
-    """`run` covers the task's whole lifecycle. The object is also the connector's `SourceContext`."""
+    """`run` covers the task's whole lifecycle. The object is also the connector's `SourceContext` and a repair's `Output`."""
 
     def __init__(
         self,
@@ -91,8 +112,8 @@ class SourceTask:
         """Return a source partition's offset as of task startup."""
         return next((offset for known, offset in self._offsets.get(_string_fields(partition), ()) if known == partition), None)
 
-    async def run(self, source: SourceConnector[Any]) -> None:
-        """Run until stopped. Raises the error that fails the task."""
+    async def run(self, source: SourceConnector[Any], companion_of: Callable[[SourceConnector[Any], Places], Companion | None]) -> None:
+        """Run until stopped. `companion_of` gets the open source and its offsets. Raises the error that fails the task."""
         self._source = source
         offsets = await self._writing.begin()
         if offsets is None:
@@ -100,18 +121,18 @@ class SourceTask:
         for one in offsets:
             self._offsets.setdefault(_string_fields(one[0]), []).append(one)
         try:
-            await self._run_open()
+            await self._run_open(lambda: companion_of(source, offsets))
         finally:
             await self._writing.end()
 
-    async def _run_open(self) -> None:
+    async def _run_open(self, companion: Callable[[], Companion | None]) -> None:
         try:
             await self._source.open()
             if self._source.has_debezium_format:
                 self._outlet.use_debezium_format()
             self._host.on_running()
             try:
-                await self._move()
+                await self._move(companion())
                 await self._tell(await self._writing.store())
             except BaseException:
                 await self._tell(await self._writing.give_up())
@@ -122,12 +143,15 @@ class SourceTask:
     async def _tell(self, stored: Places) -> None:
         if stored:
             self.stored |= {compact_json(one[0]): one for one in stored}
-            await self._source.on_stored(stored)
+            if positions := [one for one in stored if RETAINED not in one[0]]:
+                await self._source.on_stored(positions)
 
-    async def _move(self) -> None:
+    async def _move(self, companion: Companion | None) -> None:
         stopped: asyncio.Task[bool] = asyncio.create_task(self._signals.stop.wait())
         watch = asyncio.create_task(watch_writes(self._writing.pending, self._plan.worker.offset_flush_timeout_ms / 1_000, self._host))
         try:
+            if companion is not None:
+                await _unless_stopped(companion.start(), stopped)
             while not self._signals.stop.is_set():
                 if self._signals.is_paused:
                     await self._tell(await self._writing.store())
@@ -139,15 +163,19 @@ class SourceTask:
                 self._stall.on_turn()
                 started_s = time.monotonic()
                 records = await self._poll(stopped)
-                await self._send_all(records)
+                due = companion if companion is not None and companion.is_due() else None
+                if due is not None and (await _unless_stopped(due.before_send(records), stopped)).cancelled():
+                    break
+                await self.send(records)
                 if self._filtered:
                     self._host.on_dropped(FILTERED, self._filtered)
                     self._filtered = 0
-                if records:
-                    self._host.on_records(len(records))
-                else:
-                    for partition, offset in () if stopped.done() else self._source.idle_offsets():
-                        await self._writing.write(None, partition, offset)
+                for partition, offset in () if records or stopped.done() else self._source.idle_offsets():
+                    await self.advance(partition, offset)
+                turn = None if due is None or stopped.done() else await _unless_stopped(due.after_send(is_idle=not records), stopped)
+                if turn and turn.cancelled():
+                    break
+                if not records and not (turn and turn.result()):
                     # A source that waits for records itself must not be delayed further.
                     await self._signals.pause_s(EMPTY_POLL_S - (time.monotonic() - started_s))
                 del records  # the next poll reuses their memory
@@ -156,14 +184,14 @@ class SourceTask:
         finally:
             stopped.cancel()
             watch.cancel()
+            if companion is not None:
+                await companion.close()
 
     async def _poll(self, stopped: asyncio.Task[bool]) -> Sequence[ConnectRecord]:
         """Poll the source. A pending poll is cancelled when the task is stopped."""
-        polling = asyncio.ensure_future(self._source.poll())
         try:
-            either: list[asyncio.Future[Any]] = [polling, stopped]
-            await asyncio.wait(either, return_when=asyncio.FIRST_COMPLETED)
-            records = polling.result() if polling.done() else []
+            polling = await _unless_stopped(self._source.poll(), stopped)
+            records = [] if polling.cancelled() else polling.result()
             self._stall.on_success()
             return records
         except RetriableError as error:
@@ -171,16 +199,44 @@ class SourceTask:
             log.info("a source is temporarily unavailable", extra={"task": str(self._plan.id), "reason": str(error)})
             await self._signals.pause_s(RETRY_BACKOFF.delay(self._stall.failures - 1) if error.retry_s is None else error.retry_s)
             return []
-        finally:
-            if not polling.done():
-                polling.cancel()
-                await asyncio.wait([polling])
 
-    async def _send_all(self, records: Sequence[ConnectRecord]) -> None:
+    async def advance(self, partition: Fields, offset: Fields) -> None:
+        await self._writing.write(None, partition, offset)
+
+    async def flush(self) -> None:
+        try:
+            while not self._writing.is_stored():
+                storing = asyncio.ensure_future(self._writing.store())
+                try:
+                    await asyncio.wait([storing])
+                finally:
+                    # A stop must not interrupt a commit.
+                    await self._tell(await storing)
+                await asyncio.sleep(0 if self._writing.is_stored() else EMPTY_POLL_S)
+        except ClientError as error:
+            raise ConnectError(f"the task's records cannot be stored: {error}") from error
+
+    async def use_partitions(self, topic: str, count: int) -> None:
+        for attempt in range(METADATA_ATTEMPTS_MAX):
+            if await self._writing.producer.partitions(topic, refresh=True) == count:
+                return
+            await asyncio.sleep(RETRY_BACKOFF.delay(attempt))
+        raise RetriableError(f"the producer has not found the {count} partitions of {topic}")
+
+    async def send_serialized(self, topic: str, rows: Sequence[Row], partition: Fields, offset: Fields) -> None:
+        if topic not in self._topics:
+            await self._use_topic(topic)
+        for row in rows:
+            await self._writing.write(Outgoing(topic, *row), partition, offset)
+        self._host.on_records(len(rows))
+
+    async def send(self, records: Sequence[ConnectRecord]) -> None:
         for _, group in groupby(records, attrgetter("topic")):
             while run := list(islice(group, TOGETHER_MAX)):
                 for record in run[self._send_plain(run) :]:
                     await self._send(record)
+        if records:
+            self._host.on_records(len(records))
 
     def _send_plain(self, records: Sequence[ConnectRecord]) -> int:
         """Send the leading records that qualify for the fast path in one call, at a third of the cost, and return their count."""
@@ -199,12 +255,15 @@ class SourceTask:
         except Exception as error:  # any converter or transformation error, including third-party ones
             outgoing = await self._write_again(record, error)
         if outgoing is not None and outgoing.topic not in self._topics:
-            if OWNER in self.config:
-                await self._host.authorize(AclOperation.WRITE, outgoing.topic)
-            await self._creation.ensure(outgoing.topic)
-            self._topics.add(outgoing.topic)
-            self._host.on_topic(outgoing.topic)
+            await self._use_topic(outgoing.topic)
         await self._writing.write(outgoing, record.source_partition, record.source_offset)
+
+    async def _use_topic(self, topic: str) -> None:
+        if OWNER in self.config:
+            await self._host.authorize(AclOperation.WRITE, topic)
+        await self._creation.ensure(topic)
+        self._topics.add(topic)
+        self._host.on_topic(topic)
 
     async def _write_again(self, record: ConnectRecord, error: Exception) -> Outgoing | None:
         outcome = await after_lookups(lambda: self._outlet.write(record), error)
@@ -217,6 +276,24 @@ class SourceTask:
             return None
         self._filtered += outcome is None
         return outcome
+
+
+async def _unless_stopped(work: Awaitable[T], stopped: asyncio.Task[bool]) -> asyncio.Future[T]:
+    """The finished work, or a cancelled future if the task was stopped first. Raises the work's error."""
+    running = asyncio.ensure_future(work)
+    try:
+        either: list[asyncio.Future[Any]] = [running, stopped]
+        await asyncio.wait(either, return_when=asyncio.FIRST_COMPLETED)
+        if running.done():
+            running.result()
+            return running
+    finally:
+        if not running.done():
+            running.cancel()
+            await asyncio.wait([running])
+    cancelled: asyncio.Future[T] = asyncio.Future()
+    cancelled.cancel()
+    return cancelled
 
 
 def _string_fields(partition: Fields) -> frozenset[tuple[str, str]]:

@@ -72,6 +72,7 @@ class SourceWriting(Protocol):
 
     # False if a failed record must be identified, so that it can be skipped.
     can_write_together: bool
+    producer: Producer
 
     async def begin(self) -> Places | None:
         """Return the stored source offsets, or None if the task was stopped in the meantime."""
@@ -99,6 +100,10 @@ class SourceWriting(Protocol):
 
     def pending(self) -> object:
         """Identifies the write that Kafka has to acknowledge next; None if there is none."""
+        ...
+
+    def is_stored(self) -> bool:
+        """Whether all records and offsets are in Kafka."""
         ...
 
     async def end(self) -> None: ...
@@ -155,7 +160,7 @@ class RepeatingWriting:
         self._errors = errors
         self.can_write_together = not errors.is_tolerant
         self._host = host
-        self._producer = Producer(settings=plan.client.producer(NEEDED))
+        self.producer = Producer(settings=plan.client.producer(NEEDED))
         self._acknowledged = Acknowledged()
         self._failed: list[Delivery] = []
         self._blocks: deque[BlockDelivery] = deque()
@@ -164,8 +169,8 @@ class RepeatingWriting:
         self._unflushed_bytes = 0
 
     async def begin(self) -> Places | None:
-        await self._producer.start()
-        self._history = self._producer.track_history()
+        await self.producer.start()
+        self._history = self.producer.track_history()
         self._stored_s = asyncio.get_running_loop().time()
         try:
             if not self._plan.has_offsets_in_kafka:
@@ -183,7 +188,7 @@ class RepeatingWriting:
                 await self._output.verify()
 
     async def end(self) -> None:
-        await close_within(self._producer, self._plan.worker.offset_flush_timeout_ms)
+        await close_within(self.producer, self._plan.worker.offset_flush_timeout_ms)
 
     async def write(self, outgoing: Outgoing | None, partition: Fields, offset: Fields) -> None:
         sent: Delivery | None = None
@@ -192,12 +197,12 @@ class RepeatingWriting:
             try:
                 try:
                     # Try without `sent_to` first, because the coroutine would double the cost.
-                    sent = self._producer.send(
+                    sent = self.producer.send(
                         outgoing.topic, outgoing.value, key=outgoing.key, partition=outgoing.partition, headers=outgoing.headers,
                         timestamp_ms=outgoing.timestamp_ms,
                     )  # fmt: skip
                 except BufferFull:
-                    sent = await sent_to(self._producer, outgoing)
+                    sent = await sent_to(self.producer, outgoing)
             except Misuse as error:
                 await self._refused(error)
             else:
@@ -206,7 +211,7 @@ class RepeatingWriting:
 
     def write_together(self, topic: str, rows: Sequence[Row], places: Places) -> int:
         block = BlockDelivery()
-        count = placed_together(self._producer, topic, rows, block)
+        count = placed_together(self.producer, topic, rows, block)
         self._unflushed_bytes += sum([len(row[1] or b"") for row in rows[:count]])
         for partition, offset in last_places(places[:count]):
             self._acknowledged.add(partition, offset, block)
@@ -216,6 +221,9 @@ class RepeatingWriting:
 
     def pending(self) -> object:
         return self._acknowledged.oldest()
+
+    def is_stored(self) -> bool:
+        return self.pending() is None and not self._acknowledged.moved()
 
     def _on_sent(self, sent: Delivery) -> None:
         if sent.error is not None:
@@ -246,7 +254,7 @@ class RepeatingWriting:
         if self._unflushed_bytes > UNFLUSHED_BYTES_MAX:
             with suppress(TimeoutError):
                 async with asyncio.timeout(FLUSH_WAIT_S):
-                    await self._producer.flush()
+                    await self.producer.flush()
                 self._unflushed_bytes = 0
         await self._check_failed()
         self._acknowledged.settle()
@@ -262,7 +270,7 @@ class RepeatingWriting:
         """Wait for the records in flight, then store the source offsets."""
         try:
             async with asyncio.timeout(self._plan.worker.offset_flush_timeout_ms / 1_000):
-                await self._producer.flush()
+                await self.producer.flush()
         except TimeoutError:
             log.warning(
                 "timed out waiting for records to be written; storing offsets up to the last written record",

@@ -8,6 +8,7 @@ from collections.abc import Awaitable, Callable
 from dataclasses import replace
 from typing import Any
 
+from odradek.connect.connectors.cdc.record_format import CdcSource
 from odradek.connect.core.connector_settings import SinkSettings, SourceSettings
 from odradek.connect.core.error_handling import ErrorRules
 from odradek.connect.core.override_policy import check_overrides
@@ -25,8 +26,8 @@ from odradek.connect.tasks.host import Host, Signals, TaskPlan
 from odradek.connect.tasks.own_offsets_host import OwnOffsetsHost
 from odradek.connect.tasks.record_errors import RecordErrors
 from odradek.connect.tasks.sink_task import SinkTask
-from odradek.connect.tasks.source_task import SourceTask
-from odradek.connect.tasks.source_writing import RepeatingWriting
+from odradek.connect.tasks.source_task import Companion, SourceTask
+from odradek.connect.tasks.source_writing import Places, RepeatingWriting
 from odradek.connect.tasks.topic_creation import TopicCreation, TopicRules
 from odradek.security.acl import AclOperation
 
@@ -75,9 +76,18 @@ async def _run_source(plan: TaskPlan, connector: type[SourceConnector[Any]], hos
     rules = TopicRules.read(plan.config) if plan.worker.topic_creation_enable else TopicRules()
     creation = TopicCreation(rules, plan.client)
     writing = ExactWriting(plan, settings, host, signals) if plan.worker.is_exactly_once else RepeatingWriting(plan, errors, host)
-    source = SourceTask(plan, outlet_of(plan.config, plan.defaults), errors, creation, writing, host, signals)
+    outlet = outlet_of(plan.config, plan.defaults)
+    source = SourceTask(plan, outlet, errors, creation, writing, host, signals)
+
+    def companion_of(opened: SourceConnector[Any], offsets: Places) -> Companion | None:
+        if not isinstance(opened, CdcSource):
+            return None
+        from odradek.connect.repair.repairs import Repairs
+
+        return Repairs(plan, opened.capture, outlet, creation, host, source, offsets)
+
     try:
-        await source.run(connector(settings_from(connector.settings_class, plan.config), source))
+        await source.run(connector(settings_from(connector.settings_class, plan.config), source), companion_of)
     finally:
         if own_host is not None:
             await own_host.leave(list(source.stored.values()))

@@ -21,6 +21,7 @@ from odradek.connect.core.configs import TaskId
 from odradek.connect.core.error_handling import FILTERED, Notice, trace_of
 from odradek.connect.core.source_offsets import Fields
 from odradek.connect.plugin.errors import RetriableError
+from odradek.connect.repair.state import TableRequest
 from odradek.connect.store.errors import StoreFailed
 from odradek.connect.tasks.host import Signals, TaskPlan
 from odradek.connect.tasks.task_process import run_in_process
@@ -51,6 +52,10 @@ class Owner(Protocol):
     def on_topic(self, thread: TaskThread, topic: str) -> None: ...
 
     async def store_offsets(self, connector: str, offsets: Offsets) -> None: ...
+
+    async def topic_problem(self, thread: TaskThread, operation: AclOperation, topic: str) -> str: ...
+
+    async def table_requests(self, connector: str) -> dict[str, TableRequest]: ...
 
     async def fence(self, connector: str) -> None: ...
 
@@ -171,6 +176,12 @@ class TaskThread:
 
     async def readable_topics(self) -> list[str]:
         return await self._asked(self.rights.readable_topics)
+
+    async def topic_problem(self, operation: AclOperation, topic: str) -> str:
+        return await self._asked(lambda: self._owner.topic_problem(self, operation, topic))
+
+    async def table_requests(self) -> dict[str, TableRequest]:
+        return await self._asked(lambda: self._owner.table_requests(self.id.connector))
 
     async def fence(self) -> None:
         """See `Host`."""

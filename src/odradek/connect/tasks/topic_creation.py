@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final, final
 
 from odradek.base.error_codes import ErrorCode
@@ -17,6 +17,8 @@ from odradek.connect.client_settings import ClientSettings
 
 PREFIX: Final = "topic.creation."
 DEFAULT: Final = "default"
+CLEANUP_POLICY: Final = "cleanup.policy"
+COMPACT: Final = "compact"
 _OWN: Final = frozenset({"include", "exclude", "partitions", "replication.factor"})
 
 
@@ -80,9 +82,16 @@ class TopicCreation:
 
     async def ensure(self, name: str) -> None:
         """Create the topic if it does not exist and topic creation is configured. Raises ClientError."""
-        new = self._rules.topic(name)
-        if new is None:
-            return
+        if self._rules.groups:
+            await self.create(name)
+
+    async def create(self, name: str, *, is_compacted: bool = False) -> None:
+        """Create the topic if it does not exist. Raises ClientError, or SettingError if its rules contradict `is_compacted`."""
+        new = self._rules.topic(name) or NewTopic()
+        if is_compacted:
+            if (policy := new.settings.get(CLEANUP_POLICY, COMPACT)) != COMPACT:
+                raise SettingError(f"topic.repair needs {CLEANUP_POLICY}={COMPACT} for {name}, but {PREFIX}* sets {policy}")
+            new = replace(new, settings={**new.settings, CLEANUP_POLICY: COMPACT})
         async with Admin(settings=self._client.admin()) as admin:
             try:
                 (await admin.create_topics({name: new})).single()

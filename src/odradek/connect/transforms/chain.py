@@ -110,6 +110,7 @@ class Step:
     def __init__(self, transformation: Transformation, class_name: str, predicate: Predicate | None, *, is_negated: bool) -> None:
         self.class_name = class_name
         self.needs_lookups: bool = getattr(transformation, "needs_lookups", False)
+        self.renames_topics = isinstance(transformation, RegexRouter)
         self._apply = transformation.apply
         self._predicate = predicate
         self._is_negated = is_negated

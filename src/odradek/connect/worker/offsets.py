@@ -89,7 +89,7 @@ class ConnectorOffsets:
         return connector if issubclass(connector, SourceConnector) else SourceConnector
 
     async def _positions(self, name: str) -> list[tuple[Fields, Fields]]:
-        return [one for one in (await self._of_source(name)).of(name) if RETAINED not in one[0]]
+        return [one for one in (await self.of_source(name)).of(name) if RETAINED not in one[0]]
 
     async def _replace(self, name: str, offsets: Sequence[tuple[Fields, Fields | None]]) -> None:
         connector = self._source_class(self._connectors.config(name))
@@ -133,7 +133,7 @@ class ConnectorOffsets:
     def _own(self, name: str) -> OwnOffsets | None:
         return OwnOffsets.of(self._client.of_connector(self._connectors.config(name)), self._worker)
 
-    async def _of_source(self, name: str) -> SourceOffsets:
+    async def of_source(self, name: str) -> SourceOffsets:
         store = self._connectors.store
         try:
             # A reset would keep the partitions that a task on another worker has just committed.
@@ -148,7 +148,7 @@ class ConnectorOffsets:
     async def _write(self, name: str, offsets: Sequence[tuple[Mapping[str, Any], Mapping[str, Any] | None]]) -> None:
         store = self._connectors.store
         try:
-            known = await self._of_source(name)
+            known = await self.of_source(name)
             if (own := self._own(name)) is not None:
                 await own.write([known.record(name, *one) for one in offsets])
             await store.write(Kind.OFFSET, [store.state.offsets.record(name, *one) for one in offsets])

@@ -15,6 +15,7 @@ from odradek.config.client.load import load_client_settings
 from odradek.config.client.producer_settings import PRODUCER_SETTINGS
 from odradek.connect.client_settings import ClientSettings
 from odradek.connect.config_providers import ConfigProviders, UnresolvedSetting
+from odradek.connect.connectors.cdc.settings import CdcSettings
 from odradek.connect.converters.choice import converter_for, converter_warnings, header_converter_for
 from odradek.connect.core.config_infos import config_infos
 from odradek.connect.core.configs import Config
@@ -27,6 +28,7 @@ from odradek.connect.plugin.catalog import Catalog, ConnectorClass, UnknownConne
 from odradek.connect.plugin.connector import SinkConnector, SourceConnector
 from odradek.connect.plugin.errors import ConnectError
 from odradek.connect.plugin.settings import definitions_of, problems_of, settings_from
+from odradek.connect.repair.requirements import repair_problems
 from odradek.connect.tasks.task_process import call_in_process
 from odradek.connect.tasks.topic_creation import TopicRules
 from odradek.connect.transforms.chain import chain_of, chain_settings
@@ -97,8 +99,16 @@ async def _problems(connector: ConnectorClass, config: Config, worker: Config, u
             problems.setdefault("topic.creation.groups", []).append(str(error))
     problems = _with_others(problems, config, worker, is_sink=is_sink)
     if not problems:
-        problems = await _own_problems(connector, config)
+        problems = await _own_problems(connector, config) or _repair_problems(connector, config, worker)
     return problems
+
+
+def _repair_problems(connector: ConnectorClass, config: Config, worker: Config) -> dict[str, list[str]]:
+    settings: object = settings_from(connector.settings_class, config)
+    if not (isinstance(settings, CdcSettings) and settings.topic_repair):
+        return {}
+    problems = list(repair_problems(settings, config, worker).values())
+    return {"topic.repair": problems} if problems else {}
 
 
 def _exactness_problems(connector: ConnectorClass, config: Config, worker: Config) -> Iterator[tuple[str, str]]:

@@ -24,8 +24,10 @@ from odradek.connect.core.source_offsets import Fields
 from odradek.connect.core.statuses import State
 from odradek.connect.core.worker_settings import WorkerSettings
 from odradek.connect.plugin.catalog import Catalog
+from odradek.connect.plugin.connector import SinkConnector
 from odradek.connect.plugin.errors import RetriableError
 from odradek.connect.plugin.settings import settings_from
+from odradek.connect.repair.state import TableRequest, requests_of
 from odradek.connect.store.memory_store import MemoryStore
 from odradek.connect.store.state import Kind, Store
 from odradek.connect.tasks.host import TaskPlan
@@ -35,6 +37,7 @@ from odradek.connect.worker.connector_runs import ConnectorRuns
 from odradek.connect.worker.log_levels import LogLevels
 from odradek.connect.worker.membership import Membership
 from odradek.connect.worker.status_writer import StatusWriter
+from odradek.security.acl import AclOperation
 
 log = logging.getLogger("odradek.connect")
 
@@ -289,6 +292,17 @@ class Worker:
     async def fence(self, connector: str) -> None:
         """Raises RetriableError."""
         await self._fence(connector)
+
+    async def topic_problem(self, thread: TaskThread, operation: AclOperation, topic: str) -> str:
+        """The other connector may be another user's, so it is not named."""
+        state = self._store.state
+        users = [name for name, topics in state.statuses.topics.items() if topic in topics and name != thread.id.connector]
+        kinds = [self._catalog.of(state.configs.connectors[name]) for name in users if name in state.configs.connectors]
+        is_shared = any(one is None or not issubclass(one, SinkConnector) for one in kinds)
+        return thread.rights.problem(operation, topic) or (f"another connector writes to the topic {topic}" if is_shared else "")
+
+    async def table_requests(self, connector: str) -> dict[str, TableRequest]:
+        return requests_of(self._store.state.offsets, connector)
 
     async def owned_offsets(self, thread: TaskThread) -> dict[bytes, tuple[Fields, Fields]]:
         """Raises RetriableError, StoreFailed."""

@@ -76,8 +76,7 @@ class ChangeEvents:
         self.is_signal_table = selection.is_signal_table(layout.target)
         # The index of each column in a row.
         self.positions = {name: position for position, name in enumerate(layout.columns)}
-        parts = (settings.topic_prefix, layout.target.schema, layout.target.name)
-        self.topic = topic_name(settings.topic_delimiter.join(parts))
+        self.topic = table_topic(settings, layout.target)
         rank = {name: index for index, name in enumerate(layout.field_order)}
         names = sorted(layout.columns, key=lambda name: rank.get(name, len(rank)))
         keys = selection.key_columns(layout.lineage, names) or [name for name in layout.primary_key if name in layout.columns]
@@ -94,6 +93,7 @@ class ChangeEvents:
                     note = {"truncateLength": str(mask.length)} if mask.kind == "truncate" else {"masked": "true"}
                     field = field._replace(schema=replace_schema(field.schema, parameters=note))
             fields[name] = field._replace(schema=field.schema.as_optional()) if kind.schema.is_optional else field
+        self.key_columns = keys
         self._keys = [fields[name] for name in keys]
         self._fields = [fields[name] for name in names if name in published]
         if len({one.name for one in fields.values()}) < len(fields):
@@ -193,6 +193,11 @@ class ChangeEvents:
         if mode == "warn":
             log.warning("a column value was replaced with null", extra={"column": column, "reason": reason})
         return None
+
+
+def table_topic(settings: CdcSettings, table: Table) -> str:
+    """The topic of a table's events, before any transformation."""
+    return topic_name(settings.topic_delimiter.join((settings.topic_prefix, table.schema, table.name)))
 
 
 def topic_name(text: str) -> str:

@@ -10,12 +10,12 @@ from __future__ import annotations
 import json
 import logging
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple, Protocol, final
 from uuid import uuid4
 
-from odradek.connect.connectors.cdc.envelope import ChangeEvents, Values
+from odradek.connect.connectors.cdc.envelope import UNCHANGED, ChangeEvents, Values
 from odradek.connect.connectors.cdc.notifications import INCREMENTAL, notify, signal_effect
 from odradek.connect.connectors.cdc.record_format import at_time
 from odradek.connect.connectors.cdc.selection import Selection, Table
@@ -81,25 +81,90 @@ class ChunkSource(Protocol):
 
 
 @dataclass(slots=True)
-class _Window:
-    """A chunk that waits for its watermark. `rows` is by key values, and `end` is the last key; empty if the table ends here."""
+class Window:
+    """A chunk that waits for its watermark. `rows` is by the values of `key`, and `end` is the last key; empty if the table ends here."""
 
-    id: str
     builder: ChangeEvents | None = None
+    key: Sequence[str] = ()
     rows: dict[tuple[Any, ...], tuple[Values, list[str]]] = field(default_factory=dict)
     end: Sequence[str] = ()
+    skipped_operations: Sequence[str] = ()
+
+    def holds(self, table: Table) -> bool:
+        return self.builder is not None and str(self.builder.table) == str(table)
+
+    def apply(self, builder: ChangeEvents, operation: str, before: Values | None, after: Values | None) -> bool:
+        """Let a change of the held table replace its row. False if the chunk must be read again."""
+        assert self.builder is not None, "the chunk has rows"
+        old, new = (row and _values(builder, self.key, row) for row in (before, after))
+        if any(one is None or one is UNCHANGED for values in (old, new) for one in values or ()):
+            return False  # the log does not identify the row
+        held = self.rows.get(tuple(new or ()))
+        if old and old != new:
+            self.rows.pop(tuple(old), None)
+        if held is None or new is None or after is None:
+            return True
+        if operation not in self.skipped_operations and UNCHANGED not in after:
+            del self.rows[tuple(new)]
+            return True
+        if builder.schema != self.builder.schema or builder.positions.keys() != self.builder.positions.keys():
+            return False
+        # No record has the whole new row, so the snapshot must deliver it.
+        changed = (after[builder.positions[name]] for name in self.builder.positions)
+        self.rows[tuple(new)] = [was if now is UNCHANGED else now for was, now in zip(held[0], changed, strict=True)], held[1]
+        return True
+
+
+@final
+class Windows:
+    """Reads a table chunk by chunk. Every call blocks."""
+
+    def __init__(self, settings: CdcSettings, selection: Selection, source: ChunkSource) -> None:
+        self._settings, self._selection, self._source = settings, selection, source
+
+    def read(self, progress: Progress, size: int = 0) -> tuple[Window, Progress]:
+        """The next chunk of the current table, and the progress with that table's bounds. Raises UnreadableTable."""
+        request, size = progress.current, size or self._settings.incremental_snapshot_chunk_size
+        assert request is not None, "a table is being read"
+        key = self._key_of(request)
+        if key != list(progress.key_columns):
+            # Rows past the current last key will come from the log. Without that bound, a growing table might never end.
+            last = self._source.read(request, KeyRange(key, limit=1, is_descending=True)).rows
+            if not last:
+                return Window(), progress
+            _require_unique(last)
+            progress = progress._replace(key_columns=key, after=(), until=last[0][1])
+        # The extra row shows whether the table ends, and whether the next chunk would skip a duplicate of the last key.
+        builder, rows = self._source.read(request, KeyRange(key, progress.after, progress.until, request.condition, size + 1))
+        _require_unique(rows)
+        if builder is None:
+            return Window(), progress
+        if not set(key) <= builder.positions.keys():
+            raise UnreadableTable("its key has a generated column, which the log omits")
+        held = {_values(builder, key, row): (row, text) for row, text in rows[:size]}
+        return Window(builder, key, held, rows[size - 1][1] if len(rows) > size else (), self._settings.skipped_operations), progress
+
+    def _key_of(self, request: Request) -> list[str]:
+        if key := self._source.primary_key(request):
+            return list(key)
+        column, lineage = request.surrogate_key, [Table(0, request.schema, request.name)]
+        if not column:
+            raise UnreadableTable("it has no primary key of numbers, strings or dates, and the signal has no surrogate-key")
+        if not self._selection.has_column(lineage, column) or self._selection.mask(lineage, column):
+            raise UnreadableTable(f"the offsets would reveal the surrogate key {column}, which is excluded or masked")
+        return [column]
 
 
 @final
 class IncrementalSnapshot:
     """The source calls `read_chunk` before each read of the log, and `on_change` for each change that it has not delivered yet."""
 
-    def __init__(self, settings: CdcSettings, selection: Selection, source: ChunkSource, is_missing: Callable[[Any], bool]) -> None:
-        """`is_missing` recognizes a value that the log omits from a changed row."""
-        self._settings, self._selection, self._source, self._is_missing = settings, selection, source, is_missing
+    def __init__(self, settings: CdcSettings, selection: Selection, source: ChunkSource) -> None:
+        self._settings, self._selection, self._source = settings, selection, source
+        self._windows, self._window_id = Windows(settings, selection, source), ""
         self._deletes_watermark = settings.incremental_snapshot_watermarking_strategy.lower() == "insert_delete"
         self._progress = Progress()
-        self._window: _Window | None = None
+        self._window: Window | None = None
         self._topic_signals: list[TopicSignal] = []
 
     @property
@@ -130,99 +195,44 @@ class IncrementalSnapshot:
                 self._progress = self._progress._replace(topic=position)
         if not self.is_due or (request := self._progress.current) is None:
             return
-        window, data = _Window(str(uuid4())), json.dumps({"dataCollectionId": str(request)})
+        window, self._window_id, data = Window(), str(uuid4()), json.dumps({"dataCollectionId": str(request)})
         # Waiting for this commit lets the transactions that were already streamed become visible.
-        self._source.insert_signal(Signal(f"{window.id}-open", WINDOW_OPEN, data))
+        self._source.insert_signal(Signal(f"{self._window_id}-open", WINDOW_OPEN, data))
         try:
-            self._fill(window, request)
+            window, self._progress = self._windows.read(self._progress)
         except UnreadableTable as error:
             log.warning("an incremental snapshot skipped a table", extra={"table": str(request), "reason": str(error)})
         if self._deletes_watermark:
-            self._source.delete_signal(f"{window.id}-open")
+            self._source.delete_signal(f"{self._window_id}-open")
         else:
-            self._source.insert_signal(Signal(f"{window.id}-close", WINDOW_CLOSE, data))
+            self._source.insert_signal(Signal(f"{self._window_id}-close", WINDOW_CLOSE, data))
         self._window = window
-
-    def _fill(self, window: _Window, request: Request) -> None:
-        key, size = self._key_of(request), self._settings.incremental_snapshot_chunk_size
-        if key != list(self._progress.key_columns):
-            # Rows past the current last key will come from the log. Without that bound, a growing table might never end.
-            last = self._source.read(request, KeyRange(key, limit=1, is_descending=True)).rows
-            if not last:
-                return
-            _require_unique(last)
-            self._progress = self._progress._replace(key_columns=key, after=(), until=last[0][1])
-        # The extra row shows whether the table ends, and whether the next chunk would skip a duplicate of the last key.
-        builder, rows = self._source.read(request, KeyRange(key, self._progress.after, self._progress.until, request.condition, size + 1))
-        _require_unique(rows)
-        if builder is not None:
-            if not set(key) <= builder.positions.keys():
-                raise UnreadableTable("its key has a generated column, which the log omits")
-            window.builder, window.end = builder, rows[size - 1][1] if len(rows) > size else ()
-            window.rows = {_values(builder, key, row): (row, text) for row, text in rows[:size]}
-
-    def _key_of(self, request: Request) -> list[str]:
-        if key := self._source.primary_key(request):
-            return list(key)
-        column, lineage = request.surrogate_key, [Table(0, request.schema, request.name)]
-        if not column:
-            raise UnreadableTable("it has no primary key of numbers, strings or dates, and the signal has no surrogate-key")
-        if not self._selection.has_column(lineage, column) or self._selection.mask(lineage, column):
-            raise UnreadableTable(f"the offsets would reveal the surrogate key {column}, which is excluded or masked")
-        return [column]
 
     def on_altered(self, table: Table) -> None:
         """Discard a held chunk of a table that was truncated or altered, so that it is read again."""
-        if self._is_held(table):
+        if self._window is not None and self._window.holds(table):
             self._window = None
-
-    def _is_held(self, table: Table) -> bool:
-        builder = None if self._window is None else self._window.builder
-        return builder is not None and str(builder.table) == str(table)
 
     def on_change(
         self, builder: ChangeEvents, operation: str, before: Values | None, after: Values | None, source: dict[str, Any]
     ) -> list[ConnectRecord]:
         """The snapshot records that precede this change. Their offsets have only the progress; the caller adds its position."""
         if not builder.is_signal_table:
-            if self._is_held(builder.table):
-                self._deduplicate(builder, operation, before, after)
+            if (held := self._window) is not None and held.holds(builder.table) and not held.apply(builder, operation, before, after):
+                self._window = None
             return []
         row = after or before or ()
         if len(row) != _SIGNAL_COLUMNS:
             log.warning("a signal was skipped", extra={"signal": "", "reason": "the signal table needs the columns id, type and data"})
             return []
         signal, window = Signal(str(row[0]), str(row[1]), row[2]), self._window
-        if window is not None and (operation, signal.id) in (("c", f"{window.id}-close"), ("d", f"{window.id}-open")):
+        if window is not None and (operation, signal.id) in (("c", f"{self._window_id}-close"), ("d", f"{self._window_id}-open")):
             return self._close(window, source)
         if operation == "c" and "source" in self._settings.signal_channels:
             self._apply(signal)
         return []
 
-    def _deduplicate(self, builder: ChangeEvents, operation: str, before: Values | None, after: Values | None) -> None:
-        window, key = self._window, self._progress.key_columns
-        assert window is not None, "a chunk of the table is held"
-        assert window.builder is not None, "the chunk has rows"
-        old, new = (row and _values(builder, key, row) for row in (before, after))
-        if any(one is None or self._is_missing(one) for values in (old, new) for one in values or ()):
-            self._window = None  # the log does not identify the row
-            return
-        held = window.rows.get(tuple(new or ()))
-        is_complete = operation not in self._settings.skipped_operations and not any(map(self._is_missing, after or ()))
-        if old and old != new:
-            window.rows.pop(tuple(old), None)
-        if held is None or new is None or after is None:
-            return
-        if is_complete:
-            del window.rows[tuple(new)]
-        elif builder.schema != window.builder.schema or builder.positions.keys() != window.builder.positions.keys():
-            self._window = None
-        else:
-            # No record has the whole new row, so the snapshot must deliver it.
-            changed = (after[builder.positions[name]] for name in window.builder.positions)
-            window.rows[tuple(new)] = [was if self._is_missing(now) else now for was, now in zip(held[0], changed, strict=True)], held[1]
-
-    def _close(self, window: _Window, source: dict[str, Any]) -> list[ConnectRecord]:
+    def _close(self, window: Window, source: dict[str, Any]) -> list[ConnectRecord]:
         records, progress, now_ms = [], self._progress, int(time.time() * 1_000)
         if (builder := window.builder) is not None:
             names = {"schema" if "schema" in source else "db": builder.table.schema, "table": builder.table.name}

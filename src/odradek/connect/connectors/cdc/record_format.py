@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
-from typing import Any, Final, TypeVar, final
+from typing import TYPE_CHECKING, Any, Final, TypeVar, final
 from uuid import uuid4
 
 from odradek.connect.connectors import debezium_types as debezium
@@ -16,6 +16,9 @@ from odradek.connect.connectors.cdc.settings import CdcSettings
 from odradek.connect.data.record import ConnectHeader, ConnectRecord
 from odradek.connect.data.schema import INT64, OPTIONAL_STRING, STRING, Schema, replace_schema, struct_of
 from odradek.connect.plugin.connector import RETAINED, SourceConnector, SourceOffset, SourcePartition
+
+if TYPE_CHECKING:
+    from odradek.connect.connectors.cdc.capture import Capture
 
 S = TypeVar("S", bound=CdcSettings)
 
@@ -29,7 +32,10 @@ _SOURCE: Final = _LEGACY_SOURCE | {
 
 
 class CdcSource(SourceConnector[S]):
-    """A source whose offsets determine its record format."""
+    """A source whose offsets determine its record format. `open` sets `capture`."""
+
+    captures_tables = True
+    capture: Capture
 
     @staticmethod
     def is_from_debezium(offset: SourceOffset) -> bool:

@@ -26,6 +26,14 @@ class CdcSettings(ExactSourceSettings, TlsSettings):
     topic_prefix: str = setting(
         "Required. The first part of each topic name: PREFIX.SCHEMA.TABLE. Characters that Kafka forbids become `_`.", default=""
     )
+    topic_repair: bool = setting(
+        "[Keep each topic equal to its table](cdc.md#topic-repair) after a TRUNCATE, a gap or DDL. "
+        "It also turns on compaction, complete large values and transaction metadata.",
+        default=False,
+    )
+    topic_repair_check_interval_ms: int = setting(
+        "How often topic.repair checks the definitions of the tables and topics.", default=5_000, minimum=100
+    )
     record_format: str = setting(
         "Write Debezium's records, or those of earlier releases. With auto, a connector [keeps the format it has](cdc.md#record-formats).",
         default="auto", one_of=("auto", "debezium", "legacy"),
@@ -104,6 +112,7 @@ class CdcSettings(ExactSourceSettings, TlsSettings):
             "table_exclude_list": self.table_exclude_list + self.table_blacklist,
             "column_include_list": self.column_include_list or self.column_whitelist,
             "column_exclude_list": self.column_exclude_list + self.column_blacklist,
+            "provide_transaction_metadata": self.provide_transaction_metadata or self.topic_repair,
         }
         for name, value in merged.items():
             object.__setattr__(self, name, value)

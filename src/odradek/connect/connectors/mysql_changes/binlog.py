@@ -14,7 +14,7 @@ from odradek.connect.connectors.cdc.selection import Table
 from odradek.connect.connectors.mysql_changes.binlog_table import BinlogTable, primary_key_of, redeclare_columns
 from odradek.connect.connectors.mysql_changes.compressed import TRANSACTION_PAYLOAD, inner_events, insert_events
 from odradek.connect.connectors.mysql_changes.history import BinlogHistory
-from odradek.connect.connectors.mysql_changes.position import Origin, Position, with_mariadb_gtid, with_mysql_gtid
+from odradek.connect.connectors.mysql_changes.position import Origin, Position, file_number, with_mariadb_gtid, with_mysql_gtid
 from odradek.connect.connectors.mysql_changes.server import Server
 from odradek.connect.connectors.mysql_changes.settings import MySqlSettings
 from odradek.connect.connectors.mysql_changes.statements import ddl_of
@@ -104,6 +104,15 @@ class Binlog:
             slave_heartbeat=self._heartbeat_s, **start,
             only_tables=_NameFilter(self._note_table), only_schemas=_NameFilter(self._has_noted_table),
         )  # fmt: skip
+
+    @property
+    def is_between_transactions(self) -> bool:
+        return self.gtid is None and not (self._is_in_transaction or self._has_ended)
+
+    @property
+    def reached(self) -> tuple[int, int]:
+        """The file number and the offset after the last event. Until the server has described a file, they may be another server's."""
+        return (file_number(self._reader.log_file), self._reader.log_pos) if self._file_created_s else (0, 0)
 
     def _note_table(self, name: str) -> bool:
         self._table_name = name

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
-from typing import final
+from typing import Final, final
 
 from odradek.connect.connectors.cdc.incremental import Chunk, KeyRange, UnreadableTable
 from odradek.connect.connectors.cdc.selection import Table
@@ -13,6 +13,12 @@ from odradek.connect.connectors.mysql_changes.records import Records
 from odradek.connect.connectors.mysql_changes.server import Server, pymysql, quoted
 from odradek.connect.connectors.mysql_changes.settings import MySqlSettings
 from odradek.connect.plugin.errors import ConnectError, RetriableError
+
+_LOCK_NOWAIT: Final = 3572
+
+
+class RowsLocked(Exception):
+    """A transaction is changing a row of the chunk."""
 
 
 @final
@@ -24,6 +30,7 @@ class MySqlChunks:
         self._signal_table = Table(0, *(settings.signal_table or ("", "")))
         self._signal_name = f"{quoted(self._signal_table.schema)}.{quoted(self._signal_table.name)}"
         self._known: Sequence[Table] = ()
+        self.checks_locks = False
 
     def tables(self) -> Sequence[Table]:
         """The captured tables."""
@@ -45,7 +52,7 @@ class MySqlChunks:
         """Raises UnreadableTable."""
         table = self._find(request)
         with self._permanent_errors(UnreadableTable):
-            found = list(self._server.snapshot(table, keys, is_chunk=True))
+            found = list(self._server.snapshot(table, keys, is_chunk=True, checks_locks=self.checks_locks))
         return Chunk(self._records.of_table(table, found[0][0]) if found else None, [(row, key) for _, row, key in found])
 
     def insert_signal(self, signal: Signal) -> None:
@@ -69,4 +76,6 @@ class MySqlChunks:
         except pymysql.MySQLError as error:
             if isinstance(self._server.as_connect_error(error), RetriableError):
                 raise
+            if error.args[0] == _LOCK_NOWAIT:
+                raise RowsLocked from error
             raise translated(str(error)) from error

@@ -9,7 +9,7 @@ from pymysqlreplication import BinLogStreamReader
 from pymysqlreplication.event import FormatDescriptionEvent
 
 from odradek.connect.connectors.cdc.gaps import Gap
-from odradek.connect.connectors.mysql_changes.position import Origin, Position, with_mysql_gtid
+from odradek.connect.connectors.mysql_changes.position import Origin, Position, file_number, with_mysql_gtid
 from odradek.connect.connectors.mysql_changes.server import FIRST_EVENT_POS, Server
 from odradek.connect.connectors.mysql_changes.settings import MySqlSettings
 
@@ -46,7 +46,7 @@ class BinlogHistory:
                 )
             return position._replace(origin=""), True
         sizes = {row[0]: row[1] for row in self._server.query("SHOW BINARY LOGS")}
-        is_purged = _number(origin.file) < min(map(_number, sizes))
+        is_purged = file_number(origin.file) < min(map(file_number, sizes))
         if not is_purged and (sizes.get(origin.file, -1) < origin.pos or self._created_s(origin.file) != origin.created_s):
             raise Gap(f"the server was restored or its binlog was reset: {origin.file} is not the file that the connector has read")
         # While GTIDs are being enabled, a request by GTIDs would skip the transactions that have none.
@@ -86,7 +86,3 @@ class BinlogHistory:
                 raise ConnectionError(f"cannot list the events of {file} after position {reached}")
             reached = events[-1][4]
         return gtids
-
-
-def _number(file: str) -> int:
-    return int(file.rpartition(".")[2])

@@ -52,6 +52,10 @@ class Position(NamedTuple):
         return offset
 
 
+def file_number(file: str) -> int:
+    return int(file.rpartition(".")[2])
+
+
 def with_mariadb_gtid(gtids: str, gtid: str) -> str:
     """MariaDB's position lists the last `DOMAIN-SERVER-SEQUENCE` of each domain."""
     by_domain = {one.partition("-")[0]: one for one in (*gtids.split(","), gtid) if one}

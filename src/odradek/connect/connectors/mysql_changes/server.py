@@ -216,11 +216,13 @@ class Server:
         with closing(self.connect(**options)) as connection:
             return _query(connection, sql, parameters)
 
-    def snapshot(self, table: Table, keys: KeyRange, *, is_chunk: bool = False) -> Iterator[tuple[Definition, list[Any], list[str]]]:
+    def snapshot(
+        self, table: Table, keys: KeyRange, *, is_chunk: bool = False, checks_locks: bool = False
+    ) -> Iterator[tuple[Definition, list[Any], list[str]]]:
         """The rows in key order, each with its definition and its key as text.
 
         A whole table is read by its primary key, and from its start if that is no longer `keys.key`. A chunk raises UnreadableTable if
-        its key does not order the rows.
+        its key does not order the rows. With `checks_locks`, the query fails if a transaction is changing one of them.
         """
         with closing(self.connect()) as connection:
             name = f"{quoted(table.schema)}.{quoted(table.name)}"
@@ -240,7 +242,7 @@ class Server:
             ]
             clauses, parameters = _clauses(definition, keys if key and list(key) == list(keys.key) else KeyRange(key))
             cursor = connection.cursor(pymysql.cursors.SSCursor)
-            cursor.execute(f"SELECT {', '.join(selected)} FROM {name} t {clauses}", parameters)
+            cursor.execute(f"SELECT {', '.join(selected)} FROM {name} t {clauses}{' FOR SHARE NOWAIT' * checks_locks}", parameters)
             try:
                 for row in cursor:
                     yield definition, [_snapshot_value(*one) for one in zip(row, kinds, strict=False)], list(row[len(kinds) :])

@@ -27,13 +27,21 @@ from odradek.connect.connectors.cdc.record_format import CdcSource, SnapshotPhas
 from odradek.connect.connectors.cdc.selection import InvalidSelection, Selection, Table
 from odradek.connect.connectors.cdc.signal_topic import SignalTopic
 from odradek.connect.connectors.cdc.transactions import Transaction
+from odradek.connect.connectors.mysql_changes.capture import MySqlCapture
 from odradek.connect.connectors.mysql_changes.chunks import MySqlChunks
 from odradek.connect.connectors.mysql_changes.position import Position
 from odradek.connect.connectors.mysql_changes.records import Records
 from odradek.connect.connectors.mysql_changes.server import Server, pymysql
 from odradek.connect.connectors.mysql_changes.server_checks import check_server
 from odradek.connect.connectors.mysql_changes.settings import IGNORED, SYSTEM_DATABASES, UNSUPPORTED, MySqlSettings
-from odradek.connect.connectors.mysql_changes.statements import ddl_of, is_function_call, written_tables
+from odradek.connect.connectors.mysql_changes.statements import (
+    Ddl,
+    ddl_of,
+    is_function_call,
+    rewritten_tables,
+    without_leading_comments,
+    written_tables,
+)
 from odradek.connect.data.losses import Loss, count_loss, warn_of_skipped_truncate
 from odradek.connect.data.record import ConnectRecord
 from odradek.connect.plugin.compatibility import Unsupported
@@ -65,6 +73,7 @@ class MySqlChanges(CdcSource[MySqlSettings]):
     ignored_settings: ClassVar[Mapping[str, str]] = IGNORED
     unsupported_settings: ClassVar[Mapping[str, Unsupported]] = UNSUPPORTED
     supports_exactly_once = True
+    capture: MySqlCapture
 
     @staticmethod
     def is_from_debezium(offset: Mapping[str, Any]) -> bool:
@@ -127,7 +136,10 @@ class MySqlChanges(CdcSource[MySqlSettings]):
         if not self._offset and self._mode.endswith("recovery"):
             raise ConnectError(f"snapshot.mode={self._mode} resumes at a stored offset, but the connector has none")
         chunks = MySqlChunks(self.settings, self._server, self._records, self._captured_tables)
-        self._incremental = IncrementalSnapshot(self.settings, self._selection, chunks, lambda _: False)
+        self._incremental = IncrementalSnapshot(self.settings, self._selection, chunks)
+        self.capture = MySqlCapture(self.settings, self._selection, self._server, self._records, self._captured_tables, self._in_thread)
+        self.capture.starts_with_snapshot = not self._offset
+        self._has_idle_offset = False
         await self._in_thread(self._prepare)
         self._signal_topic = SignalTopic(self.settings, self._offset)
         await self._signal_topic.open()
@@ -142,14 +154,14 @@ class MySqlChanges(CdcSource[MySqlSettings]):
         """Close the connections."""
         if hasattr(self, "_signal_topic"):
             await self._signal_topic.close()
-        if hasattr(self, "_lock"):
+        if hasattr(self, "capture"):
             await self._in_thread(self._disconnect)
 
     def _disconnect(self) -> None:
         for reader in (self._binlog, self._snapshot):
             if reader is not None:
                 reader.close()
-        self._binlog = self._snapshot = None
+        self._binlog = self._snapshot = self.capture.binlog = None
 
     async def poll(self) -> Sequence[ConnectRecord]:
         """The snapshot's rows, and then changes. A dry run reads no changes."""
@@ -172,6 +184,15 @@ class MySqlChanges(CdcSource[MySqlSettings]):
             # Until an offset is stored, a gap would look like a first start.
             self.requests_offset_flush = not previous or previous.get("snapshot") != self._offset.get("snapshot")
         return records
+
+    def idle_offsets(self) -> Sequence[tuple[SourcePartition, SourceOffset]]:
+        """The position after a gap or a statement that started a repair. A restart would otherwise start that repair again."""
+        if not self._has_idle_offset or (binlog := self._binlog) is None or not binlog.is_between_transactions:
+            return ()
+        if "transaction" in self._offset and not binlog.has_ended_transactions:
+            return ()
+        self._offset, self._has_idle_offset = binlog.position.as_offset() | self._incremental.offset | offset_marker(self.settings), False
+        return [(self._partition, self._offset)]
 
     async def _in_thread(self, call: Callable[[], T]) -> T:
         def locked() -> T:
@@ -260,11 +281,13 @@ class MySqlChanges(CdcSource[MySqlSettings]):
 
     def _recover(self, gap: Gap) -> None:
         """Start a new snapshot, if `snapshot.mode` allows that. Raises PositionLost otherwise."""
-        if self._mode not in ("when_needed", "always"):
+        if self._mode not in ("when_needed", "always") and not self.settings.topic_repair:
             raise gap.as_failure() from None
         log.warning("the binlog position was lost; taking a new snapshot", extra={"reason": str(gap)})
         self._disconnect()
-        self._offset = {}
+        # A repair reads the tables while streaming.
+        self._offset = self._first_position().as_offset() if self.settings.topic_repair else {}
+        self.capture.has_gap, self._has_idle_offset = True, self.settings.topic_repair
 
     def _read_binlog(self) -> list[ConnectRecord]:
         if self._binlog is None:
@@ -276,10 +299,16 @@ class MySqlChanges(CdcSource[MySqlSettings]):
             delivered = self._offset.get("delivered", {})
             self._delivered = json.loads(delivered) if isinstance(delivered, str) else delivered
             self._incremental.restore(self._offset)
+            self.capture.binlog = self._binlog
+            self.capture.connection_count += 1
         self._incremental.read_chunk()
         binlog, records = self._binlog, list[ConnectRecord]()
         end_s, binlog.has_waited = time.monotonic() + POLL_S_MAX, False
+        # A read at the end of the binlog blocks until a heartbeat, which would delay a repair.
+        until = (self.capture.awaited or self.capture.log_end()) if self.capture.is_active else None
         while len(records) < self.settings.max_batch_size and time.monotonic() < end_s and not self._incremental.is_due:
+            if until is not None and self.capture.has_passed(until):
+                break
             start, event = binlog.position, binlog.read()
             if isinstance(event, self._events.Idle):
                 # The worker pauses after an empty poll, so one heartbeat per poll could be slower than they arrive.
@@ -349,12 +378,15 @@ class MySqlChanges(CdcSource[MySqlSettings]):
     def _row_records(self, rows: Rows, binlog: Binlog) -> list[ConnectRecord]:
         table, now_ms = rows.table, _now_ms()
         builder = self._records.of_table(table, rows.decoder.definition)
+        if not builder.key_columns and self.capture.withholds(builder):
+            return []
         records = []
         for index, (before, after) in enumerate(rows.changes):
             source = self._source(table.schema, table.name, binlog, index)
             change, delivered = self._next_change(str(table), binlog)
             # The stored progress already has the effect of a signal that was delivered.
             if [change] > delivered[:1]:
+                self.capture.on_change(builder, rows.operation, before, after)
                 for row in self._incremental.on_change(builder, rows.operation, before, after, source):
                     row.source_offset = {**self._current_offset(binlog), **(row.source_offset or {})}
                     records.append(row)
@@ -375,6 +407,7 @@ class MySqlChanges(CdcSource[MySqlSettings]):
             self._check_statement(statement, binlog)
             return []
         self._captured_names = None
+        self._report_ddl(statement, ddl)
         table = None if ddl.table is None else Table(0, ddl.database, ddl.table)
         if not (self._selection.has_schema(ddl.database) if table is None else self._is_captured(table)):
             return []
@@ -383,11 +416,32 @@ class MySqlChanges(CdcSource[MySqlSettings]):
         source, records = self._source(ddl.database, ddl.table, binlog), []
         if self.settings.include_schema_changes:
             records.append(self._records.schema_change(statement.sql, source, _now_ms()))
-        if table is not None and ddl.is_truncate and "t" not in self.settings.skipped_operations:
-            records.append(self._records.of_table(table, self._server.definition(table)).record("t", None, None, source, _now_ms()))
-        elif table is not None and ddl.is_truncate:
-            warn_of_skipped_truncate(table)
+        if table is not None and ddl.is_truncate:
+            records += self._truncation(table, source)
         return records
+
+    def _truncation(self, table: Table, source: dict[str, Any]) -> list[ConnectRecord]:
+        is_skipped = "t" in self.settings.skipped_operations
+        if self.settings.topic_repair or not is_skipped:
+            builder = self._records.of_table(table, self._server.definition(table))
+            if self.capture.repairs_truncate(builder):
+                return []
+            if not is_skipped:
+                return [builder.record("t", None, None, source, _now_ms())]
+        warn_of_skipped_truncate(table)
+        return []
+
+    def _report_ddl(self, statement: Statement, ddl: Ddl) -> None:
+        tables = [Table(0, *name) for name in rewritten_tables(statement.sql, ddl, statement.database)]
+        if ddl.table is None and without_leading_comments(statement.sql).upper().startswith(("DROP", "CREATE OR")):
+            tables = [one for one in self._captured_tables() if one.schema == ddl.database]
+        for table in tables:
+            self._needs_repair(table, "it was truncated" if ddl.is_truncate else "it was created, altered or replaced")
+
+    def _needs_repair(self, table: Table, reason: str) -> None:
+        if self._is_captured(table):
+            self.capture.needs_repair(table, reason)
+            self._has_idle_offset = self.settings.topic_repair
 
     def _check_statement(self, statement: Statement, binlog: Binlog) -> None:
         """A session with binlog_format=STATEMENT logs no rows, so its changes cannot be captured."""
@@ -410,6 +464,8 @@ class MySqlChanges(CdcSource[MySqlSettings]):
                 "event.processing.failure.handling.mode=warn."
             )
         count_loss(Loss.CHANGE)
+        for name in names & self._captured_names:
+            self._needs_repair(Table(0, *name), "it was changed in statement format")
         if mode == "warn":
             log.warning("a change in statement format was skipped", extra={"tables": tables})
 

@@ -21,6 +21,12 @@ _TOKEN: Final = re.compile(rf"/\*M?!\d*|\*/|/\*.*?\*/|(?:--\s|#)[^\n]*|'(?:[^'\\
 _MODIFIERS: Final = frozenset({"low_priority", "high_priority", "delayed", "ignore", "into", "quick"})
 # The words that end the list of tables after each verb. An insert has only one table.
 _LIST_ENDS: Final = {"insert": (), "replace": (), "load": ("set",), "update": ("set",), "delete": ("where", "order", "returning")}
+_INDEX_DDL: Final = re.compile(r"(?:create|drop) (?:(?:or|replace|unique|fulltext|spatial) )*index\b")
+_REWRITING: Final = re.compile(
+    r"\b(?:modify|change|convert|ignore|primary|truncate|exchange|tablespace|as|not null|(?<!set )(?<!drop )default(?! null)"
+    r"|(?:drop|rename)(?! (?:index|key|foreign|check|constraint|default)\b))\b"
+)
+_MOVING: Final = re.compile(r"\b(?:exchange|convert|rename(?! (?:column|index|key)\b))\b")
 
 
 class Ddl(NamedTuple):
@@ -47,6 +53,21 @@ def ddl_of(sql: str, default_database: str) -> Ddl | None:
         return Ddl(first, None, is_truncate=False)
     database, table = (first, _unquoted(found["second"])) if found["second"] else (default_database, first)
     return Ddl(database, table, sql.upper().startswith("TRUNCATE"))
+
+
+def rewritten_tables(sql: str, ddl: Ddl, default_database: str) -> set[tuple[str, str]]:
+    """The databases and names of the tables whose existing rows or keys a DDL statement may change. It can include other names."""
+    tokens = [found[1] for found in _TOKEN.finditer(sql) if found[1]]
+    words = " ".join(one.lower() for one in tokens if one[0] not in '`"')
+    verb, _, rest = words.partition(" ")
+    if ddl.table is None or _INDEX_DDL.match(words) or (verb == "alter" and not _REWRITING.search(rest)):
+        return set()
+    # A server logs CREATE TABLE IF NOT EXISTS even if the table exists.
+    names = set() if words.startswith("create table if ") else {(ddl.database, ddl.table)}
+    if verb in ("rename", "drop") or (verb == "alter" and _MOVING.search(rest)):
+        for index, token in enumerate(tokens[2:], 2):
+            names.add((_unquoted(tokens[index - 2]) if tokens[index - 1] == "." else default_database, _unquoted(token)))
+    return names
 
 
 def is_function_call(sql: str) -> bool:

@@ -30,8 +30,12 @@ class PostgresChunks:
 
     def tables(self) -> Sequence[Table]:
         """The captured tables."""
+        return [one.table for one in self.captured()]
+
+    def captured(self) -> list[CapturedTable]:
+        """List the tables again. Later chunks are read from these."""
         self._captured = {str(one.table): one for one in self._tables.captured(self._replication.connection)}
-        return [one.table for one in self._captured.values()]
+        return list(self._captured.values())
 
     def _find(self, request: Request) -> CapturedTable:
         if str(request) not in self._captured:

@@ -7,8 +7,9 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Sequence
-from typing import final
+from typing import Final, final
 
+from odradek.connect.connectors.cdc.capture import wait_briefly
 from odradek.connect.connectors.cdc.envelope import UNCHANGED
 from odradek.connect.connectors.jdbc.database import is_passing, reason_of
 from odradek.connect.connectors.jdbc.library import sqlalchemy
@@ -16,16 +17,21 @@ from odradek.connect.connectors.postgres_changes.envelope import TableRecords
 from odradek.connect.connectors.postgres_changes.pgoutput import Values
 from odradek.connect.connectors.postgres_changes.replication import Replication
 from odradek.connect.connectors.postgres_changes.tables import CapturedTable, Tables
+from odradek.connect.connectors.postgres_changes.visibility import Visibility
+from odradek.connect.plugin.errors import ConnectError
 
 log = logging.getLogger("odradek.connect")
+
+_MAY_SELECT: Final = "SELECT has_table_privilege(CAST(%s AS oid), 'SELECT')"
 
 
 @final
 class CurrentRows:
     """Applies the publication's filters, as a snapshot does."""
 
-    def __init__(self, tables: Tables, replication: Replication) -> None:
-        self._tables, self._replication = tables, replication
+    def __init__(self, tables: Tables, replication: Replication, visibility: Visibility | None) -> None:
+        """With `visibility`, a query waits until it sees the streamed transactions."""
+        self._tables, self._replication, self._visibility = tables, replication, visibility
         self._captured: dict[int, CapturedTable] | None = None
         self._unreadable: set[int] = set()
 
@@ -42,6 +48,8 @@ class CurrentRows:
         key = {name: row[table.positions[name]] for name in key_columns}
         if not key or UNCHANGED in key.values() or table.table.id not in self._captured or table.table.id in self._unreadable:
             return None
+        if self._visibility is not None and not wait_briefly(self._visibility.is_complete):
+            raise ConnectionError("a streamed transaction is not visible yet; it may be waiting for a synchronous standby")
         try:
             return self._tables.row(connection, self._captured[table.table.id], table.layout, key)
         except sqlalchemy.exc.DBAPIError as error:
@@ -52,6 +60,18 @@ class CurrentRows:
                 "cannot read the rows that complete a table's changes", extra={"table": str(table.table), "reason": reason_of(error)}
             )
             return None
+
+    def has_failed(self, table: TableRecords) -> bool:
+        """Whether a query of this version of the table has failed, as after DDL."""
+        return table.table.id in self._unreadable
+
+    def may_read(self, table: TableRecords) -> bool:
+        """Whether a value that was not found is gone, and not hidden from the connector's user."""
+        try:
+            self._tables.check_readable(self._replication.connection, table.table)
+        except ConnectError:
+            return False
+        return not self.has_failed(table) or self._replication.run(_MAY_SELECT, table.table.id)[0][0] is not False
 
     def completed(self, table: TableRecords, row: Values) -> Values:
         """The row with the current values of its unchanged TOASTed columns, where they can be found."""

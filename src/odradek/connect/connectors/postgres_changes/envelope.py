@@ -48,6 +48,31 @@ class TableLayout(NamedTuple):
 
 
 @final
+class TableSource:
+    """Builds the `source` field of a table's events."""
+
+    def __init__(self, settings: ChangesSettings, table: Table) -> None:
+        self.schema = source_schema(settings, CONNECTOR, _SOURCE | _ORIGIN if settings.is_debezium else _SOURCE)
+        names = {"db": settings.database_dbname, "schema": table.schema, "table": table.name}
+        self._source = source_template(settings, CONNECTOR, self.schema) | names
+        self._time_us: int | None = None
+
+    def at(
+        self, time_us: int, transaction_id: int | None, lsn: int | None, previous_lsn: int = 0, origin: Origin | None = None
+    ) -> dict[str, Any]:
+        """`previous_lsn` is the end of the previous transaction, if it is known."""
+        if time_us != self._time_us:
+            self._source, self._time_us = at_time(self._source, time_us), time_us
+        source = self._source.copy()
+        source["txId"], source["lsn"] = transaction_id, lsn
+        if "sequence" in source:
+            source["sequence"] = f'["{previous_lsn}","{lsn}"]' if previous_lsn else f'[null,"{lsn}"]'
+            if origin is not None:
+                source["origin"], source["origin_lsn"] = origin
+        return source
+
+
+@final
 class TableRecords(ChangeEvents):
     """Builds the records of one version of a table."""
 
@@ -80,30 +105,14 @@ class TableRecords(ChangeEvents):
         if not settings.is_debezium:
             key = [name for name in dict.fromkeys((*layout.field_order, *columns)) if name in layout.primary_key]
         shared = Layout(layout.target, layout.lineage, columns, layout.field_order, key, layout.former_parents)
-        source = source_schema(settings, CONNECTOR, _SOURCE | _ORIGIN if settings.is_debezium else _SOURCE)
-        super().__init__(settings, selection, shared, source, headers)
-        names = {"db": settings.database_dbname, "schema": self.table.schema, "table": self.table.name}
-        self._source = source_template(settings, CONNECTOR, source) | names
-        column_names = list(layout.columns)
-        self.key_columns = [column_names[one.position] for one in self._keys]
+        source = TableSource(settings, layout.target)
+        super().__init__(settings, selection, shared, source.schema, headers)
+        self.source = source.at
+        # Set while the unchanged values of a row are in neither the WAL nor the table, so that a later event replaces the row.
+        self.is_superseded = False
         self.has_deferrable_key = set(self.key_columns) in layout.deferrable_keys
         self._reported_columns: set[str] = set()
-        self._time_us: int | None = None
         self._fillers = {one.name: fillers[one.position] for one in self._fields if one.position in fillers}
-
-    def source(
-        self, time_us: int, transaction_id: int | None, lsn: int | None, previous_lsn: int = 0, origin: Origin | None = None
-    ) -> dict[str, Any]:
-        """The `source` field of an event. `previous_lsn` is the end of the previous transaction, if it is known."""
-        if time_us != self._time_us:
-            self._source, self._time_us = at_time(self._source, time_us), time_us
-        source = self._source.copy()
-        source["txId"], source["lsn"] = transaction_id, lsn
-        if "sequence" in source:
-            source["sequence"] = f'["{previous_lsn}","{lsn}"]' if previous_lsn else f'[null,"{lsn}"]'
-            if origin is not None:
-                source["origin"], source["origin_lsn"] = origin
-        return source
 
     def record(self, operation: str, before: Values | None, after: Values | None, source: Mapping[str, Any], now_ms: int) -> ConnectRecord:
         record = ChangeEvents.record(self, operation, before, after, source, now_ms)
@@ -145,6 +154,9 @@ class TableRecords(ChangeEvents):
 
     def _value(self, field: EventField, text: Any) -> Any:
         if isinstance(text, Unchanged) and field.if_null is None:
+            if self.is_superseded:
+                count_loss(Loss.VALUE)
+                return self._fillers.get(field.name)
             found = unavailable_value(field.schema, self._settings.unavailable_value_placeholder)
             reason = "the WAL omits an unchanged TOASTed value without REPLICA IDENTITY FULL, and this type has no placeholder"
             if found is None:

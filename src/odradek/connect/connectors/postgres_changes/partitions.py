@@ -19,7 +19,7 @@ _LINKED_AFTER_SLOT: Final = """
     SELECT inhrelid::bigint FROM pg_inherits i, pg_replication_slots
     WHERE slot_name = %s AND age(i.xmin) BETWEEN 0 AND age(catalog_xmin)"""
 # ATTACH rewrites the catalog rows of all user columns, whereas PARTITION OF writes them in one command with the system columns.
-_WAS_ATTACHED: Final = """
+WAS_ATTACHED: Final = """
     SELECT 1 FROM pg_attribute s WHERE s.attrelid = %s AND s.attname = 'ctid' AND NOT EXISTS (
         SELECT FROM pg_attribute a WHERE a.attrelid = s.attrelid AND a.attnum > 0 AND NOT a.attisdropped
             AND a.xmin = s.xmin AND a.cmin = s.cmin)"""
@@ -56,7 +56,7 @@ class Partitions:
         attached = [
             child
             for ids, child in current.items()
-            if ids not in self._known and self._run(_WAS_ATTACHED, child.id) and self._has_pages(child, tables)
+            if ids not in self._known and self._run(WAS_ATTACHED, child.id) and self._has_pages(child, tables)
         ]
         # A partition that is still attached is only no longer captured.
         removed = [

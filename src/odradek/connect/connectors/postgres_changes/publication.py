@@ -59,6 +59,7 @@ class Publication:
         self._settings, self._selection, self._replication = settings, selection, replication
         self._name, self._run = settings.publication_name, replication.run
         self._reported: set[Table] = set()
+        self._attempted: set[Table] = set()
 
     def is_via_root(self) -> bool:
         """Whether an existing publication reports the changes of a partition as those of its partitioned table."""
@@ -91,6 +92,15 @@ class Publication:
                     self._add(table)
         if omitted := self._captured_operations(set(_OPERATIONS) - set(current.operations)):
             log.warning("the publication omits some kinds of changes", extra={"publication": self._name, "operations": omitted})
+
+    def add_new(self, tables: Sequence[CapturedTable]) -> bool:
+        """Add tables that were created since `prepare` to a filtered publication. Returns whether there were any."""
+        new = [one for one in tables if len(one.published) < len(one.lineages) and one.table not in self._attempted]
+        if not new or self._settings.publication_autocreate_mode.lower() != "filtered" or not self.definition().id:
+            return False
+        self.prepare(new)
+        self._attempted.update(one.table for one in new)
+        return True
 
     def _member_of(self, captured: CapturedTable, lineage: Sequence[Table]) -> Sequence[Table]:
         """The lineage from the highest table that the patterns match. Publishing that table includes its future partitions."""
@@ -144,7 +154,7 @@ class Publication:
         if old.version and old.version != new.version and old.operations == new.operations:
             # A new owner looks the same as operations that were turned off and on again, so this cannot be a gap.
             log.warning("the publication was altered, and may have omitted changes for a while", extra={"publication": self._name})
-        if added := [table for table, before, after in pairs if after and not before]:
+        if not self._settings.topic_repair and (added := [table for table, before, after in pairs if after and not before]):
             log.warning("tables joined the publication without their earlier rows", extra={"tables": _names(added)})
 
     def _captured_operations(self, codes: set[str]) -> str:

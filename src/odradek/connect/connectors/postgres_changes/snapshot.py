@@ -50,7 +50,7 @@ def snapshot_batches(
         position = table.position
         with replication.snapshot_connection() as connection:
             tables.check_readable(connection, table.table)
-            layout = tables.snapshot_layout(connection, table, has_generated=settings.is_debezium)
+            layout = tables.snapshot_layout(connection, table, has_generated=settings.is_debezium and not settings.topic_repair)
             published = (name for name in layout.columns if tables.selection.has_column(layout.lineage, name))
             if generated := ", ".join(name for name in published if not table.streams(layout.catalog[name])):
                 log.warning("generated columns are only in the snapshot", extra={"table": str(table.table), "columns": generated})

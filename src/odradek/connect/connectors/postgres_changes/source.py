@@ -21,7 +21,6 @@ from typing import TYPE_CHECKING, Any, ClassVar, Final, TypeVar, final
 
 from odradek.base.errors import Misuse, SettingError
 from odradek.base.install_hint import install_command
-from odradek.connect.connectors.cdc.envelope import UNCHANGED
 from odradek.connect.connectors.cdc.gaps import HISTORY, Gap
 from odradek.connect.connectors.cdc.incremental import IncrementalSnapshot
 from odradek.connect.connectors.cdc.notifications import INITIAL, notify
@@ -30,6 +29,7 @@ from odradek.connect.connectors.cdc.selection import InvalidSelection, Selection
 from odradek.connect.connectors.cdc.signal_topic import SignalTopic
 from odradek.connect.connectors.debezium_types import UNAVAILABLE_VALUE
 from odradek.connect.connectors.jdbc.library import sqlalchemy
+from odradek.connect.connectors.postgres_changes.capture import PostgresCapture
 from odradek.connect.connectors.postgres_changes.chunks import PostgresChunks
 from odradek.connect.connectors.postgres_changes.current_rows import CurrentRows
 from odradek.connect.connectors.postgres_changes.envelope import TableRecords
@@ -64,6 +64,8 @@ T = TypeVar("T")
 # A poll returns after this time, or with this much WAL data, even in the middle of a transaction.
 POLL_S_MAX: Final = 0.5
 POLL_BYTES_MAX: Final = 8 << 20
+# A repair runs between polls.
+REPAIR_POLL_S: Final = 0.002
 # Listing the tables is costly, so it is done with only one in this many checks of the publication.
 CHECKS_PER_TABLE_LISTING: Final = 6
 # Fields of every offset. The epoch counts the snapshots that followed a gap; positions of different epochs cannot be compared.
@@ -84,6 +86,7 @@ class PostgresChanges(CdcSource[ChangesSettings]):
     ignored_settings: ClassVar[Mapping[str, str]] = IGNORED
     unsupported_settings: ClassVar[Mapping[str, Unsupported]] = UNSUPPORTED
     supports_exactly_once = True
+    capture: PostgresCapture
 
     @staticmethod
     def is_from_debezium(offset: Mapping[str, Any]) -> bool:
@@ -142,11 +145,12 @@ class PostgresChanges(CdcSource[ChangesSettings]):
         slotless = replace(self.settings, slot_name=f"odradek_try_{secrets.token_hex(8)}", slot_drop_on_stop=False)
         self._replication = Replication(slotless if self.is_dry_run else self.settings)
         self._publication = Publication(self.settings, self._tables.selection, self._replication)
+        self.capture = PostgresCapture(self.settings, self._tables, self._replication, self._publication, self._in_thread)
         self._partitions = Partitions(self._replication)
         self._rewrites = Rewrites(self._replication)
         self._omitted_fields: set[str] = set()
         chunks = PostgresChunks(self.settings, self._tables, self._replication)
-        self._incremental = IncrementalSnapshot(self.settings, self._tables.selection, chunks, lambda value: value is UNCHANGED)
+        self._incremental = IncrementalSnapshot(self.settings, self._tables.selection, chunks)
         self._incremental.restore(stored)
         # The fields of every new offset.
         self._marks: dict[str, Any] = offset_marker(self.settings) | {
@@ -161,6 +165,7 @@ class PostgresChanges(CdcSource[ChangesSettings]):
         self._reached: SourceOffset = {} if mode == "always" else stored
         self._rows: Generator[list[ConnectRecord], None, None] | None = None
         await self._in_thread(self._prepare)
+        self.capture.starts_with_snapshot = self._needs_snapshot and not self._reached
         notify(self.settings, INITIAL, "STARTED" if self._needs_snapshot else "SKIPPED")
         self._signal_topic = SignalTopic(self.settings, self._emitted)
         await self._signal_topic.open()
@@ -202,6 +207,8 @@ class PostgresChanges(CdcSource[ChangesSettings]):
 
     def _check_catalog(self, captured: Sequence[CapturedTable]) -> None:
         """Warn of changes that the WAL does not have. The marks are updated in place, because the open stream shares them."""
+        if self.settings.topic_repair:
+            return
         checks: dict[str, Partitions | Rewrites] = {_PARTITIONS: self._partitions, _TOAST_TABLES: self._rewrites}
         for name, checked in checks.items():
             checked.check(captured)
@@ -247,7 +254,7 @@ class PostgresChanges(CdcSource[ChangesSettings]):
 
     @property
     def _can_recover(self) -> bool:
-        return self._mode in ("when_needed", "always") or self._needs_snapshot
+        return self._mode in ("when_needed", "always") or self._needs_snapshot or self.settings.topic_repair
 
     def _recover(self, gap: Gap) -> None:
         """Start a new snapshot with a new slot, if `snapshot.mode` allows that. Raises PositionLost otherwise."""
@@ -262,7 +269,10 @@ class PostgresChanges(CdcSource[ChangesSettings]):
         fields = {"slot": self.settings.slot_name, "new_snapshot": True, "reason": str(gap)}
         log.warning("the replication slot was lost and is recreated", extra=fields)
         self._publication.prepare(self._tables.captured(self._replication.connection))
-        self._needs_snapshot, self._reached = True, {}
+        # A repair reads the tables while streaming, unless the first snapshot is incomplete.
+        self._needs_snapshot, self._reached = self._needs_snapshot or not self.settings.topic_repair, {}
+        self.capture.has_gap = True
+        self.capture.visibility.streamed.clear()
         self._marks = self._marks | {_EPOCH: self._marks[_EPOCH] + 1}
         self._incremental.restore({})
         self._start_at_slot(is_new=True, is_pending=True)
@@ -291,7 +301,7 @@ class PostgresChanges(CdcSource[ChangesSettings]):
             self._replication.await_release()
 
     def _close_stream(self) -> None:
-        stream, self._stream = self._stream, None
+        stream, self._stream, self.capture.stream = self._stream, None, None
         if stream is not None:
             stream.close()
 
@@ -367,11 +377,16 @@ class PostgresChanges(CdcSource[ChangesSettings]):
         self._was_standby = replication.is_standby()
         self._stream = stream = self._stream_class(self.settings, replication.lock)
         self._check_position(stream.history())
-        confirmed_lsn, rows = replication.confirmed_lsn(), CurrentRows(self._tables, replication)
+        confirmed_lsn = replication.confirmed_lsn()
+        rows = CurrentRows(self._tables, replication, self.capture.visibility if self.settings.topic_repair else None)
         self._incremental.restore(self._emitted)
-        self._wal = WalRecords(self.settings, self._emitted, confirmed_lsn, self._marks, self._incremental, self._builder_of, rows)
+        self._wal = WalRecords(
+            self.settings, self._emitted, confirmed_lsn, self._marks, self._incremental, self._builder_of, rows, self.capture
+        )
         stream.start(replication.slot, self._wal.replay.start_lsn)
         stream.confirm(confirmed_lsn)  # an older offset must not move the slot back
+        self.capture.stream = stream, self._wal
+        self.capture.connection_count += 1
         self._interval_s = (self.settings.status_update_interval_ms or ChangesSettings.status_update_interval_ms) / 1_000
         self._check_due_s, self._check_count, self._idle_offset_due_s = time.monotonic() + self._interval_s, 0, 0.0
         return stream
@@ -402,6 +417,8 @@ class PostgresChanges(CdcSource[ChangesSettings]):
         records: list[ConnectRecord] = []
         wal, size, count_max = self._wal, 0, self.settings.max_batch_size
         idle_s, end_s = min(self.settings.poll_interval_ms / 1_000, POLL_S_MAX), time.monotonic() + POLL_S_MAX
+        if self.capture.is_active:
+            idle_s = min(idle_s, REPAIR_POLL_S)
         while len(records) < count_max and size < POLL_BYTES_MAX and time.monotonic() < end_s:
             if (found := stream.read(POLL_S_MAX if wal.is_in_transaction else 0 if records else idle_s)) is None:
                 break
@@ -411,6 +428,8 @@ class PostgresChanges(CdcSource[ChangesSettings]):
                 wal.add(lsn, message, records)
             if len(records) > count:
                 size += len(data)
+            if not wal.is_in_transaction and self.capture.is_awaited_passed:
+                break
         if records:
             self._emitted = dict(records[-1].source_offset or {})
         elif time.monotonic() >= self._idle_offset_due_s and (offset := wal.idle_offset(stream.sent_lsn)) and offset != self._emitted:

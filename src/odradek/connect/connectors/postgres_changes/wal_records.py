@@ -10,14 +10,16 @@ import time
 from collections.abc import Callable
 from typing import Any, final
 
+from odradek.connect.connectors.cdc.envelope import UNCHANGED
 from odradek.connect.connectors.cdc.gaps import HISTORY
 from odradek.connect.connectors.cdc.incremental import IncrementalSnapshot
 from odradek.connect.connectors.cdc.transactions import Transaction
+from odradek.connect.connectors.postgres_changes.capture import PostgresCapture
 from odradek.connect.connectors.postgres_changes.current_rows import CurrentRows
 from odradek.connect.connectors.postgres_changes.envelope import TableRecords
 from odradek.connect.connectors.postgres_changes.history import Replay
 from odradek.connect.connectors.postgres_changes.offsets import Position, resume_lsn, transaction_offset
-from odradek.connect.connectors.postgres_changes.pgoutput import Begin, Change, Commit, Message, Origin, Relation, Truncate
+from odradek.connect.connectors.postgres_changes.pgoutput import Begin, Change, Commit, Message, Origin, Relation, Truncate, Values
 from odradek.connect.connectors.postgres_changes.settings import ChangesSettings
 from odradek.connect.connectors.postgres_changes.shared_keys import SharedKeys
 from odradek.connect.data.losses import Loss, count_loss, counting_losses, warn_of_skipped_truncate
@@ -40,13 +42,14 @@ class WalRecords:
         incremental: IncrementalSnapshot,
         builder_of: Callable[[Relation, int], TableRecords | None],
         current_rows: CurrentRows,
+        capture: PostgresCapture,
     ) -> None:
         """`builder_of` takes a table and the ID of the current transaction, and returns None if the table is not captured.
 
         `confirmed_lsn` is the slot's position, and `marks` are added to every offset.
         """
-        self._marks, self._current_rows = marks, current_rows
-        self._reselects = settings.unavailable_value_mode.lower() == "reselect"
+        self._marks, self._current_rows, self._capture = marks, current_rows, capture
+        self._reselects = settings.unavailable_value_mode.lower() == "reselect" or settings.topic_repair
         self.replay, self._is_replaying = Replay(offset, confirmed_lsn), False
         self._settings, self._incremental, self._builder_of = settings, incremental, builder_of
         self._passed = Position.of(offset)
@@ -54,8 +57,9 @@ class WalRecords:
         is_at_row = offset.get("messageType") in ("INSERT", "UPDATE", "DELETE")
         self._debezium_lsns = {offset.get("txId"): int(offset.get("lsn_proc") or 0)} if is_at_row else {}
         self.end_lsn, self.is_in_transaction = max(resume_lsn(offset), confirmed_lsn), False
-        self._previous_lsn = resume_lsn(offset) if self._passed.commit_lsn and offset.get("ts_usec") != 0 else 0
+        self.previous_lsn = resume_lsn(offset) if self._passed.commit_lsn and offset.get("ts_usec") != 0 else 0
         self._builders: dict[int, TableRecords | None] = {}
+        self._unreported: set[int] = set()
         # Until a transaction arrives, idle offsets name the last one of the stored offset, or else the start of this stream.
         self._start(Begin(self.end_lsn, 0, 0))
         if HISTORY in offset and self._passed.commit_lsn:
@@ -86,6 +90,7 @@ class WalRecords:
                 self._add_event(lsn, message, batch)
             case Begin():
                 self._start(message)
+                self._capture.visibility.streamed.append(message.transaction_id)
                 self.is_in_transaction = True
                 if self._settings.provide_transaction_metadata:
                     self._metadata = Transaction(self._settings, self._id_at(lsn), message.time_us // 1_000)
@@ -95,6 +100,7 @@ class WalRecords:
                 self._current_rows.forget_tables()
                 self._shared_keys = self._shared_keys if self._has_same_columns(message) else None
                 self._builders[message.id] = self._builder_of(message, self._begin.transaction_id)
+                self._unreported.add(message.id)
             case Origin():
                 self._origin = message
 
@@ -115,7 +121,7 @@ class WalRecords:
         return f"{self._begin.transaction_id}:{lsn}"
 
     def _commit(self, end_lsn: int, batch: list[ConnectRecord]) -> None:
-        self.end_lsn, self._previous_lsn, self.is_in_transaction = end_lsn, end_lsn, False
+        self.end_lsn, self.previous_lsn, self.is_in_transaction = end_lsn, end_lsn, False
         if self._metadata is not None and self._begin.commit_lsn >= self._passed.commit_lsn:
             for record in self._metadata.end(self._id_at(end_lsn)):
                 record.source_offset = self._offset_at(self._event, self._truncation) | self._incremental.offset
@@ -141,6 +147,8 @@ class WalRecords:
                     self._records(lsn, event)
             return
         offset = self._offset_at(self._event, self._truncation)
+        if self._capture.window is not None or type(event) is not Change or event.relation_id in self._unreported:
+            self._report(event)
         if self._settings.signal_data_collection:
             for row in self._incremental_rows(lsn, event):
                 row.source_offset = {**self._offset_at(*previous), **(row.source_offset or {})}
@@ -153,8 +161,29 @@ class WalRecords:
             records[-1].source_offset = offset
             batch += records
 
+    def _report(self, event: Change | Truncate) -> None:
+        """Pass an event that has not been delivered before to the repairs."""
+        if isinstance(event, Truncate):
+            for truncated in filter(None, map(self._builders.get, event.relation_ids)):
+                self._capture.needs_repair(truncated.table, "it was truncated")
+            return
+        if (table := self._builders.get(event.relation_id)) is not None:
+            self._capture.on_change(table, event.operation, event.before, event.after)
+            if event.relation_id in self._unreported:
+                self._capture.versions.append(table)
+        self._unreported.discard(event.relation_id)
+
+    def _completed(self, table: TableRecords, row: Values) -> Values:
+        """The row with its unchanged TOASTed values. Readers of a repaired topic get no placeholder for a value that is gone."""
+        row = self._current_rows.completed(table, row)
+        if self._settings.topic_repair and table.key_columns and table.lacks_values(row):
+            table.is_superseded = self._current_rows.may_read(table)
+            if self._current_rows.has_failed(table) or not table.is_superseded:
+                self._capture.needs_repair(table.table, "a large value could not be read")
+        return row
+
     def _source(self, table: TableRecords, lsn: int) -> dict[str, Any]:
-        return table.source(self._begin.time_us, self._begin.transaction_id, lsn, self._previous_lsn, self._origin)
+        return table.source(self._begin.time_us, self._begin.transaction_id, lsn, self.previous_lsn, self._origin)
 
     def _incremental_rows(self, lsn: int, event: Change | Truncate) -> list[ConnectRecord]:
         """Pass an event to the incremental snapshot, which returns its chunk at a watermark."""
@@ -171,7 +200,7 @@ class WalRecords:
             return self._truncations(lsn, event, now_ms)
         operation, relation_id, before, after, is_partial = event.operation, event.relation_id, event.before, event.after, event.is_partial
         table = self._builders.get(relation_id)
-        if table is None:
+        if table is None or (not table.key_columns and self._capture.withholds(table)):
             return []
         if is_partial and before is not None and table.lacks_key(before):
             if operation == "u":
@@ -179,12 +208,13 @@ class WalRecords:
             else:
                 count_loss(Loss.DELETE)
                 log.warning("a delete has no record key", extra={"table": str(table.table)})
+                self._capture.needs_repair(table.table, "a delete had no record key")
                 table = table.without_key_defaults
         for row in (after, None if is_partial else before):
             if row is not None and None in row:
                 table = self._builders[relation_id] = table.accepting(row)
-        if self._reselects and after is not None:
-            after = self._current_rows.completed(table, after)
+        if self._reselects and after is not None and UNCHANGED in after:
+            after = self._completed(table, after)
         records = table.change(operation, before, after, self._source(table, lsn), now_ms)
         if is_partial and before is not None and records:
             table.fill_required(records[0].value["before"])
@@ -197,7 +227,7 @@ class WalRecords:
     def _truncations(self, lsn: int, event: Truncate, now_ms: int) -> list[ConnectRecord]:
         records = []
         for relation_id in event.relation_ids:
-            if (table := self._builders.get(relation_id)) is None:
+            if (table := self._builders.get(relation_id)) is None or self._capture.repairs_truncate(table):
                 continue
             # Truncating a partition does not empty the table whose topic receives its rows.
             if "t" in self._settings.skipped_operations or table.table.id != relation_id:

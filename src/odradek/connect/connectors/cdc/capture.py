@@ -1,0 +1,123 @@
+"""What a CDC source offers to `odradek.connect.repair`: the definitions of its tables, their rows, and its position in the log.
+
+Nothing here is used during a poll, except by that poll.
+"""
+
+from __future__ import annotations
+
+import time
+from abc import ABC, abstractmethod
+from collections.abc import Awaitable, Callable, Collection, Sequence
+from typing import Any, Final, NamedTuple, Protocol, TypeVar
+
+from odradek.connect.connectors.cdc.envelope import ChangeEvents, Values
+from odradek.connect.connectors.cdc.incremental import ChunkSource, Window, Windows
+from odradek.connect.connectors.cdc.selection import Selection, Table
+from odradek.connect.connectors.cdc.settings import CdcSettings
+from odradek.connect.connectors.cdc.signals import Progress
+from odradek.connect.data.losses import Loss, count_loss
+
+T = TypeVar("T")
+# Positions of one connection can be compared.
+LogPosition = tuple[int, ...]
+VISIBILITY_WAIT_S: Final = 1.0
+_VISIBILITY_RETRY_S: Final = 0.01
+
+
+class Shape(NamedTuple):
+    """A table's definition. Existing rows may have changed if one of its `facts` appears or disappears, or an addition disappears.
+
+    `key` has the columns of the record key, and `unlogged` those that only an initial snapshot has. `problem` rules out a repair.
+    """
+
+    table: Table
+    columns: Collection[str]
+    key: Sequence[str]
+    facts: Collection[str]
+    additions: Collection[str]
+    unlogged: Collection[str] = ()
+    problem: str = ""
+
+
+class InThread(Protocol):
+    def __call__(self, call: Callable[[], T], /) -> Awaitable[T]:
+        """Run a call that uses the database. Raises RetriableError if the database is unavailable."""
+
+
+def wait_briefly(is_visible: Callable[[], bool]) -> bool:
+    """Whether the streamed transactions become visible in time."""
+    end_s = time.monotonic() + VISIBILITY_WAIT_S
+    while not is_visible():
+        if time.monotonic() >= end_s:
+            return False
+        time.sleep(_VISIBILITY_RETRY_S)
+    return True
+
+
+class Capture(ABC):
+    """Tables are named SCHEMA.TABLE. `shapes`, `log_end` and `read_window` block, and belong in `in_thread`."""
+
+    def __init__(self, settings: CdcSettings, selection: Selection, chunks: ChunkSource, in_thread: InThread) -> None:
+        self.settings, self.in_thread = settings, in_thread
+        self._selection, self._windows = selection, Windows(settings, selection, chunks)
+        # The source sets these.
+        self.starts_with_snapshot = False
+        self.connection_count = 0
+        # What the log has shown since the last poll: why tables need a repair, and the versions of the tables that have changes.
+        self.reasons: dict[str, str] = {}
+        self.has_gap = False
+        self.versions: list[ChangeEvents] = []
+        # A repair sets these. While it is active, a poll does not wait for changes, and it returns when the awaited position has passed.
+        self.is_active = False
+        self.awaited: LogPosition | None = None
+        self.window: Window | None = None
+        self.compacted: set[str] = set()
+
+    @abstractmethod
+    def shapes(self) -> list[Shape]:
+        """The captured tables, without the signal table."""
+
+    @abstractmethod
+    def log_end(self) -> LogPosition:
+        """A position after every transaction that a query has seen."""
+
+    @abstractmethod
+    def has_passed(self, position: LogPosition) -> bool:
+        """Whether the polls have returned every change before the position, and no part of an unfinished transaction."""
+
+    @abstractmethod
+    def read_window(self, progress: Progress) -> tuple[Window, Progress] | None:
+        """The next chunk. None if it could lack a change that was streamed, which is briefly invisible. Raises UnreadableTable."""
+
+    @abstractmethod
+    def _source(self, table: Table, time_us: int) -> dict[str, Any]: ...
+
+    def source(self, table: Table) -> dict[str, Any]:
+        """The `source` of an event at the current position of the stream."""
+        return self._source(table, time.time_ns() // 1_000)
+
+    @property
+    def is_awaited_passed(self) -> bool:
+        return self.awaited is not None and self.has_passed(self.awaited)
+
+    def needs_repair(self, table: Table, reason: str) -> None:
+        """Report that rows have changed without events. Case is ignored, as MySQL may do in a statement."""
+        self.reasons.setdefault(str(table).lower(), reason)
+
+    def on_change(self, builder: ChangeEvents, operation: str, before: Values | None, after: Values | None) -> None:
+        """Call it for each change while a `window` is held."""
+        window = self.window
+        if window is not None and window.holds(builder.table) and not window.apply(builder, operation, before, after):
+            self.window = None
+
+    def repairs_truncate(self, builder: ChangeEvents) -> bool:
+        """Whether the deletes of a repair replace the table's TRUNCATE event, which has no key."""
+        return self.settings.topic_repair and (bool(builder.key_columns) or str(builder.table) in self.compacted)
+
+    def withholds(self, keyless: ChangeEvents) -> bool:
+        """Whether to leave a change without a key to a repair, because the table's topic would reject it."""
+        if str(keyless.table) not in self.compacted:
+            return False
+        count_loss(Loss.CHANGE)
+        self.needs_repair(keyless.table, "it had no key")
+        return True

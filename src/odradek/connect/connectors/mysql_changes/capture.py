@@ -1,0 +1,96 @@
+"""MySQL's and MariaDB's part of a repair. It writes nothing, because its watermark is the end of the binlog."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Callable, Sequence
+from typing import TYPE_CHECKING, Any, Final, final
+
+from odradek.connect.connectors.cdc.capture import Capture, InThread, LogPosition, Shape, wait_briefly
+from odradek.connect.connectors.cdc.incremental import Window
+from odradek.connect.connectors.cdc.selection import Selection, Table
+from odradek.connect.connectors.cdc.signals import Progress
+from odradek.connect.connectors.mysql_changes.chunks import MySqlChunks, RowsLocked
+from odradek.connect.connectors.mysql_changes.position import file_number
+from odradek.connect.connectors.mysql_changes.records import Records
+from odradek.connect.connectors.mysql_changes.server import Server
+from odradek.connect.connectors.mysql_changes.settings import MySqlSettings
+
+if TYPE_CHECKING:
+    from odradek.connect.connectors.mysql_changes.binlog import Binlog
+
+# MariaDB shows the default NULL as text.
+_COLUMNS: Final = """
+    SELECT TABLE_SCHEMA, TABLE_NAME, COLUMN_NAME, COLUMN_KEY = 'PRI', COLUMN_TYPE, COLUMN_DEFAULT,
+        IS_NULLABLE = 'YES' AND COALESCE(COLUMN_DEFAULT, 'NULL') = 'NULL' AND EXTRA = ''
+    FROM information_schema.COLUMNS WHERE TABLE_SCHEMA IN %s ORDER BY ORDINAL_POSITION"""
+
+
+@final
+class MySqlCapture(Capture):
+    """The source sets `binlog` while it is connected."""
+
+    def __init__(
+        self,
+        settings: MySqlSettings,
+        selection: Selection,
+        server: Server,
+        records: Records,
+        captured: Callable[[], Sequence[Table]],
+        in_thread: InThread,
+    ) -> None:
+        self._chunks = MySqlChunks(settings, server, records, captured)
+        super().__init__(settings, selection, self._chunks, in_thread)
+        self._server, self._records = server, records
+        self._chunk_size = settings.incremental_snapshot_chunk_size
+        self.binlog: Binlog | None = None
+
+    def shapes(self) -> list[Shape]:
+        tables = [one for one in self._chunks.tables() if not self._selection.is_signal_table(one)]
+        columns = defaultdict(list)
+        for schema, name, *column in self._server.query(_COLUMNS, (tuple({one.schema for one in tables}),)) if tables else ():
+            columns[schema, name].append(column)
+        return [self._shape(one, columns[one.schema, one.name]) for one in tables]
+
+    def _shape(self, table: Table, columns: Sequence[Sequence[Any]]) -> Shape:
+        names = [one[0] for one in columns]
+        key = self._selection.key_columns([table], names) or [name for name, is_primary, *_ in columns if is_primary]
+        facts, additions = [f"key {key}"], list[str]()
+        for name, _, declared, default, starts_as_null in columns:
+            if name in key:
+                facts.append(f"{name} {declared} {default}")  # the schema is part of a key's bytes
+            elif self._selection.has_column([table], name):
+                (additions if starts_as_null else facts).append(f"{name} {declared}")
+        return Shape(table, names, key, facts, additions)
+
+    def log_end(self) -> LogPosition:
+        file, pos, *_ = self._server.binlog_status()
+        return file_number(file), pos
+
+    def has_passed(self, position: LogPosition) -> bool:
+        return self.binlog is not None and self.binlog.is_between_transactions and self.binlog.reached >= position
+
+    def read_window(self, progress: Progress) -> tuple[Window, Progress] | None:
+        if (binlog := self.binlog) is None:
+            return None
+        # Without GTIDs, only its locks show that a transaction in MySQL's binlog is not visible yet.
+        self._chunks.checks_locks = not (self._server.is_mariadb or binlog.position.gtids)
+        if not (self._chunks.checks_locks or wait_briefly(lambda: self._is_visible(binlog))):
+            return None
+        try:
+            found = self._windows.read(progress, self._chunk_size)
+        except RowsLocked:
+            self._chunk_size = max(self._chunk_size // 2, 1)
+            return None
+        self._chunk_size = min(self._chunk_size * 2, self.settings.incremental_snapshot_chunk_size)
+        return found
+
+    def _is_visible(self, binlog: Binlog) -> bool:
+        if not self._server.is_mariadb:
+            return bool(self._server.query("SELECT GTID_SUBSET(%s, @@GLOBAL.gtid_executed)", (binlog.position.gtids,))[0][0])
+        status = {name.lower(): value for name, value in self._server.query("SHOW STATUS LIKE 'binlog_snapshot_%'")}
+        return (file_number(status["binlog_snapshot_file"]), int(status["binlog_snapshot_position"])) >= binlog.reached
+
+    def _source(self, table: Table, time_us: int) -> dict[str, Any]:
+        assert self.binlog is not None, "a position has just passed"
+        return self._records.source(table.schema, table.name, self.binlog.position, time_us)

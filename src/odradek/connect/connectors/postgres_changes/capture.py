@@ -1,0 +1,67 @@
+"""PostgreSQL's part of a repair. It needs no signal table, because its watermark is a logical decoding message."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any, Final, final
+
+from odradek.connect.connectors.cdc.capture import Capture, InThread, LogPosition, Shape, wait_briefly
+from odradek.connect.connectors.cdc.incremental import Window
+from odradek.connect.connectors.cdc.selection import Table
+from odradek.connect.connectors.cdc.signals import Progress
+from odradek.connect.connectors.postgres_changes.chunks import PostgresChunks
+from odradek.connect.connectors.postgres_changes.envelope import TableSource
+from odradek.connect.connectors.postgres_changes.publication import Publication
+from odradek.connect.connectors.postgres_changes.replication import Replication
+from odradek.connect.connectors.postgres_changes.settings import ChangesSettings
+from odradek.connect.connectors.postgres_changes.shapes import Shapes
+from odradek.connect.connectors.postgres_changes.tables import Tables
+from odradek.connect.connectors.postgres_changes.visibility import Visibility
+
+if TYPE_CHECKING:
+    from odradek.connect.connectors.postgres_changes.wal_records import WalRecords
+    from odradek.connect.connectors.postgres_changes.wal_stream import WalStream
+
+# The commit flushes the WAL, which the server does not send before that. The message itself is not streamed.
+_LOG_END: Final = """
+    SELECT CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE pg_logical_emit_message(true, 'odradek', ''::text) END
+        - '0/0'::pg_lsn, set_config('synchronous_commit', 'local', true)"""
+
+
+@final
+class PostgresCapture(Capture):
+    """The source sets `stream` while it is connected."""
+
+    settings: ChangesSettings
+
+    def __init__(
+        self, settings: ChangesSettings, tables: Tables, replication: Replication, publication: Publication, in_thread: InThread
+    ) -> None:
+        self._chunks = PostgresChunks(settings, tables, replication)
+        super().__init__(settings, tables.selection, self._chunks, in_thread)
+        self._replication, self._publication = replication, publication
+        self.visibility = Visibility(replication)
+        self.stream: tuple[WalStream, WalRecords] | None = None
+
+    def shapes(self) -> list[Shape]:
+        captured = self._chunks.captured()
+        if self.settings.topic_repair and self._publication.add_new(captured):
+            captured = self._chunks.captured()
+        shapes = Shapes(self._replication, self._selection, captured, is_debezium=self.settings.is_debezium)
+        return [shapes.of(one) for one in captured if not self._selection.is_signal_table(one.table)]
+
+    def log_end(self) -> LogPosition:
+        return (int(self._replication.run(_LOG_END)[0][0]),)
+
+    def has_passed(self, position: LogPosition) -> bool:
+        if self.stream is None:
+            return False
+        stream, wal = self.stream
+        return not wal.is_in_transaction and (max(stream.sent_lsn, wal.end_lsn),) >= position
+
+    def read_window(self, progress: Progress) -> tuple[Window, Progress] | None:
+        return self._windows.read(progress) if wait_briefly(self.visibility.is_complete) else None
+
+    def _source(self, table: Table, time_us: int) -> dict[str, Any]:
+        assert self.stream is not None, "a position has just passed"
+        stream, wal = self.stream
+        return TableSource(self.settings, table).at(time_us, None, max(stream.sent_lsn, wal.end_lsn), wal.previous_lsn)

@@ -1,0 +1,77 @@
+"""Reads what the catalog reveals about changes of existing rows, because the WAL has no DDL. Every call blocks."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Sequence
+from typing import Any, Final, final
+
+from odradek.connect.connectors.cdc.capture import Shape
+from odradek.connect.connectors.cdc.selection import Selection
+from odradek.connect.connectors.postgres_changes.partitions import WAS_ATTACHED
+from odradek.connect.connectors.postgres_changes.replication import Replication
+from odradek.connect.connectors.postgres_changes.tables import CapturedTable
+
+# A rewrite gives a table a new file. A rename updates its row type, which also reveals a rename that was undone.
+_STORAGE: Final = f"""
+    SELECT c.oid::bigint, concat_ws(' ', c.oid, c.relfilenode, t.xmin), c.relispartition AND NOT EXISTS ({WAS_ATTACHED % "c.oid"})
+    FROM pg_class c JOIN pg_type t ON t.oid = c.reltype WHERE c.oid = ANY (CAST(%s AS oid[]))"""
+_COLUMNS: Final = """
+    SELECT attrelid::bigint, attname AS name, concat_ws(' ', attnum, attname, atttypid, atttypmod) AS definition,
+        atthasmissing AS fills_rows, attgenerated <> '' AS is_generated,
+        concat_ws(' ', attnotnull, (SELECT md5(regexp_replace(adbin::text, ':location -?[0-9]+', '', 'g')) FROM pg_attrdef
+            WHERE adrelid = attrelid AND adnum = attnum)) AS constraints,
+        ARRAY(SELECT concat_ws(' ', e.oid, enumlabel) FROM pg_enum e WHERE enumtypid IN (t.oid, t.typelem, t.typbasetype)) AS labels,
+        (SELECT string_agg(m.attnum::text, ' ' ORDER BY m.attnum) FROM pg_attribute m
+            WHERE m.attrelid = t.typrelid AND NOT m.attisdropped) AS members
+    FROM pg_attribute JOIN pg_type t ON t.oid = atttypid
+    WHERE attrelid = ANY (CAST(%s AS oid[])) AND attnum > 0 AND NOT attisdropped ORDER BY attnum"""
+# The first row of a table is its record key.
+_KEYS: Final = """
+    SELECT indrelid::bigint, indisprimary OR indisreplident, ARRAY(
+        SELECT attname::text FROM unnest(indkey::int2[]) WITH ORDINALITY k (attnum, position) JOIN pg_attribute a USING (attnum)
+        WHERE a.attrelid = indrelid AND k.position <= indnkeyatts ORDER BY k.position)
+    FROM pg_index JOIN pg_class c ON c.oid = indexrelid
+    WHERE indrelid = ANY (CAST(%s AS oid[])) AND indisunique AND (indisvalid OR indisprimary) AND indexprs IS NULL AND indpred IS NULL
+    ORDER BY indisprimary DESC, indisreplident DESC, c.relname"""
+
+
+@final
+class Shapes:
+    """The catalog of some tables, read with three queries that lock none of them."""
+
+    def __init__(self, replication: Replication, selection: Selection, tables: Sequence[CapturedTable], *, is_debezium: bool) -> None:
+        self._selection, self._is_debezium = selection, is_debezium
+        ids = {one.table.id for one in tables} | {lineage[0].id for one in tables for lineage in one.lineages}
+        self._storage, self._columns, self._keys = (_by_table(replication, sql, ids) for sql in (_STORAGE, _COLUMNS, _KEYS))
+
+    def of(self, captured: CapturedTable) -> Shape:
+        table, lineage = captured.table, list(dict.fromkeys(one for lineage in captured.lineages for one in lineage))
+        names = [one.name for one in self._columns[table.id]]
+        indexes = (columns for _, is_identity, columns in self._keys[table.id] if is_identity or self._is_debezium)
+        key: list[str] = self._selection.key_columns(lineage, names) or next(indexes, [])
+        facts, additions = [f"key {key}", *(storage for _, storage, _ in self._storage[table.id])], list[str]()
+        leaf_ids = [leaf.id for leaf, *_ in captured.lineages]
+        for leaf_id in leaf_ids:
+            for _, storage, was_created_empty in self._storage[leaf_id]:
+                (additions if was_created_empty else facts).append(f"{storage} {leaf_id in captured.published}")
+        filled = {one.name for leaf_id in leaf_ids for one in self._columns[leaf_id] if one.fills_rows}
+        for column in self._columns[table.id]:
+            definition = f"{column.definition} {column.members}"
+            if column.name in key:
+                # The schema is part of a key's bytes.
+                facts += (definition, f"{column.name} {column.constraints}", *column.labels)
+            elif self._selection.has_column(lineage, column.name):
+                (facts if column.name in filled else additions).append(definition)
+                additions += column.labels
+        problem = "" if len(captured.published) == len(leaf_ids) else "it is not in the publication, so its changes are not captured"
+        sent = {name for one in captured.published.values() if one.can_send_generated for name in one.columns}
+        unlogged = [one.name for one in self._columns[table.id] if one.is_generated and one.name not in sent]
+        return Shape(table, names, key, facts, additions, unlogged, problem)
+
+
+def _by_table(replication: Replication, sql: str, ids: set[int]) -> dict[int, list[Any]]:
+    found = defaultdict(list)
+    for row in replication.run(sql, f"{{{','.join(map(str, ids))}}}"):
+        found[row[0]].append(row)
+    return found

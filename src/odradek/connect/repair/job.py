@@ -1,0 +1,253 @@
+"""Compares one table with its topic, or repairs the topic, while the connector streams. Both start with a scan:
+
+1. Wait until the stream has caught up, and note the topic's end offsets. Every event of an older definition precedes them.
+2. Read the table, and compute each row's partition and key bytes.
+3. Wait for the stream again, and read the topic. A key with a record past the noted offsets is up to date, and is skipped.
+
+A repair then deletes the keys that no row has, and only afterwards takes an incremental snapshot. A row whose key bytes or partition have
+changed is thus deleted and written again, which is right for readers that compare bytes and for those that compare values. After a kill,
+the snapshot continues at its last stored chunk, and an earlier step starts again with the scan.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import time
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from contextlib import asynccontextmanager, closing
+from typing import Any, Final, NamedTuple, final
+
+from odradek.base.identifiers import TopicPartition
+from odradek.client.consumer.consumer import Consumer
+from odradek.client.consumer.core.fetched_part import ConsumerRecord
+from odradek.client.producer.core.partitioner import partition_of_key
+from odradek.connect.connectors.cdc.capture import Capture
+from odradek.connect.connectors.cdc.incremental import UnreadableTable, Window
+from odradek.connect.connectors.cdc.signals import Progress, Request
+from odradek.connect.data.losses import counting_losses
+from odradek.connect.data.record import ConnectHeader, ConnectRecord
+from odradek.connect.data.schema import STRING
+from odradek.connect.plugin.errors import ConnectError
+from odradek.connect.repair.key_index import KeyIndex, key_id
+from odradek.connect.repair.state import TABLE, Comparison, Phase, partition_of
+from odradek.connect.repair.stored_events import DELETE_MARK, ORIGIN_HEADER, REPAIR_HEADER, StoredEvents
+from odradek.connect.repair.topics import Offsets, TopicInfo, Topics, next_records
+from odradek.connect.repair.turns import Output, Turns
+from odradek.connect.repair.watch import Watch
+from odradek.connect.tasks.conversion import SourceOutlet
+from odradek.connect.tasks.host import Host
+from odradek.connect.tasks.topic_creation import COMPACT
+from odradek.records.record import Header
+from odradek.security.acl import AclOperation
+
+PROGRESS_INTERVAL_S: Final = 2.0
+# Partitions have no common order, so consumers get this time to read the deletes before the rows return in other partitions.
+DELETES_LEAD_S: Final = 2.0
+# In any case, the rows have later timestamps than the deletes.
+_TIMESTAMP_LEAD_S: Final = 0.005
+_RETRY_S: Final = 0.05
+# The digest of every row in a repair, which compares only keys.
+_PRESENT: Final = 1
+
+
+class Parts(NamedTuple):
+    """What the jobs of one task share."""
+
+    capture: Capture
+    turns: Turns
+    watch: Watch
+    topics: Topics
+    outlet: SourceOutlet
+    output: Output
+    host: Host
+    is_unwrapped: bool
+
+
+@final
+class TableJob:
+    """Its methods raise UnreadableTable if the table and the topic cannot be matched, and the errors of converters and clients."""
+
+    def __init__(self, parts: Parts, name: str) -> None:
+        self._capture, self._turns, self._watch, self._topics, self._outlet, self._output, self._host, self._is_unwrapped = parts
+        if name not in self._watch.shapes:
+            raise UnreadableTable("it was dropped, or is no longer captured")
+        self._name, self._shape, self._topic = name, self._watch.shapes[name], self._watch.topic_of[name]
+        self._events = StoredEvents(self._capture.settings, self._outlet, self._shape, self._topic, is_unwrapped=self._is_unwrapped)
+        table, key = self._shape.table, self._shape.key
+        self._start = Progress([Request(table.schema, table.name, surrogate_key=key[0] if len(key) == 1 else "")])
+        self._partition = partition_of(TABLE, name)
+        self._has_values = False
+        self._rows, self._progress_due_s = 0, time.monotonic() + PROGRESS_INTERVAL_S
+
+    async def compare(self, on_progress: Callable[[int], Awaitable[None]]) -> Comparison:
+        """`on_progress` gets the number of rows so far, in a turn."""
+        self._has_values = True
+        await self._prepare()
+        async with self._scanned(on_progress) as (index, _):
+            return index.comparison(self._rows)
+
+    async def repair(self) -> None:
+        await self._prepare()
+        if self._shape.problem:
+            raise UnreadableTable(self._shape.problem)
+        if self._info.policy != COMPACT and (problem := self._watch.policy_problems.get(self._name)):
+            raise UnreadableTable(problem)
+        if self._watch.states[self._name].phase != Phase.SNAPSHOTTING:
+            async with self._scanned(lambda rows: self._store(phase=Phase.SCANNING.value, rows=rows)) as (index, tail):
+                await self._delete_extra_keys(index, tail)
+            has_moves = self._watch.states[self._name].deletes and len(self._info.partitions) > 1
+            await asyncio.sleep(DELETES_LEAD_S if has_moves else _TIMESTAMP_LEAD_S)
+            async with self._turns.take():
+                await self._store(phase=Phase.SNAPSHOTTING.value, rows=0)
+        await self._snapshot()
+
+    async def _prepare(self) -> None:
+        if not self._shape.key:
+            raise UnreadableTable("it has no primary key")
+        if problem := self._watch.sharing_problem(self._name) or await self._host.topic_problem(AclOperation.READ, self._topic):
+            raise UnreadableTable(problem)
+        async with self._turns.caught_up():
+            await self._output.flush()
+            self._info = (await self._topics.describe([self._topic])).get(self._topic, TopicInfo([], "", ""))
+            if self._info.partitions and not self._has_values:
+                await self._output.use_partitions(self._topic, len(self._info.partitions))
+            self._marks, self._source = await self._flushed_ends(), self._capture.source(self._shape.table)
+
+    async def _flushed_ends(self) -> Offsets:
+        await self._output.flush()
+        return await self._topics.ends(self._info)
+
+    async def _store(self, **changes: Any) -> None:
+        await self._watch.update(self._name, problem="", **changes)
+        await self._output.flush()
+
+    def _is_progress_due(self) -> bool:
+        if is_due := time.monotonic() >= self._progress_due_s:
+            self._progress_due_s = time.monotonic() + PROGRESS_INTERVAL_S
+        return is_due
+
+    @asynccontextmanager
+    async def _scanned(self, on_progress: Callable[[int], Awaitable[None]]) -> AsyncIterator[tuple[KeyIndex, Consumer]]:
+        """The differences, and the consumer that reads the later records."""
+        with closing(KeyIndex()) as index:
+            await self._scan_table(index, on_progress)
+            async with self._turns.caught_up():
+                ends = await self._flushed_ends()
+            async with self._topics.reader(dict.fromkeys(ends, 0)) as consumer:
+                await self._scan_topic(index, consumer, ends)
+                await asyncio.to_thread(index.match)
+                # A table that was replaced during the scan would have looked empty.
+                await self._watch.refreshed()
+                yield index, consumer
+
+    async def _read(self, progress: Progress, *, is_held: bool) -> tuple[Window, Progress]:
+        def read() -> tuple[Window, Progress] | None:
+            found = self._capture.read_window(progress)
+            self._capture.window = found[0] if found and is_held else None
+            return found
+
+        while (found := await self._turns.query(read)) is None:
+            await asyncio.sleep(_RETRY_S)
+        return found
+
+    async def _scan_table(self, index: KeyIndex, on_progress: Callable[[int], Awaitable[None]]) -> None:
+        progress = self._start
+        while True:
+            window, progress = await self._read(progress, is_held=False)
+            with counting_losses(None):
+                index.add_rows([self._entry(one, is_first=not at) for at, one in enumerate(self._records(window, self._source))])
+            self._rows += len(window.rows)
+            if self._is_progress_due():
+                async with self._turns.take():
+                    await on_progress(self._rows)
+            if not window.end:
+                return
+            progress = progress._replace(after=window.end)
+
+    def _entry(self, record: ConnectRecord, *, is_first: bool) -> tuple[bytes, int, int | None, str]:
+        # Converting one value shows that the registry accepts the schema, before anything is deleted.
+        made = self._outlet.write(record, has_value=self._has_values or is_first)
+        if made is None or made.key is None or made.topic != self._topic:
+            raise UnreadableTable(f"a row has no record with a key in the topic {self._topic}")
+        partition = partition_of_key(made.key, len(self._info.partitions) or 1)
+        if not self._has_values:
+            return key_id(partition, made.key), partition, _PRESENT, ""
+        return key_id(partition, made.key), partition, *self._content(made.key, made.value, [Header(*one) for one in made.headers])
+
+    def _content(self, key: bytes, value: bytes | None, headers: Sequence[Header]) -> tuple[int | None, str]:
+        return self._events.digest(value, headers), self._events.label(key, headers)
+
+    async def _scan_topic(self, index: KeyIndex, consumer: Consumer, ends: Offsets) -> None:
+        marks = {one.partition: offset for one, offset in self._marks.items()}
+        while records := await next_records(consumer, ends):
+            old, changed = [], []
+            for one in records:
+                if (key := one.key) is None:
+                    continue
+                if one.offset < marks[one.partition]:
+                    plain = None if one.value is None else _PRESENT, ""
+                    content = self._content(key, one.value, one.headers) if self._has_values else plain
+                    old.append((key_id(one.partition, key), one.partition, one.offset, *content))
+                elif DELETE_MARK not in one.headers:
+                    changed.append(key_id(one.partition, key))
+            index.add_records(old)
+            index.add_changed(changed)
+
+    async def _delete_extra_keys(self, index: KeyIndex, tail: Consumer) -> None:
+        """The records are read a second time, because storing their values could take as much space as the topic."""
+        self._foreign = 0
+        for number, start, end in index.extra_ranges():
+            partition = TopicPartition(self._topic, number)
+            async with self._topics.reader({partition: start}) as consumer:
+                while records := await next_records(consumer, {partition: end}):
+                    if index.extra_offsets(number, records[0].offset, records[-1].offset):
+                        await self._scan_topic(index, tail, await self._topics.ends(self._info))
+                        async with self._turns.caught_up():
+                            await self._delete(index, tail, records)
+
+    async def _delete(self, index: KeyIndex, tail: Consumer, records: Sequence[ConsumerRecord]) -> None:
+        source, state = self._capture.source(self._shape.table), self._watch.states[self._name]
+        # The stream may have written one of the keys again.
+        await self._scan_topic(index, tail, await self._flushed_ends())
+        extra = index.extra_offsets(records[0].partition, records[0].offset, records[-1].offset)
+        deletes = [rows for one in records if one.offset in extra and (rows := self._events.deletes(one, source))]
+        self._foreign += sum(one.offset in extra for one in records) - len(deletes)
+        await self._output.send_serialized(self._topic, [row for rows in deletes for row in rows], self._partition, state._asdict())
+        await self._store(phase=Phase.DELETING.value, deletes=state.deletes + len(deletes), foreign=self._foreign)
+
+    async def _snapshot(self) -> None:
+        while (state := self._watch.states[self._name]).is_pending:
+            window, progress = await self._read(self._start._replace(**json.loads(state.position or "{}")), is_held=True)
+            async with self._turns.caught_up():
+                is_valid, self._capture.window = self._capture.window is window, None
+                if is_valid:
+                    await self._send_chunk(window, progress)
+
+    async def _send_chunk(self, window: Window, progress: Progress) -> None:
+        state = self._watch.states[self._name]
+        records, offset = self._records(window, self._capture.source(self._shape.table)), state._asdict()
+        for record in records:
+            record.source_partition, record.source_offset = self._partition, offset
+        await self._output.send(records)
+        if not window.end:
+            await self._store(phase=Phase.OK.value, rows=state.rows + len(records), position="")
+            return
+        position = json.dumps({"key_columns": progress.key_columns, "after": window.end, "until": progress.until})
+        await self._watch.update(self._name, rows=state.rows + len(records), position=position)
+        if self._is_progress_due():
+            await self._store()
+
+    def _records(self, window: Window, source: dict[str, Any]) -> list[ConnectRecord]:
+        if (builder := window.builder) is None or not window.rows:
+            return []
+        source = source | {"snapshot": "incremental"}
+        try:
+            records = [builder.record("r", None, row, source, source["ts_ms"]) for row, _ in window.rows.values()]
+        except ConnectError as error:
+            raise UnreadableTable(str(error)) from error
+        marks = {REPAIR_HEADER: "row"} | ({ORIGIN_HEADER: builder.topic} if self._is_unwrapped else {})
+        headers = (*records[0].headers, *(ConnectHeader(name, text, STRING) for name, text in marks.items()))
+        for record in records:
+            record.headers = headers
+        return records

@@ -1,0 +1,223 @@
+"""Runs the repairs and comparisons of a CDC task, one at a time, between its polls. Repairs come first."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import sqlite3
+import time
+from collections.abc import Coroutine, Sequence
+from functools import partial
+from typing import Any, Final, final
+
+from odradek.client.errors import ClientError
+from odradek.connect.connectors.cdc.capture import Capture
+from odradek.connect.connectors.cdc.incremental import UnreadableTable
+from odradek.connect.core.source_offsets import Fields
+from odradek.connect.data.errors import DataError
+from odradek.connect.data.record import ConnectHeader, ConnectRecord
+from odradek.connect.data.schema import STRING
+from odradek.connect.plugin.errors import ConnectError, RetriableError
+from odradek.connect.repair.job import Parts, TableJob
+from odradek.connect.repair.requirements import comparison_problems, format_text, repair_problems, unwraps
+from odradek.connect.repair.state import ANSWER, COMPARE, COMPARISON, REPAIR, Comparison, TableRequest, entries, partition_of
+from odradek.connect.repair.stored_events import ORIGIN_HEADER
+from odradek.connect.repair.topics import Topics
+from odradek.connect.repair.turns import Output, Turns
+from odradek.connect.repair.watch import Watch
+from odradek.connect.tasks.conversion import SourceOutlet
+from odradek.connect.tasks.host import Host, TaskPlan
+from odradek.connect.tasks.topic_creation import TopicCreation
+from odradek.serde.errors import SerdeError
+
+log = logging.getLogger("odradek.connect")
+
+REQUESTS_INTERVAL_S: Final = 0.4
+BLOCKED_RETRY_S: Final = 30.0
+NOTICE_TABLES_MAX: Final = 10
+# How long an idle task waits for its job before it polls again.
+_IDLE_S: Final = 0.05
+# These block one table. Any other error fails the task.
+_TABLE_ERRORS: Final = (UnreadableTable, DataError, SerdeError, RetriableError, ClientError, sqlite3.OperationalError)
+
+
+@final
+class Repairs:
+    """A `source_task.Companion`."""
+
+    def __init__(
+        self,
+        plan: TaskPlan,
+        capture: Capture,
+        outlet: SourceOutlet,
+        creation: TopicCreation,
+        host: Host,
+        output: Output,
+        offsets: Sequence[tuple[Fields, Fields]],
+    ) -> None:
+        self._plan, self._capture, self._host, self._output = plan, capture, host, output
+        self._turns, topics = Turns(capture), Topics(plan.client, creation, host)
+        self._watch = Watch(capture, topics, outlet, output, offsets, format_text(capture.settings, plan.config, plan.defaults))
+        self._parts = Parts(capture, self._turns, self._watch, topics, outlet, output, host, unwraps(plan.config))
+        self._adds_origins = self._parts.is_unwrapped and capture.settings.topic_repair
+        self._requests: dict[str, TableRequest] = {}
+        self._answered = {action: one["id"] for action, one in entries(offsets, ANSWER).items() if one["state"] == "done"}
+        self._compared = {name: one["id"] for name, one in entries(offsets, COMPARISON).items()}
+        self._job: asyncio.Task[None] | None = None
+        # A table, or the action of a request.
+        self._job_name = ""
+        self._retry_s: dict[str, float] = {}
+        self._requests_due_s, self._notice = 0.0, ""
+
+    def _problem(self, action: str) -> str:
+        find = comparison_problems if action == COMPARE else partial(repair_problems, self._capture.settings)
+        return "; ".join(find(self._plan.config, self._plan.defaults).values())
+
+    async def start(self) -> None:
+        # The worker's settings may have changed since validation.
+        if self._capture.settings.topic_repair and (problem := self._problem(REPAIR)):
+            raise ConnectError(f"topic.repair=true cannot be used: {problem}")
+        await self._watch.start()
+
+    async def close(self) -> None:
+        await self._cancel()
+        await self._parts.topics.close()
+
+    async def _cancel(self) -> None:
+        job, self._job = self._job, None
+        if job is not None:
+            job.cancel()
+            await asyncio.wait([job])
+            self._capture.is_active, self._capture.window = False, None
+            if not job.cancelled():
+                job.result()
+
+    def is_due(self) -> bool:
+        capture = self._capture
+        has_news = bool(capture.versions or capture.reasons or capture.has_gap)
+        return has_news or capture.is_active or self._adds_origins or time.monotonic() >= self._requests_due_s
+
+    async def before_send(self, records: Sequence[ConnectRecord]) -> None:
+        checked = await self._watch.on_polled(records)
+        restarted, self._watch.restarted = self._watch.restarted, set()
+        if self._job_name in restarted or (restarted and self._job_name == COMPARE):
+            await self._cancel()
+        for name in restarted:
+            self._retry_s.pop(name, None)
+        if checked is not None:
+            checked.set()
+        if self._adds_origins:
+            _add_origins(records)
+
+    async def after_send(self, *, is_idle: bool) -> bool:
+        if self._job is not None:
+            await self._turns.offer(_IDLE_S if is_idle else 0.0)
+        was_active = self._job is not None
+        if self._job is not None and self._job.done():
+            await self._cancel()
+        if is_due := time.monotonic() >= self._requests_due_s:
+            await self._read_requests()
+        if self._job is None and self._capture.connection_count and (work := self._next_job()):
+            self._job_name, self._job, self._capture.is_active = work[0], asyncio.create_task(work[1]), True
+        if is_due or was_active != self._capture.is_active:
+            self._report()
+        return self._capture.is_active
+
+    async def _read_requests(self) -> None:
+        self._requests_due_s = time.monotonic() + REQUESTS_INTERVAL_S
+        requests = await self._host.table_requests()
+        if requests != self._requests:
+            self._requests = requests
+            self._retry_s.clear()
+            if self._job_name == COMPARE:
+                await self._cancel()
+
+    def _next_job(self) -> tuple[str, Coroutine[Any, Any, None]] | None:
+        waiting = {action: one for action, one in self._requests.items() if self._answered.get(action) != one.id}
+        if REPAIR in waiting:
+            return REPAIR, self._accept_repair(waiting[REPAIR])
+        now_s = time.monotonic()
+        if due := [name for name, one in self._watch.states.items() if one.is_pending and self._retry_s.get(name, 0.0) <= now_s]:
+            # A table that is truncated again and again must not hold back the others.
+            name = min(due, key=lambda one: (one <= self._job_name, one))
+            return name, self._repair(name)
+        return (COMPARE, self._compare(waiting[COMPARE])) if COMPARE in waiting else None
+
+    async def _repair(self, name: str) -> None:
+        await self._watch.refreshed()
+        try:
+            if problem := self._problem(REPAIR):
+                raise UnreadableTable(problem)
+            await TableJob(self._parts, name).repair()
+        except _TABLE_ERRORS as error:
+            async with self._turns.take():
+                self._retry_s[name] = time.monotonic() + BLOCKED_RETRY_S
+                if str(error) != self._watch.states[name].problem:
+                    log.warning("a topic differs from its table and cannot be repaired", extra={"table": name, "reason": str(error)})
+                    await self._watch.update(name, problem=str(error) or type(error).__name__)
+                    await self._output.flush()
+            return
+        state = self._watch.states[name]
+        log.info("a topic was repaired", extra={"table": name, "rows": state.rows, "deletes": state.deletes})
+
+    async def _selected(self, action: str, request: TableRequest) -> tuple[list[str], str]:
+        """The tables of a request, or why it is rejected."""
+        await self._watch.refreshed()
+        unknown = ", ".join(name for name in request.tables if name not in self._watch.shapes)
+        noun = self._capture.settings.schema_noun.upper()
+        problem = self._problem(action) or (unknown and f"the connector does not capture {unknown}; name each table as {noun}.TABLE")
+        return [] if problem else request.tables or list(self._watch.shapes), problem
+
+    async def _answer(self, action: str, request: TableRequest, state: str, **fields: object) -> None:
+        await self._output.advance(partition_of(ANSWER, action), {"id": request.id, "state": state, **fields})
+        await self._output.flush()
+        if state == "done":
+            self._answered[action] = request.id
+
+    async def _accept_repair(self, request: TableRequest) -> None:
+        names, problem = await self._selected(REPAIR, request)
+        async with self._turns.take():
+            for name in names:
+                await self._watch.require_repair(name, "a user has requested it")
+                await self._watch.update(name, topic=self._watch.topic_of[name])
+            await self._output.flush()
+            await self._answer(REPAIR, request, "done", problem=problem or None)
+
+    async def _compare(self, request: TableRequest) -> None:
+        names, problem = await self._selected(COMPARE, request)
+        for name in names:
+            if self._compared.get(name) != request.id:
+                await self._compare_table(request, name)
+        async with self._turns.take():
+            await self._answer(COMPARE, request, "done", problem=problem or None)
+
+    async def _compare_table(self, request: TableRequest, name: str) -> None:
+        topic = self._watch.topic_of.get(name, "")
+        try:
+            found = await TableJob(self._parts, name).compare(lambda rows: self._answer(COMPARE, request, "running", table=name, rows=rows))
+        except _TABLE_ERRORS as error:
+            found = Comparison(problem=str(error))
+        async with self._turns.take():
+            await self._output.advance(partition_of(COMPARISON, name), {"id": request.id, "topic": topic, **found._asdict()})
+            await self._output.flush()
+            self._compared[name] = request.id
+
+    def _report(self) -> None:
+        """The task's status names the topics that differ. Their counts change too often for the status topic."""
+        shown = {name: one.shown() for name, one in self._watch.states.items() if one.is_pending or one.foreign}
+        lines = [
+            f"the topic of {name} " + (f"may differ from it: {one['problem']}" if one["problem"] else f"is being repaired: {one['reason']}")
+            for name, one in sorted(shown.items(), key=lambda item: not item[1]["problem"])[:NOTICE_TABLES_MAX]
+        ]
+        if (notice := "\n".join(filter(None, [self._watch.problem, *lines]))) != self._notice:
+            self._notice = notice
+            self._host.on_notice(notice or None)
+
+
+def _add_origins(records: Sequence[ConnectRecord]) -> None:
+    """Records keep sharing their tuple of headers, which is then converted only once."""
+    topic, plain, marked = "", None, tuple[ConnectHeader, ...]()
+    for record in records:
+        if record.headers is not plain or record.topic != topic:
+            topic, plain, marked = record.topic, record.headers, (*record.headers, ConnectHeader(ORIGIN_HEADER, record.topic, STRING))
+        record.headers = marked

@@ -1,0 +1,108 @@
+"""The state of repairs and comparisons, which a task stores as source offsets, and the requests that a worker stores for it.
+
+All fields are flat, because a Java worker rejects an offset with a nested value.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterable
+from enum import StrEnum
+from hashlib import blake2b
+from typing import Any, Final, NamedTuple
+
+from odradek.connect.core.configs import Written
+from odradek.connect.core.source_offsets import Fields, SourceOffsets
+from odradek.connect.plugin.connector import RETAINED
+
+# The offset topic has a connector's requests under its name with this prefix.
+REQUESTS_PREFIX: Final = "odradek.tables:"
+COMPARE: Final = "compare"
+REPAIR: Final = "repair"
+# The kinds of stored state. A table or an action names each entry.
+TABLE: Final = "table"
+COMPARISON: Final = "comparison"
+ANSWER: Final = "answer"
+
+
+class Phase(StrEnum):
+    OK = "ok"
+    WAITING = "waiting"
+    SCANNING = "scanning"
+    DELETING = "deleting"
+    SNAPSHOTTING = "snapshotting"
+    # The table was dropped or is no longer captured. Its topic stays as it is.
+    MISSING = "missing"
+
+
+class TableState(NamedTuple):
+    """`definition` has the `digests` of what the last check saw. `rows` counts the current phase, and `position` is a snapshot's."""
+
+    topic: str = ""
+    phase: str = Phase.OK.value
+    reason: str = ""
+    problem: str = ""
+    rows: int = 0
+    deletes: int = 0
+    # The keys that were not deleted, because their last record is not this table's.
+    foreign: int = 0
+    position: str = ""
+    definition: str = ""
+    topic_version: str = ""
+
+    @classmethod
+    def of(cls, fields: Fields) -> TableState:
+        return cls(**{name: fields[name] for name in cls._fields if name in fields})
+
+    @property
+    def is_pending(self) -> bool:
+        return self.phase not in (Phase.OK, Phase.MISSING)
+
+    def shown(self) -> dict[str, Any]:
+        """The REST representation."""
+        kept = f"{self.foreign} keys of other writers were kept" if self.foreign else None
+        return {
+            "topic": self.topic, "state": "blocked" if self.problem else self.phase, "reason": self.reason or None,
+            "problem": self.problem or kept, "rows": self.rows, "deletes": self.deletes,
+        }  # fmt: skip
+
+
+class Comparison(NamedTuple):
+    """`changed` counts the keys that were written during the comparison and skipped. `keys` is JSON, with the first differences."""
+
+    rows: int = 0
+    missing: int = 0
+    extra: int = 0
+    different: int = 0
+    changed: int = 0
+    keys: str = "[]"
+    problem: str | None = None
+
+
+class TableRequest(NamedTuple):
+    """No `tables` means all."""
+
+    id: str
+    tables: list[str]
+
+    def record(self, offsets: SourceOffsets, connector: str, action: str) -> Written:
+        return offsets.record(REQUESTS_PREFIX + connector, {"action": action}, {"id": self.id, "tables": json.dumps(self.tables)})
+
+
+def requests_of(offsets: SourceOffsets, connector: str) -> dict[str, TableRequest]:
+    """The last request for each action."""
+    return {key["action"]: TableRequest(one["id"], json.loads(one["tables"])) for key, one in offsets.of(REQUESTS_PREFIX + connector)}
+
+
+def partition_of(kind: str, name: str) -> Fields:
+    """The source partition of an entry."""
+    return {RETAINED: kind, "name": name}
+
+
+def entries(offsets: Iterable[tuple[Fields, Fields]], kind: str) -> dict[str, Fields]:
+    """The entries of one kind among a connector's offsets."""
+    return {partition["name"]: offset for partition, offset in offsets if partition.get(RETAINED) == kind}
+
+
+def digests(facts: Iterable[str]) -> set[str]:
+    return {blake2b(one.encode(), digest_size=5).hexdigest() for one in facts}

@@ -1,0 +1,128 @@
+"""Interprets the records of a table's topic, and builds their deletes."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from hashlib import blake2b
+from typing import Any, Final, final
+
+from odradek.client.consumer.core.fetched_part import ConsumerRecord
+from odradek.connect.connectors.cdc.capture import Shape
+from odradek.connect.connectors.cdc.envelope import table_topic
+from odradek.connect.connectors.cdc.settings import CdcSettings
+from odradek.connect.converters.json_text import json_bytes, json_text, parsed_json, with_quoted_floats
+from odradek.connect.data.errors import DataError
+from odradek.connect.tasks.conversion import SourceOutlet
+from odradek.connect.tasks.source_writing import Row
+from odradek.records.record import Header
+from odradek.schema.parsed_schema import SchemaType
+from odradek.serde.bounded_cache import BoundedCache
+from odradek.serde.formats.codec import open_codec
+from odradek.serde.frame import find_frame, read_frame, without_schema_header
+from odradek.serde.registry_client import RegistryClient
+from odradek.values.conversion import Convert
+
+# Marks the records of a repair, with the value `delete` or `row`.
+REPAIR_HEADER: Final = "__odradek.repair"
+# Identifies the table of a record that loses its envelope, by its topic before any transformation.
+ORIGIN_HEADER: Final = "__odradek.origin"
+DELETE_MARK: Final = Header(REPAIR_HEADER, b"delete")
+SCHEMAS_MAX: Final = 1_000
+_PREFIX_HEADER: Final = "__debezium.context.connectorLogicalName"
+_EVENT_HEADERS: Final = frozenset({REPAIR_HEADER, "__debezium.oldkey", "__debezium.newkey", "__op"})
+_ENVELOPE: Final = frozenset({"before", "after", "source", "op"})
+_IDENTITY: Final = ("name", "db", "schema", "table")
+_UNDECODABLE: Final = 0
+
+
+@final
+class StoredEvents:
+    """Its methods raise RetriableError or SerdeError if the registry fails."""
+
+    def __init__(self, settings: CdcSettings, outlet: SourceOutlet, shape: Shape, topic: str, *, is_unwrapped: bool) -> None:
+        self._key, self._value = outlet.converters
+        self._registry: RegistryClient | None = getattr(self._value, "registry", None) or getattr(self._key, "registry", None)
+        self._topic, self._unlogged, self._is_unwrapped = topic, shape.unlogged, is_unwrapped
+        origin = table_topic(settings, shape.table)
+        # Records from before the first repair have only Debezium's header, which does not name the table.
+        marks = {ORIGIN_HEADER: origin} | ({_PREFIX_HEADER: settings.topic_prefix} if origin == topic else {})
+        self._own_headers = {outlet.header(topic, name, text) for name, text in marks.items()}
+        self._codecs: BoundedCache[object, tuple[Convert, Convert]] = BoundedCache(SCHEMAS_MAX)
+
+    def label(self, key: bytes, headers: Sequence[Header]) -> str:
+        try:
+            found = self._key.read(self._topic, key, headers)[0]
+            return found if isinstance(found, str) else json_text(with_quoted_floats(found))
+        except DataError:
+            return key.decode(errors="backslashreplace")
+
+    def digest(self, value: bytes | None, headers: Sequence[Header]) -> int | None:
+        """Of the row, in which a null equals an absent column. None for a delete."""
+        try:
+            row = self._value.read(self._topic, value, headers)[0]
+        except DataError:
+            return _UNDECODABLE
+        if _is_envelope(row):
+            row = row["after"]
+        elif isinstance(row, dict):
+            row = {name: one for name, one in row.items() if not name.startswith("__")}
+        if not isinstance(row, dict):
+            return None if row is None else _UNDECODABLE
+        columns = sorted(item for item in row.items() if item[1] is not None and item[0] not in self._unlogged)
+        return int.from_bytes(blake2b(repr(columns).encode(), digest_size=6).digest())
+
+    def deletes(self, record: ConsumerRecord, source: Mapping[str, Any]) -> list[Row]:
+        """The records that delete this one's key, with its key bytes, partition and schema. Empty unless the record is this table's."""
+        assert record.value is not None, "a tombstone needs no delete"
+        headers = [*(one for one in record.headers if one[0] not in _EVENT_HEADERS), DELETE_MARK]
+        tombstone: Row = (record.key, None, record.partition, None, without_schema_header(headers, is_key=False))
+        try:
+            prefix, document, encode = self._open(record.value, record.headers)
+        except DataError:
+            return []
+        event = document["payload"] if isinstance(document, dict) and document.keys() == {"schema", "payload"} else document
+        if not _is_envelope(event):
+            return [tombstone] if self._own_headers.intersection(record.headers) else []
+        if any(event["source"].get(name) != source.get(name) for name in _IDENTITY):
+            return []
+        if event["after"] is None or self._is_unwrapped:
+            return [tombstone]
+        _make_delete(event, source)
+        return [(record.key, prefix + encode(document), record.partition, None, headers), tombstone]
+
+    def _open(self, value: bytes, headers: Sequence[Header]) -> tuple[bytes, Any, Convert]:
+        """The schema ID, the content and its encoder. A converter would register another schema, or might round a value."""
+        if (registry := self._registry) is None or (frame := find_frame(value, headers, is_key=False)) is None:
+            return b"", _parse(value), json_bytes
+        schema = registry.schema(frame.schema_id, subject=f"{self._topic}-value").schema
+        framed = read_frame(value, headers, is_key=False, has_indexes=schema.schema_type is SchemaType.PROTOBUF)
+
+        def load() -> tuple[Convert, Convert]:
+            if schema.schema_type is SchemaType.JSON:
+                return _parse, json_bytes
+            codec = open_codec(schema, registry.referenced(schema), framed.indexes)
+            return codec.decoder(), codec.encoder()
+
+        decode, encode = self._codecs.get((framed.schema_id, framed.indexes), load)
+        try:
+            return value[: len(value) - len(framed.payload)], decode(framed.payload), encode
+        except Exception as error:  # the libraries raise many kinds of error for corrupt data
+            raise DataError(str(error)) from error
+
+
+def _parse(data: bytes) -> Any:
+    return parsed_json(data, has_decimals=True)
+
+
+def _is_envelope(value: Any) -> bool:
+    return isinstance(value, dict) and value.keys() >= _ENVELOPE and isinstance(value["source"], dict)
+
+
+def _make_delete(event: dict[str, Any], source: Mapping[str, Any]) -> None:
+    now_ms = source["ts_ms"]
+    changes = {
+        "op": "d", "before": event["after"], "after": None, "transaction": None,
+        "source": {name: source.get(name, old) for name, old in event["source"].items()},
+        "ts_ms": now_ms, "ts_us": now_ms * 1_000, "ts_ns": now_ms * 1_000_000,
+    }  # fmt: skip
+    event.update({name: changes[name] for name in changes.keys() & event.keys()})

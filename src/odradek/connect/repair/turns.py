@@ -1,0 +1,100 @@
+"""Lets a job alternate with the polls of its task, with which it shares the database connections and the producer."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import AsyncIterator, Callable, Sequence
+from contextlib import asynccontextmanager, suppress
+from typing import Protocol, TypeVar, final
+
+from odradek.connect.connectors.cdc.capture import Capture
+from odradek.connect.connectors.cdc.incremental import UnreadableTable
+from odradek.connect.core.source_offsets import Fields
+from odradek.connect.data.record import ConnectRecord
+from odradek.connect.plugin.errors import RetriableError
+from odradek.connect.tasks.source_writing import Row
+
+T = TypeVar("T")
+
+
+class Output(Protocol):
+    """The task's producer. A ConnectError from it must fail the task."""
+
+    async def send(self, records: Sequence[ConnectRecord]) -> None: ...
+
+    async def send_serialized(self, topic: str, rows: Sequence[Row], partition: Fields, offset: Fields) -> None: ...
+
+    async def advance(self, partition: Fields, offset: Fields) -> None:
+        """Set an offset, which is stored after the earlier records of its source partition."""
+
+    async def flush(self) -> None:
+        """Return when all records and offsets are stored."""
+
+    async def use_partitions(self, topic: str, count: int) -> None:
+        """Return when keys are spread over this many partitions. Raises RetriableError."""
+
+
+@final
+class Turns:
+    """The task has the turn, except while it is in `offer`."""
+
+    def __init__(self, capture: Capture) -> None:
+        self._capture = capture
+        self._wanted, self._offered, self._returned = asyncio.Event(), asyncio.Event(), asyncio.Event()
+
+    async def offer(self, wait_s: float) -> None:
+        """Let the job take one turn, if it wants one within that time."""
+        if wait_s and not self._wanted.is_set():
+            with suppress(TimeoutError):
+                async with asyncio.timeout(wait_s):
+                    await self._wanted.wait()
+        if self._wanted.is_set():
+            self._returned.clear()
+            self._offered.set()
+            await self._returned.wait()
+
+    @asynccontextmanager
+    async def take(self) -> AsyncIterator[None]:
+        self._wanted.set()
+        try:
+            await self._offered.wait()
+            yield
+        finally:
+            self._wanted.clear()
+            self._offered.clear()
+            self._returned.set()
+
+    async def query(self, call: Callable[[], T]) -> T:
+        """Use the database in a turn, and wait for it if it is unavailable. Raises UnreadableTable."""
+
+        def attempt() -> T | UnreadableTable:
+            try:
+                return call()
+            except UnreadableTable as error:
+                return error  # raising it would close the stream
+
+        while True:
+            async with self.take():
+                # The polls back off and report the outage.
+                with suppress(RetriableError):
+                    found = await self._capture.in_thread(attempt)
+                    if isinstance(found, UnreadableTable):
+                        raise found
+                    return found
+
+    @asynccontextmanager
+    async def caught_up(self) -> AsyncIterator[None]:
+        """A turn between two transactions, after every change that an earlier query has seen was sent."""
+        capture = self._capture
+        try:
+            while True:
+                connection, position = await self.query(lambda: (capture.connection_count, capture.log_end()))
+                capture.awaited = position
+                # Another connection may have reached another server, with other positions.
+                while connection == capture.connection_count:
+                    async with self.take():
+                        if connection == capture.connection_count and capture.has_passed(position):
+                            yield
+                            return
+        finally:
+            capture.awaited = None

@@ -1,0 +1,184 @@
+"""Decides which tables need a repair, and keeps their topics compacted. Its methods need the turn, unless they say otherwise.
+
+The need for a repair is stored before the offset of the event that showed it, so a kill cannot lose it.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import time
+from collections.abc import Collection, Sequence
+from typing import Any, Final, final
+
+from odradek.client.errors import ClientError
+from odradek.connect.connectors.cdc.capture import Capture, Shape
+from odradek.connect.connectors.cdc.envelope import ChangeEvents, table_topic
+from odradek.connect.core.source_offsets import Fields
+from odradek.connect.data.record import ConnectRecord
+from odradek.connect.plugin.errors import RetriableError
+from odradek.connect.repair.state import TABLE, Phase, TableState, digests, entries, partition_of
+from odradek.connect.repair.topics import TopicInfo, Topics
+from odradek.connect.repair.turns import Output
+from odradek.connect.tasks.conversion import SourceOutlet
+from odradek.connect.tasks.topic_creation import COMPACT
+
+log = logging.getLogger("odradek.connect")
+
+# With many tables, checks are less frequent than configured, so that they take at most this share of the time.
+CHECK_SHARE_MAX: Final = 0.03
+CHECK_DELAY_S_MAX: Final = 60.0
+RETRY_S: Final = 1.0
+
+
+@final
+class Watch:
+    """Without `topic.repair`, it watches only the tables that a user has asked to repair, until that is done."""
+
+    def __init__(
+        self, capture: Capture, topics: Topics, outlet: SourceOutlet, output: Output, offsets: Sequence[tuple[Fields, Fields]], formats: str
+    ) -> None:
+        self._capture, self._topics, self._outlet, self._output, self._formats = capture, topics, outlet, output, formats
+        self._is_automatic = capture.settings.topic_repair
+        self.states = {name: TableState.of(one) for name, one in entries(offsets, TABLE).items()}
+        self.shapes: dict[str, Shape] = {}
+        self.topic_of: dict[str, str] = {}
+        # The tables whose job is outdated. The caller clears it.
+        self.restarted: set[str] = set()
+        self.problem = ""
+        self.policy_problems: dict[str, str] = {}
+        self._due_s, self._is_flushed = 0.0, True
+        self._checked = asyncio.Event()
+
+    async def start(self) -> None:
+        """The first check precedes the initial snapshot, so that it reveals DDL during the snapshot."""
+        if self._is_automatic:
+            await self._check((), is_snapshot_next=self._capture.starts_with_snapshot)
+        for name, state in () if self._is_automatic else self.states.items():
+            if not state.is_pending:
+                await self.update(name, definition="")  # so that turning the setting on again repairs the table
+        await self._flush()
+
+    async def refreshed(self) -> None:
+        """Wait for a new check, without the turn. If it finds that the caller's table has changed, the caller is cancelled."""
+        self._checked, self._due_s = asyncio.Event(), 0.0
+        await self._checked.wait()
+
+    async def update(self, name: str, **changes: Any) -> None:
+        state = self.states.get(name, TableState())._replace(**changes)
+        if state != self.states.get(name):
+            self.states[name] = state
+            await self._output.advance(partition_of(TABLE, name), state._asdict())
+
+    async def require_repair(self, name: str, reason: str) -> None:
+        state = self.states.get(name, TableState())
+        if not state.is_pending:
+            log.info("a topic needs a repair", extra={"table": name, "reason": reason})
+        await self.update(name, phase=Phase.WAITING.value, reason=reason, problem="", rows=0, deletes=0, foreign=0, position="")
+        self.restarted.add(name)
+        self._is_flushed = False
+
+    def sharing_problem(self, name: str) -> str:
+        others = [other for other, topic in self.topic_of.items() if topic == self.topic_of[name] and other != name]
+        return f"the table {others[0]} has the same topic" if others else ""
+
+    async def on_polled(self, records: Sequence[ConnectRecord]) -> asyncio.Event | None:
+        """Call it before the records are sent. After a check, it returns an event to set once outdated jobs are cancelled."""
+        capture, checked = self._capture, None
+        versions, reasons, has_gap = capture.versions, capture.reasons, capture.has_gap
+        capture.versions, capture.reasons, capture.has_gap = [], {}, False
+        is_watching = self._is_automatic or capture.is_active
+        is_new = not all(map(self._is_current, versions)) or (reasons and not reasons.keys() <= set(map(str.lower, self.shapes)))
+        if is_watching and (is_new or time.monotonic() >= self._due_s):
+            checked = await self._try_check({one.topic for one in records if one.key is None})
+        reasons = {
+            str(one.table).lower(): "its definition has changed" for one in versions if is_watching and not self._is_current(one)
+        } | reasons
+        for name, state in self.states.items() if reasons or has_gap else ():
+            reason = "the log has a gap" if has_gap else reasons.get(name.lower())
+            is_blocked_at_start = state.problem and state.phase == Phase.WAITING
+            if reason and self._watches(name) and state.phase != Phase.MISSING and not is_blocked_at_start:
+                await self.require_repair(name, reason)
+        await self._flush()
+        return checked
+
+    async def _flush(self) -> None:
+        if not self._is_flushed:
+            await self._output.flush()
+            self._is_flushed = True
+
+    def _watches(self, name: str) -> bool:
+        return self._is_automatic or self.states.get(name, TableState()).is_pending
+
+    def _is_current(self, version: ChangeEvents) -> bool:
+        """A change can reveal DDL that was undone between two checks."""
+        if (shape := self.shapes.get(str(version.table))) is None:
+            return version.is_signal_table
+        return set(shape.columns) >= version.positions.keys() and set(shape.key) == set(version.key_columns)
+
+    async def _try_check(self, keyless_topics: Collection[str]) -> asyncio.Event | None:
+        checked = self._checked
+        try:
+            await self._check(keyless_topics)
+        except (RetriableError, ClientError) as error:
+            self.problem, self._due_s = f"the tables and topics cannot be checked: {error}", time.monotonic() + RETRY_S
+            return None
+        self.problem = ""
+        if checked is not self._checked:
+            self._due_s = 0.0
+        return checked
+
+    async def _check(self, keyless_topics: Collection[str], *, is_snapshot_next: bool = False) -> None:
+        """Records without a key are about to be sent to `keyless_topics`, which a compacted topic would reject."""
+        settings, started_s = self._capture.settings, time.monotonic()
+        self.shapes = {str(one.table): one for one in await self._capture.in_thread(self._capture.shapes)}
+        self.topic_of = {name: self._outlet.routed(table_topic(settings, one.table)) for name, one in self.shapes.items()}
+        watched = list(filter(self._watches, self.shapes))
+        found = await self._topics.describe({self.topic_of[name] for name in watched})
+        delay_s = min((time.monotonic() - started_s) / CHECK_SHARE_MAX, CHECK_DELAY_S_MAX)
+        before = dict(self.states)
+        for name in watched:
+            topic = found.get(self.topic_of[name])
+            if self.shapes[name].key and table_topic(settings, self.shapes[name].table) not in keyless_topics:
+                topic = await self._prepared_topic(name, topic)
+            await self._compare(name, topic, is_snapshot_next=is_snapshot_next)
+        for name in self.states.keys() - self.shapes.keys():
+            if self.states[name].phase != Phase.MISSING:
+                await self.update(name, **TableState(self.states[name].topic, Phase.MISSING.value)._asdict())
+                self.restarted.add(name)
+        self._is_flushed &= before == self.states
+        self._due_s = time.monotonic() + max(settings.topic_repair_check_interval_ms / 1_000, delay_s)
+
+    async def _prepared_topic(self, name: str, topic: TopicInfo | None) -> TopicInfo:
+        """Create the table's topic, or turn on its compaction if that is possible."""
+        if topic is None:
+            return await self._topics.create(self.topic_of[name], is_compacted=self._is_automatic and not self.sharing_problem(name))
+        if self._is_automatic and topic.policy != COMPACT and not self.sharing_problem(name):
+            await self._output.flush()  # the last records may have no key
+            self.policy_problems[name] = await self._topics.compact(self.topic_of[name])
+            if not self.policy_problems[name]:
+                return topic._replace(policy=COMPACT)
+        return topic
+
+    async def _compare(self, name: str, topic: TopicInfo | None, *, is_snapshot_next: bool) -> None:
+        shape, state = self.shapes[name], self.states.get(name, TableState())
+        facts, known = digests([*shape.facts, self._formats]), set(state.definition.split())
+        current, version = facts | digests(shape.additions), topic.version if topic and shape.key else ""
+        is_compacted = self._is_automatic and topic is not None and COMPACT in topic.policy
+        (self._capture.compacted.add if is_compacted else self._capture.compacted.discard)(name)
+        reason = ""
+        if is_snapshot_next:
+            reason = "the topic is older than the snapshot" if topic and any((await self._topics.ends(topic)).values()) else ""
+        elif not known:
+            reason = state.reason if state.is_pending else "it has not been checked before"
+        elif not facts <= known <= current:
+            reason = "its definition, its storage or the record format has changed"
+        elif version != state.topic_version:
+            reason = "its topic was recreated, has gained partitions or has lost records"
+        if not (reason or state.is_pending) and shape.key and (shape.problem or (topic and topic.policy != COMPACT)):
+            reason = "its topic cannot stay complete"
+        if reason:
+            await self.require_repair(name, reason)
+        elif state.phase == Phase.MISSING:
+            await self.update(name, phase=Phase.OK.value)
+        await self.update(name, topic=self.topic_of[name], definition=" ".join(sorted(current)), topic_version=version)

@@ -1,0 +1,278 @@
+"""Topic repair and `odradek connect compare`, with real databases. One connector serves the tables of many cases."""
+
+import json
+from collections import Counter
+
+import pytest
+
+from odradek.cli.main import main
+from odradek.client.blocking import Admin, Producer
+from odradek.connect.repair import job, repairs
+from odradek.connect.repair.job import TableJob
+from tests.connect.connectors.test_cdc_recovery import both, only_postgres
+from tests.connect.connectors.test_cdc_recovery import server as server
+from tests.connect.connectors.test_cdc_recovery import servers as servers
+from tests.connect.connectors.test_cdc_recovery import shop as shop
+from tests.connect.killed_worker import EXACT, topics
+from tests.connect.repair.copies import TABLE, Copies
+from tests.connect.worker_server import GRACEFUL_STOP, WorkerServer
+from tests.registry.registry_server import RegistryServer
+from tests.support.polling import eventually, wait_until
+
+pytestmark = [pytest.mark.timeout(240)]
+
+MIGRATIONS = {
+    "t": "TRUNCATE {0}; INSERT INTO {0} VALUES (2, 7), (20, 7)",
+    "renamed": "ALTER TABLE {0} RENAME COLUMN id TO code",
+    "filled": "ALTER TABLE {0} ADD c int DEFAULT 5; ALTER TABLE {0} ALTER c DROP DEFAULT",
+    "narrower": "ALTER TABLE {0} DROP COLUMN n",
+    "swapped": f"{TABLE.format('fresh')}; INSERT INTO fresh VALUES (1, 1); "
+    "ALTER TABLE {0} RENAME TO old; ALTER TABLE fresh RENAME TO {0}",
+    "away": "ALTER TABLE {0} RENAME TO elsewhere; DELETE FROM elsewhere WHERE id < 4; ALTER TABLE elsewhere RENAME TO {0}",
+}
+OF_POSTGRES = {
+    "wider": "ALTER TABLE {0} ALTER id TYPE bigint; DELETE FROM {0} WHERE id = 1; UPDATE {0} SET n = 0 WHERE id = 2",
+    "rekeyed": "ALTER TABLE {0} DROP CONSTRAINT {0}_pkey; INSERT INTO {0} VALUES (1, 1); ALTER TABLE {0} ADD PRIMARY KEY (id, n)",
+    "scaled": "ALTER TABLE {0} ALTER n TYPE int USING n * 100",
+}
+OF_MYSQL = {
+    "wider": "ALTER TABLE {0} MODIFY id bigint; DELETE FROM {0} WHERE id = 1; UPDATE {0} SET n = 0 WHERE id = 2",
+    "rekeyed": "ALTER TABLE {0} DROP PRIMARY KEY; INSERT INTO {0} VALUES (1, 1); ALTER TABLE {0} ADD PRIMARY KEY (id, n)",
+}
+
+
+@pytest.fixture(scope="module")
+def worker(broker):
+    with pytest.MonkeyPatch.context() as patch, WorkerServer(broker.bootstrap, GRACEFUL_STOP) as started:
+        patch.setattr(job, "DELETES_LEAD_S", 0.005)
+        patch.setattr(repairs, "REQUESTS_INTERVAL_S", 0.02)
+        yield started
+
+
+@pytest.fixture(scope="module")
+def registry(broker):
+    with RegistryServer(broker.bootstrap) as started:
+        yield started
+
+
+@pytest.fixture
+def copies(shop, broker, worker):
+    made = Copies(shop, broker.bootstrap, worker)
+    made.create("t")
+    yield made
+    for name in worker("GET /connectors")[1]:
+        worker(f"DELETE /connectors/{name}")
+
+
+def after(monkeypatch, method, action, *, when=lambda **_: True):
+    """Run an action once, when a step of a job has ended. The list is empty after that."""
+    original, pending = getattr(TableJob, method), [action]
+
+    async def wrapped(self, *arguments, **options):
+        found = await original(self, *arguments, **options)
+        if pending and when(**options):
+            pending.pop()()
+        return found
+
+    monkeypatch.setattr(TableJob, method, wrapped)
+    return pending
+
+
+@both
+def test_topics_equal_their_tables_after_migrations(copies):
+    migrations = MIGRATIONS | (OF_POSTGRES if copies.shop.is_postgres else OF_MYSQL)
+    copies.create(*list(migrations)[1:], "grown", "harmless")
+    copies.start({"skipped.operations": "none", "table.exclude.list": r".*\.(fresh|old|elsewhere)"})
+
+    copies.sql(*(one for table, script in migrations.items() for one in script.format(table).split("; ")))
+    copies.sql("ALTER TABLE harmless ADD c int", "CREATE INDEX by_n ON harmless (n)", "INSERT INTO harmless VALUES (9, 9, 9)")
+    with Admin(copies.bootstrap) as admin:
+        admin.add_partitions({copies.topic("grown"): 5}).all()
+        assert admin.topic_settings([copies.topic()]).single()["cleanup.policy"].value == "compact"
+    copies.compare("t")
+    copies.sql("UPDATE grown SET n = 0")
+
+    copies.assert_equal("grown", *migrations)
+    assert len(copies.events("harmless")) == 9
+    deletes = [value for _, _, value in copies.events() if value and value["op"] == "d"]
+    assert {"id": 8, "n": 80} in [one["before"] for one in deletes]
+    events = [value for table in (*migrations, "grown", "harmless") for _, _, value in copies.events(table) if value]
+    counted = Counter()
+    for record in copies.records(f"{copies.shop.name}.transaction"):
+        counted.update(
+            {one["data_collection"]: one["event_count"] for one in json.loads(record.value)["payload"]["data_collections"] or ()}
+        )
+    assert counted == Counter(f"{copies.shop.name}.{one['source']['table']}" for one in events if one["transaction"])
+
+
+@both
+def test_gap_is_repaired_once(copies):
+    copies.start()
+    with copies.stopped():
+        copies.sql("DELETE FROM t WHERE id < 3", "INSERT INTO t VALUES (9, 9)")
+        if copies.shop.is_postgres:
+            copies.sql("SELECT pg_drop_replication_slot('debezium')")
+        else:
+            newest = copies.sql("FLUSH BINARY LOGS", "SHOW BINARY LOGS")[-1][0]
+            wait_until(lambda: len(copies.sql(f"PURGE BINARY LOGS TO '{newest}'", "SHOW BINARY LOGS")) == 1)
+
+    state = copies.assert_equal("t")["t"]
+    assert (state["reason"], state["rows"], state["deletes"]) == ("the log has a gap", 7, 2)
+    with copies.stopped():
+        pass
+    copies.compare()
+    assert len(copies.events()) == 8 + 2 * 2 + 7
+
+
+@both
+def test_writes_during_a_repair_win(copies, monkeypatch):
+    copies.start()
+    with copies.stopped():
+        copies.sql("TRUNCATE t", "INSERT INTO t VALUES (1, 1), (2, 2), (3, 3)")
+        scan = after(monkeypatch, "_scan_topic", lambda: copies.sql("INSERT INTO t VALUES (4, 4)"))
+        changes = "UPDATE t SET n = 0 WHERE id = 1", "DELETE FROM t WHERE id = 2", "UPDATE t SET id = 30 WHERE id = 3"
+        chunk = after(monkeypatch, "_read", lambda: copies.sql(*changes), when=lambda is_held: is_held)
+
+    copies.assert_equal("t")
+    assert (scan, chunk) == ([], [])
+    assert None not in [value for _, key, value in copies.events() if key == {"id": 4}]
+
+
+@only_postgres
+def test_exactly_once_repair_resumes_after_failures_without_duplicates(copies, broker, monkeypatch):
+    def crash():
+        raise RuntimeError("crash")
+
+    with WorkerServer(broker.bootstrap, EXACT | topics("exact") | GRACEFUL_STOP) as copies.worker:
+        copies.start({"exactly.once.support": "required"})
+        chunks = iter([False, True])
+        crashes = after(monkeypatch, "_delete", crash), after(monkeypatch, "_read", crash, when=lambda is_held: is_held and next(chunks))
+        copies.sql("ALTER TABLE t ALTER id TYPE bigint", "INSERT INTO t VALUES (9, 9)")
+        for pending in crashes:
+            wait_until(lambda: not pending)  # noqa: B023
+            copies.worker(f"POST {copies.path}/tasks/0/restart")
+        wait_until(lambda: copies.worker(f"GET {copies.path}/tables")[1]["tables"][0]["state"] == "ok")
+        copies.worker.wait_for(copies.shop.name, "RUNNING", "RUNNING")
+
+        copies.assert_equal("t")
+        assert Counter(value and value["op"] for _, _, value in copies.events()) == {"r": 8 + 9, "c": 1, "d": 8, None: 8}
+
+
+@only_postgres
+@pytest.mark.parametrize("kind", ["Avro", "Protobuf", "JsonSchema"])
+def test_deletes_keep_their_registered_schemas(copies, registry, kind):
+    parts = ("key", "value")
+    copies.start({f"{one}.converter": kind for one in parts} | {f"{one}.converter.schema.registry.url": registry.url for one in parts})
+    copies.sql("TRUNCATE t", "INSERT INTO t VALUES (1, 1)")
+    copies.assert_equal("t")
+    events = copies.events()
+    assert {"id": 8, "n": 80} in [value["before"] for _, _, value in events if value]
+    assert len({record.value[:5] for record, _, value in events if value}) == 1
+
+    copies.sql("ALTER TABLE t ALTER id TYPE bigint, ALTER n TYPE text")
+    assert "not registered" in copies.compare()["t"]["problem"]
+    assert len(copies.events()) == len(events)
+
+
+@only_postgres
+def test_unwrapped_and_routed_topic_is_repaired(copies):
+    del copies.config["key.converter"], copies.config["value.converter"]
+    copies.start({
+        "transforms": "unwrap,key,route", "transforms.unwrap.type": "ExtractNewRecordState", "transforms.key.type": "ExtractField$Key",
+        "transforms.key.field": "id", "transforms.key.predicate": "t", "predicates": "t", "predicates.t.type": "TopicNameMatches",
+        "predicates.t.pattern": r".*\.t", "transforms.route.type": "RegexRouter", "transforms.route.regex": r".*\.t",
+        "transforms.route.replacement": "unwrapped",
+    })  # fmt: skip
+    copies.sql("TRUNCATE t", "INSERT INTO t VALUES (1, 1)")
+    copies.assert_equal("t")
+
+
+@only_postgres
+def test_nothing_is_deleted_when_a_table_or_its_topic_is_in_doubt(copies, monkeypatch):
+    name, doubtful = copies.shop.name, ("dropped", "denied", "hidden", "keyless", "shard1", "twice", "replaced")
+    copies.create(*doubtful, "shard2")
+    copies.sql(
+        f"CREATE ROLE {name} LOGIN REPLICATION", f"GRANT USAGE ON SCHEMA {name} TO {name}", f"CREATE PUBLICATION {name} FOR ALL TABLES",
+        "CREATE TABLE twin (LIKE t INCLUDING ALL)", "INSERT INTO twin TABLE t", f"GRANT SELECT ON ALL TABLES IN SCHEMA {name} TO {name}",
+    )  # fmt: skip
+    copies.start({
+        "database.user": name, "publication.name": name, "transforms": "route", "transforms.route.type": "RegexRouter",
+        "transforms.route.regex": r".*shard\d", "transforms.route.replacement": "shards", "table.exclude.list": ".*twin",
+    })  # fmt: skip
+    other = copies.config | {"slot.name": "other", "table.include.list": f"{name}.twice", "topic.repair": "false"}
+    copies.worker("PUT /connectors/other/config", other)
+    wait_until(lambda: copies.worker("GET /connectors/other/topics")[1]["other"]["topics"])
+    with Producer(copies.bootstrap) as producer:
+        producer.send(copies.topic(), b"not an event", key=b"text")
+        producer.send(copies.topic(), copies.records(copies.topic("denied"))[0].value, key=b"another table")
+
+    swap = after(monkeypatch, "_prepare", lambda: copies.sql("DROP TABLE replaced; ALTER TABLE twin RENAME TO replaced"))
+    copies.request("repair", "replaced")
+    copies.compare("replaced")
+    copies.sql(
+        "DROP TABLE dropped", f"REVOKE SELECT ON denied FROM {name}", "ALTER TABLE hidden ENABLE ROW LEVEL SECURITY",
+        "ALTER TABLE keyless DROP CONSTRAINT keyless_pkey", "TRUNCATE t, denied, hidden, keyless, shard1, twice",
+    )  # fmt: skip
+    states = copies.compare("t")
+
+    assert swap == []
+    assert [one for one in doubtful if any(value is None for _, _, value in copies.events(one))] == []
+    assert [states[one]["state"] for one in doubtful] == ["missing", *["blocked"] * 5, "ok"]
+    assert (states["t"]["deletes"], [one["key"] for one in states["t"]["comparison"]["keys"]]) == (8, ["text", "another table"])
+    causes = ("permission denied", "row-level security", "no primary key", "has the same topic", "another connector", "2 keys of other")
+    eventually(lambda: [one for one in causes if one not in copies.trace()], [])
+
+
+@only_postgres
+def test_partitions_labels_and_large_values_in_a_filtered_publication(copies):
+    copies.sql(
+        TABLE.format("parted") + " PARTITION BY LIST (id)", "CREATE TABLE p1 PARTITION OF parted FOR VALUES IN (1)",
+        "INSERT INTO parted VALUES (1, 1)", "CREATE TYPE mood AS ENUM ('sad')", "CREATE TABLE moods (id int PRIMARY KEY, m mood)",
+        "INSERT INTO moods VALUES (1, 'sad')", "ALTER TABLE t ADD big text, ALTER big SET STORAGE EXTERNAL",
+        "UPDATE t SET big = repeat('x', 3000)",
+    )  # fmt: skip
+    name = copies.shop.name
+    copies.start({"publication.name": name, "publication.autocreate.mode": "filtered", "table.include.list": rf"{name}\.[a-z]+"})
+    copies.sql("CREATE TABLE p2 PARTITION OF parted FOR VALUES IN (2)", "INSERT INTO parted VALUES (2, 2)")
+    assert copies.compare("parted")["parted"]["reason"] is None
+
+    copies.sql("DROP TABLE p1", "ALTER TYPE mood RENAME VALUE 'sad' TO 'glad'", "UPDATE t SET n = 0; DELETE FROM t WHERE id = 1")
+    copies.create("added")
+    copies.assert_equal("t", "parted", "moods", "added")
+    assert {value["after"]["big"] for _, _, value in copies.events() if value and value["after"]} == {"x" * 3_000, None}
+
+
+@both
+def test_command_lists_and_repairs_differences_of_a_connector_without_the_setting(copies, worker, capsys, monkeypatch):
+    def run(*arguments):
+        code = main(["connect", "compare", copies.shop.name, *arguments, "--url", worker.url, "-o", "json"])
+        printed = capsys.readouterr()
+        return code, [(one["key"], one["difference"]) for one in map(json.loads, printed.out.splitlines())], printed.err
+
+    copies.start({"topic.repair": "false"})
+    copies.sql("TRUNCATE t", "INSERT INTO t VALUES (1, 1), (2, 2), (3, 3), (4, 4), (5, 5), (6, 6), (7, 7)")
+    copies.compare()
+    first = {key["id"]: record for record, key, _ in reversed(copies.events())}
+    with Producer(copies.bootstrap) as producer:
+        producer.send(copies.topic(), None, key=first[1].key)
+        producer.send(copies.topic(), first[2].value, key=first[2].key)
+    after(monkeypatch, "_read", lambda: copies.sql("UPDATE t SET n = 0 WHERE id IN (3, 7)", "DELETE FROM t WHERE id IN (4, 6)"))
+
+    differences = [('{"id":1}', "missing"), ('{"id":2}', "different"), ('{"id":8}', "extra")]
+    code, keys, notes = run("--repair", "--dry-run")
+    assert (code, keys, "4 keys changed meanwhile" in notes) == (1, differences, True)
+    assert run("--repair", "--yes")[:2] == (0, differences)
+    assert copies.rows() == sorted(copies.sql("SELECT * FROM t"))
+    assert "does not capture orders" in run("orders")[2]
+
+
+@only_postgres
+def test_turning_the_setting_on_compacts_and_repairs_an_existing_topic(copies):
+    copies.start({"topic.repair": "false"})
+    copies.sql("TRUNCATE t")
+    assert copies.compare()["t"]["comparison"]["extra"] == 8
+    with copies.stopped():
+        copies.worker(f"PUT {copies.path}/config", copies.config | {"topic.repair": "true", "tasks.isolation": "process"})
+    copies.assert_equal("t")
+    with Admin(copies.bootstrap) as admin:
+        assert admin.topic_settings([copies.topic()]).single()["cleanup.policy"].value == "compact"
