@@ -1,4 +1,4 @@
-"""A table's change events in JSON with schemas, written by hand for each migration."""
+"""A table's change events in JSON with schemas."""
 
 import json
 from base64 import b64encode
@@ -13,7 +13,12 @@ NUMERIC = {
     "type": "struct", "name": "io.debezium.data.VariableScaleDecimal", "optional": True,
     "fields": [{"field": "scale", "type": "int32"}, {"field": "value", "type": "bytes"}],
 }  # fmt: skip
-SOURCE = {"field": "source", "type": "struct", "name": "io.debezium.connector.postgresql.Source", "fields": [BIGINT | {"field": "lsn"}]}
+SOURCE = {
+    "field": "source",
+    "type": "struct",
+    "name": "io.debezium.connector.postgresql.Source",
+    "fields": [BIGINT | {"field": "lsn"}, TEXT | {"field": "snapshot"}],
+}
 
 
 def decimal(scale):
@@ -38,11 +43,13 @@ class History:
     def _struct(self, names):
         return {"type": "struct", "optional": True, "fields": [self.columns[one] | {"field": one} for one in names]}
 
-    def write(self, *values, op="u", partition=0, is_repair=False):
+    def write(self, *values, op="u", partition=0, is_repair=False, snapshot_lsn=None):
         self._offset, self._time_ms = self._offset + 1, self._time_ms + self.step_ms
         row = {name: _encoded(schema, one) for (name, schema), one in zip(self.columns.items(), values, strict=False)}
         fields = [*(self._struct(self.columns) | {"field": one} for one in ("before", "after")), SOURCE, TEXT | {"field": "op"}]
         event = {"before": None, "after": row if op == "u" else None, "source": {"lsn": self._offset}, "op": op}
+        if snapshot_lsn:
+            event |= {"op": "r", "source": {"lsn": snapshot_lsn, "snapshot": "true"}}
         key = json.dumps({"schema": self._struct(self.key), "payload": {one: row[one] for one in self.key}}).encode() if row else None
         value = json.dumps({"schema": {"type": "struct", "fields": fields}, "payload": event}).encode()
         headers = [Header("__odradek.repair", b"delete")] * is_repair

@@ -75,6 +75,15 @@ def test_older_rows_are_reported_until_they_are_replaced(new_copy, versions, war
     assert numbers(copy) == [(1, 7), (2, 7)]
 
 
+def test_rows_that_a_second_snapshot_lacks_are_reported(new_copy):
+    copy, history = new_copy(), History(v=INT)
+    assert copy.apply(history.write(1, snapshot_lsn=1).write(2, snapshot_lsn=1, partition=1).write(3).take()) == ""
+    history.write(1, snapshot_lsn=9).write(2, snapshot_lsn=9, partition=1)
+
+    assert "may have been deleted (rows: 1)" in copy.apply(history.take()[::-1])
+    assert copy.apply(history.write(3, op="d").take()) == ""
+
+
 def test_harmless_migrations_are_not_reported(new_copy):
     copy, history = new_copy(), History().write(1)
     for key, column in enumerate([INT, INT | {"default": 1}, BIGINT], 2):

@@ -28,6 +28,7 @@ class Cause(StrEnum):
     KEYLESS = "keyless"
     GONE = "gone"
     TRUNCATED = "truncated"
+    NOT_IN_SNAPSHOT = "not-in-snapshot"
     DROPPED = "dropped"
     ADDED = "added"
     CHANGED = "changed"
@@ -47,6 +48,7 @@ _TEXTS: Final = {
     Cause.KEYLESS: ("Events without a key cannot update or delete rows", "Give the source table a primary key, and {recreate}."),
     Cause.GONE: ("The source has no column {}; it may have been dropped or renamed", "To follow it, {alter}."),
     Cause.TRUNCATED: ("A TRUNCATE was not applied, so its rows remain", _REPAIR),
+    Cause.NOT_IN_SNAPSHOT: ("A new snapshot has not included some rows so far, so they may have been deleted", _REPAIR),
     Cause.DROPPED: ("The column {} was dropped or renamed, but older rows still have it", _SNAPSHOT),
     Cause.ADDED: ("The column {} was added or renamed, and older rows may lack its value", _SNAPSHOT),
     Cause.CHANGED: ("The column {} was retyped or replaced, and older rows may have other values", _SNAPSHOT),
@@ -88,7 +90,8 @@ def is_same_key(found: Iterable[str], declared: Iterable[str]) -> bool:
 def differences(copy: Copy, versions: Versions, counts: Mapping[str, int], count_until: Callable[[str, int], int]) -> Counter[Difference]:
     """Return the number of rows that each difference affects. `counts` has the number of rows of each tag.
 
-    `count_until` counts the rows of a version up to a timestamp. It is needed only if the table has returned to an earlier version.
+    `count_until` counts the rows whose tags have a prefix, up to a timestamp. It is needed only after a second snapshot, or if the table
+    has returned to an earlier version.
     """
     found, rows = Counter[Difference](), Counter[str]()
     periods = sorted((one for one in versions.periods.values() if one.version.columns), key=lambda one: one.first)
@@ -98,6 +101,8 @@ def differences(copy: Copy, versions: Versions, counts: Mapping[str, int], count
         return +found
     for tag, count in counts.items():
         rows[version_of(tag) if version_of(tag) in versions.periods else periods[0].version.id] += count
+    if versions.snapshot is not None and (versions.has_events_before_snapshot or counts.get("")):
+        found[Cause.NOT_IN_SNAPSHOT, ""] = count_until("", versions.snapshot[TIMESTAMP] - 1)
     names = {form for name in latest.by_name for form in (name, name.upper())}
     found.update({(Cause.GONE, name): rows.total() for name in copy.columns or () if name not in names and name not in (copy.key or ())})
     for own in (one for one in periods if rows[one.version.id] > 0):

@@ -20,6 +20,8 @@ from odradek.values.model import ANY, Field, Type
 
 # A source's repair deletes keys with the schemas that they were written with.
 REPAIR_HEADER: Final = "__odradek.repair"
+# ByLogicalTableRouter adds this key field when a topic has several tables.
+_ROUTED_KEY: Final = "__dbz__physicalTableIdentifier"
 
 
 @final
@@ -37,6 +39,8 @@ class Change:
     version_id: str = ""
     # What the record shows of the source table, which a delete does too.
     version: TableVersion | None = None
+    # Whether the event belongs to a snapshot of all rows of its topic.
+    is_snapshot: bool = False
 
 
 @final
@@ -72,11 +76,17 @@ class ChangeReader:
             if not version.columns:
                 row_type, version = _described(ANY, key_names, tuple(row))
             self.versions.note(version, stamp)
-            return Change(operation, stamp, row, self._placeholder.columns(row), row_type, version.id, version)
+            if is_snapshot := operation == "r" and _ROUTED_KEY not in key_names and _is_complete_snapshot(event.get("source")):
+                self.versions.note_snapshot(stamp)
+            return Change(operation, stamp, row, self._placeholder.columns(row), row_type, version.id, version, is_snapshot)
         if operation == DELETE and (key_names or event) and all(one[0] != REPAIR_HEADER for one in headers):
             self.versions.note(version := _described(event_type, key_names, ())[1], stamp)
             return Change(operation, stamp, version=version)
         return Change(operation, stamp)
+
+
+def _is_complete_snapshot(source: object) -> bool:
+    return isinstance(source, dict) and source.get("snapshot") not in (None, "false", "incremental")
 
 
 def _declared_operation(event: object) -> str | None:

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Container, Iterable
+from collections.abc import Container
 from dataclasses import dataclass
 from functools import cached_property
 from hashlib import blake2b
 from typing import Final, NamedTuple, Self, final
 
-from odradek.changes.order import Stamp
+from odradek.changes.order import POSITION, TIMESTAMP, Stamp
 
 ID_LENGTH: Final = 12
 VERSIONS_MAX: Final = 64
@@ -65,13 +65,18 @@ class Period:
 class Versions:
     """The result does not depend on the order in which partitions are read."""
 
-    def __init__(self, text: str = "[]") -> None:
-        periods = (Period(TableVersion.parse(version), tuple(first), tuple(last)) for version, first, last in json.loads(text))
+    def __init__(self, text: str = "") -> None:
+        stored, snapshot = json.loads(text) if text else ((), None)
+        # The first event of the latest complete snapshot. Rows from before it may have been deleted without an event.
+        self.snapshot: Stamp | None = snapshot and tuple(snapshot)
+        periods = (Period(TableVersion.parse(version), tuple(first), tuple(last)) for version, first, last in stored)
         self.periods = {one.version.id: one for one in periods}
 
     @property
     def text(self) -> str:
-        return json.dumps([[one.version.text, one.first, one.last] for one in self.periods.values()], separators=(",", ":"))
+        return json.dumps(
+            [[[one.version.text, one.first, one.last] for one in self.periods.values()], self.snapshot], separators=(",", ":")
+        )
 
     @property
     def latest(self) -> TableVersion | None:
@@ -82,6 +87,10 @@ class Versions:
     @property
     def latest_key(self) -> tuple[str, ...]:
         return max(self.periods.values(), key=lambda one: one.last).version.key if self.periods else ()
+
+    @property
+    def has_events_before_snapshot(self) -> bool:
+        return self.snapshot is not None and any(one.first[TIMESTAMP] < self.snapshot[TIMESTAMP] for one in self.periods.values())
 
     def labels(self, column: str) -> set[str]:
         """Return the types that a column is known to have had."""
@@ -95,8 +104,15 @@ class Versions:
         elif stamp < period.first:
             period.first = stamp
 
-    def merge(self, periods: Iterable[Period]) -> None:
-        for one in periods:
+    def note_snapshot(self, stamp: Stamp) -> None:
+        """All events of one snapshot have the same log position."""
+        if (known := self.snapshot) is None or (stamp < known if stamp[POSITION] == known[POSITION] else stamp > known):
+            self.snapshot = stamp
+
+    def merge(self, other: Versions) -> None:
+        if other.snapshot is not None:
+            self.note_snapshot(other.snapshot)
+        for one in other.periods.values():
             self.note(one.version, one.first)
             self.note(one.version, one.last)
 

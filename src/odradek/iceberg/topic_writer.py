@@ -49,6 +49,7 @@ COMMIT_BYTES_MAX: Final = 128 << 20
 KEYED_RECORDS_MAX: Final = 500_000
 # This many records from the start and from the end of each fetch determine the columns of a new table.
 SAMPLE_RECORDS_MAX: Final = 1_000
+_LOGGED_SEPARATELY: Final = (Cause.KEYLESS, Cause.TRUNCATED, Cause.UNFIT, Cause.UNAVAILABLE)
 
 
 @final
@@ -229,8 +230,7 @@ class TopicKeeping:
         return layout if row is None else follow_types(self._table.table, layout, row, versions)
 
     def _after_audit(self, audit: CopyAudit) -> None:
-        # The other causes have their own warnings.
-        if any(cause in (Cause.OLD_KEY, Cause.DROPPED, Cause.ADDED, Cause.CHANGED) for cause, _ in audit.found.keys() - self._logged):
+        if any(cause not in _LOGGED_SEPARATELY for cause, _ in audit.found.keys() - self._logged):
             log.warning(
                 "a keyed table may differ from its source", extra={"topic": self._topic, "reason": self._properties[WARNING_PROPERTY]}
             )

@@ -14,6 +14,7 @@ from typing import Final, TypeAlias, final
 
 import pyarrow as pa
 import pyarrow.compute as pc
+from pyiceberg.conversions import from_bytes
 from pyiceberg.manifest import DataFile
 from pyiceberg.table import FileScanTask, Table
 
@@ -49,8 +50,8 @@ class CopyAudit:
         self.obsolete_columns: list[str] = []
 
     def versions(self, table: Table | None) -> Versions:
-        versions = Versions() if table is None else Versions(table.properties.get(VERSIONS_PROPERTY, "[]"))
-        versions.merge(self._seen.periods.values())
+        versions = Versions() if table is None else Versions(table.properties.get(VERSIONS_PROPERTY, ""))
+        versions.merge(self._seen)
         return versions
 
     def run(self, table: Table, files: Sequence[LiveFile]) -> dict[str, str]:
@@ -128,8 +129,12 @@ def _tag_counts(table: Table, live: LiveFile) -> Counter[str]:
 
 def _count_until(table: Table, files: Sequence[LiveFile], version_id: str, time_ms: int) -> int:
     """An empty id stands for all rows."""
-    count = 0
-    for rows in (_live_tags(table, one) for one in files):
+    count, field = 0, table.schema().find_field("timestamp")
+    for live in files:
+        oldest = (live[0].lower_bounds or {}).get(field.field_id)
+        if oldest is not None and from_bytes(field.field_type, oldest) > time_ms * 1_000:
+            continue
+        rows = _live_tags(table, live)
         is_older = pc.less_equal(rows["timestamp"], pa.scalar(time_ms, pa.timestamp("ms", "UTC")))
         count += len(rows.filter(pc.and_(is_older, pc.starts_with(rows[TAG].fill_null(""), version_id))))
     return count

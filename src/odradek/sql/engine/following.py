@@ -166,7 +166,7 @@ class Follower:
             query = "SELECT COUNT(*) FROM sent WHERE tag LIKE ? AND time_ms <= ?"
             # A warning appears once, so an outdated count does no harm.
             if (version_id, time_ms) not in self._counts_until:
-                self._counts_until[version_id, time_ms] = database.execute(query, [f"{version_id}%", time_ms]).fetchone()[0]
+                self._counts_until[version_id, time_ms] = database.execute(query, [f"{version_id or '_'}%", time_ms]).fetchone()[0]
             return self._counts_until[version_id, time_ms]
 
         if self._captured is not None:

@@ -102,7 +102,7 @@ class ChangeRows:
         """Like `warnings`, given the latest stamp, tag and row of each key."""
 
         def count_until(version_id: str, time_ms: int) -> int:
-            return sum(version_of(tag) == version_id and stamp[TIMESTAMP] <= time_ms for stamp, tag, _ in latest)
+            return sum(tag.startswith(version_id) and stamp[TIMESTAMP] <= time_ms for stamp, tag, _ in latest if tag)
 
         return self.warnings(Counter(tag for _, tag, _ in latest if tag), count_until)
 

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Final, final
 
 from odradek.changes.differences import Cause, Copy, Difference, difference_texts, differences, marks_of, tag_of, version_of
 from odradek.changes.keys import value_identity
-from odradek.changes.order import Stamp, supersedes
+from odradek.changes.order import TIMESTAMP, Stamp, supersedes
 from odradek.changes.versions import ID_LENGTH, Versions
 from odradek.connect.connectors.jdbc.database import Database, is_passing, reason_of
 from odradek.connect.connectors.jdbc.ledger import Ledger, Target, entry_of
@@ -51,8 +51,9 @@ class Copies:
         self._found: dict[Target, Counter[Difference]] = {}
         # For each target without differences: the versions that cannot cause one.
         self._harmless: dict[Target, set[str]] = {}
-        # The targets that were written since the last audit.
-        self._written: set[Target] = set()
+        # The targets that were written since the last audit, each with its oldest timestamp.
+        self._written: dict[Target, int] = {}
+        self._snapshots_ms: dict[Target, int] = {}
         self._cleaned_s = time.monotonic()
 
     def prepare(self, connection: Connection) -> bool:
@@ -122,14 +123,20 @@ class Copies:
             self._ledger.note_target(connection, target, rows[0].change.stamp)
             if self._database.table(connection, target.schema, target.table) is None:
                 self._ledger.forget_rows(connection, target)
-        self._written.add(target)
+        oldest_ms = min(row.change.stamp[TIMESTAMP] for row in rows)
+        self._written[target] = min(oldest_ms, self._written.get(target, oldest_ms))
         known, seen = self._known[target].versions, Versions()
         for row in rows:
             if row.change.version is not None:
                 seen.note(row.change.version, row.change.stamp)
+            if row.change.is_snapshot:
+                seen.note_snapshot(row.change.stamp)
         seen.limit()
         self._ledger.note_versions(connection, target, seen, known)
-        known.merge(seen.periods.values())
+        snapshot = known.snapshot
+        known.merge(seen)
+        if known.snapshot is not None and known.snapshot != snapshot:
+            self._ledger.note_snapshot(connection, target, known.snapshot)
         known.limit(seen.periods)
         if not seen.periods.keys() <= self._harmless.get(target, set()):
             self._harmless.pop(target, None)
@@ -171,7 +178,7 @@ class Copies:
         known, version = self._known[target := _target_of(row)], row.change.version
         if version is None or not version.columns or version.id in known.followed:
             return
-        known.versions.merge(self._ledger.history(connection, target)[0].periods.values())
+        known.versions.merge(self._ledger.history(connection, target)[0])
         if row.values is not None:
             known.followed.add(version.id)
         if _has_changed(known.versions):
@@ -193,9 +200,8 @@ class Copies:
             targets = self._ledger.targets(connection)
             self._found = {one: self._found.get(one, Counter()) for one, is_own in targets.items() if is_own or one in self._found}
             tables = Counter((one.schema, one.table) for one in targets)
-            for target in self._written & self._harmless.keys() & targets.keys():
-                # Another task may have seen a newer version, after which this one has written outdated rows.
-                if _current_ids(self._ledger.history(connection, target)[0]) != self._harmless[target]:
+            for target in self._written.keys() & self._harmless.keys() & targets.keys():
+                if self._may_be_outdated(target, self._ledger.history(connection, target)[0]):
                     del self._harmless[target]
             self._written.clear()
             for target in self._found.keys() - self._harmless.keys():
@@ -206,9 +212,17 @@ class Copies:
                     self._ledger.forget_deletes(connection, target, DELETES_RETENTION_MS)
         self._has_loaded = True
 
+    def _may_be_outdated(self, target: Target, versions: Versions) -> bool:
+        """Another task may have seen a newer version or snapshot, after which this one has written older rows."""
+        snapshot_ms = -1 if versions.snapshot is None else versions.snapshot[TIMESTAMP]
+        is_new_snapshot = self._snapshots_ms.get(target, -1) != snapshot_ms
+        self._snapshots_ms[target] = snapshot_ms
+        return is_new_snapshot or self._written[target] < snapshot_ms or _current_ids(versions) != self._harmless[target]
+
     def _audit(self, connection: Connection, target: Target, *, is_shared: bool) -> None:
         def count_until(version_id: str, time_ms: int) -> int:
-            return sum(count for tag, count in self._ledger.tag_counts(connection, target, time_ms).items() if tag.startswith(version_id))
+            older = self._ledger.tag_counts(connection, target, time_ms) | {"": counts[""]}
+            return sum(count for tag, count in older.items() if tag.startswith(version_id))
 
         versions, truncated_ms = self._ledger.history(connection, target)
         found = Counter[Difference]()
@@ -216,7 +230,7 @@ class Copies:
         if (table := self._database.table(connection, target.schema, target.table)) is not None:
             counts = Counter(self._ledger.tag_counts(connection, target))
             versions.limit(set(map(version_of, counts)))
-            if not is_shared and (_has_changed(versions) or truncated_ms is not None):
+            if not is_shared and (_has_changed(versions) or versions.has_events_before_snapshot or truncated_ms is not None):
                 # These rows were written before the ledger existed.
                 counts[""] = max(
                     0, (connection.scalar(sqlalchemy.select(sqlalchemy.func.count()).select_from(table)) or 0) - counts.total()
@@ -225,7 +239,7 @@ class Copies:
             for name in unfit_columns(self._database, connection, table, versions) if _has_changed(versions) else ():
                 found[Cause.UNFIT, name] = counts.total()
             if truncated_ms is not None:
-                found[Cause.TRUNCATED, ""] = count_until("", truncated_ms) + counts[""]
+                found[Cause.TRUNCATED, ""] = count_until("", truncated_ms)
         self._found[target] = +found
         if not +found:
             self._harmless[target] = _current_ids(versions) if table is not None and counts.total() else set()

@@ -24,6 +24,7 @@ _KEYS_PER_QUERY_MAX: Final = 500
 _TARGETS_CACHED: Final = 10_000
 # The entries of the versions table that are not versions.
 _TRUNCATE: Final = "truncate"
+_SNAPSHOT: Final = "snapshot"
 _TARGET: Final = "target"
 _UPDATED: Final = ("tag", "log_position", "timestamp_ms", "kafka_partition")
 
@@ -103,6 +104,9 @@ class Ledger:
                 entries[f"{version_id} {end} {stamp[PARTITION]}"] = stamp, json.dumps([stamp, period.version.text])
         _upsert(connection, self._versions, target, entries)
 
+    def note_snapshot(self, connection: Connection, target: Target, stamp: Stamp) -> None:
+        _upsert(connection, self._versions, target, {f"{_SNAPSHOT} {stamp[PARTITION]}": (stamp, json.dumps(stamp))})
+
     def note_target(self, connection: Connection, target: Target, stamp: Stamp) -> None:
         _upsert(connection, self._versions, target, {f"{_TARGET} {stamp[PARTITION]}": (stamp, json.dumps([self._connector, *target]))})
 
@@ -121,6 +125,8 @@ class Ledger:
         for row in connection.execute(self._versions.select().where(self._versions.c.target == _id_of(target))):
             if row.entry == _TRUNCATE:
                 truncated_ms = row.timestamp_ms
+            elif row.entry.startswith(_SNAPSHOT):
+                versions.note_snapshot(tuple(json.loads(row.tag)))
             elif not row.entry.startswith(_TARGET):
                 stamp, text = json.loads(row.tag)
                 versions.note(TableVersion.parse(text), tuple(stamp))

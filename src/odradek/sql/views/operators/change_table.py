@@ -29,10 +29,10 @@ class ChangeTable(Table):
         self._name, self._copy, self._problems = name, copy, resources.problems
         self._summary = resources.section(1)
         stored = self._summary.synced().get(self._summary.prefix)
-        text, counts = unpack(stored) if stored else ("[]", Counter(tag for _, tag in self._scan()))
+        text, counts, until = unpack(stored) if stored else ("", Counter(tag for _, tag in self._scan()), ())
         self._table_versions, self._counts = Versions(text), Counter[str](counts)
         # The number of rows of a table version up to a timestamp, or None if they have not been counted yet.
-        self._counts_until: dict[tuple[str, int], int | None] = {}
+        self._counts_until: dict[tuple[str, int], int | None] = {tuple(key): count for key, count in until}
         self.on_replaced = self._count
 
     def accept(self, side: int, items: list[Any]) -> None:
@@ -40,17 +40,17 @@ class ChangeTable(Table):
         self._counts = +self._counts
         if seen := [Versions(text) for key, text in items if key == VERSIONS_KEY]:
             for versions in seen:
-                self._table_versions.merge(versions.periods.values())
+                self._table_versions.merge(versions)
             self._table_versions.limit(set(map(version_of, self._counts)))
             self._report()
-        self._summary.writes[self._summary.prefix] = pack((self._table_versions.text, dict(self._counts)))
+        self._summary.writes[self._summary.prefix] = pack((self._table_versions.text, dict(self._counts), list(self._counts_until.items())))
 
     def _count(self, old: Any, new: Any) -> None:
         for version, weight in ((old, -1), (new, 1)):
             if version and (tag := _tag_of(version)) is not None:
                 self._counts[tag] += weight
                 for (version_id, time_ms), count in self._counts_until.items():
-                    if count is not None and version[0] <= time_ms and version_of(tag) == version_id:
+                    if count is not None and version[0] <= time_ms and tag.startswith(version_id):
                         self._counts_until[version_id, time_ms] = count + weight
 
     def _report(self) -> None:
@@ -59,7 +59,7 @@ class ChangeTable(Table):
         def count_until(version_id: str, time_ms: int) -> int:
             count = self._counts_until.get(key := (version_id, time_ms), earlier.get(key))
             if count is None and (key in earlier or self._counts.total() <= _EAGER_SCAN_ROWS_MAX):
-                count = sum(written_ms <= time_ms and version_of(tag) == version_id for written_ms, tag in self._scan())
+                count = sum(written_ms <= time_ms and tag.startswith(version_id) for written_ms, tag in self._scan())
             self._counts_until[key] = count
             return self._counts.total() if count is None else count
 
