@@ -18,10 +18,8 @@ from typing import NamedTuple
 
 from tests.connect.copies.history import History
 from tests.connect.copies.playback import Playback
-from tests.connect.copies.services import running
+from tests.connect.copies.services import CONCURRENT_HISTORIES, running
 from tests.connect.copies.verdicts import Verdict
-
-CONCURRENT_HISTORIES = 16
 
 
 class Result(NamedTuple):

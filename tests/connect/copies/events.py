@@ -1,4 +1,4 @@
-"""Records a topic's change events with librdkafka and fastavro, before retention or compaction removes them."""
+"""Records a topic's change events before retention or compaction removes them, and decodes them without our converters."""
 
 import io
 import json
@@ -6,10 +6,8 @@ from datetime import timedelta
 from typing import NamedTuple
 
 import fastavro
-from confluent_kafka import OFFSET_BEGINNING, Consumer, TopicPartition
 
 from tests.connect.copies.columns import EPOCH, comparable, unscaled
-from tests.support.polling import Deadline
 
 MICROSECONDS = {"io.debezium.time.Timestamp": 1_000, "io.debezium.time.MicroTimestamp": 1}
 
@@ -47,29 +45,16 @@ def _exact(value, schema):
 class Recorder:
     def __init__(self, services, topic):
         self._services, self._topic, self._offsets, self._schemas = services, topic, {}, {}
-        config = {"bootstrap.servers": services.bootstrap, "group.id": "recorder", "enable.auto.commit": False, "log_level": 0}
-        self._config = config | {"enable.partition.eof": True, "auto.offset.reset": "earliest", "fetch.wait.max.ms": 20}
         self.events = []
 
     def records(self, offsets=None):
-        """The records that the topic has now, from the start or from `offsets`."""
-        consumer, deadline, found = Consumer(self._config), Deadline(), []
-        try:
-            unread = set(consumer.list_topics(self._topic, timeout=60).topics[self._topic].partitions)
-            consumer.assign([TopicPartition(self._topic, one, (offsets or {}).get(one, OFFSET_BEGINNING)) for one in unread])
-            while unread:
-                assert deadline.is_ahead, f"timed out reading {self._topic}"
-                if (record := consumer.poll(1)) is not None:
-                    unread -= {record.partition()} if record.error() else set()
-                    found += [] if record.error() else [record]
-            return found
-        finally:
-            consumer.close()
+        """The partitions and records that the topic has now, from the start or from `offsets`."""
+        return self._services.read(self._topic, offsets or {})
 
     def catch_up(self):
         records = self.records(self._offsets)
-        self._offsets |= {one.partition(): one.offset() + 1 for one in records}
-        self.events += sorted((self._event(one) for one in records if one.value()), key=lambda event: event.time_ns)
+        self._offsets |= {partition: one.offset + 1 for partition, one in records}
+        self.events += sorted((self._event(one) for _, one in records if one.value), key=lambda event: event.time_ns)
 
     def rows(self):
         """The table that the events describe."""
@@ -89,7 +74,7 @@ class Recorder:
         return is_new_snapshot or event.operation == "t" or (before.operation != "t" and event.schemas != before.schemas)
 
     def _event(self, record):
-        (key_schema, key), (schema, value) = self._decode(record.key()), self._decode(record.value())
+        (key_schema, key), (schema, value) = self._decode(record.key), self._decode(record.value)
         columns = _column_schemas(schema)
         row = value["after"] and {name: _exact(one, columns[name]) for name, one in value["after"].items()}
         identity = frozenset((name, comparable(one)) for name, one in (key or {}).items())

@@ -12,19 +12,19 @@ from tests.connect.copies.readers import Iceberg, JdbcSink, Query, Reading, View
 from tests.connect.copies.services import Connector
 from tests.connect.copies.source_table import SourceTable, read_rows
 from tests.connect.copies.verdicts import Oracle, comparable_rows
-from tests.connect.differential.servers import wait
+from tests.connect.differential.servers import WAIT_S, wait
 from tests.support.polling import Deadline
 
 REPAIR = {"topic.repair": "true"}
 CATCH_UP_S = 90
 # A status is published shortly after the rows that it describes.
-STATUS_S = 15
+STATUS_S = 8
 TOMBSTONE_RETENTION_MS = 3_000
 _numbers = count()
 
 
 def _within(timeout_s, check):
-    deadline, pause_s = Deadline(timeout_s), 0.3
+    deadline, pause_s = Deadline(timeout_s), 0.4
     while not (found := check()) and deadline.is_ahead:
         time.sleep(pause_s := min(pause_s * 1.3, 3))
     return found
@@ -38,7 +38,8 @@ class Playback:
     def __init__(self, services, history):
         self._services, self._history, self._server = services, history, services.databases[history.database]
         self._name = f"h{history.seed}_{next(_numbers)}"
-        self._topic, self._marks_topic = (self._server.topic(self._name, table) for table in ("items", "marks"))
+        self._topic = self._server.topic(self._name, "items")
+        self._marks, self._captured_count = Recorder(services, self._server.topic(self._name, "marks")), 0
         self._recorder, self._stack = Recorder(services, self._topic), ExitStack()
         self._is_postgres = history.database == "postgres"
         self._copies, self._is_paused, self._declared = [], False, {}
@@ -71,33 +72,32 @@ class Playback:
         for part in ("key", "value"):
             self._services.request("registry", f"/config/{self._topic}-{part}", "PUT", {"compatibility": history.compatibility})
         config = server.connector(name, "copies") | {
-            "table.include.list": r".*\.items,.*\.marks", "snapshot.mode": "when_needed", "producer.override.metadata.max.age.ms": "2000",
+            "table.include.list": r".*\.items,.*\.marks", "snapshot.mode": "when_needed",
             "topic.creation.default.partitions": str(history.partitions), "topic.creation.default.replication.factor": "1",
+            "topic.creation.groups": "other", "topic.creation.other.include": ".*marks,.*transaction", "topic.creation.other.partitions": "1",
         }  # fmt: skip
         config |= REPAIR if history.has_repair else {"skipped.operations": "none"} if history.sends_truncates else {}
         if self._is_postgres:
-            config["status.update.interval.ms"] = "2000"
+            config["status.update.interval.ms"] = "4000"
             self._stack.callback(self._drop_slot)
         with self._holding_binlog():
             self._source = Connector(self._services, name, history.format, config)
             self._stack.callback(self._source.close)
             self._await_source()
 
-    def _holding_binlog(self):
-        return nullcontext() if self._is_postgres else self._services.binlog_lock
+    def _holding_binlog(self, *, is_exclusive=False):
+        return nullcontext() if self._is_postgres else self._services.holding_binlog(is_exclusive=is_exclusive)
 
     def _await_source(self):
         """Wait until the source has published a row that is written now, and so everything before it."""
-        mark, marks = next(_numbers), Recorder(self._services, self._marks_topic)
+        mark, self._captured_count = next(_numbers), len(self._table.statements)
         self._connection.cursor().execute(f"INSERT INTO marks VALUES ({mark})")
 
         def is_published():
-            if failure := self._source.failure():
+            self._marks.catch_up()
+            if not (is_found := {"id": mark} in self._marks.rows()) and (failure := self._source.failure()):
                 raise SourceFailed(failure)
-            if not self._services.admin.describe_topics([self._marks_topic]).topics:
-                return False
-            marks.catch_up()
-            return {"id": mark} in marks.rows()
+            return is_found
 
         if not _within(CATCH_UP_S, is_published):
             raise SourceFailed(f"the source has stalled: {self._source.tasks()}")
@@ -116,8 +116,9 @@ class Playback:
             self._migrate(method, rng)
         else:
             getattr(self, f"_{method}")(rng)
-        self._await_source()
-        if not self._is_paused and rng.random() < 0.4:
+        if self._captured_count < len(self._table.statements):
+            self._await_source()
+        if step.kind != "start" and not self._is_paused and rng.random() < 0.4:
             self._await_copies()
 
     def _migrate(self, method, rng, early_events=0):
@@ -157,7 +158,7 @@ class Playback:
                 copy.set_paused(is_paused)
 
     def _gap(self, rng):
-        with self._holding_binlog():
+        with self._holding_binlog(is_exclusive=True):
             self._source.stop()
             self._table.delete(rng)
             self._table.write(rng, 3)
@@ -210,10 +211,10 @@ class Playback:
 
         def is_compacted():
             records = self._recorder.records()
-            return len(records) == len({(one.partition(), one.key()) for one in records if one.value() or not removes_tombstones})
+            return len(records) == len({(partition, one.key) for partition, one in records if one.value or not removes_tombstones})
 
         self._configure({"cleanup.policy": "compact", "min.cleanable.dirty.ratio": "0", "max.compaction.lag.ms": "1"})
-        assert _within(CATCH_UP_S, is_compacted), "the topic was not compacted"
+        assert _within(WAIT_S, is_compacted), "the topic was not compacted"
         self._configure({"min.cleanable.dirty.ratio": None, "max.compaction.lag.ms": None})
         self._table.write(rng, rng.choice((0, 3)))
 
@@ -226,7 +227,7 @@ class Playback:
 
     def _await_copies(self):
         """Return the copies that have neither caught up nor failed."""
-        ends = {one.partition(): one.offset() + 1 for one in self._recorder.records()}
+        ends = {partition: one.offset + 1 for partition, one in self._recorder.records()}
         return [copy for copy in self._copies if not _within(CATCH_UP_S, lambda copy=copy: copy.has_finished(ends))]
 
     def _compare(self, failure):
@@ -257,6 +258,6 @@ class Playback:
 
         verdict, deadline = judge(), Deadline(STATUS_S)
         while not verdict.is_accepted and deadline.is_ahead:
-            time.sleep(STATUS_S / 3)
+            time.sleep(STATUS_S / 2)
             verdict = judge()
         return verdict

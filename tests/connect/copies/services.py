@@ -9,10 +9,15 @@ from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
 import httpx
+from anyio.from_thread import start_blocking_portal
 
-from odradek.client.blocking import Admin
+from odradek.client import Admin, TopicPartition, blocking
+from odradek.client.consumer.core.reading_plan import OffsetRange, ReadingPlan
+from odradek.client.consumer.partition_reader import PartitionReader
 from tests.connect.differential.servers import WAIT_S, MySql, Postgres, Worker, wait
 from tests.support.odradek_node import free_port
+
+CONCURRENT_HISTORIES = 12
 
 
 class Services:
@@ -20,12 +25,30 @@ class Services:
         self.directory, self.databases = Path(directory), databases
         self.ports = {name: free_port() for name in ("broker", "registry", "sql", "metrics")}
         self.bootstrap = f"127.0.0.1:{self.ports['broker']}"
-        self.admin, self.http = Admin(self.bootstrap), httpx.Client(timeout=WAIT_S, trust_env=False)
-        # A purge of MySQL's binlog would cause a gap for any connector that is starting.
-        self.binlog_lock = threading.Lock()
+        self.admin, self.http = blocking.Admin(self.bootstrap), httpx.Client(timeout=WAIT_S, trust_env=False)
+        self._binlog_turn, self._binlog_shares = threading.Lock(), threading.Semaphore(CONCURRENT_HISTORIES)
+
+    @contextmanager
+    def holding_binlog(self, *, is_exclusive):
+        """A purge of MySQL's binlog would also cause a gap for the other connectors that are stopped or starting."""
+        with ExitStack() as shares:
+            with self._binlog_turn:
+                for _ in range(CONCURRENT_HISTORIES if is_exclusive else 1):
+                    shares.enter_context(self._binlog_shares)
+            yield
 
     def url(self, service):
         return f"http://127.0.0.1:{self.ports[service]}"
+
+    def read(self, topic, offsets):
+        async def read():
+            admin = self.async_admin
+            partitions = [TopicPartition(topic, one) for one in (await admin.describe_topics([topic])).topics[topic].partitions]
+            ends = await (reader := PartitionReader(admin.requester, WAIT_S)).ends(partitions)
+            ranges = {one: OffsetRange(first, end) for one, end in ends.items() if (first := offsets.get(one.partition, 0)) < end}
+            return [(one.partition.partition, record) async for one in reader.read(ReadingPlan(ranges)) for record in one.records()]
+
+        return self.portal.call(read)
 
     def command(self):
         settings = {
@@ -94,7 +117,9 @@ def running(*, has_mysql, log=None):
         for service, path in (("sql", "/info"), ("registry", "/subjects")):
             services.request(service, path)
         stack.enter_context(services.admin)
-        services.worker = Worker("odradek", services.bootstrap, directory)
+        services.portal = portal = stack.enter_context(start_blocking_portal())
+        services.async_admin = stack.enter_context(portal.wrap_async_context_manager(portal.call(Admin, services.bootstrap)))
+        services.worker = Worker("odradek", services.bootstrap, directory, {"offset.flush.interval.ms": 1_500})
         services.worker.log = log
         stack.enter_context(services.worker)
         yield services

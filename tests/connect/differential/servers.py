@@ -176,6 +176,7 @@ class MySql(DatabaseServer):
             *self._program(), "--bind-address=127.0.0.1", f"--port={self.port}", f"--socket={self._directory}/socket", "--skip-mysqlx",
             "--binlog-row-metadata=FULL", "--gtid-mode=ON", "--enforce-gtid-consistency", "--default-time-zone=+00:00", "--sync-binlog=0",
             "--innodb-flush-log-at-trx-commit=0", "--innodb-flush-method=nosync", "--sql-mode=", f"--tmpdir={self._directory}",
+            "--skip-performance-schema", "--skip-innodb-log-writer-threads",
         ]  # fmt: skip
 
     def connect(self, database=None):
