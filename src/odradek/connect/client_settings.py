@@ -37,6 +37,11 @@ class ClientSettings:
     def admin(self) -> dict[str, str]:
         return self._of("admin", {})
 
+    def admin_of_consumer(self) -> dict[str, str]:
+        """For an admin client with the consumer's cluster and credentials."""
+        shared = _TABLES["admin"]
+        return {name: text for name, text in self.consumer({}).items() if name in shared}
+
     def of_connector(self, config: Mapping[str, str]) -> ClientSettings:
         """Add a connector's overrides. Raises SettingError if one is forbidden, or a reference cannot be resolved."""
         check_overrides(self.worker, config)

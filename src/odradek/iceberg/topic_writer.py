@@ -23,11 +23,12 @@ from odradek.base.errors import OdradekError
 from odradek.base.identifiers import TopicPartition
 from odradek.changes.differences import Cause, Difference
 from odradek.changes.placeholders import DEFAULT_PLACEHOLDER
-from odradek.client.admin.admin_client import AdminClient
+from odradek.client.admin.admin_client import AdminClient, wall_clock_ms
 from odradek.client.admin.core.offset_plan import ToEarliest
 from odradek.client.consumer.arrow_batches import as_table
 from odradek.client.consumer.core.reading_plan import OffsetRange, ReadingPlan
 from odradek.client.consumer.partition_reader import PartitionReader
+from odradek.iceberg.completeness import TableCompleteness
 from odradek.iceberg.event_columns import drop_columns, follow_types
 from odradek.iceberg.keyed_records import KeyedRecords
 from odradek.iceberg.registered_values import RegisteredValues
@@ -98,6 +99,7 @@ class TopicKeeping:
         self._table = table
         self._pool = pool
         self._report = report
+        self._completeness = TableCompleteness(admin, topic, wall_clock_ms) if table.is_keyed else None
         self._maintenance = Maintenance()
         self._has_one_partition = False
         if table.is_keyed:
@@ -127,6 +129,8 @@ class TopicKeeping:
         stored = await self._blocking(self._table.positions)
         history = TableHistory(self._admin.requester)
         starts = await self._resume(partitions, stored, history)
+        if self._completeness is not None:
+            await self._completeness.start_round(starts, stored, self._table.properties)
         ends = {one: end for one, end in (await self._reader.ends(partitions)).items() if end > starts[one]}
         await history.verify(ends)
         if ends and self._table.is_keyed:
@@ -138,16 +142,30 @@ class TopicKeeping:
             async for read in fetches:
                 gathered.offsets[read.partition] = min(read.fetched.next_offset, read.wanted.until)
                 gathered.tables.append(await self._blocking(partial(as_table, read)))
+                if self._completeness is not None:
+                    await self._completeness.on_read(read.partition, gathered.offsets[read.partition], len(gathered.tables[-1]))
                 if gathered.size >= COMMIT_BYTES_MAX or (self._table.is_keyed and gathered.records_count >= KEYED_RECORDS_MAX):
+                    await self._store_warnings(gathered, stored, plan)
                     count += await self._commit(gathered, stored, history)
                     gathered = _Gathered()
+        await self._store_warnings(gathered, stored, plan)
         count += await self._commit(gathered, stored, history)
+        if self._completeness is not None:
+            self._completeness.end_round()
         for lost in plan.deleted:
             log.warning(
                 "records were deleted before they were written to the table",
                 extra={"partition": str(lost.partition), "first_offset": lost.offsets.first, "last_offset": lost.offsets.until - 1},
             )
         return count
+
+    async def _store_warnings(self, gathered: _Gathered, stored: Collection[int], plan: ReadingPlan) -> None:
+        """Call this before the commit that moves the positions past what the table has missed."""
+        partitions = {*stored, *(one.partition for one in gathered.offsets if gathered.records_count)}
+        if self._completeness is not None and (partitions or self._table.table is not None):
+            changed = self._completeness.changed_properties(self._table.properties, partitions, has_lost_records=bool(plan.deleted))
+            if changed:
+                await self._blocking(partial(self._table.set_properties, changed))
 
     async def maintain(self, now_ms: int) -> bool:
         """Expire snapshots and compact files if that is due. Return whether work may be left."""

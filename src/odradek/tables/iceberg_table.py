@@ -96,6 +96,7 @@ class IcebergTable:
         self.is_keyed = is_keyed
         self._id_property = KEYED_TOPIC_ID_PROPERTY if is_keyed else TOPIC_ID_PROPERTY
         self.defaults = dict(defaults or {})
+        self._first_properties: Mapping[str, str] = {}
         self._topic_id = topic_id
         self._identifier = (namespace, topic)
         self._catalog = _opened(properties, namespace)
@@ -113,6 +114,18 @@ class IcebergTable:
             self.table = None
             return {}
         return self._checked_positions(self.table)
+
+    @property
+    def properties(self) -> Mapping[str, str]:
+        return {} if self.table is None else self.table.properties
+
+    def set_properties(self, properties: Mapping[str, str]) -> None:
+        """Commit these properties. A table that does not exist yet is created with them."""
+        if self.table is None:
+            self._first_properties = properties
+        else:
+            self.table.transaction().set_properties(dict(properties)).commit_transaction()
+            write_version_hint(self.table)
 
     @property
     def layout(self) -> Layout | None:
@@ -171,7 +184,7 @@ class IcebergTable:
         return ".".join(self._identifier)
 
     def _created(self, schema: pa.Schema) -> Table:
-        properties = TABLE_PROPERTIES | self.defaults | {self._id_property: self._topic_id}
+        properties = TABLE_PROPERTIES | self.defaults | {**self._first_properties, self._id_property: self._topic_id}
         properties |= {name.decode(): text.decode() for name, text in (schema.metadata or {}).items()}
         self.table = self._catalog.create_table_if_not_exists(self._identifier, schema, properties=properties)
         return self.table

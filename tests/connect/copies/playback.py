@@ -74,7 +74,8 @@ class Playback:
         config = server.connector(name, "copies") | {
             "table.include.list": r".*\.items,.*\.marks", "snapshot.mode": "when_needed",
             "topic.creation.default.partitions": str(history.partitions), "topic.creation.default.replication.factor": "1",
-            "topic.creation.groups": "other", "topic.creation.other.include": ".*marks,.*transaction", "topic.creation.other.partitions": "1",
+            "topic.creation.groups": "other", "topic.creation.other.include": ".*marks,.*transaction",
+            "topic.creation.other.partitions": "1",
         }  # fmt: skip
         config |= REPAIR if history.has_repair else {"skipped.operations": "none"} if history.sends_truncates else {}
         if self._is_postgres:

@@ -20,7 +20,7 @@ def create_sources(broker, sql, partitioner, order_times, table_properties=""):
     """The prices have the timestamp 2."""
     producer = Producer({"bootstrap.servers": broker.bootstrap, "partitioner": partitioner})
     for source, times in (("STREAM orders (id STRING", order_times), ("TABLE prices (id STRING PRIMARY", [2])):
-        topic = broker.create_topic(partitions=3)
+        topic = broker.create_topic(partitions=3, settings={"retention.ms": -1})
         for timestamp in times:
             for number in range(30):
                 producer.produce(topic, '{"n": 1}', key=f"k{number}", timestamp=timestamp)
@@ -67,7 +67,7 @@ def test_preloaded_table_joins_with_older_records(broker, sql):
 
 def test_outdated_response_of_a_foreign_key_join_causes_no_warning(broker, sql):
     for name in ("orders", "prices"):
-        topic = broker.create_topic(partitions=1)
+        topic = broker.create_topic(partitions=1, settings={"retention.ms": -1})
         sql.execute(f"CREATE TABLE {name} (id INT PRIMARY KEY, n INT) WITH (KAFKA_TOPIC='{topic}', VALUE_FORMAT='JSON')")
     sql.execute("INSERT INTO orders VALUES (1, 1), (1, 2), (1, 3)")
     sql.execute("SET 'statestore.cache.max.bytes' = '0'")

@@ -119,6 +119,8 @@ class SinkConnector(Connector[S]):
 
     # A warning that the task's status shows for as long as it is set.
     notice: str | None = None
+    # Whether the target keeps the latest row of each key. The status then warns if changes were deleted before the sink read them.
+    copies_tables: bool = False
 
     def __init__(self, settings: S, context: SinkContext) -> None:
         self.settings = settings

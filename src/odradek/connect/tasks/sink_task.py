@@ -12,7 +12,7 @@ import asyncio
 import logging
 import re
 from collections.abc import Awaitable, Collection, Mapping, Sequence
-from contextlib import suppress
+from contextlib import AsyncExitStack, suppress
 from typing import Any, Final, Protocol, final
 
 from odradek.base.backoff import Backoff
@@ -36,6 +36,7 @@ from odradek.connect.plugin.connector import SinkConnector
 from odradek.connect.plugin.errors import ConnectError, RetriableError, ToleranceExceeded
 from odradek.connect.tasks.host import Host, Signals, TaskPlan
 from odradek.connect.tasks.record_errors import RecordErrors
+from odradek.connect.tasks.sink_completeness import SinkCompleteness, watching, without_findings
 from odradek.connect.tasks.stall import Stall
 from odradek.security.acl import AclOperation
 
@@ -109,6 +110,7 @@ class SinkTask:
         self._reported: dict[TopicPartition, int | None] = {}
         self._report_due_s = 0.0
         self._notice: str | None = None
+        self._completeness: SinkCompleteness | None = None
         self._has_owner = OWNER in plan.config
         self._matched: set[str] = set()
         self._match_due_s = 0.0
@@ -123,7 +125,8 @@ class SinkTask:
             "auto.offset.reset": "earliest",
             "enable.auto.commit": "false",
         }
-        self._sink = sink
+        self._sink, resources = sink, AsyncExitStack()
+        resources.push_async_callback(sink.close)
         try:
             await sink.open()
             settings = self._plan.client.consumer(needed) | ({"allow.auto.create.topics": "false"} if self._has_owner else {})
@@ -132,6 +135,9 @@ class SinkTask:
             self._history = consumer.track_history()
             await consumer.start()
             try:
+                if sink.copies_tables:
+                    watch = watching(str(self._plan.id), self._plan.client.admin_of_consumer(), self._history)
+                    self._completeness = await resources.enter_async_context(watch)
                 if not self._settings.topics_regex:
                     await self._subscribe(self._settings.topics)
                 elif not self._has_owner:
@@ -141,7 +147,7 @@ class SinkTask:
             finally:
                 await consumer.close(is_for_good=True)
         finally:
-            await sink.close()
+            await resources.aclose()
 
     async def _subscribe(self, topics: Collection[str] | re.Pattern[str]) -> None:
         await self._consumer.subscribe(topics, on_assigned=self._assigned, on_revoked=self._revoked, on_lost=self._lost)
@@ -189,12 +195,16 @@ class SinkTask:
                 active_s = loop.time()
             else:
                 await self._idle()
-            if self._sink.notice != self._notice:
-                self._notice = self._sink.notice
-                self._host.on_notice(self._notice)
+            self._report_notice()
             if loop.time() - flushed_s >= interval_s:
                 await self._commit()
                 flushed_s = loop.time()
+
+    def _report_notice(self) -> None:
+        notice = "\n".join(filter(None, (self._sink.notice, self._completeness.notice if self._completeness else None))) or None
+        if notice != self._notice:
+            self._notice = notice
+            self._host.on_notice(notice)
 
     def _pace(self, is_quiet: bool) -> float:
         """Set how long a fetch waits, and return how long a poll does."""
@@ -275,6 +285,8 @@ class SinkTask:
     async def _write(self, records: Sequence[ConsumerRecord]) -> None:
         positions = self._consumer.positions()
         self._released.clear()
+        if self._completeness is not None:
+            self._completeness.on_records(records)
         ready, failure = await self._read(records, positions)
         if self._filtered:
             self._host.on_dropped(FILTERED, self._filtered)
@@ -427,10 +439,12 @@ class SinkTask:
         offsets = {one: min(offset, self._rewound.get(one, offset)) for one, offset in offsets.items() if offset <= positions.get(one, -1)}
         safe = self._sink.safe_offsets(offsets)
         new = {one: min(safe[one], offset) for one, offset in offsets.items() if one in safe and self._committed.get(one) != safe[one]}
+        if self._completeness is not None:
+            await self._completeness.check(positions, new)
         try:
             await self._consumer.commit(
                 {
-                    one: OffsetAndMetadata(offset, self._history.position(one, offset).history, self._history.leader_epoch(one))
+                    one: OffsetAndMetadata(offset, self._metadata(one, offset), self._history.leader_epoch(one))
                     for one, offset in new.items()
                 }
             )
@@ -439,18 +453,24 @@ class SinkTask:
             return
         self._committed |= new
 
+    def _metadata(self, partition: TopicPartition, offset: int) -> str:
+        return self._history.position(partition, offset).history + (self._completeness.metadata(partition) if self._completeness else "")
+
     # Rebalance callbacks
 
     async def _assigned(self, partitions: Collection[TopicPartition]) -> None:
         if self._is_holding:
             self._consumer.pause(partitions)
-        for partition, committed in (await self._consumer.committed_offsets(partitions)).items():
+        offsets = await self._consumer.committed_offsets(partitions)
+        if self._completeness is not None:
+            await self._completeness.on_assigned(partitions, offsets)
+        for partition, committed in offsets.items():
             if committed.metadata:
                 self._starts[partition] = committed
             # Other tools commit no metadata, or their own.
             with suppress(CorruptRecords):
                 if committed.metadata:
-                    self._history.seek(partition, LogPosition.parse(committed.offset, committed.metadata))
+                    self._history.seek(partition, LogPosition.parse(committed.offset, without_findings(committed.metadata)))
         self._report_positions()
         await self._sink.on_assigned(partitions)
         self._apply_rewind(partitions)
@@ -478,4 +498,6 @@ class SinkTask:
         for one in partitions:
             self._committed.pop(one, None)
             self._rewound.pop(one, None)
+        if self._completeness is not None:
+            self._completeness.on_revoked(partitions)
         await self._sink.on_revoked(partitions)

@@ -6,6 +6,7 @@ Only a table reads past them, with `appended`.
 
 from __future__ import annotations
 
+import time
 from collections.abc import Iterator, Mapping
 from contextlib import aclosing
 from typing import Final, TypeAlias, final
@@ -21,6 +22,8 @@ from odradek.client.connection.requester import Deadline
 from odradek.client.consumer.core.fetched_part import ConsumerRecord
 from odradek.client.consumer.core.reading_plan import OffsetRange, ReadingPlan
 from odradek.client.consumer.partition_reader import PartitionReader, ReadBatches
+from odradek.client.history.completeness import TableTopic
+from odradek.client.history.core.completeness import Cause, ReadProgress
 from odradek.sql.adhoc.conditions import Bounds, Span
 from odradek.sql.adhoc.loop_bridge import LoopBridge
 from odradek.sql.adhoc.raw_records import raw_batches, records_of, values_of
@@ -127,6 +130,20 @@ class Topics:
                 self._run.check()
                 yield records if timestamps == Span() else [record for record in records if record.timestamp_ms in timestamps]
 
+    def table_records(self, name: str) -> Iterator[list[ConsumerRecord]]:
+        """Yield all records of a table's topic, and warn if they cannot be the whole table."""
+        ranges, topic = self.ranges(name, Bounds()), TableTopic(self._admin, name)
+        self._bridge.call(topic.refresh())
+        for cause in sorted(topic.retention.causes(max(one.first for one in self._ranges[name].values())), key=str):
+            self._run.warn(cause.message(name))
+        progress = {partition: ReadProgress(one.first, _now_ms()) for partition, one in ranges.items()}
+        for records in filter(None, self.records(ranges, Span())):
+            progress[TopicPartition(name, records[0].partition)].record_count += len(records)
+            yield records
+        suspects = {one: progress[one].take_suspect_offsets(ranges[one].until, topic.retention, _now_ms()) for one in ranges}
+        if any(self._bridge.call(topic.was_compacted(one, offsets)) for one, offsets in suspects.items() if offsets):
+            self._run.warn(Cause.TOMBSTONES.message(name))
+
     def values(self, ranges: Ranges) -> Iterator[list[bytes | None]]:
         """Like `records`, but faster, because it creates no record objects."""
         for read in self._fetches(ranges):
@@ -156,6 +173,10 @@ class Topics:
             for gap in plan.deleted:
                 detail = f"offsets {gap.offsets.first} to {gap.offsets.until - 1} of {gap.partition}"
                 run.report("Records that were deleted before the query could read them", detail, count=len(gap.offsets))
+
+
+def _now_ms() -> int:
+    return time.monotonic_ns() // 1_000_000
 
 
 async def _first_fetch(reader: PartitionReader, partition: TopicPartition, offsets: OffsetRange) -> list[ConsumerRecord]:

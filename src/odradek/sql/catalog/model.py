@@ -76,5 +76,10 @@ class Source:
         return self.view is not None or self.value_format.is_debezium
 
     @property
+    def needs_every_key(self) -> bool:
+        """Whether its topic must keep the latest record of each key. Windows are meant to expire."""
+        return self.kind == "TABLE" and self.window is None
+
+    @property
     def visible_columns(self) -> tuple[Column, ...]:
         return self.view.columns if self.view else self.schema.columns

@@ -12,6 +12,7 @@ from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import OdradekError
 from odradek.base.identifiers import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP, ZERO_UUID
 from odradek.client import Admin, AdminClient, BrokerError, ClientError, Consumer, NewTopic, Producer, TopicPartition
+from odradek.client.history.completeness import TableTopic
 from odradek.client.history.core.divergence import LogDiverged
 from odradek.client.services.state_topics import REPLICAS_WANTED
 from odradek.serde.registered_schema import Refusal
@@ -89,6 +90,13 @@ class Cluster:
         found = (await self.retention_settings(name, [_RETENTION])).get(_RETENTION)
         retention_ms = int(found) if found else None
         return TopicInfo(len(topic.partitions), len(topic.partitions[0].replica_ids), retention_ms)
+
+    async def table_warnings(self, partitions: Collection[TopicPartition]) -> list[str]:
+        """Why a query that starts now cannot read whole tables from these partitions."""
+        found = []
+        for topic in sorted({one.topic for one in partitions}):
+            found += await TableTopic(self.admin, topic).warnings_for_new_reader([one for one in partitions if one.topic == topic])
+        return found
 
     async def retention_settings(self, topic: str, names: Sequence[str]) -> dict[str, str | None]:
         """Return nothing, and warn once per topic, if they cannot be read: reading a topic must not require DescribeConfigs."""

@@ -14,6 +14,8 @@ from functools import partial
 from typing import Any, Final, TypeVar, final
 
 from odradek.base.backoff import Backoff, RestartDelays
+from odradek.client import ClientError
+from odradek.client.history.table_watch import stored_warnings
 from odradek.security.sentences import who
 from odradek.sql.engine.repartitioning import carry_over_progress, find_realignments
 from odradek.sql.engine.services import Services
@@ -25,6 +27,7 @@ from odradek.sql.errors import IncompleteChange, SqlError
 from odradek.sql.planner.realignment import Realignment
 from odradek.sql.planner.topology import RunnableQuery, build
 from odradek.sql.planner.view_commands import ViewQueryPlan
+from odradek.sql.views.problems import total_counts
 from odradek.sql.views.topology import RunnableView
 from odradek.streams.assignment.partitions import PartitionCountChanged
 from odradek.streams.assignment.task_id import HostInfo
@@ -99,6 +102,7 @@ class QueryRunner:
         self.running: Running | None = None
         self.errors: deque[dict[str, Any]] = deque(maxlen=services.settings[ERRORS_KEPT])
         self.warnings: list[str] = []
+        self._missed: list[str] = []
         self.has_failed = False
         # Why the query is suspended. It then processes nothing, but keeps its offsets and its state.
         self.denial: str | None = None
@@ -205,6 +209,16 @@ class QueryRunner:
             workers = await self.running.instance.status()
             has_late = "late" in dropped_by_reason(task for worker in workers for task in worker.tasks)
             self.warnings = [*distinct_warnings(workers), *[LATE_RECORDS] * has_late]
+        if self.running is not None and (topics := self.running.query.app.topology().table_topics()):
+            await self._read_missed_records(topics)
+            self.warnings += [one for one in self._missed if one not in self.warnings]
+
+    async def _read_missed_records(self, topics: list[str]) -> None:
+        """The committed offsets also cover the tasks of other servers."""
+        with suppress(ClientError, TimeoutError):
+            async with asyncio.timeout(_BUSY_S):
+                offsets = (await self._services.cluster.admin.committed_offsets([self.deployment.application_id])).single()
+                self._missed = stored_warnings(topics, total_counts(one.metadata or "" for one in offsets.values()))
 
     async def _unless_stopped(self, work: Awaitable[None]) -> bool:
         """Return whether the work has finished before `stop` was called."""

@@ -53,6 +53,7 @@ class Sources:
         )
         assert isinstance(stream.step, SourceStep)
         stream.step.source.drops_untimed = True
+        stream.step.source.is_table |= source.needs_every_key
         if source.timestamp is not None:
             stream.step.source.timestamp_extractor = self._timestamp_extractor(source, source.timestamp.column, name)
         return stream

@@ -8,7 +8,7 @@ from functools import partial
 from typing import Any, Final
 
 from odradek.sql.adhoc.run import picker
-from odradek.sql.catalog.model import Source
+from odradek.sql.catalog.model import WINDOW_COLUMNS, Source
 from odradek.sql.errors import FormatError
 from odradek.sql.planner.environment import Environment
 from odradek.sql.planner.processing_log import ProcessingFailure, causes_of
@@ -84,8 +84,13 @@ def build_view(
     topology.add_store(ViewStateSpec(name=_STATE, key_serde=BYTES, value_serde=BYTES, is_queryable=False))
     topology.add_store(KeyValueSpec(name=_ROWS, key_serde=keys, value_serde=values, caching=True))
 
+    read = [step.source for step in plan.steps if isinstance(step, ReadStep)]
+    tables = {one.topic for one in read if one.key is not None and WINDOW_COLUMNS[0].name not in one.key}
+
     def add(name: str, topic: str, operator: Callable[[NodeContext], Process], stores: list[str], outputs: list[str]) -> None:
-        topology.add(SourceNode(name=f"{name}-Source", topics=(topic,), key_serde=BYTES, value_serde=BYTES, is_raw=True))
+        topology.add(
+            SourceNode(name=f"{name}-Source", topics=(topic,), key_serde=BYTES, value_serde=BYTES, is_raw=True, is_table=topic in tables)
+        )
         topology.add(ProcessorNode(name=name, parents=(f"{name}-Source",), operator=operator, stores=stores))
         # The operators append their records to the task's output, so these nodes only declare the topics.
         for index, output in enumerate(outputs):

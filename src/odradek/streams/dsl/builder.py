@@ -204,6 +204,7 @@ class StreamsBuilder:
         )
         spec = table_store(self.graph, options, topic + "-", source.key_serde, source.value_serde)
         source.name = names.node("KSTREAM-SOURCE-", name, "-source")
+        source.is_table = not source.key_serde.window_suffix_bytes
         return source, TableSource(spec), names.node("KTABLE-SOURCE-", name)
 
     def _source(

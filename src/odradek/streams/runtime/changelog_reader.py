@@ -30,6 +30,8 @@ from odradek.client import (
     TopicPartition,
 )
 from odradek.client.history.checking import check_positions
+from odradek.client.history.completeness import TableTopic
+from odradek.client.history.core.completeness import ReadProgress
 from odradek.client.history.core.divergence import LogDiverged
 from odradek.streams.errors import FatalError
 from odradek.streams.runtime.input_queues import by_partition
@@ -70,6 +72,7 @@ class Replica:
     # Set if the retention of a store waits for watermarks.
     watermarks: WatermarkPlan | None = None
     committed: Offsets = field(default_factory=dict)
+    log_starts: Mapping[TopicPartition, int] = field(default_factory=dict)
     starts: dict[TopicPartition, int] = field(default_factory=dict)
     ends: dict[TopicPartition, int] = field(default_factory=dict)
     is_prepared: bool = False
@@ -86,13 +89,16 @@ class Replica:
 class ChangelogReader:
     """`run` is a task of the worker. The other methods do not wait, and a removed replica's state is never touched again."""
 
-    def __init__(self, consumer: Consumer, admin: AdminClient, counters: WorkerCounters, timeout_s: float) -> None:
+    def __init__(
+        self, consumer: Consumer, admin: AdminClient, counters: WorkerCounters, timeout_s: float, now_ms: Callable[[], int]
+    ) -> None:
         """Lookups that keep failing for `timeout_s` are fatal."""
         self._consumer = consumer
         self._history = consumer.track_history()
         self._admin = admin
         self._counters = counters
         self._timeout_s = timeout_s
+        self._now_ms = now_ms
         self._replicas: dict[Replica, asyncio.Task[None]] = {}
         self._reading: dict[TopicPartition, Replica] = {}
         self._changed = asyncio.Event()
@@ -161,8 +167,10 @@ class ChangelogReader:
         starts = (await self._admin.offsets_at(list(state.changelogs), EARLIEST_TIMESTAMP, timeout_s=_LOOKUP_S)).all()
         ends = await self._end_offsets(replica, _known_ends(replica, topic_ids))
         replica.ends = ends | {one: min(ends[one], max(starts[one], _offset(replica.committed, one))) for one in replica.limited}
-        if (reason := _mismatch(state, topic_ids, starts, replica.ends)) is not None:
+        if (reason := _mismatch(state, topic_ids, starts, replica.ends) or await self._expired_tombstones(replica)) is not None:
             self._wipe(replica, reason)
+        state.unused_since_ms = None
+        state.trimmed_sources |= {one for one in replica.limited if state.positions.get(one, 0) < starts[one]}
         for one, spec in state.changelogs.items():
             if spec.has_expiring_changelog and state.positions.get(one, 0) < starts[one]:
                 state.trimmed_stores.add(spec.name)
@@ -172,10 +180,21 @@ class ChangelogReader:
                     )
         state.topic_ids = topic_ids
         state.positions = {one: max(start, state.positions.get(one, 0)) for one, start in starts.items()}
-        replica.starts = dict(state.positions)
+        replica.log_starts, replica.starts = starts, dict(state.positions)
         _limit_retention(replica, replica.committed)
         if replica.is_global and not state.core.nodes:
             state.core.start()
+
+    async def _expired_tombstones(self, replica: Replica) -> str | None:
+        """Why state that was not used for a long time could keep deleted keys, if it could."""
+        since_ms = replica.state.unused_since_ms
+        for partition, position in list(replica.state.positions.items()):
+            if since_ms is not None and 0 < position < (end := replica.ends[partition]):
+                await (topic := TableTopic(self._admin, partition.topic)).refresh()
+                suspects = ReadProgress(position, since_ms).take_suspect_offsets(end, topic.retention, self._now_ms())
+                if await topic.was_compacted(partition, suspects):
+                    return f"it is older than the delete.retention.ms of {partition.topic}, so it may have missed deletes"
+        return None
 
     async def _check_history(self, replica: Replica, topic_ids: Mapping[TopicPartition, str]) -> None:
         """Discard state that belongs to another history of its changelogs. A store cannot return to the offset where they diverge."""

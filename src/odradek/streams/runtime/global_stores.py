@@ -7,6 +7,8 @@ from contextlib import suppress
 from typing import Final, final
 
 from odradek.client import AdminClient, ClientError, OffsetAndMetadata, TopicPartition
+from odradek.client.history.core.completeness import Cause
+from odradek.client.history.table_watch import TableWatch
 from odradek.streams.assignment.partitions import MissingSourceTopics
 from odradek.streams.runtime.changelog_reader import ChangelogReader, Replica
 from odradek.streams.runtime.task_factory import TaskFactory
@@ -39,6 +41,14 @@ class GlobalStores:
             await asyncio.sleep(_CHECK_S)
         for replica in self.replicas:
             self._factory.global_stores |= replica.state.core.stores
+
+    def missed_rows(self, watch: TableWatch) -> set[str]:
+        """The warnings of tables that were loaded from topics whose start is deleted. A table that loses records later fails."""
+        trimmed = [one for replica in self.replicas for one, start in replica.log_starts.items() if start]
+        for partition in trimmed:
+            watch.on_started(partition, 0, {})
+            watch.note(partition, Cause.DELETED)
+        return watch.missed(trimmed)
 
     async def follow_new_partitions(self) -> None:
         """Start to read the partitions that are added to the topics, until cancelled."""

@@ -16,8 +16,10 @@ from typing import Final, final
 
 from odradek.base.identifiers import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP
 from odradek.client import ConsumerRecord, NoOffset, OffsetAndMetadata, TopicPartition
+from odradek.client.history.core.completeness import Cause
 from odradek.client.history.core.divergence import LogDiverged
 from odradek.client.history.core.position import LogPosition
+from odradek.client.history.table_watch import TableWatch
 from odradek.config.group.offset_reset import duration_ms
 from odradek.streams.assignment.partitions import AssignmentError
 from odradek.streams.assignment.task_id import TaskId
@@ -50,7 +52,13 @@ class TaskSet:
     """Each task in `states` is running, restoring, a standby, or stopped until the next `reconcile`."""
 
     def __init__(
-        self, factory: TaskFactory, clients: Clients, directory: StateDirectory, reader: ChangelogReader, membership: Membership
+        self,
+        factory: TaskFactory,
+        clients: Clients,
+        directory: StateDirectory,
+        reader: ChangelogReader,
+        membership: Membership,
+        completeness: TableWatch,
     ) -> None:
         self.assignment = TaskAssignment()
         self.states: dict[TaskId, TaskState] = {}
@@ -62,6 +70,7 @@ class TaskSet:
         self._directory = directory
         self._reader = reader
         self._membership = membership
+        self._completeness, self._reads_tables = completeness, bool(factory.topology.table_topics())
         self._consumer = membership.consumer
         self._history = self._consumer.track_history()
         # For partitions whose tasks were stopped by a rewind: the commit at that time, and the divergence of the input if it has one.
@@ -244,6 +253,7 @@ class TaskSet:
         for partition in sorted(partitions):
             self._consumer.set_offset_reset(partition.topic, self._reset_policy(task_id, partition.topic))
             self._seek(partition, replica.committed.get(partition))
+            self._check_completeness(task, partition)
             if partition.partition == 0 and partition.topic in self._first_counts:
                 task.core.context.offset_metadata[metadata_key(FIRST_COUNT, partition.topic)] = self._first_counts[partition.topic]
         self._consumer.resume(sorted(partitions))
@@ -256,6 +266,14 @@ class TaskSet:
         task.start()
         if (plan := self._factory.watermarks) is not None and not plan.needed.isdisjoint(task.core.nodes):
             task.progress = TaskProgress(task.core, plan, partitions, self._clients.settings)
+
+    def _check_completeness(self, task: RunningTask, partition: TopicPartition) -> None:
+        committed = task.committed.get(partition)
+        position = self._start_offsets[partition] if committed is None else committed.offset
+        self._completeness.on_started(partition, position, task.core.context.offset_metadata)
+        starts_late = committed is None and position > 0 and self._reset_policy(task.id, partition.topic) == "earliest"
+        if starts_late or (committed is not None and partition in task.state.trimmed_sources):
+            self._completeness.note(partition, Cause.DELETED)
 
     def _check_expired_windows(self, task: RunningTask) -> None:
         """A changelog expires by the wall clock and its store by stream time. The additional retention covers the lag between them."""
@@ -298,7 +316,16 @@ class TaskSet:
         """Queue the result of a poll. The consumer delivers only partitions of running tasks, because all others are paused."""
         for partition, run in by_partition(records):
             self._task_of[partition].queues.add(partition, run)
+            self._completeness.on_records(partition, len(run))
             self.growth_guard.check(self._task_of[partition], partition, run)
+
+    async def check_tombstones(self, tasks: Iterable[RunningTask]) -> None:
+        """Call this before the tasks commit."""
+        if self._reads_tables:
+            consumed = self._consumer.positions()
+            for task in tasks:
+                for partition, applied in task.positions(consumed).items():
+                    await self._completeness.before_commit(partition, consumed[partition], applied)
 
     def count_skipped(self) -> None:
         """Call this before positions are committed, so that a loss of input is committed together with the position after it."""
@@ -306,6 +333,7 @@ class TaskSet:
             if count := self._history.take_skipped(partition):
                 values = task.core.context.offset_metadata
                 values[SKIPPED] = values.get(SKIPPED, 0) + count
+                self._completeness.note(partition, Cause.DELETED)
             if count := self._history.take_truncated(partition):
                 self._report_lost_input(partition, f"{partition} has lost {count} offsets before the position of its task")
 
@@ -351,6 +379,7 @@ class TaskSet:
         return {
             *self._warnings,
             *self._partitioner_check.warnings,
+            *self._completeness.warnings(self._task_of),
             *(one for task in self.running.values() for one in task.core.context.warnings),
         }
 

@@ -70,6 +70,10 @@ class TaskState:
         self.is_open = False
         # The window stores that were restored from a changelog whose start had expired, until the task starts.
         self.trimmed_stores: set[str] = set()
+        # The source topics that have restored a store although retention had deleted their start.
+        self.trimmed_sources: set[TopicPartition] = set()
+        # When the state on disk was last used before it was opened, until that has been checked.
+        self.unused_since_ms: int | None = None
         self._persistent = persistent
         self._try_lock = try_lock
         self._open_database = open_database
@@ -90,6 +94,7 @@ class TaskState:
                 self._load_checkpoint()
             except (CorruptDatabase, CorruptRecords) as error:
                 self.wipe(str(error))
+            self.unused_since_ms = self._directory.last_used_ms()
             self._directory.mark_used()
         self.is_open = True
         return True

@@ -17,6 +17,7 @@ from typing import Any, Final, final
 from odradek.base.error_codes import ErrorCode
 from odradek.client import AdminClient, BrokerError, ClientError, CommitFailed, Fenced, TopicPartition
 from odradek.client.history.core.divergence import LogDiverged
+from odradek.client.history.table_watch import TableWatch
 from odradek.client.services.core.progress import PartPositions
 from odradek.streams.assignment.task_id import TaskId
 from odradek.streams.errors import FatalError
@@ -121,6 +122,7 @@ class Worker:
         self._failing: tuple[float, float] | None = None
         self._revocation: asyncio.Task[None] | None = None
         self._watermarks: WatermarkExchange | None = None
+        self._global_warnings: set[str] = set()
         self._tasks: TaskSet
         self._membership: Membership
         self._history: HistoryGuard
@@ -158,11 +160,16 @@ class Worker:
 
     async def _start(self, stack: AsyncExitStack, admin: AdminClient) -> None:
         """The stack closes the tasks, aborts the transaction, and only then leaves the group."""
+        watch = TableWatch(admin, self._clients.environment.now_ms, _warn_of_table)
+        if tables := self.topology.table_topics():
+            await watch.add_topics(tables)
+            self._spawn(stack, watch.run())
         if self.topology.global_stores:
             reader = await self._start_reader(stack, admin, "global")
             global_stores = GlobalStores(self._factory, admin, reader)
             stack.callback(global_stores.close)
             await self._while_healthy(global_stores.load())
+            self._global_warnings = global_stores.missed_rows(watch)
             self._spawn(stack, global_stores.follow_new_partitions())
         membership = StreamsMembership if self._settings[GROUP_PROTOCOL].lower() == "streams" else ClassicMembership
         topics = InternalTopics(admin, self._subtopologies, self._settings)
@@ -170,7 +177,7 @@ class Worker:
         stack.push_async_callback(self._membership.close)
         stack.push_async_callback(self._writer.close)
         reader = await self._start_reader(stack, admin, "restore")
-        self._tasks = TaskSet(self._factory, self._clients, self._directory, reader, self._membership)
+        self._tasks = TaskSet(self._factory, self._clients, self._directory, reader, self._membership, watch)
         self._history = HistoryGuard(self._clients, admin, self._membership, self._tasks)
         self._idle = IdleMode(self._settings, self._membership.consumer, self._clock)
         stack.callback(self._tasks.close)
@@ -205,7 +212,7 @@ class Worker:
 
     async def _start_reader(self, stack: AsyncExitStack, admin: AdminClient, role: str) -> ChangelogReader:
         consumer = await stack.enter_async_context(self._clients.changelog_consumer(role))
-        reader = ChangelogReader(consumer, admin, self.counters, self._timeout_s)
+        reader = ChangelogReader(consumer, admin, self.counters, self._timeout_s, self._clients.environment.now_ms)
         self._spawn(stack, reader.run())
         return reader
 
@@ -399,6 +406,7 @@ class Worker:
         start_s, tasks = self._clock(), only or list(self._tasks.running.values())
         if any(task.state.is_dirty for task in tasks) and not await self._with_coordinator(self._history.check()):
             return False
+        await self._tasks.check_tombstones(tasks)
         advance_time = partial(self._advance_time, self._membership.consumer.positions())
         for task in tasks:
             self._current = task
@@ -547,7 +555,7 @@ class Worker:
             counters=copy(self.counters),
             tasks=tasks,
             assignment=self.assignment,
-            warnings=self._tasks.warnings() if self.has_started else (),
+            warnings=self._tasks.warnings() | self._global_warnings if self.has_started else (),
         )
 
     def positions(self) -> PartPositions:
@@ -571,6 +579,10 @@ class Worker:
         states = self._tasks.states.items() if self.has_started else ()
         usable = ((task_id, state) for task_id, state in states if task_id in self._tasks.running or (include_stale and state.is_open))
         return {task_id.partition: state.core.stores[name] for task_id, state in usable if name in state.core.stores}
+
+
+def _warn_of_table(reason: str) -> None:
+    log.warning("the topic of a table may be incomplete", extra={"reason": reason})
 
 
 def _is_recoverable(error: BaseException) -> bool:

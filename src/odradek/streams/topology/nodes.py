@@ -44,6 +44,8 @@ class SourceNode(Node):
     drops_untimed: bool = False
     # Whether tasks process these records before those of their other inputs, whatever the timestamps.
     is_preloaded: bool = False
+    # Whether the topics must keep the latest record of every key. Windows are meant to expire, so their tables do not count.
+    is_table: bool = False
     # Whether the children receive an iterator over raw records as their value. They can stop early by setting `is_interrupted`.
     # Such records are not deserialized, and do not advance stream time.
     is_raw: bool = False

@@ -85,6 +85,10 @@ class Topology:
         if is_global:
             self.global_stores.add(spec.name)
 
+    def table_topics(self) -> list[str]:
+        """The input topics that must keep the latest record of every key."""
+        return [topic for node in self.nodes.values() if isinstance(node, SourceNode) and node.is_table for topic in node.topics]
+
     def topic_name(self, topic: str) -> str:
         return f"{self.application_id}-{topic}" if topic in self.internal_topics else topic
 

@@ -109,6 +109,7 @@ class DebeziumSinkSettings(TlsSettings):
 class DebeziumJdbcSink(SinkConnector[DebeziumSinkSettings]):
     """Schema change events are skipped."""
 
+    copies_tables = True
     aliases = ("io.debezium.connector.jdbc.JdbcSinkConnector",)
     ignored_settings: ClassVar[Mapping[str, str]] = {
         **each("connection.pool.* connection.provider hibernate.* connection.restart.on.errors", "it configures Hibernate"),

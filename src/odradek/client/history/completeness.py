@@ -1,0 +1,63 @@
+"""Looks up what `core.completeness` needs to know of a topic that is read as a table."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from contextlib import aclosing
+from typing import Final, final
+
+from odradek.base.identifiers import EARLIEST_TIMESTAMP, TopicPartition
+from odradek.client.admin.admin_client import AdminClient
+from odradek.client.consumer.core.fetch_calls import IsolationLevel
+from odradek.client.consumer.core.reading_plan import OffsetRange, ReadingPlan
+from odradek.client.consumer.partition_reader import PartitionReader
+from odradek.client.errors import ClientError
+from odradek.client.history.core.completeness import SETTING_NAMES, Retention
+from odradek.records.batch import iterate_batches
+
+_TIMEOUT_S: Final = 30.0
+
+
+@final
+class TableTopic:
+    """The methods raise ClientError if the cluster is unavailable."""
+
+    def __init__(self, admin: AdminClient, name: str) -> None:
+        self.retention = Retention()
+        self._admin, self._name = admin, name
+        self._may_describe = True
+
+    async def refresh(self) -> None:
+        """Update `retention`. A reader does not need DescribeConfigs, and a denied request is not repeated."""
+        if not self._may_describe:
+            return
+        try:
+            settings = (await self._admin.topic_settings([self._name], SETTING_NAMES)).single()
+        except ClientError as error:
+            if error.retriable:
+                raise
+            self._may_describe = False
+        else:
+            self.retention = Retention.of({name: one.value for name, one in settings.items()})
+
+    async def warnings_for_new_reader(self, partitions: Collection[TopicPartition]) -> list[str]:
+        """Why these partitions cannot give the whole table to a reader that starts now."""
+        await self.refresh()
+        starts = (await self._admin.offsets_at(partitions, EARLIEST_TIMESTAMP, timeout_s=_TIMEOUT_S)).all()
+        return sorted(cause.message(self._name) for cause in self.retention.causes(max(starts.values(), default=0)))
+
+    async def was_compacted(self, partition: TopicPartition, offsets: range) -> bool:
+        """Whether compaction has removed records of the batches with these offsets. The scan ends at the first such batch."""
+        if not offsets:
+            return False
+        plan = ReadingPlan({partition: OffsetRange(offsets.start, offsets.stop)})
+        async with aclosing(PartitionReader(self._admin.requester, _TIMEOUT_S, IsolationLevel.READ_UNCOMMITTED).read(plan)) as fetches:
+            async for read in fetches:
+                expected = read.wanted.first
+                for _, header in iterate_batches(read.fetched.batches):
+                    if expected < offsets.stop and (header.base_offset > expected or header.record_count <= header.last_offset_delta):
+                        return True
+                    expected = header.next_offset()
+                if expected < min(read.fetched.next_offset, offsets.stop):
+                    return True
+        return False

@@ -1,0 +1,85 @@
+"""Tells a sink that keeps copies of tables when retention or compaction has removed changes that it had not read."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import re
+from collections import Counter
+from collections.abc import AsyncIterator, Collection, Mapping, Sequence
+from contextlib import asynccontextmanager, suppress
+from operator import attrgetter
+from typing import Final, final
+
+from odradek.client import Admin, ClientError, ConsumerRecord, OffsetAndMetadata, TopicPartition
+from odradek.client.admin.admin_client import wall_clock_ms
+from odradek.client.history.consumer_history import ConsumerHistory
+from odradek.client.history.core.completeness import Cause
+from odradek.client.history.table_watch import TableWatch
+
+log = logging.getLogger("odradek.connect")
+
+# The findings follow the log history in the metadata of a committed offset.
+_FINDING: Final = re.compile(r" ([a-z]+:[0-9a-f]{8})=([0-9]{1,19})")
+
+
+def without_findings(metadata: str) -> str:
+    return _FINDING.sub("", metadata)
+
+
+@final
+class SinkCompleteness:
+    """`notice` is the text for the task's status."""
+
+    def __init__(self, watch: TableWatch, history: ConsumerHistory) -> None:
+        self.notice = ""
+        self._watch, self._history = watch, history
+        self._findings: dict[TopicPartition, dict[str, int]] = {}
+        # The partitions without a committed offset whose log start is not known yet.
+        self._unchecked: set[TopicPartition] = set()
+
+    async def on_assigned(self, partitions: Collection[TopicPartition], committed: Mapping[TopicPartition, OffsetAndMetadata]) -> None:
+        await self._watch.add_topics(sorted({one.topic for one in partitions}))
+        for partition in partitions:
+            start = committed.get(partition, OffsetAndMetadata(0))
+            self._findings[partition] = {name: int(number) for name, number in _FINDING.findall(start.metadata or "")}
+            self._watch.on_started(partition, start.offset, self._findings[partition])
+        self._unchecked |= set(partitions) - committed.keys()
+        await self.check({}, {})
+
+    def on_revoked(self, partitions: Collection[TopicPartition]) -> None:
+        self._findings = {one: findings for one, findings in self._findings.items() if one not in partitions}
+        self._unchecked -= set(partitions)
+
+    def on_records(self, records: Sequence[ConsumerRecord]) -> None:
+        for partition, count in Counter(map(attrgetter("topic", "partition"), records)).items():
+            self._watch.on_records(TopicPartition(*partition), count)
+
+    async def check(self, positions: Mapping[TopicPartition, int], offsets: Mapping[TopicPartition, int]) -> None:
+        """Call this with the consumer's positions before `offsets` are committed."""
+        with suppress(ClientError):
+            await self._watch.check_log_starts(self._unchecked)
+            self._unchecked.clear()
+        for partition, position in positions.items():
+            if self._history.take_skipped(partition):
+                self._watch.note(partition, Cause.DELETED)
+            await self._watch.before_commit(partition, position, offsets.get(partition, position))
+        self.notice = "\n".join(sorted(self._watch.missed(self._findings)))
+
+    def metadata(self, partition: TopicPartition) -> str:
+        return "".join(f" {name}={number}" for name, number in self._findings.get(partition, {}).items())
+
+
+@asynccontextmanager
+async def watching(task: str, admin_settings: Mapping[str, str], history: ConsumerHistory) -> AsyncIterator[SinkCompleteness]:
+    def warn(reason: str) -> None:
+        log.warning("the topic of a sink's table may be incomplete", extra={"task": task, "reason": reason})
+
+    async with Admin(settings=admin_settings) as admin:
+        watch = TableWatch(admin, wall_clock_ms, warn)
+        running = asyncio.create_task(watch.run(), name=f"completeness of {task}")
+        try:
+            yield SinkCompleteness(watch, history)
+        finally:
+            running.cancel()
+            await asyncio.wait([running])
