@@ -11,8 +11,8 @@ import pg8000.dbapi
 import pymysql
 import pytest
 
+from odradek.changes.placeholders import Placeholder
 from odradek.client.producer.producer import Producer
-from odradek.connect.connectors.jdbc.rows import _placeholders
 from odradek.connect.connectors.mysql_changes.source import MySqlChanges
 from odradek.connect.connectors.postgres_changes.source import PostgresChanges
 from odradek.connect.converters.json_converter import JsonConverter, JsonSettings, LenientValues
@@ -294,7 +294,7 @@ def test_the_jdbc_sink_recognizes_the_placeholder_of_a_toasted_array(shop, kind)
     (update,) = shop.read(1)
     for converter in (LenientValues(), JsonConverter(JsonSettings())):
         value, _ = converter.read("t", converter.write("t", update.value, update.value_schema, []), [])
-        assert value["after"]["a"] in _placeholders("__debezium_unavailable_value")
+        assert Placeholder().columns(value["after"]) == ("a",)
 
 
 @contextmanager
