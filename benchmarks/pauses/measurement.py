@@ -62,9 +62,9 @@ async def measure(ports: Ports, directory: Path, cases: Sequence[Case], scale: f
         for scene in scenes.values():
             stack.callback(scene.client.close)
         await asyncio.gather(*(scene.prepare() for scene in scenes.values()))
-        probe = stack.enter_context(closing(Probe(listeners["PLAINTEXT"] for listeners in ports.values())))
-        probe.take()
         controller, epoch = await _quorum(admin)
+        probe = stack.enter_context(closing(Probe((it["PLAINTEXT"] for it in ports.values()), ports[controller]["PLAINTEXT"])))
+        probe.take()
         for case in cases:
             for has_acls in (True,) if case.needs_acls else (False, True):
                 started_s = time.monotonic()

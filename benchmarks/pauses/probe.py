@@ -13,7 +13,7 @@ import subprocess
 import sys
 import time
 from collections.abc import Iterable
-from itertools import count
+from itertools import count, pairwise
 from pathlib import Path
 
 from benchmarks.brokers.odradek_install import NotMeasurable
@@ -32,8 +32,8 @@ VERSION = 9
 class Probe:
     """Controls the probe process. Partition `n` of its topic has its leader at the `n`th port."""
 
-    def __init__(self, ports: Iterable[int]) -> None:
-        command = [sys.executable, "-m", __name__, *map(str, ports)]
+    def __init__(self, ports: Iterable[int], watched_port: int) -> None:
+        command = [sys.executable, "-m", __name__, str(watched_port), *map(str, ports)]
         self._process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, bufsize=0, cwd=Path(__file__).parents[2])
 
     def take(self) -> tuple[float, int]:
@@ -62,26 +62,25 @@ def _write_ms(client: WireClient, partition: int, batch: bytes) -> float:
 
 def main() -> None:
     gc.disable()
-    ports = [int(port) for port in sys.argv[1:]]
+    watched_port, *ports = [int(port) for port in sys.argv[1:]]
     clients = [WireClient("127.0.0.1", port, timeout_s=TIMEOUT_S) for port in ports]
     # The Metadata responses are read only once they have arrived, so that waiting for one hides no pause.
-    watcher, query = WireClient("127.0.0.1", ports[0], timeout_s=TIMEOUT_S), MetadataRequest(topics=[MetadataRequestTopic(name=TOPIC)])
+    watcher, query = WireClient("127.0.0.1", watched_port, timeout_s=TIMEOUT_S), MetadataRequest(topics=[MetadataRequestTopic(name=TOPIC)])
     state = replica_state(watcher.request(query, MetadataResponse, VERSION))
-    batch, slowest_ms, changes, is_querying = single_record_batch(100), 0.0, 0, False
+    batch, slowest_ms, states = single_record_batch(100), 0.0, [state]
+    watcher.send(query, VERSION)
     for number in count():
-        ready, _, _ = select.select([sys.stdin, watcher], [], [], INTERVAL_S)
+        ready, _, _ = select.select([sys.stdin, watcher] if number % ROUNDS_PER_ISR_CHECK == 0 else [sys.stdin], [], [], INTERVAL_S)
         slowest_ms = max(slowest_ms, *(_write_ms(client, partition, batch) for partition, client in enumerate(clients)))
-        if watcher in ready:
-            before, state, is_querying = state, replica_state(watcher.receive(MetadataResponse, VERSION)), False
-            changes += state != before
-        elif number % ROUNDS_PER_ISR_CHECK == 0 and not is_querying:
+        # A report needs a response to a request that was sent after the case.
+        for _ in range(2 if sys.stdin in ready else len(ready)):
+            states.append(replica_state(watcher.receive(MetadataResponse, VERSION)))
             watcher.send(query, VERSION)
-            is_querying = True
         if sys.stdin in ready:
             if not sys.stdin.readline():
                 return
-            print(json.dumps([slowest_ms, changes]), flush=True)
-            slowest_ms, changes = 0.0, 0
+            print(json.dumps([slowest_ms, sum(before != after for before, after in pairwise(states))]), flush=True)
+            slowest_ms, states = 0.0, states[-1:]
 
 
 if __name__ == "__main__":

@@ -15,6 +15,7 @@ from odradek.broker.configs.dynamic import DynamicConfiguration
 from odradek.broker.handlers import alter_configs, describe_configs, incremental_alter_configs, list_config_resources
 from odradek.broker.node import Node
 from odradek.broker.requests.context import RequestContext
+from odradek.broker.requests.slices import Slices
 from odradek.config.broker.settings_file import load_broker_settings
 from odradek.config.resource_type import ResourceType
 from odradek.controller.config_rules import ConfigRules
@@ -96,6 +97,7 @@ class ConfigNode:
 
     def __init__(self, properties: Mapping[str, str] | None = None) -> None:
         self.node_id = NODE_ID
+        self.slices = Slices()
         self.configuration = DynamicConfiguration(load_broker_settings({**MINIMAL_PROPERTIES, **(properties or {})}), NODE_ID)
         self.image: MetadataImage = EMPTY_IMAGE
         self.controller = DecidingController(self)

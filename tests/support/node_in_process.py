@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 import random
 import threading
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from itertools import count
 from typing import Self
 
@@ -52,6 +52,7 @@ class NodeInProcess:
         seed: int = 0,
         metrics: MetricsAddress | None = None,
         store: SegmentStore | None = None,
+        budget_clock: Callable[[], float] | None = None,
     ) -> None:
         self.settings = load_broker_settings(SETTINGS | dict(settings or {}))
         self.filesystem = filesystem if filesystem is not None else MemoryFileSystem()
@@ -60,6 +61,7 @@ class NodeInProcess:
         self._seed = seed
         self._metrics = metrics
         self._store = store
+        self._budget_clock = budget_clock
         self._stop: asyncio.Event | None = None
         self._loop: asyncio.AbstractEventLoop | None = None
         self._ready = threading.Event()
@@ -109,7 +111,9 @@ class NodeInProcess:
         self._stop = asyncio.Event()
         # Each start draws other numbers, as a process does: the broker's incarnation is one of them.
         rng = random.Random(f"{self._seed}/{next(_STARTS)}")
-        node = NodeRun(self.settings, self.filesystem, SystemClock(), rng, metrics=self._metrics, store=self._store)
+        node = NodeRun(
+            self.settings, self.filesystem, SystemClock(), rng, metrics=self._metrics, store=self._store, budget_clock=self._budget_clock
+        )
         await node.run(self._stop, self._on_ready)
 
     def _on_ready(self, report: ReadyReport) -> None:

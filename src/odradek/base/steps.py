@@ -20,6 +20,16 @@ def complete(steps: Steps[Result]) -> Result:
         return cast(Result, end.value)
 
 
+def filter_in_steps(is_kept: Callable[[Item], bool], items: Iterable[Item]) -> Steps[list[Item]]:
+    """Test one item per step. `items` must not change meanwhile."""
+    kept = []
+    for item in items:
+        if is_kept(item):
+            kept.append(item)
+        yield
+    return kept
+
+
 def map_in_steps(function: Callable[[Item], Result], items: Iterable[Item]) -> Steps[list[Result]]:
     """Apply `function` to one item per step. `items` must not change meanwhile."""
     results = []

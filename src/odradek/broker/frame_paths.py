@@ -139,7 +139,7 @@ def _share_path(node: Node, parts: CoordinatorParts, cold_reads: ColdReads, remo
             remote_times=node.remote_times,
         )
     )
-    parts.metadata.add(leaders)
+    parts.metadata.add(leaders, reads_delta=False)
     return SharePath(leaders).serve
 
 

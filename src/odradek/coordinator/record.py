@@ -42,13 +42,18 @@ class CoordinatorRecord(ABC):
 class MessageRecord(CoordinatorRecord):
     """A record whose key and value are generated messages."""
 
-    __slots__ = ("key", "value", "value_version")
+    __slots__ = ("_encoded_value", "key", "value", "value_version")
 
     def __init__(self, key: Message, value: Message | None, value_version: int = 0, *, is_applied: bool = False) -> None:
         super().__init__(is_applied=is_applied)
         self.key = key
         self.value = value
         self.value_version = value_version
+        self._encoded_value: bytes | None = None
+
+    def encode_ahead(self) -> None:
+        """Encode the value now, so that writing many large records together takes little time. The value must not change afterwards."""
+        self._encoded_value = self.encoded_value()
 
     def encoded_key(self) -> bytes:
         out = bytearray(_NUMBER.pack(self.key.API_KEY))
@@ -56,8 +61,8 @@ class MessageRecord(CoordinatorRecord):
         return bytes(out)
 
     def encoded_value(self) -> bytes | None:
-        if self.value is None:
-            return None
+        if self.value is None or self._encoded_value is not None:
+            return self._encoded_value
         out = bytearray(_NUMBER.pack(self.value_version))
         self.value.encode(out, self.value_version)
         return bytes(out)

@@ -15,6 +15,7 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import Final, NewType, Protocol, final
 
 from odradek.base.error_codes import NO_ERROR, ErrorCode
+from odradek.base.steps import Steps
 from odradek.coordinator.record import CoordinatorRecord
 from odradek.metadata.delta import MetadataDelta
 from odradek.metadata.image import MetadataImage
@@ -75,6 +76,20 @@ class Payload(Result):
 
     def __init__(self, value: object) -> None:
         self.value = value
+
+
+# A response with more entries than this is built after the decision, from a snapshot.
+INLINE_ENTRIES_MAX: Final = 1_000
+
+
+@final
+class Unfinished(Result):
+    """A large response that the handler builds by running `steps`, which read no state of the shard."""
+
+    __slots__ = ("steps",)
+
+    def __init__(self, steps: Steps[Message]) -> None:
+        self.steps = steps
 
 
 Response = Message | Refusal | Accepted | Result

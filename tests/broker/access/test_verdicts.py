@@ -5,6 +5,7 @@ import time
 import tracemalloc
 
 from odradek.base.error_codes import ErrorCode
+from odradek.base.steps import complete
 from odradek.broker.access import audit
 from odradek.broker.access.permissions import Access
 from odradek.broker.handlers.consumer_group_describe import _as_allowed
@@ -65,7 +66,10 @@ def test_only_assigned_topics_hide_a_consumer_group():
     subscribed = DescribedGroup(members=[Member(subscribed_topic_names=["secret"])])
     assigned = DescribedGroup(members=[Member(assignment=Assignment([TopicPartitions(topic_name="secret")]))])
 
-    assert [_as_allowed(access, one, context).error_code for one in (subscribed, assigned)] == [0, ErrorCode.TOPIC_AUTHORIZATION_FAILED]
+    assert [complete(_as_allowed(access, one, context)).error_code for one in (subscribed, assigned)] == [
+        0,
+        ErrorCode.TOPIC_AUTHORIZATION_FAILED,
+    ]
 
 
 def test_names_that_a_client_makes_up_are_not_cached():

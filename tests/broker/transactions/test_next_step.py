@@ -28,7 +28,7 @@ def test_request_is_expected_behind_the_announcement_of_a_partition(monkeypatch:
     """The loop of a node in this process does not wait on its sockets itself, and so leaves the expectation standing."""
     turns: list[Turn] = []
 
-    def kept_turn(call_soon: Callable[..., object]) -> Turn:
+    def kept_turn(call_soon: Callable[..., object], *_: object) -> Turn:
         turns.append(Turn(call_soon))
         return turns[-1]
 

@@ -13,6 +13,7 @@ from typing import TypeVar
 
 from odradek.base.error_codes import ErrorCode
 from odradek.base.identifiers import NO_PRODUCER_ID, Uuid
+from odradek.base.steps import complete
 from odradek.coordinator.group.caller import Caller
 from odradek.coordinator.group.classic.group import ClassicGroup, ClassicState
 from odradek.coordinator.group.consumer.group import ConsumerGroup
@@ -20,7 +21,7 @@ from odradek.coordinator.group.records import RECORD_TYPES
 from odradek.coordinator.group.settings import GroupSettings
 from odradek.coordinator.group.shard import GroupShard
 from odradek.coordinator.record import CoordinatorRecord, MessageRecord, decode_record
-from odradek.coordinator.shard import Accepted, Moment, Outcome, Refusal, Response, Result, Ticket, code_of
+from odradek.coordinator.shard import Accepted, Moment, Outcome, Refusal, Response, Result, Ticket, Unfinished, code_of
 from odradek.metadata.delta import MetadataDelta
 from odradek.metadata.image import EMPTY_IMAGE, MetadataImage
 from odradek.protocol.internal_records.metadata import PartitionRecord, RemoveTopicRecord, TopicRecord
@@ -124,6 +125,8 @@ class ShardScenario:
     def response_to(self, ticket: Ticket, kind: type[AnyResponse]) -> AnyResponse:
         """The response to `ticket`."""
         response = self.responses[ticket]
+        if isinstance(response, Unfinished):
+            response = self.responses[ticket] = complete(response.steps)
         assert isinstance(response, kind), f"the response is {response}"
         return response
 

@@ -14,6 +14,7 @@ from typing import Any
 import pytest
 
 from odradek.base.identifiers import ZERO_UUID, Uuid
+from odradek.base.steps import complete
 from odradek.coordinator.group.assignors.assignor import AssignedMember, Assignor
 from odradek.coordinator.group.assignors.range_assignor import assign_ranges
 from odradek.coordinator.group.assignors.uniform_assignor import assign_uniformly
@@ -194,7 +195,7 @@ def test_assignors_do_not_look_at_each_topic_for_each_member(assignor: Assignor,
         topics = [Uuid(number.to_bytes(16)) for number in range(topic_count)]
         said = [frozenset(topics[first:]) for first in range(subscriptions)]
         members = [AssignedMember(f"member{number:03}", None, said[number % subscriptions], {}) for number in range(member_count)]
-        return lines_of(lambda: assignor(members, dict.fromkeys(topics, 1)))
+        return lines_of(lambda: complete(assignor(members, dict.fromkeys(topics, 1))))
 
     # Twice the members with twice the topics are four times the pairs.
     assert steps(100, 400) < 2.7 * steps(50, 200)

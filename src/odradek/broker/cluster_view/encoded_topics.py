@@ -7,12 +7,14 @@ a topic is encoded identically for every client.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Hashable
 from typing import Final
 
 from odradek.base.identifiers import Uuid
 from odradek.base.quick_tuple import NamedTuple
+from odradek.broker.requests.large_responses import EncodedArray
 from odradek.metadata.cluster import ClusterImage
+from odradek.metadata.image import MetadataImage
 from odradek.metadata.topics import TopicImage
 from odradek.protocol.messages.metadata import MetadataResponseTopic
 
@@ -45,11 +47,13 @@ class EncodedTopic(MetadataResponseTopic):
 class EncodedTopics:
     """The cache of one node."""
 
-    __slots__ = ("_by_view", "_cluster", "bytes_kept")
+    __slots__ = ("_by_view", "_cluster", "_listed_from", "_listings", "bytes_kept")
 
     def __init__(self) -> None:
         self._cluster: ClusterImage | None = None
         self._by_view: dict[tuple[View, Uuid], tuple[TopicImage, EncodedTopic]] = {}
+        self._listed_from: tuple[object, ...] = (None, None, None)
+        self._listings: dict[Hashable, EncodedArray] = {}
         # The current cache size.
         self.bytes_kept = 0
 
@@ -72,6 +76,14 @@ class EncodedTopics:
         encoded = EncodedTopic(bytes(out))
         self._keep(key, topic, encoded)
         return encoded
+
+    def listings(self, image: MetadataImage) -> dict[Hashable, EncodedArray]:
+        """The encoded lists of all topics of `image`, by whatever else they depend on. The caller adds to the result."""
+        source = (image.topics, image.cluster, image.acls)
+        is_current = all(new is old for new, old in zip(source, self._listed_from, strict=True))
+        if not is_current or sum(len(listing.encoded) for listing in self._listings.values()) > ENCODED_TOPICS_BYTES:
+            self._listed_from, self._listings = source, {}
+        return self._listings
 
     def _keep(self, key: tuple[View, Uuid], topic: TopicImage, encoded: EncodedTopic) -> None:
         size = len(encoded.encoded)

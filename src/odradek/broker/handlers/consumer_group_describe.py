@@ -9,9 +9,11 @@ from typing import TYPE_CHECKING, Final, cast
 
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import RequestRefused
+from odradek.base.steps import Steps, map_in_steps
 from odradek.broker.access.operations import operations_on
 from odradek.broker.handlers.protocol_gates import require_protocol
 from odradek.broker.requests.context import RequestContext
+from odradek.coordinator.shard import Unfinished
 from odradek.protocol.messages.consumer_group_describe import (
     ConsumerGroupDescribeRequest,
     ConsumerGroupDescribeResponse,
@@ -32,7 +34,7 @@ async def handle(node: Node, request: ConsumerGroupDescribeRequest, context: Req
     require_protocol(node, "consumer")
     groups = [await _describe(node, group_id) for group_id in request.group_ids]
     if node.access is not None:
-        groups = [_as_allowed(node.access, group, context) for group in groups]
+        groups = [await node.slices.finish(_as_allowed(node.access, group, context)) for group in groups]
     if request.include_authorized_operations:
         for group in groups:
             if group.error_code == ErrorCode.NONE:
@@ -40,14 +42,14 @@ async def handle(node: Node, request: ConsumerGroupDescribeRequest, context: Req
     return ConsumerGroupDescribeResponse(groups=groups)
 
 
-def _as_allowed(access: Access, group: DescribedGroup, context: RequestContext) -> DescribedGroup:
+def _as_allowed(access: Access, group: DescribedGroup, context: RequestContext) -> Steps[DescribedGroup]:
     """Hide the whole group unless the client may describe every assigned topic. As in Kafka, subscriptions do not count."""
     topics = {
         assigned.topic_name
         for member in group.members
         for assigned in (*member.assignment.topic_partitions, *member.target_assignment.topic_partitions)
     }
-    if all(access.can(context, AclOperation.DESCRIBE, ResourceKind.TOPIC, name) for name in topics):
+    if all((yield from map_in_steps(lambda name: access.can(context, AclOperation.DESCRIBE, ResourceKind.TOPIC, name), topics))):
         return group
     return DescribedGroup(group_id=group.group_id, error_code=ErrorCode.TOPIC_AUTHORIZATION_FAILED, error_message=HIDDEN_TOPICS)
 
@@ -59,4 +61,6 @@ async def _describe(node: Node, group_id: str) -> DescribedGroup:
         response = await node.groups.ask(group_id, lambda shard, ticket, now: shard.describe_consumer(ticket, group_id))
     except RequestRefused as refused:
         return DescribedGroup(group_id=group_id, error_code=refused.code)
+    if isinstance(response, Unfinished):
+        response = await node.slices.finish(response.steps)
     return cast(ConsumerGroupDescribeResponse, response).groups[0]

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+from collections.abc import Awaitable
 from typing import TYPE_CHECKING
 
 from odradek.base.error_codes import ErrorCode
+from odradek.base.steps import Steps
 from odradek.broker.handlers import unsupported as refusals
 from odradek.controller.acl_changes import filter_of
 from odradek.protocol.messages.describe_acls import AclDescription, DescribeAclsRequest, DescribeAclsResource, DescribeAclsResponse
@@ -15,7 +17,11 @@ if TYPE_CHECKING:
     from odradek.protocol.message import Message
 
 
-def handle(node: Node, request: DescribeAclsRequest, context: RequestContext) -> Message:
+def handle(node: Node, request: DescribeAclsRequest, context: RequestContext) -> Message | Awaitable[Message]:
+    return node.slices.run(_describe(node, request, context))
+
+
+def _describe(node: Node, request: DescribeAclsRequest, context: RequestContext) -> Steps[Message]:
     if node.access is None:
         return refusals.refusal(request, context, ErrorCode.SECURITY_DISABLED, refusals.NO_AUTHORIZER)
     wanted = filter_of(request)
@@ -25,6 +31,7 @@ def handle(node: Node, request: DescribeAclsRequest, context: RequestContext) ->
         )
     resources: dict[tuple[int, str, int], DescribeAclsResource] = {}
     for entry in node.image.acls.entries.values():
+        yield
         acl = entry.as_acl()
         if acl is None or not wanted.matches(acl):
             continue

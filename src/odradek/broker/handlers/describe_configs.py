@@ -10,12 +10,17 @@ Version 4: flexible (KIP-482).
 
 from __future__ import annotations
 
+from collections.abc import Awaitable
+from typing import Final, cast
+
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import RequestRefused
+from odradek.base.steps import Steps, map_in_steps
 from odradek.broker.configs import description
 from odradek.broker.configs.log_levels import levels
 from odradek.broker.node import Node
 from odradek.broker.requests.context import RequestContext
+from odradek.broker.requests.large_responses import EncodedArray
 from odradek.config.resource_type import RESOURCE_TYPES, ResourceType
 from odradek.controller.topic_names import topic_name_complaint
 from odradek.protocol.messages.describe_configs import (
@@ -28,8 +33,13 @@ from odradek.protocol.messages.describe_configs import (
 from odradek.protocol.tracing import STALLED_TABLES_KEY, TRACE_RESOURCES
 from odradek.security.acl import AclOperation, ResourceKind
 
+# In a request with more resources, topics with the same overrides share their encoded entries. A topic takes about a millisecond.
+SEPARATE_RESOURCES_MAX: Final = 20
 
-def handle(node: Node, request: DescribeConfigsRequest, context: RequestContext) -> DescribeConfigsResponse:
+
+def handle(
+    node: Node, request: DescribeConfigsRequest, context: RequestContext
+) -> DescribeConfigsResponse | Awaitable[DescribeConfigsResponse]:
     """Describe each resource.
 
     Raises:
@@ -39,7 +49,24 @@ def handle(node: Node, request: DescribeConfigsRequest, context: RequestContext)
         if resource.resource_type not in RESOURCE_TYPES:
             message = f"Unexpected resource type UNKNOWN for resource {resource.resource_name}"
             raise RequestRefused(ErrorCode.INVALID_REQUEST, message)
-    return DescribeConfigsResponse(results=[_result(node, request, resource, context) for resource in request.resources])
+    return node.slices.run(_describe(node, request, context))
+
+
+def _describe(node: Node, request: DescribeConfigsRequest, context: RequestContext) -> Steps[DescribeConfigsResponse]:
+    shared: dict[object, list[DescribeConfigsResourceResult]] = {}
+
+    def result_of(resource: DescribeConfigsResource) -> DescribeConfigsResult:
+        name = resource.resource_name
+        is_known_topic = resource.resource_type == ResourceType.TOPIC and name in node.image.topics.by_name
+        if len(request.resources) <= SEPARATE_RESOURCES_MAX or not is_known_topic:
+            return _result(node, request, resource, context)
+        key = (frozenset(node.image.configs.of_topic(name).items()), frozenset(resource.configuration_keys or ()))
+        if key not in shared:
+            entries = _result(node, request, resource, context).configs
+            shared[key] = cast("list[DescribeConfigsResourceResult]", EncodedArray.of(entries, context.api_version))
+        return DescribeConfigsResult(resource_type=resource.resource_type, resource_name=name, configs=shared[key])
+
+    return DescribeConfigsResponse(results=(yield from map_in_steps(result_of, request.resources)))
 
 
 def _result(

@@ -6,10 +6,12 @@ A page ends at the partition limit, and a cursor marks the start of the next. Th
 
 from __future__ import annotations
 
+from collections.abc import Awaitable
 from typing import TYPE_CHECKING
 
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import RequestRefused
+from odradek.base.steps import Steps, filter_in_steps
 from odradek.broker.access.operations import operations_on
 from odradek.broker.cluster_view.visible_replicas import VisibleReplicas
 from odradek.config.broker.network_settings import MAX_REQUEST_PARTITION_SIZE_LIMIT
@@ -30,30 +32,39 @@ if TYPE_CHECKING:
     from odradek.broker.requests.context import RequestContext
 
 
-def handle(node: Node, request: DescribeTopicPartitionsRequest, context: RequestContext) -> DescribeTopicPartitionsResponse:
+def handle(
+    node: Node, request: DescribeTopicPartitionsRequest, context: RequestContext
+) -> DescribeTopicPartitionsResponse | Awaitable[DescribeTopicPartitionsResponse]:
     """Return one page."""
+    return node.slices.run(_describe(node, request, context))
+
+
+def _describe(node: Node, request: DescribeTopicPartitionsRequest, context: RequestContext) -> Steps[DescribeTopicPartitionsResponse]:
     names = _names_from_cursor(request, list(node.image.topics.by_name))
-    hidden = _hidden(node, names, context, is_asked=bool(request.topics))
     limit = max(min(node.settings[MAX_REQUEST_PARTITION_SIZE_LIMIT], request.response_partition_limit), 1)
     page = _Page(node, context, limit)
+    hidden = yield from _hidden(node, names, context, is_asked=bool(request.topics))
     for name in names:
         if name in hidden:
             continue
         first_index = request.cursor.partition_index if request.cursor is not None and name == request.cursor.topic_name else 0
         if not page.add(name, first_index):
             break
+        yield
     if request.topics:
         page.response.topics += [_refused(name) for name in hidden]
     return page.response
 
 
-def _hidden(node: Node, names: list[str], context: RequestContext, *, is_asked: bool) -> dict[str, None]:
+def _hidden(node: Node, names: list[str], context: RequestContext, *, is_asked: bool) -> Steps[dict[str, None]]:
     """Return the topics that the client may not describe. Only those that it requested by name get an error."""
     access = node.access
     if access is None:
         return {}
     is_visible = access.may if is_asked else access.can
-    return {name: None for name in names if not is_visible(context, AclOperation.DESCRIBE, ResourceKind.TOPIC, name)}
+    return dict.fromkeys(
+        (yield from filter_in_steps(lambda name: not is_visible(context, AclOperation.DESCRIBE, ResourceKind.TOPIC, name), names))
+    )
 
 
 def _names_from_cursor(request: DescribeTopicPartitionsRequest, all_names: list[str]) -> list[str]:

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from odradek.base.error_codes import ErrorCode, error_entry
 from odradek.base.errors import RequestRefused, SettingError
-from odradek.base.steps import Steps
+from odradek.base.steps import Steps, filter_in_steps
 from odradek.broker.access.rules import RULES, RULES_ON_CONTROLLER, Need, Rule
 from odradek.broker.handlers import guarded_topics
 from odradek.broker.handlers import unsupported as refusals
@@ -234,9 +234,8 @@ def _names_anything(rule: Rule, request: Message) -> bool:
 def _leave_out(access: Access, need: Need, response: Message, context: RequestContext) -> Steps[None]:
     assert need.resource is not None, "what a response shows has one type"
     list_name, field = need.path
-    shown = []
-    for one in getattr(response, list_name):
-        if access.can(context, need.operation, need.resource, getattr(one, field)):
-            shown.append(one)
-        yield
+    kind = need.resource
+    shown = yield from filter_in_steps(
+        lambda one: access.can(context, need.operation, kind, getattr(one, field)), getattr(response, list_name)
+    )
     setattr(response, list_name, shown)

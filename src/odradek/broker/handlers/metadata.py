@@ -22,7 +22,7 @@ Version 13: the response has a top-level error code.
 from __future__ import annotations
 
 from collections.abc import Awaitable, Iterable, Sequence
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, cast
 
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import RequestRefused
@@ -32,6 +32,7 @@ from odradek.broker.access.operations import cluster_operations, operations_on
 from odradek.broker.cluster_view.encoded_topics import View
 from odradek.broker.cluster_view.visible_replicas import VisibleReplicas
 from odradek.broker.requests.authorized_operations import NOT_ASKED
+from odradek.broker.requests.large_responses import EncodedArray
 from odradek.config.broker.node_settings import AUTO_CREATE_TOPICS_ENABLE
 from odradek.controller.topic_names import is_internal_topic, topic_name_complaint
 from odradek.metadata.partition_registration import NO_LEADER, PartitionRegistration
@@ -54,6 +55,8 @@ if TYPE_CHECKING:
 ASKS_BY_ID_SINCE = 12
 KNOWS_LISTENER_NOT_FOUND_SINCE = 6
 NO_CONTROLLER = -1
+# A list of all topics is cached as a whole from this length on, because clients tend to request it together.
+CACHED_LISTING_TOPICS_MIN = 500
 
 
 def handle(node: Node, request: MetadataRequest, context: RequestContext) -> MetadataResponse | Awaitable[MetadataResponse]:
@@ -194,12 +197,21 @@ class _TopicsBuilder:
     def all(self) -> Steps[list[MetadataResponseTopic]]:
         """Return every topic that the client may describe."""
         access = self._access
+        identity = self._context.identity
+        key = (self._view, None if access is None else (identity.principal, identity.host))
+        listings = self._encoded.listings(self._image)
         topics = []
         for topic in self._image.topics.by_name.values():
+            # A concurrent request may finish first.
+            if listings and key in listings:
+                return cast("list[MetadataResponseTopic]", listings[key])
             if access is None or access.can(self._context, AclOperation.DESCRIBE, ResourceKind.TOPIC, topic.name):
                 topics.append(self.known(topic))
             yield
-        return topics
+        if len(topics) < CACHED_LISTING_TOPICS_MIN:
+            return topics
+        listings[key] = EncodedArray.of(topics, self._view.version)
+        return cast("list[MetadataResponseTopic]", listings[key])
 
     def asked(self, asked: Iterable[MetadataRequestTopic]) -> Steps[list[MetadataResponseTopic]]:
         """Return each requested topic once. If the request has any topic ids, its names are ignored."""

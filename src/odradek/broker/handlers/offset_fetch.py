@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import TYPE_CHECKING, Final, cast
 
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import RequestRefused
 from odradek.base.identifiers import ZERO_UUID
+from odradek.base.steps import Steps, filter_in_steps, map_in_steps
 from odradek.broker.requests.context import RequestContext
+from odradek.coordinator.shard import Unfinished
 from odradek.protocol.field_versions import OFFSET_FETCH_GROUPS_SINCE, OFFSET_FETCH_RESPONSE_ERROR_CODE_SINCE, OFFSET_FETCH_TOPIC_ID_SINCE
 from odradek.protocol.messages.offset_fetch import (
     OffsetFetchRequest,
@@ -40,7 +43,8 @@ async def handle(node: Node, request: OffsetFetchRequest, context: RequestContex
         else [OffsetFetchRequestTopics(topic.name, ZERO_UUID, topic.partition_indexes) for topic in request.topics]
     )
     single = OffsetFetchRequestGroup(group_id=request.group_id, topics=topics)
-    return _for_one_group(await _fetch(node, single, context, is_stable_required=request.require_stable))
+    fetched = await _fetch(node, single, context, is_stable_required=request.require_stable)
+    return OffsetFetchResponse(error_code=fetched.error_code, topics=await node.slices.finish(map_in_steps(_for_one_group, fetched.topics)))
 
 
 async def _fetch(
@@ -62,7 +66,7 @@ async def _fetch(
                 assert asked.topics is not None
                 asked.topics.append(OffsetFetchRequestTopics(found.name, topic.topic_id, topic.partition_indexes))
     if access is not None and asked.topics is not None:
-        asked, hidden = _without_hidden(access, asked, context)
+        asked, hidden = await node.slices.finish(_without_hidden(access, asked, context))
         unknown += hidden
     try:
         response = await node.groups.ask(
@@ -70,18 +74,21 @@ async def _fetch(
         )
     except RequestRefused as refused:
         return _refused_group(group, refused.code, context)
+    if isinstance(response, Unfinished):
+        response = await node.slices.finish(response.steps)
     fetched = cast(OffsetFetchResponse, response).groups[0]
     if has_topic_ids and group.topics is None:
         fetched.topics = [topic for topic in fetched.topics if _has_id(node, topic)]
     if access is not None and group.topics is None:
-        fetched.topics = [it for it in fetched.topics if access.can(context, AclOperation.DESCRIBE, ResourceKind.TOPIC, it.name)]
+        is_visible = partial(access.can, context, AclOperation.DESCRIBE, ResourceKind.TOPIC)
+        fetched.topics = await node.slices.finish(filter_in_steps(lambda topic: is_visible(topic.name), fetched.topics))
     fetched.topics += unknown
     return fetched
 
 
 def _without_hidden(
     access: Access, group: OffsetFetchRequestGroup, context: RequestContext
-) -> tuple[OffsetFetchRequestGroup, list[OffsetFetchResponseTopics]]:
+) -> Steps[tuple[OffsetFetchRequestGroup, list[OffsetFetchResponseTopics]]]:
     """Return the request without the topics that the client may not describe, and error results for those."""
     visible, hidden = [], []
     for topic in group.topics or ():
@@ -89,6 +96,7 @@ def _without_hidden(
             visible.append(topic)
         else:
             hidden.append(_refused_topic(topic, ErrorCode.TOPIC_AUTHORIZATION_FAILED))
+        yield
     return OffsetFetchRequestGroup(group.group_id, group.member_id, group.member_epoch, visible), hidden
 
 
@@ -115,21 +123,9 @@ def _refused_group(group: OffsetFetchRequestGroup, code: ErrorCode, context: Req
     return OffsetFetchResponseGroup(group_id=group.group_id, topics=[_refused_topic(topic, code) for topic in group.topics or ()])
 
 
-def _for_one_group(group: OffsetFetchResponseGroup) -> OffsetFetchResponse:
-    topics = [
-        OffsetFetchResponseTopic(
-            name=topic.name,
-            partitions=[
-                OffsetFetchResponsePartition(
-                    partition.partition_index,
-                    partition.committed_offset,
-                    partition.committed_leader_epoch,
-                    partition.metadata,
-                    partition.error_code,
-                )
-                for partition in topic.partitions
-            ],
-        )
-        for topic in group.topics
+def _for_one_group(topic: OffsetFetchResponseTopics) -> OffsetFetchResponseTopic:
+    partitions = [
+        OffsetFetchResponsePartition(it.partition_index, it.committed_offset, it.committed_leader_epoch, it.metadata, it.error_code)
+        for it in topic.partitions
     ]
-    return OffsetFetchResponse(error_code=group.error_code, topics=topics)
+    return OffsetFetchResponseTopic(name=topic.name, partitions=partitions)

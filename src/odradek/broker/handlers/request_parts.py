@@ -45,7 +45,6 @@ def _entity(entry: Any) -> Hashable:
 
 _RESOURCE: Final = attrgetter("resource_type", "resource_name")
 SPLITS: Final[Mapping[int, tuple[Split, ...]]] = {
-    api_keys.DESCRIBE_CONFIGS: (Split("resources", "results", 10),),
     api_keys.DESCRIBE_PRODUCERS: (Split("topics", "topics", 200),),
     api_keys.OFFSET_FOR_LEADER_EPOCH: (Split("topics", "topics", 200),),
     api_keys.FIND_COORDINATOR: (Split("coordinator_keys", "coordinators", 100),),

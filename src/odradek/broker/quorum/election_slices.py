@@ -16,7 +16,7 @@ from odradek.protocol.messages.elect_leaders import ElectLeadersRequest, ElectLe
 # The most partitions in one decision, so that other requests are served in between.
 SLICE_PARTITIONS_MAX: Final = 2_000
 # The most topics that are scanned without a pause.
-SLICE_TOPICS_MAX: Final = 10_000
+SLICE_TOPICS_MAX: Final = 1_000
 
 
 async def elect_in_slices(

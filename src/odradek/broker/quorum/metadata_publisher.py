@@ -40,11 +40,14 @@ class MetadataPublisher:
     def image(self) -> MetadataImage:
         return self._image
 
-    def add(self, subscriber: MetadataSubscriber) -> None:
-        """Subscribe to all changes. If there already is an image, the subscriber receives it immediately."""
+    def add(self, subscriber: MetadataSubscriber, *, reads_delta: bool = True) -> None:
+        """Subscribe to all changes. If there already is an image, the subscriber receives it immediately.
+
+        Building that first delta replays all metadata, so it is left empty unless `reads_delta` is set.
+        """
         self._subscribers.append(subscriber)
         if self._image is not EMPTY_IMAGE:
-            self._notify(subscriber, MetadataDelta.of_everything(self._image), self._image)
+            self._notify(subscriber, MetadataDelta.of_everything(self._image) if reads_delta else MetadataDelta(self._image), self._image)
 
     def publish(self, delta: MetadataDelta | None, image: MetadataImage) -> None:
         """Publish a committed image. Without a delta only its offset has changed, and subscribers are not notified."""

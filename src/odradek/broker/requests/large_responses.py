@@ -21,23 +21,31 @@ _SCALARS: Final = frozenset({"int", "bool", "float", "str", "bytes", "Uuid", "No
 
 
 @final
-class _EncodedArray:
+class EncodedArray:
     """Replaces a list for a generated encoder, which writes its length and then calls `encode` on what it iterates over."""
 
-    __slots__ = ("_count", "_encoded")
+    __slots__ = ("_count", "encoded")
 
     def __init__(self, count: int, encoded: bytearray) -> None:
         self._count = count
-        self._encoded = encoded
+        self.encoded = encoded
 
     def __len__(self) -> int:
         return self._count
 
-    def __iter__(self) -> Iterator[_EncodedArray]:
+    def __iter__(self) -> Iterator[EncodedArray]:
         yield self
 
     def encode(self, out: bytearray, version: int) -> None:
-        out += self._encoded
+        out += self.encoded
+
+    @classmethod
+    def of(cls, elements: list[Any], version: int) -> EncodedArray:
+        """Encode elements that several responses, or several parts of one, share. Their error codes are not counted in the metrics."""
+        out = bytearray()
+        for element in elements:
+            element.encode(out, version)
+        return cls(len(elements), out)
 
 
 @cache
@@ -52,7 +60,7 @@ def count_entries(structure: object, count_max: int) -> int:
     count = 1
     for name in _nested_fields(cast(Any, type(structure))):
         value = getattr(structure, name)
-        if not value:
+        if not value or type(value) is EncodedArray:
             continue
         if isinstance(value, Structure):
             count += count_entries(value, count_max - count)
@@ -86,12 +94,12 @@ def _encode_arrays(structure: Any, context: RequestContext) -> Steps[Any]:
         if isinstance(value, Structure):
             if is_large(value):
                 setattr(structure, name, (yield from _encode_arrays(value, context)))
-        elif value and isinstance(value[0], Structure):
+        elif value and type(value) is not EncodedArray and isinstance(value[0], Structure):
             setattr(structure, name, (yield from _encode_array(value, context)))
     return structure
 
 
-def _encode_array(elements: list[Any], context: RequestContext) -> Steps[_EncodedArray]:
+def _encode_array(elements: list[Any], context: RequestContext) -> Steps[EncodedArray]:
     out = bytearray()
     on_error, version = context.on_error, context.api_version
     for element in elements:
@@ -101,4 +109,4 @@ def _encode_array(elements: list[Any], context: RequestContext) -> Steps[_Encode
             report_errors(on_error, context.api_key, element)
         element.encode(out, version)
         yield
-    return _EncodedArray(len(elements), out)
+    return EncodedArray(len(elements), out)

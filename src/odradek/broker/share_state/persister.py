@@ -11,6 +11,7 @@ import asyncio
 import logging
 from collections import deque
 from collections.abc import Callable, Coroutine, Iterable, Mapping
+from functools import partial
 from typing import Final, final
 
 from odradek.base.backoff import Backoff
@@ -153,7 +154,7 @@ class StatePersister:
         deadline_ms = self._parts.clock.monotonic_ms() + RETRY_MS_MAX
         backoff_ms = BACKOFF_MS.first
         while True:
-            for key, later in [(key, self._call_once(rpc, key, data)) for key, data in calls.items()]:
+            for key, later in (await rpcs.start_calls(partial(self._call_once, rpc), calls.items())).items():
                 results[key] = await later
             calls = {key: data for key, data in calls.items() if results[key].error_code in RETRIED}
             if not calls or self._is_closed or self._parts.clock.monotonic_ms() >= deadline_ms:

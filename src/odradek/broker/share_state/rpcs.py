@@ -5,8 +5,10 @@ The handlers and the persister both use these descriptions, so that a local call
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
+from functools import partial
 from typing import Any, Final, cast
 
 from odradek.base.error_codes import ErrorCode, error_entry
@@ -27,6 +29,9 @@ PartitionData = Any
 PartitionResult = Any
 # The signature of `ShareCoordinator.decide`.
 Decide = Callable[[str, Callable[[ShareShard, Ticket, Moment], Outcome], Callable[[Response], None]], ErrorCode]
+
+# A call to the local coordinator takes about 0.1 ms.
+CALLS_PER_TURN_MAX: Final = 50
 
 
 @dataclass(frozen=True, slots=True, eq=False)
@@ -64,11 +69,10 @@ class StateRpc:
         is_empty = self is not INITIALIZE and not all(topic.partitions for topic in request.topics)
         if is_empty or not request.group_id:
             return cast(Message, self.response_type())
-        calls: dict[ShareKey, Later[PartitionResult]] = {}
-        for topic in request.topics:
-            for data in topic.partitions:
-                key = ShareKey(request.group_id, topic.topic_id, data.partition)
-                calls[key] = self.call_locally(decide, key, data)
+        requested = [
+            (ShareKey(request.group_id, topic.topic_id, data.partition), data) for topic in request.topics for data in topic.partitions
+        ]
+        calls = await start_calls(partial(self.call_locally, decide), requested)
         results = _by_topic([(key, await later) for key, later in calls.items()])
         return cast(Message, self.response_type([self.topic_result_type(topic_id, listed) for topic_id, listed in results.items()]))
 
@@ -84,6 +88,18 @@ class StateRpc:
             else:
                 result.leader_epoch, result.delivery_complete_count = state.leader_epoch, state.delivery_complete_count
         return result
+
+
+async def start_calls(
+    start: Callable[[ShareKey, PartitionData], Later[PartitionResult]], calls: Iterable[tuple[ShareKey, PartitionData]]
+) -> dict[ShareKey, Later[PartitionResult]]:
+    """Start the calls in order, `CALLS_PER_TURN_MAX` in each turn."""
+    started = {}
+    for number, (key, data) in enumerate(calls):
+        if number and number % CALLS_PER_TURN_MAX == 0:
+            await asyncio.sleep(0)
+        started[key] = start(key, data)
+    return started
 
 
 def batches_of(listed: Iterable[read.StateBatch | write.StateBatch]) -> tuple[StateBatch, ...]:

@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterator, Sequence
 from typing import Final, TypeVar, cast, final
 
 from odradek.base.error_codes import ErrorCode
+from odradek.base.steps import complete
 from odradek.config.resource_type import ResourceType
 from odradek.coordinator.deadlines import Deadlines
 from odradek.coordinator.group.caller import Caller
@@ -18,6 +19,7 @@ from odradek.coordinator.group.classic.group import ClassicGroup, ClassicState
 from odradek.coordinator.group.classic.join import ClassicJoin, refusal_of_request, without_repeated_protocols
 from odradek.coordinator.group.classic.rebalance import ClassicRebalance, refused_join
 from odradek.coordinator.group.consumer import describe as consumer_describe
+from odradek.coordinator.group.consumer.background_assignment import BackgroundAssignments
 from odradek.coordinator.group.consumer.group import CONSUMER_KEYS, ConsumerGroup, ConsumerKey
 from odradek.coordinator.group.consumer.heartbeat import ConsumerHeartbeat
 from odradek.coordinator.group.consumer.sessions import ConsumerSessions
@@ -37,7 +39,7 @@ from odradek.coordinator.group.offsets.store import OffsetStore
 from odradek.coordinator.group.settings import GroupSettings
 from odradek.coordinator.group.shard_parts import ShardParts
 from odradek.coordinator.record import CoordinatorRecord, MessageRecord
-from odradek.coordinator.shard import Moment, Outcome, Ticket
+from odradek.coordinator.shard import INLINE_ENTRIES_MAX, Moment, Outcome, Ticket, Unfinished
 from odradek.metadata.delta import MetadataDelta
 from odradek.metadata.image import EMPTY_IMAGE, MetadataImage
 from odradek.protocol.field_versions import DESCRIBE_GROUPS_ERROR_MESSAGE_SINCE
@@ -84,7 +86,7 @@ class GroupShard:
         self._loading: GroupLoading | None = GroupLoading()
         self._image = image
         self._sessions = ConsumerSessions(self._groups, self._deadlines, self._rebalance, self._settings_of, lambda: self._image)
-        steps = ConsumerSteps(self._sessions, lambda: self._image)
+        steps = ConsumerSteps(self._sessions, lambda: self._image, BackgroundAssignments(self._groups, self._deadlines))
         self._heartbeat = ConsumerHeartbeat(self._groups, self._sessions, steps, self._settings_of, lambda: self._image, rng)
         self._mixed = ClassicInConsumer(self._sessions, self._rebalance, steps, self._settings_of, lambda: self._image, rng)
         self._rng = rng
@@ -124,9 +126,11 @@ class GroupShard:
     def describe_consumer(self, ticket: Ticket, group_id: str) -> Outcome:
         group = self._groups.get(group_id)
         if isinstance(group, ConsumerGroup):
-            described = consumer_describe.describe(group, self._image, self._settings_of(group_id).consumer_assignors[0])
-        else:
-            described = consumer_describe.not_found(group_id, is_of_another_kind=group is not None)
+            steps = consumer_describe.describe(group, self._image, self._settings_of(group_id).consumer_assignors[0])
+            if group.size > INLINE_ENTRIES_MAX:
+                return Outcome.respond(ticket, Unfinished(steps))
+            return Outcome.respond(ticket, complete(steps))
+        described = consumer_describe.not_found(group_id, is_of_another_kind=group is not None)
         return Outcome.respond(ticket, ConsumerGroupDescribeResponse(groups=[described]))
 
     # Members of classic groups

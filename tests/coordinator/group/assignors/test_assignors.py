@@ -9,6 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as some
 
 from odradek.base.identifiers import Uuid
+from odradek.base.steps import complete
 from odradek.coordinator.group.assignors.assignor import AssignedMember, Assignor, Partitions
 from odradek.coordinator.group.assignors.range_assignor import assign_ranges
 from odradek.coordinator.group.assignors.uniform_assignor import assign_uniformly
@@ -66,25 +67,25 @@ def test_every_partition_has_one_owner_that_subscribes_to_it(
 ) -> None:
     members, counts = group
 
-    assigned = assignor(members, counts)
+    assigned = complete(assignor(members, counts))
 
     check_owned_once(members, counts, assigned)
-    assert assignor(list(reversed(members)), counts) == assigned
+    assert complete(assignor(list(reversed(members)), counts)) == assigned
 
 
 @pytest.mark.parametrize("assignor", [assign_ranges, assign_uniformly])
 @given(group=groups())
 def test_nothing_moves_when_nothing_has_changed(assignor: Assignor, group: tuple[list[AssignedMember], dict[Uuid, int]]) -> None:
     members, counts = group
-    assigned = assignor(members, counts)
+    assigned = complete(assignor(members, counts))
 
-    assert assignor(rejoined(members, assigned), counts) == assigned
+    assert complete(assignor(rejoined(members, assigned), counts)) == assigned
 
 
 @given(group=groups(has_one_subscription=True))
 def test_uniform_quotas_differ_by_one_at_most_and_move_no_more_than_they_must(group: tuple[list[AssignedMember], dict[Uuid, int]]) -> None:
     members, counts = group
-    assigned = assign_uniformly(members, counts)
+    assigned = complete(assign_uniformly(members, counts))
 
     sizes = sorted(len(pairs(assigned[it.member_id])) for it in members)
     assert sizes[-1] - sizes[0] <= 1
@@ -101,7 +102,7 @@ def test_uniform_subscribers_of_a_topic_cannot_be_made_more_equal_by_moving_one_
     group: tuple[list[AssignedMember], dict[Uuid, int]],
 ) -> None:
     members, counts = group
-    assigned = assign_uniformly(members, counts)
+    assigned = complete(assign_uniformly(members, counts))
 
     size = {it.member_id: len(pairs(assigned[it.member_id])) for it in members}
     for topic in TOPICS:
@@ -116,7 +117,7 @@ def test_new_member_takes_from_those_who_have_most() -> None:
     before = {"a": {topic: frozenset({0, 1, 2})}, "b": {topic: frozenset({3, 4, 5})}}
     members = [member("a", [topic], before["a"]), member("b", [topic], before["b"]), member("c", [topic])]
 
-    assigned = assign_uniformly(members, {topic: 6})
+    assigned = complete(assign_uniformly(members, {topic: 6}))
 
     assert assigned["a"] == {topic: frozenset({0, 1})}
     assert assigned["b"] == {topic: frozenset({3, 4})}
@@ -127,7 +128,7 @@ def test_ranges_of_equal_topics_meet_in_one_member_and_static_members_come_first
     one, two = TOPICS[:2]
     members = [member("a", [one, two]), member("z", [one, two], instance_id="i1")]
 
-    assigned = assign_ranges(members, {one: 5, two: 5})
+    assigned = complete(assign_ranges(members, {one: 5, two: 5}))
 
     assert assigned["z"] == {one: frozenset({0, 1, 2}), two: frozenset({0, 1, 2})}
     assert assigned["a"] == {one: frozenset({3, 4}), two: frozenset({3, 4})}
@@ -137,5 +138,5 @@ def test_more_members_than_partitions_leave_some_without() -> None:
     (topic,) = TOPICS[:1]
     members = [member(name, [topic]) for name in "abc"]
 
-    assert [len(pairs(it)) for it in assign_uniformly(members, {topic: 2}).values()] == [1, 1, 0]
-    assert assign_ranges(members, {topic: 2})["c"] == {}
+    assert [len(pairs(it)) for it in complete(assign_uniformly(members, {topic: 2})).values()] == [1, 1, 0]
+    assert complete(assign_ranges(members, {topic: 2}))["c"] == {}

@@ -10,11 +10,12 @@ from collections.abc import Mapping, Sequence
 from itertools import pairwise
 
 from odradek.base.identifiers import Uuid
+from odradek.base.steps import Steps
 from odradek.coordinator.group.assignors.assignor import AssignedMember, Partitions
 from odradek.coordinator.group.assignors.subscribers import shared_topics
 
 
-def assign_ranges(members: Sequence[AssignedMember], partition_counts: Mapping[Uuid, int]) -> dict[str, Partitions]:
+def assign_ranges(members: Sequence[AssignedMember], partition_counts: Mapping[Uuid, int]) -> Steps[dict[str, Partitions]]:
     """Return the target assignment by member id."""
     ordered = sorted(members, key=_order)
     assigned: dict[str, dict[Uuid, frozenset[int]]] = {member.member_id: {} for member in ordered}
@@ -27,6 +28,7 @@ def assign_ranges(members: Sequence[AssignedMember], partition_counts: Mapping[U
                 runs_by_count[count] = _runs(count, len(subscribers))
             for subscriber, run in zip(subscribers, runs_by_count[count], strict=False):
                 subscriber[topic] = run
+                yield
     return dict(assigned)
 
 

@@ -12,6 +12,7 @@ from heapq import heapify, heappop, heappush
 from typing import Final, final
 
 from odradek.base.identifiers import Uuid
+from odradek.base.steps import Steps
 from odradek.coordinator.group.assignors.assignor import AssignedMember, Partitions, frozen, has_one_subscription
 from odradek.coordinator.group.assignors.subscribers import SharedTopics, shared_topics
 
@@ -19,24 +20,28 @@ from odradek.coordinator.group.assignors.subscribers import SharedTopics, shared
 BALANCING_ROUNDS_MAX: Final = 16
 
 
-def assign_uniformly(members: Sequence[AssignedMember], partition_counts: Mapping[Uuid, int]) -> dict[str, Partitions]:
+def assign_uniformly(members: Sequence[AssignedMember], partition_counts: Mapping[Uuid, int]) -> Steps[dict[str, Partitions]]:
     """Return the target assignment by member id."""
     ordered = sorted(members, key=lambda member: member.member_id)
     if not ordered:
         return {}
     if has_one_subscription(ordered):
-        return _assign_by_quota(ordered, partition_counts)
-    return _Balancing(ordered, partition_counts).assigned()
+        return (yield from _assign_by_quota(ordered, partition_counts))
+    return (yield from _Balancing(ordered, partition_counts).assigned())
 
 
-def _assign_by_quota(members: Sequence[AssignedMember], partition_counts: Mapping[Uuid, int]) -> dict[str, Partitions]:
+def _assign_by_quota(members: Sequence[AssignedMember], partition_counts: Mapping[Uuid, int]) -> Steps[dict[str, Partitions]]:
     topics = sorted(members[0].topics)
     share, extra = divmod(sum(partition_counts[topic] for topic in topics), len(members))
     kept: dict[str, dict[Uuid, set[int]]] = {}
     taken: dict[Uuid, set[int]] = {topic: set() for topic in topics}
     missing: dict[str, int] = {}
+    held: dict[str, list[tuple[Uuid, int]]] = {member.member_id: [] for member in members}
+    for member in members:
+        for partition in _in_order(member.before, partition_counts, members[0].topics):
+            held[member.member_id].append(partition)
+            yield
     # A member that has more than its share keeps one of the extra partitions, while any remain.
-    held = {member.member_id: list(_in_order(member.before, partition_counts, members[0].topics)) for member in members}
     for member in sorted(members, key=lambda it: (-len(held[it.member_id]), it.member_id)):
         has_extra = extra > 0 and len(held[member.member_id]) > share
         extra -= has_extra
@@ -47,6 +52,7 @@ def _assign_by_quota(members: Sequence[AssignedMember], partition_counts: Mappin
                 kept[member.member_id].setdefault(topic, set()).add(index)
                 taken[topic].add(index)
                 room -= 1
+            yield
         missing[member.member_id] = room
     unassigned = ((topic, index) for topic in topics for index in range(partition_counts[topic]) if index not in taken[topic])
     for member in members:
@@ -60,8 +66,9 @@ def _assign_by_quota(members: Sequence[AssignedMember], partition_counts: Mappin
         for _ in range(room):
             topic, index = next(unassigned)
             kept[member.member_id].setdefault(topic, set()).add(index)
+            yield
     assert next(unassigned, None) is None, "partitions were left unassigned"
-    return {member.member_id: frozen(kept[member.member_id]) for member in members}
+    return (yield from frozen({member.member_id: kept[member.member_id] for member in members}))
 
 
 def _in_order(partitions: Partitions, partition_counts: Mapping[Uuid, int], topics: Set[Uuid]) -> Iterator[tuple[Uuid, int]]:
@@ -93,24 +100,26 @@ class _Balancing:
     def _partitions(self, shared: SharedTopics) -> Iterator[tuple[Uuid, int]]:
         return ((topic, index) for topic in shared.topics for index in range(self._partition_counts[topic]))
 
-    def assigned(self) -> dict[str, Partitions]:
-        self._keep()
+    def assigned(self) -> Steps[dict[str, Partitions]]:
+        yield from self._keep()
         for shared in self._shared:
-            self._assign_rest(shared)
-        self._balance()
+            yield from self._assign_rest(shared)
+        yield from self._balance()
         by_member: list[dict[Uuid, set[int]]] = [{} for _ in self._members]
         for (topic, index), owner in self._owners.items():
             by_member[owner].setdefault(topic, set()).add(index)
-        return {member.member_id: frozen(by_member[number]) for number, member in enumerate(self._members)}
+            yield
+        return (yield from frozen({member.member_id: by_member[number] for number, member in enumerate(self._members)}))
 
-    def _keep(self) -> None:
+    def _keep(self) -> Steps[None]:
         """Let each member keep its previous partitions of the topics that it still subscribes to."""
         for number, member in enumerate(self._members):
             for partition in _in_order(member.before, self._partition_counts, member.topics):
                 if partition not in self._owners:
                     self._give(partition, number)
+                yield
 
-    def _assign_rest(self, shared: SharedTopics) -> None:
+    def _assign_rest(self, shared: SharedTopics) -> Steps[None]:
         least = [(self._sizes[number], number) for number in shared.subscribers]
         heapify(least)
         for partition in self._partitions(shared):
@@ -118,23 +127,30 @@ class _Balancing:
                 _, number = heappop(least)
                 self._give(partition, number)
                 heappush(least, (self._sizes[number], number))
+            yield
 
-    def _balance(self) -> None:
+    def _balance(self) -> Steps[None]:
         for _ in range(BALANCING_ROUNDS_MAX):
-            if not sum(self._balance_between(shared) for shared in self._shared if len(shared.subscribers) > 1):
+            moved = 0
+            for shared in self._shared:
+                if len(shared.subscribers) > 1:
+                    moved += yield from self._balance_between(shared)
+            if not moved:
                 return
 
-    def _balance_between(self, shared: SharedTopics) -> int:
+    def _balance_between(self, shared: SharedTopics) -> Steps[int]:
         """Move partitions between the subscribers of `shared` while the balance improves. Return the number moved."""
         owned: dict[int, list[tuple[Uuid, int]]] = {}
         for partition in self._partitions(shared):
             owned.setdefault(self._owners[partition], []).append(partition)
+            yield
         least = [(self._sizes[number], number) for number in shared.subscribers]
         most = [(-self._sizes[number], number) for number in owned]
         heapify(least)
         heapify(most)
         moved = 0
         while most and least:
+            yield
             size, giver = heappop(most)
             if -size != self._sizes[giver] or not owned[giver]:
                 if owned[giver]:

@@ -1,7 +1,7 @@
 """The state of a consumer group (KIP-848): members, target assignment and partition owners (`ConsumerGroup.java`).
 
 Only `replay` changes the state, so a coordinator that loads the group has the same state as the one that wrote it. Only the metadata
-refresh deadline (`metadata_deadline_ms`) is not persisted.
+refresh deadline (`metadata_deadline_ms`) and `is_target_too_large` are not persisted.
 
 Invariants: a partition has at most one owner, and a member owns it until it has revoked it; every static member is in `members`.
 """
@@ -78,6 +78,7 @@ class ConsumerGroup:
         "classic_supporters",
         "epoch",
         "group_id",
+        "is_target_too_large",
         "members",
         "metadata_deadline_ms",
         "metadata_hash",
@@ -99,6 +100,8 @@ class ConsumerGroup:
         self.target_epoch = INITIAL_EPOCH
         self.target_timestamp_ms = 0
         self.targets: dict[str, Partitions] = {}
+        # Whether a background assignment did not fit into a batch. Heartbeats then compute it, so that the members get the error.
+        self.is_target_too_large = False
         # The topics that each regular expression resolved to.
         self.resolved_regexes: dict[str, records.ConsumerGroupRegularExpressionValue] = {}
         # Monotonic time after which the next heartbeat refreshes the topic metadata. It is due immediately after loading.
@@ -141,6 +144,11 @@ class ConsumerGroup:
     def is_owned(self, topic: Uuid, partition: int) -> bool:
         """Whether the partition is assigned to a member or pending revocation."""
         return (topic, partition) in self._owners
+
+    @property
+    def size(self) -> int:
+        """The number of members, owned partitions and targeted topics."""
+        return len(self.members) + len(self._owners) + sum(map(len, self.targets.values()))
 
     def is_assigned_too_recently(self, interval_ms: int, now_ms: int) -> bool:
         """Whether the assignment interval has not elapsed yet."""
@@ -324,6 +332,7 @@ class ConsumerGroup:
             self.targets[member_id] = {entry.topic_id: frozenset(entry.partitions) for entry in value.topic_partitions}
 
     def replay_target_epoch(self, value: records.ConsumerGroupTargetAssignmentMetadataValue | None) -> None:
+        self.is_target_too_large = False
         self.target_epoch = 0 if value is None else value.assignment_epoch
         self.target_timestamp_ms = 0 if value is None else value.assignment_timestamp
 

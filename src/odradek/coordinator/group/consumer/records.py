@@ -32,7 +32,7 @@ def group_epoch(group_id: str, epoch: int, metadata_hash: int) -> CoordinatorRec
     return MessageRecord(records.ConsumerGroupMetadataKey(group_id), records.ConsumerGroupMetadataValue(epoch, metadata_hash))
 
 
-def target_assignment(group_id: str, member_id: str, partitions: Partitions) -> CoordinatorRecord:
+def target_assignment(group_id: str, member_id: str, partitions: Partitions) -> MessageRecord:
     value = records.ConsumerGroupTargetAssignmentMemberValue(
         topic_partitions=[
             records.ConsumerGroupTargetAssignmentMemberValueTopicPartition(topic_id=topic, partitions=sorted(indexes))

@@ -13,12 +13,14 @@ from typing import Final, final
 
 from odradek.base.error_codes import ErrorCode
 from odradek.base.identifiers import Uuid
-from odradek.coordinator.group.assignors.assignor import AssignedMember, Assignor, Partitions
+from odradek.base.steps import complete
+from odradek.coordinator.group.assignors.assignor import NO_PARTITIONS, AssignedMember, Assignor, Partitions
 from odradek.coordinator.group.assignors.range_assignor import assign_ranges
 from odradek.coordinator.group.assignors.uniform_assignor import assign_uniformly
 from odradek.coordinator.group.caller import is_for_all
 from odradek.coordinator.group.consumer import records as consumer_records
 from odradek.coordinator.group.consumer import topic_regex
+from odradek.coordinator.group.consumer.background_assignment import Assigning, BackgroundAssignments
 from odradek.coordinator.group.consumer.group import NO_NAMES, ConsumerGroup, names_subscribed_by
 from odradek.coordinator.group.consumer.member import JOIN_EPOCH, ConsumerMember, MemberState
 from odradek.coordinator.group.consumer.reconciliation import OwnedPartitions, Reconciliation, next_step
@@ -33,6 +35,8 @@ from odradek.protocol.internal_records.group import ConsumerGroupRegularExpressi
 ASSIGNORS: Final[Mapping[str, Assignor]] = {"uniform": assign_uniformly, "range": assign_ranges}
 # The metadata refresh interval of an unchanged group: effectively never.
 METADATA_REFRESH_INTERVAL_MS: Final = (1 << 31) - 1
+# A heartbeat assigns this many partitions in about 10 ms. More are assigned in the background.
+INLINE_PARTITIONS_MAX: Final = 1_000
 
 
 class Refused(Exception):
@@ -66,8 +70,6 @@ class Working:
     is_rebalance_due: bool = False
     # The regular expressions that this request resolved.
     resolved: dict[str, frozenset[str]] = field(default_factory=dict)
-    # Cached topic ids by (topic names, regular expression).
-    ids_by_subscription: dict[tuple[frozenset[str], str], frozenset[Uuid]] = field(default_factory=dict)
 
     def members(self) -> dict[str, ConsumerMember]:
         """Return all members, with this request's member updated."""
@@ -81,18 +83,15 @@ class Working:
 
     def topic_ids_of(self, member: ConsumerMember, image: MetadataImage) -> frozenset[Uuid]:
         """Return the ids of the existing topics that a member subscribes to. Equal subscriptions share one set."""
-        subscription = (member.topic_names, member.topic_regex)
-        found = self.ids_by_subscription.get(subscription)
-        if found is None:
-            found = self.ids_by_subscription[subscription] = subscribed_ids(names_subscribed_by([member], self.topics_by_regex), image)
-        return found
+        return subscribed_ids(names_subscribed_by([member], self.topics_by_regex), image)
 
 
 @final
 class ConsumerSteps:
     """Runs the steps for a shard. `image` returns the shard's latest metadata image."""
 
-    def __init__(self, sessions: ConsumerSessions, image: Callable[[], MetadataImage]) -> None:
+    def __init__(self, sessions: ConsumerSessions, image: Callable[[], MetadataImage], background: BackgroundAssignments) -> None:
+        self._background = background
         self._sessions = sessions
         self._image = image
 
@@ -172,8 +171,10 @@ class ConsumerSteps:
         last = group.target_of(work.replaced if work.replaced is not None else work.member.member_id)
         if group.target_epoch >= epoch or group.is_assigned_too_recently(work.settings.consumer_assignment_interval_ms, now.wall_ms):
             return group.target_epoch, last
-        members = work.members()
-        assigned = self._assign(work, members)
+        if self._is_assigned_later(work, now):
+            return group.target_epoch, last
+        targets = {**group.targets, work.member.member_id: last}
+        assigned = complete(self._assign(group, work.members(), targets, work.topics_by_regex, work.settings))
         for member_id, partitions in assigned.items():
             # The replacement of a static member has no target under its own id yet, so one is written again.
             if partitions != group.targets.get(member_id):
@@ -181,19 +182,40 @@ class ConsumerSteps:
         work.records.append(consumer_records.target_epoch(group.group_id, epoch, now.wall_ms))
         return epoch, assigned.get(work.member.member_id, {})
 
-    def _assign(self, work: Working, members: Mapping[str, ConsumerMember]) -> dict[str, Partitions]:
-        topics = self._image().topics
+    def _is_assigned_later(self, work: Working, now: Moment) -> bool:
+        """Start a background assignment if the group is large. Classic members would have to join twice, so their groups never wait."""
         group = work.group
-        described = []
-        for member_id, member in members.items():
-            before_id = work.replaced if member_id == work.member.member_id and work.replaced is not None else member_id
-            described.append(
-                AssignedMember(member_id, member.instance_id, work.topic_ids_of(member, self._image()), group.target_of(before_id))
+        if group.classic_count or work.member.classic is not None or group.is_target_too_large:
+            return False
+        if self._background.is_running(group.group_id):
+            return True
+        image = self._image()
+        topics = subscribed_ids(names_subscribed_by(work.members().values(), work.topics_by_regex), image)
+        if len(topics) <= INLINE_PARTITIONS_MAX and sum(len(image.topics.by_id[it].partitions) for it in topics) <= INLINE_PARTITIONS_MAX:
+            return False
+        self._background.start(group.group_id, lambda it: self._assign(it, it.members, it.targets, it.topics_by_regex, work.settings), now)
+        return True
+
+    def _assign(
+        self,
+        group: ConsumerGroup,
+        members: Mapping[str, ConsumerMember],
+        targets: Mapping[str, Partitions],
+        topics_by_regex: Callable[[str], frozenset[str]],
+        settings: GroupSettings,
+    ) -> Assigning:
+        """Capture the assignor's input, and return its steps."""
+        image = self._image()
+        examples = {(member.topic_names, member.topic_regex): member for member in members.values()}
+        ids = {key: subscribed_ids(names_subscribed_by([member], topics_by_regex), image) for key, member in examples.items()}
+        described = [
+            AssignedMember(
+                member_id, member.instance_id, ids[member.topic_names, member.topic_regex], targets.get(member_id, NO_PARTITIONS)
             )
-        subscribed = set[Uuid]().union(*{member.topics for member in described})
-        counts = {topic: len(topics.by_id[topic].partitions) for topic in subscribed}
-        name = group.preferred_assignor(members.values(), work.settings.consumer_assignors[0])
-        return ASSIGNORS[name](described, counts)
+            for member_id, member in members.items()
+        ]
+        counts = {topic: len(image.topics.by_id[topic].partitions) for topic in set[Uuid]().union(*ids.values())}
+        return ASSIGNORS[group.preferred_assignor(members.values(), settings.consumer_assignors[0])](described, counts)
 
     # The member
 

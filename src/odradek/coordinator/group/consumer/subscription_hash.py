@@ -13,6 +13,7 @@ from typing import Final, final
 import xxhash
 
 from odradek.base.identifiers import Uuid
+from odradek.base.steps import Steps
 from odradek.metadata.cluster import NO_NODES
 from odradek.metadata.image import MetadataImage
 from odradek.metadata.topics import NO_TOPICS, TopicImage
@@ -28,6 +29,11 @@ SUBSCRIPTIONS_KEPT_MAX: Final = 64
 def subscription_hash(names: Iterable[str], image: MetadataImage) -> int:
     """The hash of the topics among `names` that exist, as a signed number; 0 if none does."""
     return _memory.hash_of(frozenset(names), image)
+
+
+def prepare_hash(names: frozenset[str], image: MetadataImage) -> Steps[None]:
+    """Fill the cache one topic at a time, so that `subscription_hash` is quick for a subscription of thousands of topics."""
+    return _memory.prepare(names, image)
 
 
 def subscribed_ids(names: frozenset[str], image: MetadataImage) -> frozenset[Uuid]:
@@ -63,6 +69,19 @@ class _Memory:
             by_name = image.topics.by_name
             found = self._ids_by_names[names] = frozenset([by_name[name].id for name in names if name in by_name])
         return found
+
+    def prepare(self, names: frozenset[str], image: MetadataImage) -> Steps[None]:
+        self._follow(image)
+        for name in names:
+            # Between two steps, another request may finish the same work, or move the cache to other brokers.
+            if names in self._hashes_by_names or image.cluster is not self._cluster:
+                return
+            topic = image.topics.by_name.get(name)
+            if topic is not None:
+                self._topic_hash(topic, image)
+            yield
+        self.hash_of(names, image)
+        yield
 
     def hash_of(self, names: frozenset[str], image: MetadataImage) -> int:
         self._follow(image)

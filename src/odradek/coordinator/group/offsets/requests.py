@@ -11,6 +11,7 @@ from typing import Final, final
 
 from odradek.base.error_codes import NO_ERROR, ErrorCode
 from odradek.base.identifiers import ZERO_UUID, Uuid
+from odradek.base.steps import Steps, complete
 from odradek.coordinator.group.caller import Caller
 from odradek.coordinator.group.classic.group import ClassicGroup, ClassicState
 from odradek.coordinator.group.classic.rebalance import ClassicRebalance
@@ -22,7 +23,7 @@ from odradek.coordinator.group.offsets.store import OffsetsByTopic, OffsetStore
 from odradek.coordinator.group.records import offset_commit, offset_tombstone
 from odradek.coordinator.group.settings import GroupSettings
 from odradek.coordinator.record import CoordinatorRecord
-from odradek.coordinator.shard import Moment, Outcome, Refusal, Ticket
+from odradek.coordinator.shard import INLINE_ENTRIES_MAX, Moment, Outcome, Refusal, Ticket, Unfinished
 from odradek.metadata.image import MetadataImage
 from odradek.protocol.messages.offset_commit import OffsetCommitRequest, OffsetCommitRequestPartition
 from odradek.protocol.messages.offset_delete import (
@@ -186,34 +187,21 @@ class OffsetRequests:
         if code not in (ErrorCode.NONE, ErrorCode.GROUP_ID_NOT_FOUND):
             return Outcome(responses=[(ticket, Refusal(code))])
         by_topic = self._offsets.of_group(request.group_id) if code is ErrorCode.NONE else {}
-        fetched = OffsetFetchResponseGroup(group_id=request.group_id)
+        group_id = request.group_id
+        checks_pending = is_stable_required and code is ErrorCode.NONE
         if request.topics is None:
-            wanted: Iterable[tuple[str, Uuid, Iterable[int]]] = self._all_partitions(by_topic)
+            count = sum([len(by_partition) for by_partition in by_topic.values()])
         else:
-            wanted = [(topic.name, topic.topic_id, topic.partition_indexes) for topic in request.topics]
-        for name, topic_id, partitions in wanted:
-            by_partition = by_topic.get(name, {})
-            fetched_topic = OffsetFetchResponseTopics(name=name, topic_id=topic_id)
-            for index in partitions:
-                is_unstable = is_stable_required and code is ErrorCode.NONE and self._offsets.is_pending(request.group_id, name, index)
-                committed = self._of_living_topic(name, by_partition.get(index))
-                fetched_topic.partitions.append(_fetched(index, committed, topic_id, is_unstable=is_unstable))
-            fetched.topics.append(fetched_topic)
-        # A shard returns a complete response; the handler merges the responses of several groups.
-        return Outcome.respond(ticket, OffsetFetchResponse(groups=[fetched]))
-
-    def _all_partitions(self, by_topic: OffsetsByTopic) -> Iterator[tuple[str, Uuid, Iterable[int]]]:
-        for topic, by_partition in by_topic.items():
-            indexes = [index for index, committed in by_partition.items() if self._of_living_topic(topic, committed) is not None]
-            if indexes:
-                yield topic, ZERO_UUID, indexes
-
-    def _of_living_topic(self, topic: str, committed: CommittedOffset | None) -> CommittedOffset | None:
-        """Return `committed`, or None if it belongs to a deleted topic of the same name and is awaiting cleanup."""
-        if committed is None or committed.topic_id == ZERO_UUID:
-            return committed
-        found = self._image().topics.by_name.get(topic)
-        return committed if found is not None and found.id == committed.topic_id else None
+            count = sum([len(topic.partition_indexes) for topic in request.topics])
+        if count <= INLINE_ENTRIES_MAX:
+            steps = _fetch(
+                request, by_topic, lambda name, index: checks_pending and self._offsets.is_pending(group_id, name, index), self._image()
+            )
+            return Outcome.respond(ticket, complete(steps))
+        snapshot = {name: dict(by_partition) for name, by_partition in by_topic.items()}
+        pending = set(self._offsets.pending_partitions(group_id))
+        steps = _fetch(request, snapshot, lambda name, index: checks_pending and (name, index) in pending, self._image())
+        return Outcome.respond(ticket, Unfinished(steps))
 
     # Delete
 
@@ -248,6 +236,41 @@ class OffsetRequests:
 
     def _is_known(self, group_id: str, topic: str, partition: int) -> bool:
         return self._offsets.get(group_id, topic, partition) is not None or self._offsets.is_pending(group_id, topic, partition)
+
+
+def _fetch(
+    request: OffsetFetchRequestGroup, by_topic: OffsetsByTopic, is_unstable: Callable[[str, int], bool], image: MetadataImage
+) -> Steps[OffsetFetchResponse]:
+    fetched = OffsetFetchResponseGroup(group_id=request.group_id)
+    if request.topics is None:
+        wanted: Iterable[tuple[str, Uuid, Iterable[int]]] = _all_partitions(by_topic, image)
+    else:
+        wanted = [(topic.name, topic.topic_id, topic.partition_indexes) for topic in request.topics]
+    for name, topic_id, partitions in wanted:
+        by_partition = by_topic.get(name, {})
+        fetched_topic = OffsetFetchResponseTopics(name=name, topic_id=topic_id)
+        for index in partitions:
+            committed = _of_living_topic(name, by_partition.get(index), image)
+            fetched_topic.partitions.append(_fetched(index, committed, topic_id, is_unstable=is_unstable(name, index)))
+        fetched.topics.append(fetched_topic)
+        yield None
+    # A shard returns a complete response; the handler merges the responses of several groups.
+    return OffsetFetchResponse(groups=[fetched])
+
+
+def _all_partitions(by_topic: OffsetsByTopic, image: MetadataImage) -> Iterator[tuple[str, Uuid, Iterable[int]]]:
+    for topic, by_partition in by_topic.items():
+        indexes = [index for index, committed in by_partition.items() if _of_living_topic(topic, committed, image) is not None]
+        if indexes:
+            yield topic, ZERO_UUID, indexes
+
+
+def _of_living_topic(topic: str, committed: CommittedOffset | None, image: MetadataImage) -> CommittedOffset | None:
+    """Return `committed`, or None if it belongs to a deleted topic of the same name and is awaiting cleanup."""
+    if committed is None or committed.topic_id == ZERO_UUID:
+        return committed
+    found = image.topics.by_name.get(topic)
+    return committed if found is not None and found.id == committed.topic_id else None
 
 
 def _fetched(index: int, committed: CommittedOffset | None, topic_id: Uuid, *, is_unstable: bool) -> OffsetFetchResponsePartitions:

@@ -40,7 +40,7 @@ class Topology:
 
         Java's client lists copartition groups in hash table order, which other clients cannot always reproduce.
         """
-        return self.epoch == other.epoch and self._normalized() == other._normalized()
+        return self.epoch == other.epoch and (self.subtopologies == other.subtopologies or self._normalized() == other._normalized())
 
     def _normalized(self) -> dict[str, Subtopology]:
         normalized = {key: copy(one) for key, one in self.subtopologies.items()}
