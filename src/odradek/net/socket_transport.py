@@ -36,7 +36,7 @@ log = logging.getLogger("odradek.net")
 RECEIVE_SIZE: Final = 256 << 10
 # How much to read of a frame that is probably large, to learn its size: one full TLS record.
 FRONT_SIZE: Final = 17 << 10
-LARGE_READ_SIZE_MIN: Final = 96 << 10
+LARGE_READ_SIZE_MIN: Final = 128 << 10
 # The most bytes joined for one `send`. The socket would not accept more, so joining more would only copy.
 SEND_SIZE_MAX: Final = 1 << 20
 # A piece of at least this size is sent separately, because joining copies it.

@@ -26,8 +26,8 @@ from odradek.net.readiness import Readiness
 
 log = logging.getLogger("odradek.net")
 
-# What a handover costs the event loop. Not even a saturated loop gains from handing over less.
-HANDOVER_US: Final = 25
+# What a handover costs in wakeups and waits for the GIL. Not even a saturated loop gains from handing over less.
+HANDOVER_US: Final = 64
 CALLBACKS_PER_TURN_MAX: Final = 16
 # How long a stopping node waits for its workers, which may be reading from a stalled disk.
 JOIN_S_MAX: Final = 5.0

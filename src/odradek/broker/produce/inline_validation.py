@@ -29,8 +29,8 @@ DECOMPRESSED_BYTES_MAX: Final[i64] = 512 << 10
 # The most bytes that one turn decompresses.
 TURN_BYTES_MAX: Final[i64] = 4 << 20
 # Approximate speeds, for estimating a request's cost.
-COMPRESSED_BYTES_PER_US: Final[i64] = 400
-RECORDS_PER_US: Final[i64] = 150
+COMPRESSED_BYTES_PER_US: Final[i64] = 256
+RECORDS_PER_US: Final[i64] = 200
 # With smaller compressed batches, a worker would mostly hold the GIL.
 UNLOCKED_BYTES_MIN: Final[i64] = 2 << 10
 
