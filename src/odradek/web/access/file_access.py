@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import hashlib
 import logging
 import time
 from collections.abc import Callable
@@ -43,20 +44,20 @@ class FileAccess(Access):
         self._now_s = now_s
         self._content = read_users_file(path)
         self.users = UserFile.parse(self._content, path, has_resources=has_subjects)
-        self._callers: dict[str, Caller] = {}
+        self._callers: dict[bytes, Caller] = {}
         self._hashing = asyncio.Semaphore(HASHING_MAX)
         self._unusable_since_s: float | None = None
 
     async def authenticate(self, authorization: str, address: str, owner: str | None = None) -> Caller:
         users = self.users
-        known = self._callers.get(authorization)
+        known = self._callers.get(_digest(authorization))
         name = await self._verified(users, authorization) if known is None else known.principal.removeprefix("User:")
         caller = self.caller(name, users)
         caller.check_login()
         if known is None and users is self.users:
             if len(self._callers) >= LOGINS_MAX:
                 del self._callers[next(iter(self._callers))]
-            self._callers[authorization] = self.caller(name, users)
+            self._callers[_digest(authorization)] = self.caller(name, users)
         return caller
 
     async def _verified(self, users: UserFile, authorization: str) -> str:
@@ -70,7 +71,7 @@ class FileAccess(Access):
         raise unauthorized()
 
     def cached(self, authorization: str) -> Caller | None:
-        return self._callers.get(authorization) if self._unusable_since_s is None else None
+        return self._callers.get(_digest(authorization)) if self._unusable_since_s is None else None
 
     def caller(self, name: str, users: UserFile) -> Caller:
         """The caller for a user whose credentials were checked against `users`."""
@@ -120,3 +121,8 @@ class _FileCaller(Caller):
     def allows_subject(self, operation: AclOperation, subject: str | None) -> bool:
         resource = "Config:" if subject is None else f"Subject:{subject}"
         return self._access.users.rights_of(self._name).allows(resource, is_reading=operation in _READING)
+
+
+def _digest(authorization: str) -> bytes:
+    """The cache's key, so that no password stays in memory."""
+    return hashlib.sha256(authorization.encode(errors="surrogatepass")).digest()
