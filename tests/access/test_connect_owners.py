@@ -169,6 +169,11 @@ def test_revoked_source_loses_and_repeats_nothing(cluster, team, worker, tmp_pat
     path.write_text("before\nafter\n")
     cluster.add_team("shop")
     eventually(lambda: count(cluster, "shop-lines"), 2)
+    with Consumer(settings=cluster.client("admin") | {"auto.offset.reset": "earliest"}) as consumer:
+        consumer.assign([TopicPartition("shop-lines", 0)])
+        first, second = consumer.get_many(timeout_s=60)
+    assert b"before" in first.value
+    assert b"after" in second.value
 
 
 def test_avro_needs_no_password_and_reveals_no_foreign_schema(cluster, team, worker, registry, target):

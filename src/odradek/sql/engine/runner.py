@@ -56,6 +56,7 @@ _BUSY_S: Final = 1.0
 
 T = TypeVar("T")
 LATE_RECORDS: Final = "records were dropped because their window had closed. A longer GRACE PERIOD would include them."
+ONE_THREAD: Final = "num.stream.threads has no effect: a query with a lambda or a table function has one thread on each server."
 
 
 @dataclass(frozen=True, slots=True)
@@ -209,6 +210,8 @@ class QueryRunner:
             workers = await self.running.instance.status()
             has_late = "late" in dropped_by_reason(task for worker in workers for task in worker.tasks)
             self.warnings = [*distinct_warnings(workers), *[LATE_RECORDS] * has_late]
+        if self.running is not None and self.has_thread and str(self.running.query.app.settings.get("num.stream.threads", 1)) != "1":
+            self.warnings.append(ONE_THREAD)
         if self.running is not None and (topics := self.running.query.app.topology().table_topics()):
             await self._read_missed_records(topics)
             self.warnings += [one for one in self._missed if one not in self.warnings]
