@@ -9,7 +9,7 @@ from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import OdradekError
 from odradek.broker.produce.schemas import registry
 from odradek.broker.produce.schemas.enforcement import SchemaEnforcement
-from odradek.broker.produce.schemas.lookups import MISSES_PER_SECOND_MAX, THREADS, Lookups
+from odradek.broker.produce.schemas.lookups import MISSES_PER_SECOND_MAX, THREADS, Lookups, RegistryUnavailable
 from odradek.config.topic.log_configuration import LogConfiguration, SubjectRule
 from tests.broker.fetch.tiered_node import with_loop
 from tests.broker.produce.bench import PLAIN, Bench, batch, outcomes, send
@@ -25,8 +25,10 @@ class Site(Executor):
         self.registered, self.is_up, self.delay_s, self.lookups = {FIRST, SECOND}, True, 0.01, 0
         self.bench = Bench(0, open_schemas=lambda: self.enforcement.gate)
         node = self.bench.node
-        node.log_configuration_by_topic["orders"] = LogConfiguration(value_subjects=SubjectRule(False, "TopicNameStrategy", ""))
-        node.create_topic("orders")
+        for topic in ("orders", "audit", "payroll"):
+            node.log_configuration_by_topic[topic] = LogConfiguration(value_subjects=SubjectRule(False, "TopicNameStrategy", ""))
+            node.create_topic(topic)
+        self.errors = {}
         self.enforcement = SchemaEnforcement(Lookups(node.settings, node.clock, asyncio, self), node.clock)
 
     def submit(self, function, *arguments):
@@ -44,7 +46,9 @@ class Site(Executor):
     def rejection_reason(self, topic, rule, frame):
         self.lookups += 1
         if not self.is_up:
-            raise OdradekError("connection refused")
+            raise RegistryUnavailable("connection refused")
+        if topic in self.errors:
+            raise self.errors[topic]
         return "" if frame in self.registered else "is unknown"
 
     def send(self, *values, sequence=-1, topic="orders"):
@@ -146,5 +150,28 @@ def test_flood_causes_few_lookups_and_does_not_starve_a_new_id(run):
         assert await site.code(FIRST) == 0
         assert loop.time() < end_s - 1
         await floods
+
+    run(scenario)
+
+
+@pytest.mark.parametrize("error", [OdradekError("HTTP status 403"), RegistryUnavailable("timed out")])
+def test_failed_subjects_do_not_affect_another_topic_even_in_the_same_request(run, error):
+    async def scenario(site):
+        site.errors = {"audit": error, "payroll": OdradekError("HTTP status 403")}
+        connection = site.bench.connect()
+        send(connection, [("audit", batch(FIRST)), ("orders", batch(FIRST))])
+        site.bench.turn.end()
+        await site.wait(2)
+        assert outcomes(connection) == [(RETRY, -1), (0, 0)]
+        assert [await site.code(SECOND, topic=topic) for topic in ("payroll", "audit", "orders")] == [RETRY, RETRY, 0]
+
+    run(scenario)
+
+
+def test_no_topic_waits_for_a_registry_that_two_others_could_not_reach(run):
+    async def scenario(site):
+        site.is_up = False
+        assert [await site.code(FIRST, topic=topic) for topic in ("payroll", "audit")] == [RETRY, RETRY]
+        assert outcomes(site.send(FIRST)) == [(RETRY, -1)]
 
     run(scenario)

@@ -55,10 +55,10 @@ class SchemaEnforcement:
     def report(self, topic_id: bytes) -> dict[str, object]:
         """The topic's rejected batches since this broker started: their number by error, and the latest ones."""
         counts, recent = self._rejections.get(topic_id, (Counter(), deque()))
-        return {"counts": counts, "recent": list(recent), "failure": self.lookups.failure}
+        return {"counts": counts, "recent": list(recent), "failure": self.lookups.failure(topic_id)}
 
     def _examine(self, connection: FrameConnection, frame: ProduceFrame, data: bytes, produce: ProduceStages) -> bool:
-        if self.lookups.is_down or all(self.lookups.is_confirmed(key) for part in _checked_parts(frame) for key in _keys(part)):
+        if not any(self._needs_lookup(key) for part in _checked_parts(frame) for key in _keys(part)):
             for part in _checked_parts(frame):
                 for key in _keys(part):
                     self.lookups.refresh(part.partition.topic, key)
@@ -66,6 +66,9 @@ class SchemaEnforcement:
             return True
         self.lookups.start(self._resolve(connection, frame, data, HeldRequest(connection, frame, data, produce)))
         return False
+
+    def _needs_lookup(self, key: CacheKey) -> bool:
+        return not self.lookups.is_confirmed(key) and not self.lookups.is_down(key[0])
 
     async def _resolve(self, connection: FrameConnection, frame: ProduceFrame, data: bytes, held: HeldRequest) -> None:
         invalid: dict[CacheKey, str] = {}
@@ -86,9 +89,9 @@ class SchemaEnforcement:
             for key in _keys(part):
                 if misses == BATCH_MISSES_MAX:
                     break
-                if not self.lookups.is_confirmed(key):
+                if self._needs_lookup(key):
                     reason = invalid.get(key) or await self.lookups.look_up(part.partition.topic, key)
-                    if reason is None or connection.waiting_request is not held:
+                    if connection.waiting_request is not held:
                         return
                     if reason:
                         invalid[key] = reason
@@ -106,7 +109,7 @@ class SchemaEnforcement:
     def _postponement(self, part: ProducedPart) -> ValidationResult | None:
         if all(key in self.lookups.confirmed_ms for key in _keys(part)):
             return None
-        reason = self.lookups.failure or f"no result within {WAIT_S_MAX:.0f} s"
+        reason = self.lookups.failure(part.partition.topic_id) or f"no result within {WAIT_S_MAX:.0f} s"
         return ValidationResult(ErrorCode.NOT_ENOUGH_REPLICAS, message=f"the schema registry cannot confirm a schema id now: {reason}")
 
     def _in_sequence(self, part: ProducedPart, header: BatchHeader, error: ValidationResult | None) -> ValidationResult | None:

@@ -3,6 +3,8 @@
 Misses are not cached, so a schema is accepted as soon as it is registered. Instead, each miss or failure pauses its thread, which bounds
 the load on the registry. Lookups run in the order of arrival and a connection has one at a time, so a flood cannot crowd out other
 connections.
+
+A failure affects only its topic. The whole registry counts as down once the lookups of two topics in a row could not reach it.
 """
 
 from __future__ import annotations
@@ -11,7 +13,7 @@ import asyncio
 import logging
 from collections.abc import Coroutine
 from concurrent.futures import Executor, ThreadPoolExecutor
-from typing import TYPE_CHECKING, Final, final
+from typing import TYPE_CHECKING, Final, NamedTuple, final
 
 from odradek.base.clock import Clock
 from odradek.base.errors import OdradekError
@@ -32,15 +34,26 @@ EXPIRY_MS: Final = 60_000
 # For this long after a failure, requests do not wait for the registry.
 OUTAGE_MS: Final = 1_000
 WARNING_INTERVAL_MS: Final = 60_000
+FAILED_TOPICS_MAX: Final = 10_000
+
+
+class RegistryUnavailable(OdradekError):
+    """A failure that is unlikely to depend on the subject."""
+
+
+class _Failure(NamedTuple):
+    reason: str
+    time_ms: int
 
 
 @final
 class Lookups:
-    """`failure` is why the latest lookup failed, or empty."""
-
     def __init__(self, settings: Settings, clock: Clock, tasks: Tasks, pool: Executor | None = None) -> None:
         self.confirmed_ms: dict[CacheKey, int] = {}
-        self.failure = ""
+        self._failures: dict[bytes, _Failure] = {}
+        self._outage: _Failure | None = None
+        # The topic of the latest lookup, if that found the registry unavailable.
+        self._unserved_topic_id: bytes | None = None
         self._settings = settings
         self._clock = clock
         self._tasks = tasks
@@ -49,11 +62,19 @@ class Lookups:
         self._threads = asyncio.Semaphore(THREADS)
         self._refreshing: set[CacheKey] = set()
         self._running: set[asyncio.Task[None]] = set()
-        self._failed_ms = self._warned_ms = clock.monotonic_ms() - WARNING_INTERVAL_MS
+        self._warned_ms = clock.monotonic_ms() - WARNING_INTERVAL_MS
 
-    @property
-    def is_down(self) -> bool:
-        return bool(self.failure) and (bool(self._refreshing) or self._clock.monotonic_ms() - self._failed_ms < OUTAGE_MS)
+    def failure(self, topic_id: bytes) -> str:
+        """Why the topic's ids cannot be looked up, or empty."""
+        failure = self._outage or self._failures.get(topic_id)
+        return "" if failure is None else failure.reason
+
+    def is_down(self, topic_id: bytes) -> bool:
+        """Whether requests should not wait for this topic's lookups."""
+        if (failure := self._outage or self._failures.get(topic_id)) is None:
+            return False
+        is_retrying = any(self._outage is not None or key[0] == topic_id for key in self._refreshing)
+        return is_retrying or self._clock.monotonic_ms() - failure.time_ms < OUTAGE_MS
 
     def is_confirmed(self, key: CacheKey, within_ms: int = EXPIRY_MS) -> bool:
         return key in self.confirmed_ms and abs(self._clock.now_ms() - self.confirmed_ms[key]) < within_ms
@@ -97,9 +118,10 @@ class Lookups:
         reason = None
         try:
             reason = await asyncio.get_running_loop().run_in_executor(self._pool, self._query, topic, key)
-            self.failure = ""
+            self._failures.pop(key[0], None)
+            self._outage = self._unserved_topic_id = None
         except Exception as error:  # a response of any shape must fail only its lookup
-            self._fail(str(error) if isinstance(error, OdradekError) else f"the lookup failed with {type(error).__name__}")
+            self._fail(topic, key[0], error)
         was_known = self.confirmed_ms.pop(key, None) is not None
         if reason == "" or (reason is None and was_known):
             self.confirmed_ms[key] = self._clock.now_ms()
@@ -118,8 +140,18 @@ class Lookups:
             self._registry = Registry(self._settings)
         return self._registry.rejection_reason(topic, *key[1:])
 
-    def _fail(self, reason: str) -> None:
-        self.failure, self._failed_ms = reason, self._clock.monotonic_ms()
-        if self._failed_ms - self._warned_ms >= WARNING_INTERVAL_MS:
-            self._warned_ms = self._failed_ms
-            log.warning("schema registry is unavailable; records with unknown schema ids get a retriable error", extra={"reason": reason})
+    def _fail(self, topic: str, topic_id: bytes, error: Exception) -> None:
+        reason = str(error) if isinstance(error, OdradekError) else f"the lookup failed with {type(error).__name__}"
+        failure = self._failures[topic_id] = _Failure(reason, self._clock.monotonic_ms())
+        if len(self._failures) > FAILED_TOPICS_MAX:
+            del self._failures[next(iter(self._failures))]
+        if isinstance(error, RegistryUnavailable):
+            if self._outage is not None or self._unserved_topic_id not in (None, topic_id):
+                self._outage = failure
+            self._unserved_topic_id = topic_id
+        else:
+            self._outage = self._unserved_topic_id = None
+        if failure.time_ms - self._warned_ms >= WARNING_INTERVAL_MS:
+            self._warned_ms = failure.time_ms
+            extra = {"topic": topic, "reason": reason}
+            log.warning("schema registry is unavailable; records with unknown schema ids get a retriable error", extra=extra)

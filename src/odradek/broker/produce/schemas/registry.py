@@ -9,6 +9,7 @@ from http.client import HTTPException
 from typing import Any, Final, final
 
 from odradek.base.errors import OdradekError, SettingError
+from odradek.broker.produce.schemas.lookups import RegistryUnavailable
 from odradek.broker.produce.schemas.subjects import rejection_reason
 from odradek.config.broker import own_settings as setting
 from odradek.config.client.security_settings import SECURITY_SETTINGS
@@ -20,6 +21,7 @@ from odradek.net.registry_address import RegistryAddress, parse_registry_address
 
 TIMEOUT_S: Final = 2.0
 SCHEMA_NOT_FOUND: Final = 40403
+_UNAVAILABLE: Final = (HTTPStatus.BAD_GATEWAY, HTTPStatus.SERVICE_UNAVAILABLE, HTTPStatus.GATEWAY_TIMEOUT)
 
 
 @final
@@ -55,18 +57,22 @@ class Registry:
             client.close()
 
     def _get(self, path: str) -> Any:
-        failures = []
+        failures, has_responded = [], False
         for address in sorted(self._clients, key=lambda one: one != self._preferred):
             try:
                 found = self._get_from(address, path)
             except (OSError, HTTPException) as error:
                 failures.append(f"{address}: {error}")
+            except OdradekError as error:
+                has_responded = True
+                failures.append(f"{address}: {error}")
             except ValueError:
+                has_responded = True
                 failures.append(f"{address}: the response is not JSON, or the token is not a valid header")
             else:
                 self._preferred = address
                 return found
-        raise OdradekError("; ".join(failures))
+        raise (OdradekError if has_responded else RegistryUnavailable)("; ".join(failures))
 
     def _get_from(self, address: RegistryAddress, path: str) -> Any:
         headers = {"Accept": "application/vnd.schemaregistry.v1+json"}
@@ -83,4 +89,4 @@ class Registry:
         # Any other 404 can come from a proxy or a wrong URL, and must not make a producer drop valid records.
         if status == HTTPStatus.NOT_FOUND and (path.startswith("/config/") or json.loads(body).get("error_code") == SCHEMA_NOT_FOUND):
             return None
-        raise HTTPException(f"HTTP status {status} for {path}")
+        raise (HTTPException if status in _UNAVAILABLE else OdradekError)(f"HTTP status {status} for {path}")
