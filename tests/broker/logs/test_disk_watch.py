@@ -7,6 +7,7 @@ import pytest
 
 from odradek.broker.logs.disk_watch import DiskWatch
 from odradek.storage.errors import DiskStalled
+from odradek.storage.files import disk_health
 from odradek.storage.files.disk_health import DiskHealth
 from tests.support.polling import wait_until
 
@@ -47,3 +48,24 @@ def test_slow_disk_goes_offline_only_if_it_keeps_rejecting_changes(rejected_chec
                     disk.admit()
 
     assert (watch.slow_paths, bool(failures)) == ({"/slow"}, is_offline)
+
+
+@pytest.mark.parametrize(
+    ("isr", "other_failures", "is_offline"),
+    [([1], [], False), ([1], [OSError()], False), ([1], [None], True), ([1, 2], [], True)],
+    ids=["only replica", "other disk was given up", "other disk", "other replica"],
+)
+def test_blocked_event_loop_gives_up_a_disk_only_if_there_is_an_alternative(monkeypatch, isr, other_failures, is_offline):
+    disks = [DiskHealth(f"/{index}", SlowDisk()) for index in range(1 + len(other_failures))]
+    for disk, failure in zip(disks[1:], other_failures, strict=True):
+        disk.failure = failure
+    logs = SimpleNamespace(directories=SimpleNamespace(online=lambda: [SimpleNamespace(health=disk) for disk in disks]))
+    DiskWatch(logs, [SimpleNamespace(registration=SimpleNamespace(isr=isr))], metadata_directory="/metadata", timeout_s=30)
+    # The call returns after 40 waits of a second.
+    waits = iter([False] * 40 + [True])
+    monkeypatch.setattr(disk_health, "wait", lambda *_: SimpleNamespace(done=next(waits)))
+
+    with pytest.raises(OSError, match="has not responded for 30 s") if is_offline else contextlib.nullcontext():
+        assert disks[0].call(lambda: "done", is_sync=True) == "done"
+    for disk in disks:
+        disk.close()

@@ -38,6 +38,7 @@ class DiskWatch:
         for _, disk in self._online():
             if disk.path != metadata_directory:
                 disk.isolate(timeout_s)
+                disk.has_alternative = self._has_alternative
 
     async def run(self) -> None:
         """Check the disks until cancelled."""
@@ -79,4 +80,6 @@ class DiskWatch:
     def _has_alternative(self) -> bool:
         """Losing the last directory stops the node, which helps only if other replicas can take over."""
         registrations = (partition.registration for partition in self._partitions)
-        return len(self._logs.directories.online()) > 1 or any(one is not None and len(one.isr) > 1 for one in registrations)
+        # A directory that has just been given up stays online until the next check.
+        usable = [one for one in self._logs.directories.online() if one.health is None or one.health.failure is None]
+        return len(usable) > 1 or any(one is not None and len(one.isr) > 1 for one in registrations)

@@ -50,6 +50,8 @@ class DiskHealth:
         self.is_isolated = False
         # The longest wait of the event loop for a call that has started. 0 is no limit.
         self.timeout_s = 0.0
+        # Whether that limit applies now. It is called on the event loop's thread.
+        self.has_alternative: Callable[[], bool] = lambda: True
         self.is_slow = False
         # The number of consecutive slow writes, and the duration of all slow writes.
         self.slow_streak = 0
@@ -181,7 +183,7 @@ class DiskHealth:
             waited_s = 0.0
             while not wait([future], STALL_S).done:
                 waited_s += STALL_S
-                if is_loop and 0 < self.timeout_s <= waited_s:
+                if is_loop and 0 < self.timeout_s <= waited_s and self.has_alternative():
                     self.give_up(waited_s)
                 self._raise_failure()
             return future.result()
