@@ -50,6 +50,20 @@ def test_a_source_sends_the_lost_records_again(kafka, tmp_path, own_topic):
         assert {one.value for one in topic.records()} == {b"a", b"b", b"c", b"d"}
 
 
+@pytest.mark.sampled(one_in=3)
+def test_an_exactly_once_source_continues_after_a_restore_that_has_only_fenced_it(kafka, tmp_path):
+    topic, lines = kafka.create_topic("lines"), tmp_path / "lines"
+    config = {"connector.class": "FileStreamSource", "topic": "lines", "file": str(lines), "value.converter": "StringConverter"}
+    lines.write_text("a\n")
+    with WorkerServer(kafka.bootstrap, {"offset.storage.partitions": "1", "exactly.once.source.support": "enabled"}) as worker:
+        worker("PUT /connectors/c/config", config)
+        wait_until(topic.records)
+        copy_back(kafka, back_up(kafka), is_new_history=True)
+        with lines.open("a") as file:
+            print("b", file=file)
+        eventually(lambda: [one.value for one in topic.records()], [b"a", b"b"])
+
+
 def test_a_sink_resumes_where_the_histories_diverge(kafka, tmp_path, caplog):
     topic, output = kafka.create_topic("numbers"), tmp_path / "output"
 

@@ -77,3 +77,16 @@ def test_running_mirror_copies_again_what_a_restored_target_has_lost(clusters, m
             return await copies(west, 4 + len(new))
 
     assert [one.value for one in asyncio.run(run())] == SAVED + LOST + new
+
+
+def test_running_mirror_continues_after_a_restore_that_has_only_fenced_it(clusters):
+    east, west = clusters
+
+    async def run():
+        async with mirroring(replace(flow(clusters), with_heartbeats=False, refresh_interval_ms=5_000)):
+            await copies(west, 2)
+            await asyncio.to_thread(lambda: copy_back(west, back_up(west), is_new_history=True))
+            await asyncio.to_thread(write, east, NEW)
+            return await copies(west, 5)
+
+    assert [one.value for one in asyncio.run(run())] == SAVED + NEW

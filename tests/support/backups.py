@@ -4,6 +4,7 @@ import copy
 import time
 
 from odradek.base.restored_history import generation_at
+from odradek.raft.restore_file import abandon_history
 from odradek.storage.directories.restore_marker import mark_restored
 from odradek.testing.kafka import _DATA
 
@@ -22,5 +23,6 @@ def copy_back(cluster, backup, *, is_new_history=False):
     for node_id, node in cluster.nodes.items():
         node.disk = copy.deepcopy(backup[node_id])
         if is_new_history:
+            abandon_history(node.disk, _DATA)
             mark_restored(node.disk, _DATA, generation_at(time.time_ns() // 1_000_000))
     cluster.start()

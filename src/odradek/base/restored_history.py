@@ -32,6 +32,10 @@ def first_producer_id(generation: int) -> int:
     return generation * _PRODUCER_IDS_PER_GENERATION
 
 
+def generation_of_producer_id(producer_id: int) -> int:
+    return producer_id // _PRODUCER_IDS_PER_GENERATION
+
+
 def first_schema_id(leader_epoch: int) -> int:
     """The lowest new schema id in a cluster with this leader epoch, which is how a registry learns of a restore."""
     return leader_epoch if EPOCH_JUMP_MIN <= leader_epoch <= GENERATION_MAX else 1

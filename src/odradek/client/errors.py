@@ -98,7 +98,10 @@ class BufferFull(ClientError):
 
 @final
 class Fenced(ClientError):
-    """Another producer started with the same `transactional.id`. This producer can only be closed."""
+    """Another producer started with the same `transactional.id`, or the cluster was restored. This producer can only be closed."""
+
+    # The fenced producer's transactional id, producer id and epoch.
+    producer: tuple[str, int, int] | None = None
 
 
 @final

@@ -131,6 +131,11 @@ class BrokerSessions:
                 return broker
         return None
 
+    def expiry_cause(self, broker_id: int) -> str:
+        if broker_id not in self._sessions:
+            return "its process has ended"
+        return f"no heartbeat within broker.session.timeout.ms ({self.timeout_ms})"
+
     def lowest_active_offset(self, image: MetadataImage) -> int | None:
         """Return the lowest metadata offset of the active brokers, or None if none is active."""
         offsets = [

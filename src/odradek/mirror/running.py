@@ -13,6 +13,7 @@ from odradek.client.admin.admin import Admin
 from odradek.client.admin.admin_client import AdminClient, wall_clock_ms
 from odradek.client.connection.core.backoff import retry_backoff_ms
 from odradek.client.errors import ClientError
+from odradek.client.history.fencing import is_fenced_by_restore
 from odradek.client.producer.transactions import Fenced
 from odradek.client.runtime.loop_time import monotonic_ms
 from odradek.client.services.core.progress import STALL_S, PartPositions
@@ -119,9 +120,11 @@ class FlowRun:
             async with Announcing(flow, source, target) as announcing, Copying(flow, source, self.metrics) as copying:
                 try:
                     await self._copy(source, target, announcing, copying, history)
-                except Fenced:
+                except Fenced as fenced:
                     # A restored target rejects the producer too, although no other mirror has taken over.
                     await history.check(copying.written())
+                    if await is_fenced_by_restore(target, fenced):
+                        raise ClientError("the target cluster was restored") from fenced
                     raise
 
     async def _copy(

@@ -61,6 +61,8 @@ def on_epoch_begun(replica: Replica, ticket: int, request: BeginQuorumEpochReque
     error = ErrorCode.NONE
     if request.leader.epoch < replica.epoch:
         error = ErrorCode.FENCED_LEADER_EPOCH
+    elif replica.has_missed_restore(request.leader.epoch):
+        error = ErrorCode.UNKNOWN_LEADER_EPOCH
     elif request.leader.leader_id < 0:
         error = ErrorCode.INVALID_REQUEST
     else:
@@ -83,6 +85,8 @@ def on_epoch_ended(replica: Replica, ticket: int, request: EndQuorumEpochRequest
     error = ErrorCode.NONE
     if request.leader.epoch < replica.epoch:
         error = ErrorCode.FENCED_LEADER_EPOCH
+    elif replica.has_missed_restore(request.leader.epoch):
+        error = ErrorCode.UNKNOWN_LEADER_EPOCH
     elif request.leader.leader_id < 0:
         error = ErrorCode.INVALID_REQUEST
     else:
@@ -110,11 +114,15 @@ def _vote_error(replica: Replica, request: VoteRequest) -> ErrorCode:
         return ErrorCode.INVALID_REQUEST
     if request.epoch < replica.epoch:
         return ErrorCode.FENCED_LEADER_EPOCH
+    if replica.has_missed_restore(request.epoch):
+        return ErrorCode.UNKNOWN_LEADER_EPOCH
     return ErrorCode.INVALID_REQUEST if request.candidate.node_id < 0 else ErrorCode.NONE
 
 
 def _grants(replica: Replica, request: VoteRequest) -> bool:
     if replica.is_installing or not _is_up_to_date(replica, request):
+        return False
+    if (restore := replica.pending_restore) is not None and not restore.may_vote_for(request.log_end.epoch):
         return False
     return replica.role.grants_pre_vote() if request.is_pre_vote else replica.role.grants_vote(request.candidate)
 

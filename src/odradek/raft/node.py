@@ -55,6 +55,7 @@ from odradek.raft.messages import (
     VoteResponse,
 )
 from odradek.raft.replica import RaftTimeouts, Replica
+from odradek.raft.restores import Restore
 from odradek.raft.roles.candidate import Candidate
 from odradek.raft.roles.follower import Follower
 from odradek.raft.roles.leader import Leader
@@ -85,6 +86,7 @@ class RaftNode:
         append_time_ms: Callable[[], int],
         bootstrap: tuple[VoterEndpoint, ...] = (),
         joins_by_itself: bool = False,
+        restore: Restore | None = None,
     ) -> None:
         self._replica = Replica(
             local=local,
@@ -96,6 +98,7 @@ class RaftNode:
             append_time_ms=append_time_ms,
             bootstrap=bootstrap,
             joins_by_itself=joins_by_itself,
+            restore=restore,
         )
 
     @property
@@ -196,6 +199,13 @@ class RaftNode:
             Misuse: neither the log nor a snapshot contains one.
         """
         return self._replica.voters
+
+    @property
+    def pending_restore(self) -> Restore | None:
+        return self._replica.pending_restore
+
+    def has_missed_restore(self, peer_epoch: int) -> bool:
+        return self._replica.has_missed_restore(peer_epoch)
 
     def deadline_ms(self) -> int | None:
         """Return when to report `DeadlineReached`, or None if no timer is needed."""
@@ -305,11 +315,12 @@ class RaftNode:
             if is_awaited and isinstance(role, Leader):
                 membership.on_versions(replica, role, node_id, response, now_ms)
             return
-        replica.learn(response.leader, now_ms)
+        if not replica.has_missed_restore(response.leader.epoch):
+            replica.learn(response.leader, now_ms)
         if not is_awaited or replica.role is not role:
             return
-        if response.leader.epoch < replica.epoch:
-            # The peer has an older epoch, or this response type carries no leader. An immediate retry would not help.
+        if response.leader.epoch != replica.epoch:
+            # The peer has an older epoch or another history, or this response type carries no leader. An immediate retry would not help.
             replica.peers.pause(node_id, now_ms)
             return
         match response:

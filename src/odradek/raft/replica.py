@@ -20,6 +20,7 @@ from odradek.raft.events import ProposedBatch
 from odradek.raft.log_outline import LogOutline
 from odradek.raft.messages import NO_LEADER, FetchResponse, KnownLeader, VoterChangeResponse
 from odradek.raft.peer_requests import PeerRequests
+from odradek.raft.restores import Restore, is_later_history
 from odradek.raft.roles.ballots import Ballots
 from odradek.raft.roles.candidate import Candidate
 from odradek.raft.roles.follower import Follower
@@ -65,7 +66,9 @@ class Replica:
         append_time_ms: Callable[[], int],
         bootstrap: tuple[VoterEndpoint, ...] = (),
         joins_by_itself: bool = False,
+        restore: Restore | None = None,
     ) -> None:
+        self._restore = restore
         self.bootstrap = bootstrap
         self.joins_by_itself = joins_by_itself
         self._append_time_ms = append_time_ms
@@ -82,6 +85,8 @@ class Replica:
         # While a fetched snapshot replaces the log, the contents of the log are undefined.
         self.is_installing = False
         self._effects: list[Effect] = []
+        if restore is not None and self.pending_restore is not None and election.epoch < restore.initial_epoch:
+            election = ElectionState(epoch=restore.initial_epoch)
         self._persisted = election
         self._reported = LeadershipChanged(NO_LEADER, -1)
         # If the quorum-state file was lost, the log may have a later epoch. Never start below the log's epoch.
@@ -119,6 +124,16 @@ class Replica:
         be elected (Raft dissertation, section 4.2.2).
         """
         return self.history.may_hold(self.key)
+
+    @property
+    def pending_restore(self) -> Restore | None:
+        """This node's restore, until its log has a record of the new history."""
+        restore = self._restore
+        return None if restore is None or is_later_history(self.log.end.epoch, restore.abandoned_epoch) else restore
+
+    def has_missed_restore(self, peer_epoch: int) -> bool:
+        """Whether this replica must not move to a peer's epoch, because its records are from a history that the peer has abandoned."""
+        return is_later_history(peer_epoch, self.epoch) and self.log.end_offset > 0 and self.pending_restore is None
 
     def do(self, *effects: Effect) -> None:
         """Queue effects after those already queued."""
@@ -217,7 +232,10 @@ class Replica:
     def stand(self, now_ms: int) -> None:
         """Become a candidate in a new epoch. A single voter becomes leader immediately."""
         ballots = Ballots(self.voters, self.key.node_id)
-        self.become(Candidate(epoch=self.epoch + 1, key=self.key, ballots=ballots, election_deadline_ms=self._election_deadline_ms(now_ms)))
+        epoch = self.epoch + 1
+        if (restore := self.pending_restore) is not None:
+            epoch = max(epoch, restore.candidate_epoch(self._append_time_ms()))
+        self.become(Candidate(epoch=epoch, key=self.key, ballots=ballots, election_deadline_ms=self._election_deadline_ms(now_ms)))
         if ballots.is_won:
             self.lead(ballots, now_ms)
 

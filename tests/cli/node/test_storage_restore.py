@@ -90,6 +90,7 @@ def test_restore_changes_nothing_unless_it_fits_and_is_confirmed(formatted, caps
 def test_restore_replaces_each_directory_even_if_one_is_gone(formatted):
     shutil.rmtree("a")
     assert main(["storage", "restore", "old-a", "old-b", "-c", "1.properties", "--yes"]) == 0
+    (formatted / "a" / "odradek-restore-epoch").unlink()
     for name in "ab":
         (formatted / name / "odradek-restore").unlink()
         assert files(formatted / name) == files(formatted / f"old-{name}")

@@ -327,3 +327,32 @@ def test_markers_of_a_transaction_that_is_over_complete_nothing() -> None:
 
     assert scenario.state == "PrepareAbort"
     assert len(scenario.records) - before <= 1
+
+
+@pytest.mark.parametrize("version", [0, 2])
+@pytest.mark.parametrize("is_worn_out", [False, True])
+@pytest.mark.parametrize(("steps", "commits"), [(0, []), (1, [False]), (2, [True])], ids=["idle", "open", "prepared"])
+def test_restore_fences_every_earlier_producer_and_no_later_one(version, is_worn_out, steps, commits):
+    scenario = TransactionScenario(version=version)
+    old = scenario.begin_worn_out() if is_worn_out else scenario.begin()
+    if steps > 0:
+        scenario.add(old, HERE)
+    if steps > 1:
+        scenario.end(old, client_version=version)
+    scenario.restore(50_000_000)
+
+    assert scenario.end(old, client_version=version)[0] is ErrorCode.PRODUCER_FENCED
+    scenario.advance(0)
+    scenario.give_producer_ids()
+    scenario.write_markers()
+    assert [is_commit for _, is_commit in scenario.markers.get(HERE, [])] == commits
+    # The lost history may have reached any epoch, or another id.
+    for lost in (old, (old[0], old[1] + 1), (old[0] + 1, 0)):
+        codes = [scenario.add(lost, HERE), scenario.verify(ID, lost, HERE), scenario.end(lost)[0], scenario.init(known=lost)[0]]
+        assert set(codes) == {ErrorCode.PRODUCER_FENCED}
+
+    new = scenario.begin()
+    scenario.add(new, THERE)
+    scenario.reload()
+    scenario.advance(0)
+    assert scenario.end(new, client_version=version)[0] is ErrorCode.NONE

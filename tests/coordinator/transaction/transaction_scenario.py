@@ -9,6 +9,7 @@ from collections.abc import Callable
 from dataclasses import replace
 
 from odradek.base.error_codes import ErrorCode
+from odradek.base.restored_history import first_producer_id
 from odradek.coordinator.record import MessageRecord, decode_record
 from odradek.coordinator.shard import Moment, Outcome, Refusal, Response, Ticket, code_of
 from odradek.coordinator.transaction.ending import ProducerAfterEnd
@@ -20,6 +21,7 @@ from odradek.coordinator.transaction.transaction import EPOCH_MAX, NO_EPOCH, Tra
 from odradek.metadata.delta import MetadataDelta
 from odradek.metadata.feature_levels import TRANSACTION_VERSION
 from odradek.metadata.image import EMPTY_IMAGE, MetadataImage
+from odradek.metadata.restore_generation import generation_record
 from odradek.protocol.internal_records.metadata import FeatureLevelRecord
 from odradek.protocol.messages.init_producer_id import InitProducerIdRequest, InitProducerIdResponse
 from tests.coordinator.transaction.transaction_fields import changed, fields_of
@@ -159,6 +161,14 @@ class TransactionScenario:
         self.needed = []
         self.shard = self._replayed()
         self._take(self.shard.on_loaded(self.image, self.now))
+
+    def restore(self, generation):
+        """Load the records in a restored cluster."""
+        delta = MetadataDelta(self.image)
+        delta.replay(generation_record(generation))
+        self.image = delta.apply(offset=2, epoch=2, append_time_ms=START_MS)
+        self._producer_ids = first_producer_id(generation)
+        self.reload()
 
     # The log
 

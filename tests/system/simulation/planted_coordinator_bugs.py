@@ -100,7 +100,7 @@ def fenced_producers_are_believed() -> Iterator[None]:
         return ending_in_new_protocol(transaction, producer_id, transaction.epoch if is_open else epoch, is_commit=is_commit)
 
     with ExitStack() as patches:
-        patches.enter_context(patch.object(transaction_shard, "_refusal_of_partitions", refusal))
+        patches.enter_context(patch.object(TransactionShard, "_refusal_of_partitions", staticmethod(refusal)))
         patches.enter_context(patch.object(transaction_shard, "ending_in_old_protocol", believe_old))
         patches.enter_context(patch.object(transaction_shard, "ending_in_new_protocol", believe_new))
         yield

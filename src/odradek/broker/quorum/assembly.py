@@ -45,6 +45,7 @@ from odradek.raft import metadata_log as metadata_log_files
 from odradek.raft.metadata_log import MetadataLog
 from odradek.raft.node import RaftTimeouts
 from odradek.raft.quorum_state_file import QuorumStateFile
+from odradek.raft.restore_file import read_restore
 from odradek.raft.snapshot_schedule import SnapshotSettings
 from odradek.raft.wire.common import Dialect
 from odradek.storage.directories.log_directories import LogDirectories
@@ -162,6 +163,7 @@ def _raft_driver(resources: Resources, cluster_id: str, directory_id: Uuid, *, w
         static_voters=static_voters(settings),
         bootstrap=bootstrap_controllers(settings),
         joins_by_itself=is_controller(settings) and settings[setting.CONTROLLER_QUORUM_AUTO_JOIN_ENABLE],
+        restore=read_restore(resources.filesystem, metadata_log_directory(settings)),
         timeouts=RaftTimeouts(
             election_timeout_ms=settings[setting.CONTROLLER_QUORUM_ELECTION_TIMEOUT_MS],
             fetch_timeout_ms=settings[setting.CONTROLLER_QUORUM_FETCH_TIMEOUT_MS],

@@ -35,6 +35,7 @@ from odradek.broker.quorum.committed_metadata import CommittedMetadata
 from odradek.broker.quorum.controller_schedule import MORE_WORK_PAUSE_MS, ControllerSchedule, ControllerTimes
 from odradek.broker.quorum.decision_gate import DecisionGate
 from odradek.broker.quorum.election_slices import elect_in_slices
+from odradek.broker.quorum.fencing_log import log_fencing
 from odradek.broker.quorum.metadata_flush import SHORTAGE_RETRY_S
 from odradek.broker.quorum.metadata_publisher import MetadataPublisher
 from odradek.broker.quorum.raft_driver import RaftDriver
@@ -43,7 +44,7 @@ from odradek.broker.quorum.snapshot_writer import SnapshotWriter
 from odradek.broker.quorum.staged_decision import StagedDecision
 from odradek.controller import elections, features
 from odradek.controller.controller import Controller, MetadataUpdate, Situation
-from odradek.controller.new_history import new_history_records
+from odradek.controller.new_history import new_history_records, required_generation
 from odradek.metadata.record_codec import MetadataRecord, encode_metadata_records
 from odradek.protocol import api_keys
 from odradek.protocol.internal_records.metadata import NoOpRecord
@@ -204,7 +205,7 @@ class ControllerDriver:
             if not await self.wait_until_writable():
                 raise RequestRefused(ErrorCode.NOT_CONTROLLER, "The controller of this node is not active.")
             started_ms = self._clock.monotonic_ms()
-        staged = self._stage(decision.records, is_atomic=decision.is_atomic)
+        staged = self._stage(decision.records, is_atomic=decision.is_atomic, request=message)
         self._gate.on_decided(self._clock.monotonic_ms() - started_ms)
         if staged is not None:
             await staged.outcome()
@@ -291,8 +292,9 @@ class ControllerDriver:
         self._next_offset = node.log_end_offset
         assert self._committed.next_offset == self._next_offset, f"active at {self._next_offset}, replayed to {self._committed.next_offset}"
         records = self._controller.activate(self._bootstrap, self._clock.monotonic_ms(), is_starting=self._is_starting)
-        if restoring := new_history_records(self._controller.image, self._restored_generation):
-            log.info("starting a new history after a restore", extra={"leader_epoch": self._restored_generation})
+        generation = required_generation(self._controller.image, node.epoch, self._restored_generation, self._clock.now_ms())
+        if restoring := new_history_records(self._controller.image, generation):
+            log.info("starting a new history after a restore", extra={"leader_epoch": generation})
         records += restoring
         self._active_epoch = node.epoch
         self._stage(records, is_atomic=not restoring)
@@ -326,7 +328,9 @@ class ControllerDriver:
             principal=principal,
         )
 
-    def _stage(self, records: Sequence[MetadataRecord], *, is_atomic: bool = True, is_rest: bool = False) -> StagedDecision | None:
+    def _stage(
+        self, records: Sequence[MetadataRecord], *, is_atomic: bool = True, is_rest: bool = False, request: Message | None = None
+    ) -> StagedDecision | None:
         """Apply a decision's records, or their first slice, to the controller and queue them. Returns what the response must wait for.
 
         With `is_rest`, the records continue the decision whose previous slice has just been committed.
@@ -357,7 +361,7 @@ class ControllerDriver:
             self._controller.go_back_to(before)
             raise
         self._next_offset += len(records)
-        staged = StagedDecision(records, values, update, rest)
+        staged = StagedDecision(records, values, update, rest, request)
         self._gate.set_partly_staged(bool(rest))
         self._staged.append(staged)
         self._work.set()
@@ -389,6 +393,7 @@ class ControllerDriver:
         self._snapshots.on_records(sum(len(batch.data) for batch in batches))
         for staged in self._committing:
             assert staged.update.image.offset < high_watermark, "published before it was committed"
+            log_fencing(self._publisher.image.cluster, staged.update.image.cluster, staged.request, self._controller)
             self._committed.publish(staged.update)
             self._complete_or_continue(staged)
         self._committing = []
@@ -398,7 +403,7 @@ class ControllerDriver:
         if not committed.rest:
             committed.complete()
             return
-        following = self._stage(committed.rest, is_atomic=False, is_rest=True)
+        following = self._stage(committed.rest, is_atomic=False, is_rest=True, request=committed.request)
         assert following is not None
         following.waiting = committed.waiting
 

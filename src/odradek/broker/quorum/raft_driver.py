@@ -26,6 +26,7 @@ from odradek.broker.quorum.disk_work import DiskWork
 from odradek.broker.quorum.ended_voters import EndedVoters
 from odradek.broker.quorum.metadata_flush import MetadataFlush
 from odradek.broker.quorum.raft_peers import RaftPeers
+from odradek.broker.quorum.restore_watch import RestoreWatch
 from odradek.broker.quorum.stored_quorum import quorum_history
 from odradek.net.peer_client import PeerClient
 from odradek.raft.effects import (
@@ -68,6 +69,7 @@ from odradek.raft.messages import NO_LEADER, FetchRequest, FetchSnapshotResponse
 from odradek.raft.metadata_log import MetadataLog
 from odradek.raft.node import RaftNode, RaftTimeouts
 from odradek.raft.quorum_state_file import QuorumStateFile
+from odradek.raft.restores import Restore
 from odradek.raft.snapshot_files import Snapshot, SnapshotId
 from odradek.raft.voters import Voter, VoterEndpoint, VoterSet
 from odradek.raft.wire.common import PART_BYTES_MAX, RESPONSE_BYTES_MAX, Dialect
@@ -118,6 +120,7 @@ class RaftDriver:
         # Called with a node's id each time that node refuses a connection.
         self.on_ended: Callable[[int], None] = _nothing
         self._ended = EndedVoters(lambda: self._node.voter_ids)
+        self._restores = RestoreWatch(node)
         # The monotonic time of the last message from each node. A new leader has no other information about silent nodes.
         self.heard_at_ms: dict[int, int] = {}
         # The number of snapshots installed from the leader.
@@ -135,6 +138,7 @@ class RaftDriver:
         static_voters: VoterSet | None,
         bootstrap: tuple[VoterEndpoint, ...],
         joins_by_itself: bool = False,
+        restore: Restore | None = None,
         timeouts: RaftTimeouts,
         peers: RaftPeers,
         clock: Clock,
@@ -164,6 +168,7 @@ class RaftDriver:
             append_time_ms=clock.now_ms,
             bootstrap=bootstrap,
             joins_by_itself=joins_by_itself,
+            restore=restore,
         )
         return cls(node, metadata_log, quorum_state, peers, clock, pool)
 
@@ -195,7 +200,7 @@ class RaftDriver:
         return self._peers.client
 
     def check(self) -> None:
-        """Raise the replica's fatal error (StorageFailure, OSError or CorruptRecords), if it has one."""
+        """Raise the replica's fatal error (StorageFailure, OSError, CorruptRecords or StartRefused), if it has one."""
         if self._failure is not None:
             raise self._failure
 
@@ -321,6 +326,8 @@ class RaftDriver:
             self.on_change()
 
     def _on_outcome(self, outcome: ResponseReceived | RequestFailed) -> None:
+        with self._failing():
+            self._restores.check(outcome)
         self._take(outcome)
         # A VersionsRequest probes the address that an operator gave for a new voter. A refusal there may only mean a typo.
         if isinstance(outcome, RequestFailed) and outcome.is_refused and not isinstance(outcome.request, VersionsRequest):
@@ -401,10 +408,10 @@ class RaftDriver:
 
     @contextmanager
     def _failing(self) -> Iterator[None]:
-        """Treat a disk error in this block as fatal for the replica."""
+        """Treat a disk error or a missed restore in this block as fatal for the replica."""
         try:
             yield
-        except (OSError, StorageFailure, CorruptRecords) as error:
+        except (OSError, StorageFailure, CorruptRecords, StartRefused) as error:
             self._fail(error)
 
     def _fail(self, error: BaseException) -> None:

@@ -10,6 +10,7 @@ from odradek.base.errors import RequestRefused
 from odradek.base.quick_dataclass import dataclass
 from odradek.controller.controller import MetadataUpdate
 from odradek.metadata.record_codec import MetadataRecord
+from odradek.protocol.message import Message
 
 
 @dataclass(slots=True)
@@ -24,6 +25,7 @@ class StagedDecision:
     values: Sequence[bytes]
     update: MetadataUpdate
     rest: Sequence[MetadataRecord] = ()
+    request: Message | None = None
     waiting: list[asyncio.Future[None]] = field(default_factory=list)
 
     def outcome(self) -> asyncio.Future[None]:

@@ -24,6 +24,7 @@ from odradek.cli.storage.restore_plan import DirectoryRestore, log_directories_i
 from odradek.config.broker.node_settings import NODE_ID
 from odradek.config.broker.precedence import log_directories, metadata_log_directory
 from odradek.config.broker.settings_file import load_broker_settings
+from odradek.raft.restore_file import ABANDONED_EPOCH_FILE, abandon_history
 from odradek.storage.directories.log_directory import LOCK_FILE
 from odradek.storage.directories.restore_marker import RESTORE_MARKER, mark_restored, mark_restoring, restored_generation
 from odradek.storage.files.filesystem import RealFileSystem
@@ -62,11 +63,14 @@ def run(options: argparse.Namespace) -> int:
         for directory in directories if copies else ():
             directory.mkdir(parents=True, exist_ok=True)
             mark_restoring(filesystem, str(directory))
+            abandon_history(filesystem, str(directory))
         for one in copies:
             _replace(one)
         for directory in directories:
+            abandon_history(filesystem, str(directory))
             mark_restored(filesystem, str(directory), generation)
-            _copy_owner(directory, directory / RESTORE_MARKER)
+            for path in filter(Path.exists, (directory / RESTORE_MARKER, directory / ABANDONED_EPOCH_FILE)):
+                _copy_owner(directory, path)
     print(f"restored {', '.join(str(one.target) for one in plan)}; leader epochs and schema ids continue at {generation}")
     print("Restore every node of the cluster before you start any of them.")
     return ExitCode.DONE

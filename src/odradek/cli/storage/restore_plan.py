@@ -12,12 +12,13 @@ from odradek.broker.formatting import HARMLESS_NAMES
 from odradek.cli.node.cluster_folder import CLUSTER_PROPERTIES
 from odradek.cli.problems import CommandFailed
 from odradek.raft.metadata_log import metadata_log_directory
+from odradek.raft.restore_file import ABANDONED_EPOCH_FILE
 from odradek.storage.directories.meta_properties import META_PROPERTIES, MetaProperties, read_meta_properties
 from odradek.storage.directories.restore_marker import RESTORE_MARKER, restored_generation
 from odradek.storage.files.filesystem import RealFileSystem
 
 # These are neither deleted nor copied at the top of a log directory.
-KEPT_NAMES: Final = HARMLESS_NAMES | {RESTORE_MARKER}
+KEPT_NAMES: Final = HARMLESS_NAMES | {RESTORE_MARKER, ABANDONED_EPOCH_FILE}
 
 
 @final

@@ -347,8 +347,10 @@ class ProducerIdentity:
         late = f"the transaction took longer than {self._timeout_ms} ms (transaction.timeout.ms)"
         if is_late and not is_final:
             return TransactionAborted(f"{late}, and was aborted")
-        cause = f"another producer now uses transactional.id {self._transactional_id!r}"
-        return Fenced(f"{cause}{', or ' + late if is_late else ''}: this producer is fenced and must be closed")
+        cause = f"another producer now uses transactional.id {self._transactional_id!r}, or the cluster was restored"
+        error = Fenced(f"{cause}{', or ' + late if is_late else ''}: this producer is fenced and must be closed")
+        error.producer = (self._transactional_id or "", self._accumulator.identity.producer_id, self._accumulator.identity.epoch)
+        return error
 
     def _raise_failure(self) -> None:
         if self._fenced is not None:

@@ -8,6 +8,9 @@ from collections.abc import Awaitable, Callable
 from dataclasses import replace
 from typing import Any
 
+from odradek.client import Admin
+from odradek.client.errors import Fenced
+from odradek.client.history.fencing import is_fenced_by_restore
 from odradek.connect.connectors.cdc.record_format import CdcSource
 from odradek.connect.core.connector_settings import SinkSettings, SourceSettings
 from odradek.connect.core.error_handling import ErrorRules
@@ -59,7 +62,20 @@ async def _run_task(plan: TaskPlan, host: Host, signals: Signals, rng: random.Ra
         finally:
             await letters.close()
     else:
-        await _run_source(plan, connector, host, signals, rng)
+        await _run_source_across_restores(plan, connector, host, signals, rng)
+
+
+async def _run_source_across_restores(
+    plan: TaskPlan, connector: type[SourceConnector[Any]], host: Host, signals: Signals, rng: random.Random
+) -> None:
+    while True:
+        try:
+            return await _run_source(plan, connector, host, signals, rng)
+        except Fenced as fenced:
+            async with Admin(settings=plan.client.admin()) as admin:
+                if not await is_fenced_by_restore(admin, fenced):
+                    raise
+            log.info("restarting a source because Kafka was restored", extra={"task": str(plan.id)})
 
 
 async def _run_source(plan: TaskPlan, connector: type[SourceConnector[Any]], host: Host, signals: Signals, rng: random.Random) -> None:

@@ -3,6 +3,10 @@
 It handles InitProducerId, AddPartitionsToTxn and EndTxn. A transaction ends in two phases. First the decision is written. Once that is
 committed, the producer gets its response, and `MarkersDue` makes the runtime write a marker to every partition of the transaction. The
 runtime then calls `markers_written`. After a crash, the markers of every prepared transaction are written again, which is harmless.
+
+After a restore, a producer's current transaction may not be the one in the log, even if their epochs are equal. So all producer ids from
+before the restore are fenced, and their open transactions are aborted.
+
 Compiled by mypyc; the module also runs interpreted.
 """
 
@@ -13,6 +17,7 @@ from typing import Final, final
 
 from odradek.base.error_codes import NO_ERROR, ErrorCode
 from odradek.base.identifiers import NO_PRODUCER_ID
+from odradek.base.restored_history import first_producer_id
 from odradek.coordinator.deadlines import Deadlines
 from odradek.coordinator.latest_records import LatestRecords
 from odradek.coordinator.record import CoordinatorRecord, MessageRecord
@@ -36,6 +41,7 @@ from odradek.coordinator.transaction.transaction import (
 from odradek.metadata.delta import MetadataDelta
 from odradek.metadata.feature_levels import TRANSACTION_VERSION
 from odradek.metadata.image import MetadataImage
+from odradek.metadata.restore_generation import generation_of
 from odradek.protocol.internal_records.transaction import TransactionLogKey, TransactionLogValue
 from odradek.protocol.messages.init_producer_id import InitProducerIdRequest, InitProducerIdResponse
 
@@ -102,6 +108,8 @@ class TransactionShard:
         self._deadlines: Deadlines[Action] = Deadlines()
         # The cluster's transaction version.
         self._version = 0
+        # Lower producer ids are from before the latest restore.
+        self._first_producer_id = 0
 
     def get(self, transactional_id: str) -> Transaction | None:
         return self._transactions.get(transactional_id)
@@ -112,7 +120,10 @@ class TransactionShard:
     def needs_producer_id(self, transactional_id: str) -> bool:
         """Whether InitProducerId or EndTxn may need a new producer id now."""
         transaction = self._transactions.get(transactional_id)
-        return transaction is None or is_epoch_exhausted(transaction.epoch)
+        return transaction is None or is_epoch_exhausted(transaction.epoch) or self._predates_restore(transaction.producer_id)
+
+    def _predates_restore(self, producer_id: int) -> bool:
+        return 0 <= producer_id < self._first_producer_id
 
     # InitProducerId
 
@@ -134,7 +145,7 @@ class TransactionShard:
         if transaction.state in PREPARED:
             # Validate the producer id on the retry, because completing this transaction may change the id.
             return _refused_init(ticket, ErrorCode.CONCURRENT_TRANSACTIONS)
-        if expected is not None and not _may_be_its_own(transaction, *expected):
+        if expected is not None and (self._predates_restore(expected[0]) or not _may_be_its_own(transaction, *expected)):
             return _refused_init(ticket, ErrorCode.PRODUCER_FENCED)
         if transaction.state is ONGOING:
             return self._abort(transaction, fresh_producer_id, now, [(ticket, _init_response(ErrorCode.CONCURRENT_TRANSACTIONS))])
@@ -146,7 +157,8 @@ class TransactionShard:
     def _begun(
         self, transaction: Transaction, expected: tuple[int, int] | None, timeout_ms: int, fresh_producer_id: int, now: Moment
     ) -> Transaction | None:
-        if transaction.is_epoch_exhausted and (expected is None or expected[1] == transaction.epoch):
+        is_replaced = self._predates_restore(transaction.producer_id) and fresh_producer_id != NO_PRODUCER_ID
+        if (is_replaced or transaction.is_epoch_exhausted) and (expected is None or expected[1] == transaction.epoch):
             return transaction.with_other_producer_id(fresh_producer_id, timeout_ms, now.wall_ms, is_epoch_remembered=expected is not None)
         return transaction.with_next_epoch(timeout_ms, None if expected is None else expected[1], now.wall_ms)
 
@@ -179,7 +191,7 @@ class TransactionShard:
         if transaction is not None and transaction.state in PREPARED:
             # The producer may already be using the id and epoch of its next transaction.
             return Outcome.refusal(ticket, ErrorCode.CONCURRENT_TRANSACTIONS)
-        code = _refusal_of_partitions(transaction, transactional_id, producer)
+        code = self._refusal_of_partitions(transaction, transactional_id, producer)
         if transaction is None or code is not NO_ERROR:
             return Outcome.refusal(ticket, code)
         if transaction.state is ONGOING and partitions <= transaction.partitions:
@@ -195,7 +207,7 @@ class TransactionShard:
         been deposed never commits that state.
         """
         transaction = self._transactions.get(transactional_id)
-        code = _refusal_of_partitions(transaction, transactional_id, producer)
+        code = self._refusal_of_partitions(transaction, transactional_id, producer)
         if transaction is None:
             return code
         if code is NO_ERROR and partition in transaction.partitions:
@@ -203,6 +215,17 @@ class TransactionShard:
         if self._offsets[transactional_id] >= high_watermark:
             return ErrorCode.CONCURRENT_TRANSACTIONS
         return ErrorCode.TRANSACTION_ABORTABLE if code is NO_ERROR else code
+
+    def _refusal_of_partitions(self, transaction: Transaction | None, transactional_id: str, producer: tuple[int, int]) -> ErrorCode:
+        if not transactional_id:
+            return ErrorCode.INVALID_REQUEST
+        if self._predates_restore(producer[0]):
+            return ErrorCode.PRODUCER_FENCED
+        if transaction is None or transaction.producer_id != producer[0]:
+            return ErrorCode.INVALID_PRODUCER_ID_MAPPING
+        if transaction.epoch != producer[1]:
+            return ErrorCode.PRODUCER_FENCED
+        return ErrorCode.CONCURRENT_TRANSACTIONS if transaction.state in PREPARED else NO_ERROR
 
     # EndTxn
 
@@ -220,6 +243,8 @@ class TransactionShard:
         """Commit or abort. The response is sent once the decision is durable, and the markers are written afterwards."""
         if not transactional_id:
             return Outcome.refusal(ticket, ErrorCode.INVALID_REQUEST)
+        if self._predates_restore(producer[0]):
+            return Outcome.refusal(ticket, ErrorCode.PRODUCER_FENCED)
         transaction = self._transactions.get(transactional_id)
         if transaction is None:
             return Outcome.refusal(ticket, ErrorCode.INVALID_PRODUCER_ID_MAPPING)
@@ -282,15 +307,20 @@ class TransactionShard:
 
     def on_loaded(self, image: MetadataImage, now: Moment) -> Outcome:
         """Start the timers, and resend the markers of prepared transactions, which may not have reached every partition."""
-        self._version = _version_of(image)
+        self._follow(image)
         settings = self._settings()
-        self._deadlines.set("abort", now.monotonic_ms + settings.abort_interval_ms, self._abort_timed_out)
+        delay_ms = 0 if any(self._must_abort(one, now) for one in self) else settings.abort_interval_ms
+        self._deadlines.set("abort", now.monotonic_ms + delay_ms, self._abort_timed_out)
         self._deadlines.set("expiry", now.monotonic_ms + settings.id_expiration_interval_ms, self._expire_ids)
         return Outcome(effects=[MarkersDue(it) for it in self if it.state in PREPARED])
 
     def on_metadata_update(self, delta: MetadataDelta, image: MetadataImage, now: Moment) -> Iterable[Outcome]:
-        self._version = _version_of(image)
+        self._follow(image)
         return ()
+
+    def _follow(self, image: MetadataImage) -> None:
+        self._version = _version_of(image)
+        self._first_producer_id = first_producer_id(generation_of(image))
 
     # Timers
 
@@ -301,10 +331,13 @@ class TransactionShard:
         while (action := self._deadlines.take_due(now.monotonic_ms)) is not None:
             yield from action(now)
 
+    def _must_abort(self, transaction: Transaction, now: Moment) -> bool:
+        return transaction.is_timed_out(now.wall_ms) or (transaction.state is ONGOING and self._predates_restore(transaction.producer_id))
+
     def _abort_timed_out(self, now: Moment) -> Iterator[Outcome]:
         self._deadlines.set("abort", now.monotonic_ms + self._settings().abort_interval_ms, self._abort_timed_out)
         for transaction in self:
-            if not transaction.is_timed_out(now.wall_ms):
+            if not self._must_abort(transaction, now):
                 continue
             if transaction.is_epoch_exhausted and self._version >= EPOCH_BUMP_VERSION:
                 yield Outcome(effects=[ProducerIdNeeded(transaction.transactional_id)])
@@ -314,7 +347,7 @@ class TransactionShard:
     def abort_timed_out(self, transactional_id: str, fresh_producer_id: int, now: Moment) -> Outcome:
         """Abort a timed-out transaction with the new producer id that `ProducerIdNeeded` requested."""
         transaction = self._transactions.get(transactional_id)
-        if transaction is None or not transaction.is_timed_out(now.wall_ms):
+        if transaction is None or not self._must_abort(transaction, now):
             return Outcome()
         return self._abort(transaction, fresh_producer_id, now)
 
@@ -332,16 +365,6 @@ def _may_be_its_own(transaction: Transaction, producer_id: int, epoch: int) -> b
     if transaction.epoch == NO_EPOCH or producer_id == transaction.producer_id:
         return True
     return producer_id == transaction.previous_producer_id and is_epoch_exhausted(epoch)
-
-
-def _refusal_of_partitions(transaction: Transaction | None, transactional_id: str, producer: tuple[int, int]) -> ErrorCode:
-    if not transactional_id:
-        return ErrorCode.INVALID_REQUEST
-    if transaction is None or transaction.producer_id != producer[0]:
-        return ErrorCode.INVALID_PRODUCER_ID_MAPPING
-    if transaction.epoch != producer[1]:
-        return ErrorCode.PRODUCER_FENCED
-    return ErrorCode.CONCURRENT_TRANSACTIONS if transaction.state in PREPARED else NO_ERROR
 
 
 def _version_of(image: MetadataImage) -> int:
