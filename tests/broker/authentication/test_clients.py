@@ -17,7 +17,8 @@ import kafka  # type: ignore[import-untyped]
 import pytest
 
 from odradek.base.identifiers import TopicPartition
-from odradek.client import CredentialsRejected
+from odradek.cli.main import main
+from odradek.client import Admin, CredentialsRejected
 from odradek.client.consumer.consumer import Consumer
 from odradek.client.errors import ClientError
 from odradek.client.producer.producer import Producer
@@ -168,6 +169,45 @@ def test_producer_reports_a_wrong_password_without_waiting_for_max_block_ms(ways
                     await call()
 
     asyncio.run(produce())
+
+
+WRONG = {"security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "PLAIN", "sasl.username": "anna", "sasl.password": "wrong"}
+
+
+@pytest.mark.parametrize("kind", ["admin", "assigned", "classic", "consumer", "transactional"])
+def test_other_clients_report_a_wrong_password_without_a_timeout(ways, kind):
+    address = ways["SASL_PLAINTEXT"].address
+
+    async def use():
+        if kind == "admin":
+            async with Admin(address, WRONG) as admin:
+                await admin.describe_cluster()
+        elif kind == "transactional":
+            async with Producer(address, WRONG | {"transactional.id": "denied"}):
+                pass
+        else:
+            group = {} if kind == "assigned" else {"group.id": "denied", "group.protocol": kind}
+            async with Consumer(address, WRONG | group) as consumer:
+                await (consumer.subscribe(["denied"]) if group else consumer.assign([TopicPartition("denied", 0)]))
+                await consumer.get_many(timeout_s=WAIT_S)
+
+    with pytest.raises(ClientError, match="Authentication failed") as caught:
+        asyncio.run(use())
+    assert any(isinstance(one, CredentialsRejected) for one in (caught.value, caught.value.__cause__))
+
+
+@pytest.mark.parametrize(
+    "words", ["topic list", "group list", "consume denied", "consume denied --group g", "generate orders --to denied -n 1"]
+)
+def test_commands_report_a_wrong_password_without_a_timeout(ways, words, tmp_path, monkeypatch, capsys):
+    monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
+    (tmp_path / "client").write_text("\n".join(map("=".join, WRONG.items())))
+    assert main(["context", "add", "wrong", "-b", ways["SASL_PLAINTEXT"].address, "--config", str(tmp_path / "client")]) == 0
+    capsys.readouterr()
+    assert main([*words.split(), "--context", "wrong"]) != 0
+    message = capsys.readouterr().err
+    assert "Authentication failed" in message
+    assert "within" not in message
 
 
 # The others log what they were told, and say something else.

@@ -187,6 +187,7 @@ class Consumer(RecordStream[KeyOrBytes, ValueOrBytes], ReadingPositions, Partiti
             age_ms_max=self._settings[METADATA_MAX_AGE_MS],
             may_create=self._settings[setting.ALLOW_AUTO_CREATE_TOPICS],
             on_change=self._on_metadata,
+            on_rejection=lambda _: self._wake_for_error(),
         )
         self._topics = WatchedTopics(self._positions, self._leaders, self._group_requester, self._timeout_s)
         self._finder = PositionFinder(
@@ -464,9 +465,12 @@ class Consumer(RecordStream[KeyOrBytes, ValueOrBytes], ReadingPositions, Partiti
         idle_s = self._clock() - self._polled_s - self._fresh_s
         return idle_s < self._max_poll_interval_s or self._rebalancing.is_poll_waiting_for_commit
 
-    def _on_metadata(self) -> None:
+    def _wake_for_error(self) -> None:
         if self._topics.find_error():
             self._fetcher.arrived.set()
+
+    def _on_metadata(self) -> None:
+        self._wake_for_error()
         self._subscribe_member()
         if self._member is not None:
             self._member.on_topics()

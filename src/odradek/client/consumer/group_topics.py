@@ -10,7 +10,7 @@ from odradek.client.connection.requester import Deadline, Requester
 from odradek.client.connection.topic_leaders import TopicLeaders
 from odradek.client.consumer.core.positions import Positions
 from odradek.client.consumer.core.subscription import Subscription
-from odradek.client.errors import Refused
+from odradek.client.errors import ClientError, Refused
 
 # Waiting does not help with these errors, unlike with a topic that does not exist yet.
 _REASONS: Final[Mapping[int, str]] = {
@@ -54,14 +54,17 @@ class WatchedTopics:
         return self._is_error_due
 
     def raise_error(self) -> None:
-        """Raise Refused, once per metadata refresh, if a subscribed topic is invalid or access to it is denied."""
+        """Raise, once per metadata refresh, if a subscribed topic is invalid or denied, or the credentials are rejected."""
         if self._is_error_due:
             self._is_error_due = False
             if (error := self._error()) is not None:
                 raise error
 
-    def _error(self) -> Refused | None:
-        for name in self.subscription.names if self.subscription is not None else ():
+    def _error(self) -> ClientError | None:
+        # A group member reports this itself.
+        if self.subscription is None:
+            return self._leaders.rejection
+        for name in self.subscription.names:
             if (code := self._leaders.error_of(name)) in _REASONS:
                 return Refused(code, f"{name!r} {_REASONS[code]}")
         return None
