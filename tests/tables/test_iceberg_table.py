@@ -22,9 +22,10 @@ from sqlalchemy import Engine, event
 from odradek.base.errors import Misuse
 from odradek.records.record import Record
 from odradek.tables.catalog import CATALOG_NAME, catalog_properties
-from odradek.tables.iceberg_table import OFFSETS_SUMMARY, TIMESTAMP_MS_MAX, AnotherTopic, IcebergTable, OffsetsMoved
+from odradek.tables.iceberg_table import TIMESTAMP_MS_MAX, AnotherTopic, IcebergTable, OffsetsMoved
 from odradek.tables.layout import Form, Layout
 from odradek.tables.log_position import LogPosition
+from odradek.tables.table_positions import OFFSETS_SUMMARY
 from tests.support import duckdb_iceberg
 from tests.tables.test_layout import raw, valued
 

@@ -26,18 +26,19 @@ LOCAL_SCHEME: Final = "file://"
 def catalog_properties(warehouse: str, catalog: str, environment: Mapping[str, str]) -> dict[str, str]:
     """Build pyiceberg's catalog properties.
 
-    `warehouse` is a directory or an object store location (s3://BUCKET/PATH). `catalog` is empty, a REST catalog URL, or an SQLAlchemy
-    database URL. Other properties, such as a token, come from pyiceberg's own configuration.
+    `warehouse` is a directory, an object store location (s3://BUCKET/PATH), or its name in a REST catalog. `catalog` is empty, a REST
+    catalog URL, or an SQLAlchemy database URL. Other properties, such as a token, come from pyiceberg's own configuration.
 
     Raises:
         Misuse: the warehouse is missing, or is remote without a catalog.
     """
     if not warehouse:
         raise Misuse("a table needs a warehouse: the directory, or s3://BUCKET/PATH, for its files")
-    is_local = "://" not in warehouse or warehouse.startswith(LOCAL_SCHEME)
+    is_rest = catalog.partition("://")[0] in _REST_SCHEMES
+    is_local = warehouse.startswith((LOCAL_SCHEME, "/", "./", "../")) or not (is_rest or "://" in warehouse)
     location = Path(warehouse.removeprefix(LOCAL_SCHEME)).absolute() if is_local else None
     properties = {"warehouse": warehouse if location is None else f"{LOCAL_SCHEME}{location}"} | _store(environment)
-    if catalog.partition("://")[0] in _REST_SCHEMES:
+    if is_rest:
         return properties | {"type": "rest", "uri": catalog}
     if not catalog:
         if location is None:

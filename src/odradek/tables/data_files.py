@@ -18,6 +18,7 @@ from pyiceberg.schema import sanitize_column_names
 from pyiceberg.table import FileScanTask, Table, TableProperties
 from pyiceberg.typedef import Record
 
+from odradek.tables.file_names import locations
 from odradek.tables.projection import projected
 
 # The field ids that the specification reserves for position delete files.
@@ -42,7 +43,7 @@ def write_rows(table: Table, rows: pa.Table) -> list[DataFile]:
     source, target = pyarrow_to_schema(rows.schema, name_mapping=table.schema().name_mapping), sanitize_column_names(table.schema())
     files = []
     for batches in bin_pack_arrow_table(rows, target_file_bytes(table)):
-        output = table.io.new_output(table.location_provider().new_data_location(f"{uuid4()}.parquet"))
+        output = table.io.new_output(locations(table).new_data_location(f"{uuid4()}.parquet"))
         with FileFormatFactory.get(FileFormat.PARQUET).create_writer(output, target, table.properties) as writer:
             writer.write(pa.Table.from_batches([projected(one, source, target, has_field_ids=True) for one in batches]))
         files.append(_file_entry(DataFileContent.DATA, output, **writer.result().to_serialized_dict()))
@@ -74,7 +75,7 @@ def read_deletes(table: Table, task: FileScanTask) -> pa.Array:
 def write_deletes(table: Table, data_file: DataFile, positions: pa.Array) -> DataFile:
     """Write a delete file for one data file."""
     paths = pa.DictionaryArray.from_arrays(pa.repeat(pa.scalar(0, pa.int32()), len(positions)), [data_file.file_path])
-    output = table.io.new_output(table.location_provider().new_data_location(f"{uuid4()}-deletes.parquet"))
+    output = table.io.new_output(locations(table).new_data_location(f"{uuid4()}-deletes.parquet"))
     with output.create() as stream:
         rows = pa.Table.from_arrays([paths, positions.sort()], schema=_DELETES)
         pq.write_table(rows, stream, compression="zstd", use_dictionary=["file_path"], store_schema=False)

@@ -29,19 +29,19 @@ class DurableFileIO(FileIO):  # type: ignore[misc]
 
     def __init__(self, properties: Properties = EMPTY_DICT) -> None:
         super().__init__(properties)
-        self._arrow = ProfileFileIO(properties)
+        self.arrow = ProfileFileIO(properties)
 
     def new_input(self, location: str) -> InputFile:
-        return self._arrow.new_input(location)
+        return self.arrow.new_input(location)
 
     def new_output(self, location: str) -> OutputFile:
-        scheme, _, path = self._arrow.parse_location(location)
+        scheme, _, path = self.arrow.parse_location(location)
         if f"{scheme}://" != LOCAL_SCHEME:
-            return self._arrow.new_output(location)
-        return _DurableOutputFile(Path(path), self._arrow.new_input(location))
+            return self.arrow.new_output(location)
+        return _DurableOutputFile(Path(path), self.arrow.new_input(location))
 
     def delete(self, location: str | InputFile | OutputFile) -> None:
-        self._arrow.delete(location if isinstance(location, str) else location.location)
+        self.arrow.delete(location if isinstance(location, str) else location.location)
 
 
 @final

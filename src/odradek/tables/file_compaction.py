@@ -15,8 +15,9 @@ from pyiceberg.table import FileScanTask, Table
 from pyiceberg.utils.properties import property_as_bool
 
 from odradek.tables.data_files import exclusive_deletes, read_rows, target_file_bytes, write_rows
-from odradek.tables.iceberg_table import offsets_summary
+from odradek.tables.orphan_files import CLEANUP_PROPERTY
 from odradek.tables.snapshots import FileChanges, commit_snapshot
+from odradek.tables.table_positions import offsets_summary
 
 ENABLED_PROPERTY: Final = "odradek.compaction.enabled"
 FILES_MIN: Final = 10
@@ -81,10 +82,14 @@ def _has_many_deletes(task: FileScanTask) -> bool:
 
 def replace_files(table: Table, tasks: Sequence[FileScanTask], rows: pa.Table) -> None:
     removed = [file for task in tasks for file in (task.file, *exclusive_deletes(task))]
+    cleanup = table.properties.get(CLEANUP_PROPERTY)
     changes = FileChanges(write_rows(table, rows), removed, is_compaction=True)
     for _ in range(ATTEMPTS_MAX):
-        if commit_snapshot(table, changes, offsets_summary(table.properties), {}):
+        if commit_snapshot(table, changes, offsets_summary(table), {}):
             return
+        # A cleanup may delete the new files as orphans.
+        if table.properties.get(CLEANUP_PROPERTY) != cleanup:
+            break
         # The rows are still right unless the other writer has removed one of the files or deleted from it.
         current = {task.file.file_path: task.delete_files for task in table.scan().plan_files()}
         if any(current.get(task.file.file_path) != task.delete_files for task in tasks):

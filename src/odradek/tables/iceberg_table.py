@@ -3,17 +3,13 @@
 One commit adds the rows and advances the offsets: the table's properties have the next offset of each partition, and each snapshot's
 summary lists the offsets that it covers. Every commit requires the snapshot that its offsets were read from. So if two brokers write one
 partition (an old and a new leader), the second finds that the offsets have moved and resumes after them. A crash leaves at most files that
-no snapshot references.
-
-The offsets are table properties because snapshots expire, and because other engines also commit snapshots when they compact small files.
+no snapshot references, which `orphan_files` deletes.
 """
 
 from __future__ import annotations
 
-import json
 import logging
 from collections.abc import Mapping
-from dataclasses import replace
 from pathlib import Path
 from typing import Final, final
 
@@ -21,7 +17,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 from pyarrow import fs
 from pyiceberg.catalog import Catalog, load_catalog
-from pyiceberg.exceptions import CommitFailedException, CommitStateUnknownException, NoSuchTableError
+from pyiceberg.exceptions import CommitFailedException, CommitStateUnknownException, ForbiddenError, NoSuchTableError
 from pyiceberg.io.pyarrow import schema_to_pyarrow
 from pyiceberg.table import Table
 
@@ -31,6 +27,7 @@ from odradek.tables.data_files import write_rows
 from odradek.tables.destination import S3_ATTEMPTS_MAX
 from odradek.tables.durable_file_io import DURABLE_IO_PROPERTIES
 from odradek.tables.durable_files import make_directories
+from odradek.tables.file_names import naming_properties
 from odradek.tables.layout import TYPED_PROPERTY, Layout
 from odradek.tables.log_position import LogPosition
 from odradek.tables.object_stores import UPLOAD_TIMEOUT
@@ -38,14 +35,13 @@ from odradek.tables.profile_file_io import PROFILE_IO, S3_SCHEMES
 from odradek.tables.projection import has_null_struct_collection
 from odradek.tables.snapshot_expiry import MAX_AGE_PROPERTY, MIN_COUNT_PROPERTY
 from odradek.tables.snapshots import FileChanges, commit_snapshot, write_version_hint
+from odradek.tables.table_location import ensure_own_location
+from odradek.tables.table_positions import follow_rollback, offsets_summary, position_properties, stored_positions
 from odradek.tables.typed_columns import with_types_replaced
 from odradek.tables.upserts import Upserts
 
 log = logging.getLogger("odradek.tables")
 
-NEXT_OFFSET_PROPERTY: Final = "odradek.next-offset."
-LEADER_EPOCHS_PROPERTY: Final = "odradek.leader-epochs."
-HISTORY_PROPERTY: Final = "odradek.log-history."
 TOPIC_ID_PROPERTY: Final = "odradek.topic-id"
 # A keyed table has this property instead, so that releases without the keyed mode do not append to it.
 KEYED_TOPIC_ID_PROPERTY: Final = "odradek.keyed-topic-id"
@@ -53,7 +49,6 @@ KEYED_TOPIC_ID_PROPERTY: Final = "odradek.keyed-topic-id"
 DECODES_KEYS_PROPERTY: Final = "odradek.decodes-keys"
 # The number of keys, values and fields that did not fit their columns: in the table, and in a snapshot's summary for that commit.
 MISFITS_PROPERTY: Final = "odradek.misfits"
-OFFSETS_SUMMARY: Final = "odradek.offsets"
 # Writers of other partitions commit concurrently, and each eventually succeeds.
 ATTEMPTS_MAX: Final = 20
 # The end of the year 9999. A producer can set any timestamp, but Iceberg libraries fail on later ones.
@@ -166,6 +161,10 @@ class IcebergTable:
             if moved:
                 raise OffsetsMoved(f"another writer has added records of partitions {', '.join(map(str, sorted(moved)))} to {self._name}")
             try:
+                if ensure_own_location(table):
+                    # A REST catalog's storage credentials depend on the location.
+                    self.table = self._catalog.load_table(self._identifier)
+                    continue
                 # A schema change also refreshes the table, so the positions have to be checked again.
                 if not self._add_columns(table, rows.schema) and self._commit(table, rows, positions, misfits_count, upserts):
                     return
@@ -195,7 +194,9 @@ class IcebergTable:
             raise AnotherTopic(f"the table {self._name} belongs to an earlier topic with the same name: rename or drop the table")
         if self._id_property not in properties:
             raise OdradekError(f"the table {self._name} has another odradek.iceberg.mode: restore the setting, or rename or drop the table")
-        return _positions_of(properties)
+        if not any(follow_rollback(table) for _ in range(ATTEMPTS_MAX)):
+            raise OffsetsMoved(f"other writers keep changing {self._name} after its rollback")
+        return stored_positions(table)
 
     def _add_columns(self, table: Table, schema: pa.Schema) -> bool:
         """Commit any new or widened columns, and return whether there were some."""
@@ -213,11 +214,8 @@ class IcebergTable:
     ) -> bool:
         """Return False if another writer was faster."""
         properties = {MISFITS_PROPERTY: str(int(table.properties.get(MISFITS_PROPERTY, 0)) + misfits_count)}
-        for partition, position in positions.items():
-            properties[f"{NEXT_OFFSET_PROPERTY}{partition}"] = str(position.next_offset)
-            properties[f"{LEADER_EPOCHS_PROPERTY}{partition}"] = position.epochs_text
-            properties[f"{HISTORY_PROPERTY}{partition}"] = position.history
-        summary = offsets_summary(table.properties | properties) | {MISFITS_PROPERTY: str(misfits_count)}
+        properties |= position_properties(table, positions)
+        summary = offsets_summary(table, positions) | {MISFITS_PROPERTY: str(misfits_count)}
         if self.is_keyed and not all(spec.is_unpartitioned() for spec in table.specs().values()):
             raise OdradekError(f"the keyed table {self._name} cannot be partitioned: rename or drop the table")
         if not table.spec().is_unpartitioned():
@@ -229,23 +227,11 @@ class IcebergTable:
         return is_committed
 
 
-def offsets_summary(properties: Mapping[str, str]) -> dict[str, str]:
-    """The summary entry of a snapshot after which the table has these properties."""
-    return {OFFSETS_SUMMARY: json.dumps({str(partition): one.next_offset for partition, one in sorted(_positions_of(properties).items())})}
-
-
-def _positions_of(properties: Mapping[str, str]) -> dict[int, LogPosition]:
-    positions = {}
-    for one in (name.removeprefix(NEXT_OFFSET_PROPERTY) for name in properties if name.startswith(NEXT_OFFSET_PROPERTY)):
-        position = LogPosition.parse(properties[NEXT_OFFSET_PROPERTY + one], properties.get(LEADER_EPOCHS_PROPERTY + one, ""))
-        positions[int(one)] = replace(position, history=properties.get(HISTORY_PROPERTY + one, ""))
-    return positions
-
-
 def _append_partitioned(table: Table, rows: pa.Table, summary: Mapping[str, str], properties: Mapping[str, str]) -> None:
     """Append to a table that its owner has partitioned."""
     # pyiceberg's own retry would commit the same rows again after a faster writer. This changes only the local properties.
     table.metadata.properties["commit.retry.num-retries"] = "0"
+    table.metadata.properties.update(naming_properties(table))
     with table.transaction() as transaction:
         transaction.append(rows, snapshot_properties=summary)
         transaction.set_properties(properties)
@@ -278,5 +264,12 @@ def _opened(properties: Mapping[str, str], namespace: str) -> Catalog:
     catalog.properties.setdefault("s3.retry-strategy-impl", f"{__name__}.{s3_retry_strategy.__name__}")
     if warehouse.partition("://")[0] in S3_SCHEMES:
         catalog.properties.setdefault("py-io-impl", PROFILE_IO)
-    catalog.create_namespace_if_not_exists(namespace)
+    elif "://" not in warehouse:
+        # Only the catalog knows whether a named warehouse is local or in S3.
+        catalog.properties = DURABLE_IO_PROPERTIES | catalog.properties
+    try:
+        catalog.create_namespace_if_not_exists(namespace)
+    except ForbiddenError:
+        if not catalog.namespace_exists(namespace):
+            raise
     return catalog

@@ -1,15 +1,17 @@
-"""Schedules the compaction and snapshot expiry of one Iceberg table, so that their cost per commit does not grow with the table."""
+"""Schedules the compaction, snapshot expiry and cleanup of one Iceberg table, so that their cost per commit does not grow with it."""
 
 from __future__ import annotations
 
 import logging
+from functools import partial
 from typing import Final, final
 
 from pyiceberg.table import Table
 
 from odradek.tables.file_compaction import FileCompaction
+from odradek.tables.orphan_files import delete_orphans
 from odradek.tables.purge import Purge, pending_request
-from odradek.tables.snapshot_expiry import MAX_AGE_PROPERTY, SnapshotExpiry, has_retention
+from odradek.tables.snapshot_expiry import MAX_AGE_PROPERTY, SnapshotExpiry, has_retention, limit_of
 
 log = logging.getLogger("odradek.tables")
 
@@ -19,6 +21,8 @@ FILES_PER_COMMIT: Final = 100
 # Snapshots also age in a table that gets no commits.
 INTERVAL_MS_MAX: Final = 3_600_000
 SNAPSHOTS_WARNED: Final = 1_000
+ORPHAN_AGE_PROPERTY: Final = "odradek.orphan-files.min-age-ms"
+ORPHAN_AGE_MS: Final = 3_600_000
 
 
 @final
@@ -28,7 +32,7 @@ class Maintenance:
     def __init__(self) -> None:
         self._compaction, self._expiry = FileCompaction(), SnapshotExpiry()
         self._table_id: object = None
-        self._due_sequence = self._due_ms = 0
+        self._due_sequence = self._due_ms = self._cleaned_ms = 0
         self._has_warned = False
         self._purge: Purge | None = None
 
@@ -50,7 +54,26 @@ class Maintenance:
         if len(metadata.snapshots) >= SNAPSHOTS_WARNED and not has_retention(metadata) and not self._has_warned:
             self._has_warned = True
             log.warning("table snapshots never expire", extra={"table": ".".join(table.name()), "property_to_set": MAX_AGE_PROPERTY})
-        has_snapshots_left = self._expiry.run(table, now_ms)
-        if is_unfinished := self._compaction.run(table) or has_snapshots_left:
+        return self._run_jobs(table, now_ms)
+
+    def _run_jobs(self, table: Table, now_ms: int) -> bool:
+        errors, is_unfinished = [], False
+        for job in (partial(self._expiry.run, now_ms=now_ms), self._compaction.run, partial(self._clean_if_due, now_ms=now_ms)):
+            try:
+                is_unfinished |= job(table)
+            except Exception as error:  # raised below, so that one failing job does not stop the others
+                errors.append(error)
+        if is_unfinished:
             self._due_ms = now_ms
+        if errors:
+            raise errors[0]
+        return is_unfinished
+
+    def _clean_if_due(self, table: Table, now_ms: int) -> bool:
+        age_ms = limit_of(table.metadata, ORPHAN_AGE_PROPERTY, ORPHAN_AGE_MS)
+        if now_ms - self._cleaned_ms < age_ms:
+            return False
+        self._cleaned_ms = now_ms
+        if is_unfinished := delete_orphans(table, self._expiry, now_ms - age_ms):
+            self._cleaned_ms = 0
         return is_unfinished

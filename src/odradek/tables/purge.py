@@ -1,11 +1,12 @@
 """Removes the deleted rows of an Iceberg table from its files when a table property requests that.
 
-A purge rewrites each data file that has deletes, commits a snapshot whose manifests do not mention the old files, and expires all earlier
-snapshots. It covers the rows that were deleted before it started. After a restart it starts again.
+A purge rewrites each data file that has deletes, commits a snapshot whose manifests do not mention the old files, expires all earlier
+snapshots, and deletes the files of failed commits. It covers the rows that were deleted before it started. After a restart it starts again.
 """
 
 from __future__ import annotations
 
+import sys
 from typing import Final, final
 
 from pyiceberg.manifest import FileFormat
@@ -17,9 +18,10 @@ from pyiceberg.utils.properties import property_as_bool
 from odradek.base.errors import OdradekError
 from odradek.tables.data_files import read_rows
 from odradek.tables.file_compaction import replace_files
-from odradek.tables.iceberg_table import offsets_summary
+from odradek.tables.orphan_files import delete_orphans
 from odradek.tables.snapshot_expiry import SnapshotExpiry
 from odradek.tables.snapshots import FileChanges, commit_snapshot, commit_updates
+from odradek.tables.table_positions import offsets_summary
 
 REQUEST_PROPERTY: Final = "odradek.purge.request"
 # "REQUEST: done", or "REQUEST: failed: REASON".
@@ -56,7 +58,7 @@ class Purge:
                 if table.current_snapshot() in earlier:
                     raise _Impossible("the table was rolled back meanwhile")
                 self._expiry.expire(table, (), earlier)
-            else:
+            elif not delete_orphans(table, self._expiry, sys.maxsize):
                 self._finish(table, "done")
         except _Impossible as error:
             self._finish(table, f"failed: {error}")
@@ -72,7 +74,7 @@ class Purge:
             ):
                 raise _Impossible("a file with deleted rows is partitioned or not Parquet; rewrite it with another engine")
             replace_files(table, [task], read_rows(table, task))
-        elif commit_snapshot(table, FileChanges(is_compaction=True, drops_old_entries=True), offsets_summary(table.properties), {}):
+        elif commit_snapshot(table, FileChanges(is_compaction=True, drops_old_entries=True), offsets_summary(table), {}):
             self._clean_sequence = table.metadata.last_sequence_number
 
     def _finish(self, table: Table, outcome: str) -> None:

@@ -15,6 +15,7 @@ import pyarrow.compute as pc
 import pyarrow.parquet as pq
 from pyiceberg.table import Table
 
+from odradek.tables.file_names import locations
 from odradek.tables.snapshots import FileChanges
 
 FILE_PROPERTY: Final = "odradek.recent-deletes.file"
@@ -58,7 +59,7 @@ class RecentDeletes:
         kept = self._rows.filter(pc.invert(pc.is_in(self._rows["hash"], pa.array(map(_hash, superseded), _HASH))))
         columns = [list(map(_hash, deletes)), [one[0] for one in deletes.values()], [one[1] for one in deletes.values()]]
         rows = pa.concat_tables([pa.table(columns, schema=_SCHEMA), kept]).sort_by([("timestamp_ms", "descending")])
-        output = self._table.io.new_output(self._table.location_provider().new_metadata_location(f"{uuid4()}-recent-deletes.parquet"))
+        output = self._table.io.new_output(locations(self._table).new_metadata_location(f"{uuid4()}-recent-deletes.parquet"))
         with output.create() as stream:
             pq.write_table(rows.slice(0, DELETES_MAX), stream, use_dictionary=["partition"])
         changes.properties[FILE_PROPERTY] = output.location

@@ -28,6 +28,7 @@ MAX_REF_AGE_PROPERTY: Final = "history.expire.max-ref-age-ms"
 MAX_AGE_MS: Final = 5 * 24 * 3_600_000
 # The most that one commit expires.
 SNAPSHOTS_MAX: Final = 1_000
+PRELOADED_MAX: Final = 100
 
 
 def has_retention(metadata: TableMetadata) -> bool:
@@ -39,9 +40,9 @@ def expired(metadata: TableMetadata, now_ms: int) -> tuple[list[str], list[Snaps
     """The branches and tags, and the snapshots, that the policy does not retain. Raises ValueError for an invalid property."""
     if not has_retention(metadata):
         return [], []
-    max_age_ms = _limit(metadata, MAX_AGE_PROPERTY, MAX_AGE_MS)
-    min_count = max(1, _limit(metadata, MIN_COUNT_PROPERTY, 1))
-    max_ref_age_ms = _limit(metadata, MAX_REF_AGE_PROPERTY, sys.maxsize)
+    max_age_ms = limit_of(metadata, MAX_AGE_PROPERTY, MAX_AGE_MS)
+    min_count = max(1, limit_of(metadata, MIN_COUNT_PROPERTY, 1))
+    max_ref_age_ms = limit_of(metadata, MAX_REF_AGE_PROPERTY, sys.maxsize)
     by_id = {one.snapshot_id: one for one in metadata.snapshots}
     refs, retained, in_branches = [], set(), set()
     for name, ref in metadata.refs.items():
@@ -61,7 +62,7 @@ def expired(metadata: TableMetadata, now_ms: int) -> tuple[list[str], list[Snaps
     return refs, [one for one in others if one.snapshot_id in in_branches or now_ms - one.timestamp_ms > max_age_ms]
 
 
-def _limit(metadata: TableMetadata, name: str, default: int) -> int:
+def limit_of(metadata: TableMetadata, name: str, default: int) -> int:
     value: int = property_as_int(metadata.properties, name, default)
     if value < 0:
         raise ValueError(f"the table property {name} must not be negative")
@@ -87,18 +88,31 @@ class SnapshotExpiry:
             return False
         candidates = self._reachable(table, snapshots) | {one.statistics_path for one in table.metadata.statistics}
         updates = [RemoveSnapshotRefUpdate(ref_name=name) for name in refs]
-        if snapshots:
-            updates.append(RemoveSnapshotsUpdate(snapshot_ids=[one.snapshot_id for one in snapshots]))
+        if ids := [one.snapshot_id for one in snapshots]:
+            # Older Java REST catalogs accept only one id in each update.
+            groups = [[one] for one in ids] if table.catalog.properties.get("type") == "rest" else [ids]
+            updates += [RemoveSnapshotsUpdate(snapshot_ids=group) for group in groups]
         if not commit_updates(table, updates):
             return True
-        needed = self._reachable(table, table.snapshots()) | {one.statistics_path for one in table.metadata.statistics}
+        needed = self.needed(table)
         # Files that were imported from elsewhere may belong to other tables too.
         roots = (table.location(), table.properties.get("write.data.path"), table.properties.get("write.metadata.path"))
         own = tuple(f"{root.rstrip('/')}/" for root in roots if root)
         delete_files(table, (path for path in candidates - needed if path.startswith(own)))
+        return len(due) > len(snapshots)
+
+    def preload(self, table: Table) -> bool:
+        """Read a bounded part of what `needed` reads. Return whether more is left."""
+        unread = [one for one in table.snapshots() if one.manifest_list not in self._manifests]
+        self._reachable(table, unread[:PRELOADED_MAX])
+        return len(unread) > PRELOADED_MAX
+
+    def needed(self, table: Table) -> set[str]:
+        """The paths that any snapshot references, and the statistics files."""
+        needed = self._reachable(table, table.snapshots()) | {one.statistics_path for one in table.metadata.statistics}
         self._manifests = {path: paths for path, paths in self._manifests.items() if path in needed}
         self._files = {path: paths for path, paths in self._files.items() if path in needed}
-        return len(due) > len(snapshots)
+        return needed
 
     def _reachable(self, table: Table, snapshots: Iterable[Snapshot]) -> set[str]:
         lists: set[str] = set()

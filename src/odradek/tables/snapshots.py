@@ -40,6 +40,7 @@ from odradek.base.errors import OdradekError
 from odradek.tables.catalog import LOCAL_SCHEME
 from odradek.tables.data_files import delete_files
 from odradek.tables.durable_files import publish
+from odradek.tables.file_names import locations
 
 FORMAT_VERSION: Final = 2
 METADATA_SUFFIX: Final = ".metadata.json"
@@ -63,6 +64,8 @@ class FileChanges:
     properties: dict[str, str] = field(default_factory=dict)
     new_paths: list[str] = field(default_factory=list)
     obsolete_paths: list[str] = field(default_factory=list)
+    # Whether a rejected attempt to commit these files may have succeeded all the same, or still can.
+    is_in_doubt: bool = False
 
     @property
     def operation(self) -> Operation:
@@ -72,8 +75,9 @@ class FileChanges:
         return Operation.OVERWRITE if deletes_rows else Operation.APPEND
 
     def discard(self, table: Table) -> None:
-        """Delete the new files of a commit that is known to have failed."""
-        delete_files(table, [*self.new_paths, *(one.file_path for one in self.added)])
+        """Delete the new files of a commit that is known to have failed. Those in doubt are left to `orphan_files`."""
+        if not self.is_in_doubt:
+            delete_files(table, [*self.new_paths, *(one.file_path for one in self.added)])
 
 
 def commit_snapshot(table: Table, changes: FileChanges, summary: Mapping[str, str], properties: Mapping[str, str]) -> bool:
@@ -83,7 +87,7 @@ def commit_snapshot(table: Table, changes: FileChanges, summary: Mapping[str, st
         raise OdradekError(f"the table has format version {metadata.format_version}, but only version {FORMAT_VERSION} can be written")
     snapshot_id, parent_id, sequence = metadata.new_snapshot_id(), parent and parent.snapshot_id, metadata.next_sequence_number()
     manifests = list(_manifests(table, snapshot_id, changes))
-    location = table.location_provider().new_metadata_location(f"snap-{snapshot_id}-0-{uuid4()}.avro")
+    location = locations(table).new_metadata_location(f"snap-{snapshot_id}-0-{uuid4()}.avro")
     with write_manifest_list(FORMAT_VERSION, table.io.new_output(location), snapshot_id, parent_id, sequence, _COMPRESSION) as writer:
         writer.add_manifests(manifests)
     snapshot = Snapshot(
@@ -102,6 +106,10 @@ def commit_snapshot(table: Table, changes: FileChanges, summary: Mapping[str, st
     if commit_updates(table, updates) or table.snapshot_by_id(snapshot_id) is not None:
         delete_files(table, changes.obsolete_paths)
         return True
+    # The other attempt may also be in flight. It cannot succeed once another snapshot has taken its sequence number.
+    if all(one.sequence_number != sequence for one in table.snapshots()):
+        changes.is_in_doubt = True
+        return False
     delete_files(table, [location, *(one.manifest_path for one in manifests if one.added_snapshot_id == snapshot_id)])
     return False
 
@@ -155,7 +163,7 @@ def _manifests(table: Table, snapshot_id: int, changes: FileChanges) -> Iterator
     for (content, spec_id), entries in groups.items():
         writer_class = ManifestWriterV2 if content == ManifestContent.DATA else _DeleteManifestWriter
         for start in range(0, len(entries), MANIFEST_FILES_MAX):
-            output = table.io.new_output(table.location_provider().new_metadata_location(f"{uuid4()}-m0.avro"))
+            output = table.io.new_output(locations(table).new_metadata_location(f"{uuid4()}-m0.avro"))
             with writer_class(table.specs()[spec_id], table.schema(), output, snapshot_id, _COMPRESSION) as writer:
                 for entry in entries[start : start + MANIFEST_FILES_MAX]:
                     if entry.snapshot_id == snapshot_id:
@@ -189,11 +197,15 @@ class _DeleteManifestWriter(ManifestWriterV2):  # type: ignore[misc]
 
 def write_version_hint(table: Table) -> None:
     """Write a pointer to the latest metadata file, for engines such as DuckDB that read a directory without a catalog."""
+    # A table without a snapshot may still be in another table's directory.
+    if not table.metadata.last_sequence_number:
+        return
     directory, _, name = table.metadata_location.rpartition("/")
     hint = name.removesuffix(METADATA_SUFFIX).encode()
-    if directory.startswith(LOCAL_SCHEME):
+    # A Java catalog writes file:/PATH.
+    if directory.startswith("file:/"):
         # Write under a temporary name, so that no reader sees a partial file.
-        path = Path(directory.removeprefix(LOCAL_SCHEME), HINT_FILE)
+        path = Path(directory.removeprefix(LOCAL_SCHEME).removeprefix("file:"), HINT_FILE)
         partial = path.with_name(f"{HINT_FILE}.{name}")
         partial.write_bytes(hint)
         publish(partial, path)

@@ -132,7 +132,7 @@ AUDIT_ALLOWED_PER_SECOND = integer(
 ICEBERG_WAREHOUSE = string(
     "odradek.iceberg.warehouse",
     "",
-    "The location of the Iceberg tables of topics with odradek.iceberg.enable: a directory, or s3://BUCKET/PATH.",
+    "The location of the tables of topics with odradek.iceberg.enable: a directory, s3://BUCKET/PATH, or a REST catalog's warehouse name.",
 )
 
 ICEBERG_CATALOG = string(

@@ -1,0 +1,199 @@
+"""Rollbacks, renames and failed commits. ODRADEK_TEST_REST_CATALOG selects a catalog server, which must store local files."""
+
+import os
+from pathlib import Path
+from unittest.mock import Mock, patch
+from uuid import uuid4
+
+import pytest
+from pyiceberg.exceptions import BadRequestError, CommitFailedException
+
+from odradek.base.errors import OdradekError
+from odradek.tables import file_compaction, table_location
+from odradek.tables.catalog import catalog_properties
+from odradek.tables.file_compaction import FileCompaction
+from odradek.tables.iceberg_table import IcebergTable, OffsetsMoved
+from odradek.tables.log_position import LogPosition
+from odradek.tables.maintenance import Maintenance
+from odradek.tables.orphan_files import delete_orphans
+from odradek.tables.purge import REQUEST_PROPERTY
+from odradek.tables.snapshot_expiry import MIN_COUNT_PROPERTY, SnapshotExpiry
+from tests.tables.test_iceberg_table import ids, next_offsets, rows
+from tests.tables.test_maintenance import FUTURE_MS, add
+
+
+@pytest.fixture
+def opened(tmp_path, monkeypatch):
+    monkeypatch.setattr(file_compaction, "FILES_MIN", 2)
+    url, namespace = os.environ.get("ODRADEK_TEST_REST_CATALOG", ""), uuid4().hex
+    return lambda: IcebergTable(catalog_properties("analytics" if url else str(tmp_path), url, {}), namespace, "orders", "id")
+
+
+@pytest.fixture
+def table(opened):
+    add(table := opened(), [0, 1])
+    return table
+
+
+def loaded(table):
+    return table.table.catalog.load_table(table.table.name())
+
+
+def make_current(table, snapshot):
+    loaded(table).manage_snapshots().set_current_snapshot(snapshot.snapshot_id).commit()
+
+
+def files(table):
+    return {path for path in Path(table.table.location().removeprefix("file:")).rglob("[!.]*") if path.is_file()}
+
+
+def delay_commit(table, number, error=ConnectionError):
+    """Fail a commit. Return the files that it has left, and a function that delivers it late."""
+    before, catalog = files(table), table.table.catalog
+    with patch.object(catalog, "commit_table", side_effect=[error, ConnectionError]) as commit, pytest.raises(ConnectionError):
+        add(table, [number])
+    return files(table) - before, lambda: catalog.commit_table(*commit.call_args_list[0].args)
+
+
+def clean(table, before_ms=FUTURE_MS):
+    return delete_orphans(loaded(table), SnapshotExpiry(), before_ms)
+
+
+def test_positions_follow_a_rollback_and_its_reversal(table, caplog):
+    table.table.delete("value.id = 0")
+    foreign = table.table.current_snapshot()
+    table.append(rows(b'{"id": 2}'), table.positions(), {0: LogPosition(3), 1: LogPosition(7)})
+    latest, stale = table.table.current_snapshot(), table.positions()
+
+    make_current(table, foreign)
+    with pytest.raises(OffsetsMoved):
+        table.append(rows(b'{"id": 3}'), stale, {0: LogPosition(4)})
+    assert (next_offsets(table), ids(table), caplog.text.count("table was rolled back")) == ({0: 2, 1: 0}, [1], 1)
+    make_current(table, latest)
+    assert (next_offsets(table), ids(table)) == ({0: 3, 1: 7}, [1, 2])
+
+
+def test_rollback_across_a_rewound_log_resumes_at_the_divergence_even_after_a_compaction(table):
+    before = table.table.current_snapshot()
+    table.move(table.positions(), {0: LogPosition(1)})
+    add(table, [5])
+    make_current(table, before)
+    FileCompaction().run(loaded(table))
+    assert next_offsets(table) == {0: 1}
+
+
+def test_rollback_to_a_snapshot_without_known_offsets_is_an_error(table):
+    own = table.table.snapshots()
+    table.table.delete("value.id = 0")
+    foreign = table.table.current_snapshot()
+    SnapshotExpiry().expire(table.table, (), own)
+    assert next_offsets(table) == {0: 2}
+    add(table, [2])
+    make_current(table, foreign)
+    with pytest.raises(OdradekError, match="offsets are unknown"):
+        table.positions()
+
+
+@pytest.mark.parametrize("tables_max", [200, 0], ids=["searched", "too large"])
+def test_new_table_leaves_the_directory_of_a_renamed_one(table, monkeypatch, tables_max):
+    monkeypatch.setattr(table_location, "TABLES_MAX", tables_max)
+    catalog, before, archive = table.table.catalog, {path: path.read_bytes() for path in files(table)}, uuid4().hex
+    catalog.create_namespace(archive)
+    renamed = catalog.rename_table(table.table.name(), (archive, "old"))
+    add(table, [7])
+    assert table.table.location().startswith(f"{renamed.location()}-")
+    assert "/orders-" in table.table.metadata_location
+    assert (ids(table), sum(path.suffix == ".parquet" for path in files(table))) == ([7], 1)
+    assert {path: path.read_bytes() for path in before} == before
+
+
+def test_new_table_reuses_the_directory_of_a_dropped_one_and_deletes_none_of_its_files(table):
+    before = files(table)
+    table.table.catalog.drop_table(table.table.name())
+    add(table, [7])
+    clean(table)
+    assert files(table) > before
+
+
+@pytest.mark.parametrize("is_partitioned", [False, True])
+def test_cleanup_deletes_only_the_files_of_a_failed_commit_which_then_cannot_arrive_late(table, is_partitioned):
+    table.table.append(rows(b'{"id": 9}'), branch="side")
+    FileCompaction().run(table.table)
+    if is_partitioned:
+        table.table.update_spec().add_identity("partition").commit()
+    current = Path(table.table.metadata_location.removeprefix("file:"))
+    current.with_name("uncommitted-file-of-spark.avro").touch()
+    kept = files(table)
+    left, deliver = delay_commit(table, 2)
+    (lost := current.with_name(f"00009-{uuid4()}.metadata.json")).write_bytes(current.read_bytes())
+    clean(table, before_ms=0)
+    assert (len(left), files(table)) == (3, kept | left | {lost})
+
+    Maintenance().run_if_due(loaded(table), FUTURE_MS)
+    assert files(table) & (kept | left | {lost}) == kept
+    with pytest.raises(CommitFailedException):
+        deliver()
+    add(table, [2])
+    assert ids(table) == [0, 1, 2]
+    assert not [name for name in loaded(table).properties if "provider" in name]
+
+
+@pytest.mark.parametrize("error", [ConnectionError, CommitFailedException])
+def test_commit_that_arrives_during_a_cleanup_keeps_its_files(table, error):
+    _, deliver = delay_commit(table, 2, error)
+    stale = loaded(table)
+    deliver()
+    while delete_orphans(stale, SnapshotExpiry(), FUTURE_MS):
+        pass
+    assert (next_offsets(table), ids(table)) == ({0: 3}, [0, 1, 2])
+
+
+def test_compaction_does_not_retry_with_files_that_a_cleanup_has_deleted(table, monkeypatch):
+    write = file_compaction.write_rows
+    monkeypatch.setattr(file_compaction, "write_rows", lambda *arguments: (write(*arguments), clean(table))[0])
+    FileCompaction().run(table.table)
+    assert (next_offsets(table), ids(table)) == ({0: 2}, [0, 1])
+
+
+@pytest.mark.parametrize("reason", ["gc.enabled", "second name"])
+def test_cleanup_spares_files_that_may_be_shared(table, reason):
+    if reason == "gc.enabled":
+        table.table.transaction().set_properties({reason: "false"}).commit_transaction()
+    else:
+        table.table.catalog.register_table((table.table.name()[0], "twin"), table.table.metadata_location)
+    left, _ = delay_commit(table, 2)
+    clean(table)
+    assert left < files(table)
+
+
+def test_purge_deletes_the_files_of_failed_commits(table):
+    left, _ = delay_commit(table, 2)
+    table.table.transaction().set_properties({REQUEST_PROPERTY: "1"}).commit_transaction()
+    maintenance = Maintenance()
+    while maintenance.run_if_due(table.table, 0):
+        pass
+    assert (left & files(table), ids(table)) == (set(), [0, 1])
+
+
+def test_rest_catalog_gets_one_update_for_each_expired_snapshot(table, monkeypatch):
+    add(table, [2])
+    catalog = table.table.catalog
+    monkeypatch.setitem(catalog.properties, "type", "rest")
+    table.table.transaction().set_properties({MIN_COUNT_PROPERTY: "1"}).commit_transaction()
+    with patch.object(catalog, "commit_table", wraps=catalog.commit_table) as commit:
+        SnapshotExpiry().run(table.table, FUTURE_MS)
+    assert [len(one.snapshot_ids) for one in commit.call_args.args[2]] == [1, 1]
+    assert len(loaded(table).snapshots()) == 1
+
+
+def test_failed_expiry_does_not_stop_compaction(table, monkeypatch):
+    monkeypatch.setattr(SnapshotExpiry, "run", Mock(side_effect=BadRequestError))
+    with pytest.raises(BadRequestError):
+        Maintenance().run_if_due(table.table, FUTURE_MS)
+    assert len(loaded(table).scan().plan_files()) == 1
+
+
+def test_rest_catalog_gets_a_warehouse_name_unchanged():
+    names = ["analytics", "project/lake", "arn:aws:s3tables:eu-west-1:1:bucket/lake"]
+    given = [catalog_properties(one, "https://catalog", {})["warehouse"] for one in (*names, "/lake", "./lake")]
+    assert given == [*names, "file:///lake", f"file://{Path.cwd()}/lake"]
