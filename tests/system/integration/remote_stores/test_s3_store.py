@@ -23,9 +23,12 @@ from tests.support.s3_server import installed_servers, s3_server
 
 pytest.importorskip("obstore")
 pytest.importorskip("pyiceberg")
+from tests.tables.test_table_recovery import clean
+
 from odradek.broker.tiering.stores.object_bucket import ObjectBucket
 from odradek.broker.tiering.stores.plain_downloads import PlainDownloads
 from odradek.tables.catalog import catalog_properties
+from odradek.tables.data_files import write_rows
 from odradek.tables.iceberg_table import IcebergTable
 from odradek.tables.log_position import LogPosition
 from tests.tables.test_iceberg_table import ids, rows
@@ -108,6 +111,8 @@ def test_iceberg_table_lies_in_s3(options: Mapping[str, str], monkeypatch: pytes
     table = opened()
     table.append(rows(b'{"id": 1}', b'{"id": 2}'), {}, {0: LogPosition(2)})
     table.append(rows(b'{"id": 3}'), {0: LogPosition(2)}, {0: LogPosition(3)})
+    write_rows(table.table, rows(b'{"id": 4}'))
+    clean(table)
 
     again = opened()
     assert (again.positions(), ids(again)) == ({0: LogPosition(3)}, [1, 2, 3])
