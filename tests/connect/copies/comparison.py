@@ -18,8 +18,12 @@ from typing import NamedTuple
 
 from tests.connect.copies.history import History
 from tests.connect.copies.playback import Playback
-from tests.connect.copies.services import CONCURRENT_HISTORIES, running
+from tests.connect.copies.services import PARALLEL_MAX, running
 from tests.connect.copies.verdicts import Verdict
+from tests.support.polling import Deadline
+
+# Waiting connectors and views use CPU time too, so more is slower on two cores.
+PARALLEL = 8
 
 
 class Result(NamedTuple):
@@ -38,13 +42,16 @@ def _symptom(verdict):
     return f"{'source' if verdict.outcome == 'source failed' else verdict.copy}, {verdict.outcome} {message}".strip()
 
 
-def play(services, history):
+def play(services, history, *, is_verbose=False):
     try:
         result = Result(history, *Playback(services, history).run())
     except Exception as error:
         result = Result(history, [Verdict("history", "not played", difference=traceback.format_exc(), messages=(repr(error),))], [])
     outcomes = ", ".join(f"{one.copy} {one.outcome}{'' if one.is_accepted else '!'}" for one in result.verdicts if one.outcome != "equal")
-    print(f"{history.seed} {history} -> {outcomes or 'equal'}", flush=True)
+    lines = [f"{history.seed} {history} -> {outcomes or 'equal'}"]
+    if is_verbose:
+        lines += [*result.statements, *(f"{one.copy}: {details(one)}" for one in result.verdicts if one.outcome != "equal")]
+    print("\n  ".join(lines), flush=True)
     return result
 
 
@@ -57,7 +64,7 @@ def shrunk(services, symptom, result):
     return result
 
 
-def causes(results, shrink):
+def causes(pool, results, shrink):
     """Return symptoms, examples and counts. A cause covers the histories with its symptom and the steps of its example."""
     by_symptom = defaultdict(list)
     for result in sorted(results, key=lambda one: len(one.history.steps)):
@@ -74,13 +81,11 @@ def causes(results, shrink):
             left = others
         return found
 
-    with ThreadPoolExecutor(CONCURRENT_HISTORIES) as pool:
-        return [cause for found in pool.map(of_symptom, sorted(by_symptom)) for cause in found]
+    return [cause for found in pool.map(of_symptom, sorted(by_symptom)) for cause in found]
 
 
-def print_verdict(verdict):
-    for line in filter(None, (verdict.difference, *(one[:500] for one in verdict.messages))):
-        print(f"    {line}")
+def details(verdict):
+    return "\n    ".join(filter(None, (verdict.difference, *(one.partition("\n")[0][:500] for one in verdict.messages))))
 
 
 def print_rates(results):
@@ -94,20 +99,15 @@ def print_rates(results):
     print(f"{sum(not one.faults for one in results)} of {len(results)} histories have no difference that is not listed")
 
 
-def compare(histories, *, shrinks=False, is_verbose=False, log=None):
+def compare(histories, *, parallel=PARALLEL, minutes=float("inf"), shrinks=False, is_verbose=False, log=None):
     """Print the report, and return the results."""
-    with running(has_mysql=any(one.database == "mysql" for one in histories), log=log) as services:
-        with ThreadPoolExecutor(CONCURRENT_HISTORIES) as pool:
-            results = list(pool.map(partial(play, services), histories))
-        found = causes(results, partial(shrunk, services) if shrinks else lambda _, result: result)
-    for history, verdicts, statements in results if is_verbose else ():
-        print(f"\n{history.arguments}  {history}", *statements, sep="\n  ")
-        for one in verdicts:
-            print(f"  {one.copy}: {one.outcome}")
-            print_verdict(one)
+    deadline = Deadline(minutes * 60)
+    with running(has_mysql=any(one.database == "mysql" for one in histories), log=log) as services, ThreadPoolExecutor(parallel) as pool:
+        results = list(filter(None, pool.map(lambda one: deadline.is_ahead and play(services, one, is_verbose=is_verbose), histories)))
+        found = causes(pool, results, partial(shrunk, services) if shrinks else lambda _, result: result)
     for symptom, example, count in found:
         print(f"\n{count} x {symptom}\n    {example.history.arguments}  {example.history}")
-        print_verdict(example.faults[symptom])
+        print(f"    {details(example.faults[symptom])}")
     print_rates(results)
     print(f"CPU time: {sum(os.times()[:2]):.0f} s here, and {sum(os.times()[2:4]):.0f} s in the servers")
     return results
@@ -120,6 +120,8 @@ def main():
     parser.add_argument("--seed", type=int, nargs="+", help="replay these seeds")
     parser.add_argument("--steps", help="play only these steps, such as 0,2")
     parser.add_argument("--verbose", action="store_true", help="print all statements and messages, as for a single history")
+    parser.add_argument("--parallel", type=int, default=PARALLEL, choices=range(1, PARALLEL_MAX + 1), metavar="COUNT")
+    parser.add_argument("--minutes", type=float, default="inf", help="start no history after this time")
     parser.add_argument("--no-shrink", action="store_true")
     parser.add_argument("--no-repair", action="store_true", help="skip the histories with repair")
     parser.add_argument("--source", help="run the servers from this `src` directory, such as that of a release")
@@ -132,7 +134,14 @@ def main():
     if options.steps is not None:
         histories = [one.only(map(int, re.findall(r"\d+", options.steps))) for one in histories]
     shrinks = not (options.no_shrink or options.seed)
-    results = compare(histories, shrinks=shrinks, is_verbose=options.verbose or len(histories) == 1, log=options.log)
+    results = compare(
+        histories,
+        parallel=options.parallel,
+        minutes=options.minutes,
+        shrinks=shrinks,
+        is_verbose=options.verbose or len(histories) == 1,
+        log=options.log,
+    )
     return any(one.faults for one in results)
 
 

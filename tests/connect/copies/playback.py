@@ -16,6 +16,7 @@ from tests.connect.differential.servers import WAIT_S, wait
 from tests.support.polling import Deadline
 
 REPAIR = {"topic.repair": "true"}
+RARE_POLLS = {"poll.ms": 500, "commit.interval.ms": 300, "fetch.max.wait.ms": 1_000}
 CATCH_UP_S = 90
 # A status is published shortly after the rows that it describes.
 STATUS_S = 8
@@ -136,7 +137,7 @@ class Playback:
 
     def _start(self, _):
         services, name, record_format = self._services, self._name, self._history.format
-        sql = self._stack.enter_context(odradek.sql.connect(services.url("sql")))
+        sql = self._stack.enter_context(odradek.sql.connect(services.url("sql"), settings=RARE_POLLS))
         copies = [Query(sql, name, self._topic, record_format, self._table), View(sql, name)]
         copies += [Iceberg(services, self._topic), JdbcSink(services, name, self._topic, record_format)]
         self._copies, self._declared = [self._stack.enter_context(closing(one)) for one in copies], dict(self._table.columns)
@@ -229,7 +230,7 @@ class Playback:
     def _await_copies(self):
         """Return the copies that have neither caught up nor failed."""
         ends = {partition: one.offset + 1 for partition, one in self._recorder.records()}
-        return [copy for copy in self._copies if not _within(CATCH_UP_S, lambda copy=copy: copy.has_finished(ends))]
+        return [copy for copy in reversed(self._copies) if not _within(CATCH_UP_S, lambda copy=copy: copy.has_finished(ends))]
 
     def _compare(self, failure):
         recorder, verdicts = self._recorder, []

@@ -40,7 +40,7 @@ class Query:
         return _select(self._sql, self._source)
 
     def close(self):
-        self._sql.execute(f"DROP TABLE {self._source}")
+        pass
 
 
 class View:

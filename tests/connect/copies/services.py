@@ -17,7 +17,7 @@ from odradek.client.consumer.partition_reader import PartitionReader
 from tests.connect.differential.servers import WAIT_S, MySql, Postgres, Worker, wait
 from tests.support.odradek_node import free_port
 
-CONCURRENT_HISTORIES = 12
+PARALLEL_MAX = 16
 
 
 class Services:
@@ -26,14 +26,14 @@ class Services:
         self.ports = {name: free_port() for name in ("broker", "registry", "sql", "metrics")}
         self.bootstrap = f"127.0.0.1:{self.ports['broker']}"
         self.admin, self.http = blocking.Admin(self.bootstrap), httpx.Client(timeout=WAIT_S, trust_env=False)
-        self._binlog_turn, self._binlog_shares = threading.Lock(), threading.Semaphore(CONCURRENT_HISTORIES)
+        self._binlog_turn, self._binlog_shares = threading.Lock(), threading.Semaphore(PARALLEL_MAX)
 
     @contextmanager
     def holding_binlog(self, *, is_exclusive):
         """A purge of MySQL's binlog would also cause a gap for the other connectors that are stopped or starting."""
         with ExitStack() as shares:
             with self._binlog_turn:
-                for _ in range(CONCURRENT_HISTORIES if is_exclusive else 1):
+                for _ in range(PARALLEL_MAX if is_exclusive else 1):
                     shares.enter_context(self._binlog_shares)
             yield
 
