@@ -7,8 +7,11 @@ If no converter is configured, `LenientValues` and `LenientKeys` accept any data
 
 from __future__ import annotations
 
+import os
+import sys
 from collections.abc import Callable, Mapping
 from difflib import get_close_matches
+from functools import lru_cache
 from importlib import import_module
 from importlib.metadata import entry_points
 from typing import Final, Literal, get_args
@@ -139,7 +142,7 @@ def converter_class(name: str, setting: str = "value.converter") -> Callable[...
         SettingError: the class is unknown, or a library that it needs is missing.
     """
     places = {_short(java): place for java, place in CONVERTERS.items()}
-    places |= {_short(entry.name): entry.value for entry in entry_points(group=ENTRY_POINTS)}
+    places |= _installed_converters(tuple((one, os.stat(one).st_mtime_ns) for one in sys.path if os.path.exists(one)))
     place = places.get(_short(name))
     if place is None:
         simple = {java.rpartition(".")[2]: java for java in CONVERTERS}
@@ -152,6 +155,12 @@ def converter_class(name: str, setting: str = "value.converter") -> Callable[...
     except ImportError as error:
         raise SettingError(f"{setting}={name}: {error}") from error
     return found
+
+
+@lru_cache(1)
+def _installed_converters(search_path: tuple[tuple[str, int], ...]) -> dict[str, str]:
+    """This reads the metadata of every package, so it is repeated only when a directory of the search path has changed."""
+    return {_short(entry.name): entry.value for entry in entry_points(group=ENTRY_POINTS)}
 
 
 def _short(name: str) -> str:
