@@ -207,6 +207,7 @@ differential: $(VENV)/.development $(VENV)/.compiled
 	set -e; for program in records takeover; do for database in postgres mysql; do $(BIN)/python -m tests.connect.differential.$$program $$database; done; done
 	$(BIN)/python -m tests.connect.differential.transformations
 	$(BIN)/python -m tests.connect.differential.histories
+	$(BIN)/python -m tests.connect.differential.migrations
 	$(BIN)/pytest tests/connect/differential/mysql_features.py
 
 .PHONY: copies

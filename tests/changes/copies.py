@@ -52,7 +52,7 @@ class Query:
 
     def apply(self, records):
         self._records += records
-        topics = SimpleNamespace(records=lambda *_: [self._records], appended=lambda _: (), partition_count=lambda _: 2)
+        topics = SimpleNamespace(table_records=lambda *_: [self._records], appended=lambda _: (), partition_count=lambda _: 2)
         try:
             batches = DeclaredSource(self._source, None, topics, Formats(), None, run := Run())._captured_rows({}, [0, 1])
             self._rows = [row for batch in batches for row in batch]
@@ -94,7 +94,9 @@ class Jdbc:
         return asyncio.run(self._run([]))
 
     def converted(self, record):
-        (key, key_schema), (value, schema) = (LenientValues().read("t", one, ()) for one in (record.key, record.value))
+        (key, key_schema), (value, schema) = (
+            LenientValues().read("t", one, ()) if one else (None, None) for one in (record.key, record.value)
+        )
         where = {"partition": record.partition, "offset": record.offset, "timestamp": record.timestamp_ms}
         return ConnectRecord("t", value, key, key_schema=key_schema, value_schema=schema, headers=record.headers, **where)
 

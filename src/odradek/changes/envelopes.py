@@ -28,7 +28,7 @@ _PAYLOAD: Final = re.compile(rb',\s*"payload":')
 
 def operation_of(value: object) -> str | None:
     """Return the operation of a change event, or None for any other value."""
-    if not isinstance(value, dict) or not _are_event_fields(value.keys()):
+    if not isinstance(value, dict) or "op" not in value or not _are_event_fields(value):
         return None
     # A row can have columns with the names of an event's fields, but no column holds a struct.
     operation: str = value["op"]
@@ -75,7 +75,7 @@ class JsonParts:
             except ValueError:
                 pass  # further fields may follow the payload
         whole = self._loads(data)
-        self.had_envelope = _has_envelope(whole)
+        self.had_envelope = type(whole) is dict and "payload" in whole and _has_envelope(whole)
         if not self.had_envelope:
             return ANY, whole
         self._type = _parsed_type(json.dumps(whole["schema"], default=str))
@@ -84,8 +84,8 @@ class JsonParts:
         return self._type, whole["payload"]
 
 
-def _has_envelope(value: object) -> bool:
-    if not isinstance(value, dict) or len(value) != 2 or value.keys() != {"schema", "payload"}:
+def _has_envelope(value: dict[str, Any]) -> bool:
+    if value.keys() != {"schema", "payload"}:
         return False
     return (schema := value["schema"]) is None or (isinstance(schema, dict) and ("type" in schema or "fields" in schema))
 

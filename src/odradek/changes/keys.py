@@ -5,9 +5,11 @@ from __future__ import annotations
 import json
 from collections.abc import Mapping
 from decimal import Decimal
+from functools import lru_cache
 from typing import Any, Final
 
 from odradek.changes.column_types import exact_decimal, logical_type
+from odradek.changes.envelopes import SCHEMAS_CACHED
 from odradek.values.model import PER_SECOND, Type
 
 _encode: Final = json.JSONEncoder(separators=(",", ":"), sort_keys=True, default=str).encode
@@ -20,13 +22,17 @@ def written_identity(key: object) -> bytes:
 
 def value_identity(key: Mapping[str, Any], written: Type) -> bytes:
     """For a copy that converts keys to its own column types, so that 5, 5.00 and "5" are one key, as are the units of a time."""
-    types = {one.name: one.type for one in written.fields}
+    types = _named_types(written)
     return ascii([(name, _text(key[name], types.get(name))) for name in sorted(key)]).encode()
 
 
-def _text(value: Any, written: Type | None) -> str:
-    if written is not None and written.properties and value is not None:
-        logical = logical_type(written)
+@lru_cache(SCHEMAS_CACHED)
+def _named_types(key: Type) -> dict[str, Type]:
+    return {one.name: logical_type(one.type) for one in key.fields if one.type.properties}
+
+
+def _text(value: Any, logical: Type | None) -> str:
+    if logical is not None and value is not None:
         if logical.kind == "decimal":
             value = exact_decimal(value, logical.scale)
         elif logical.kind in ("time", "timestamp") and isinstance(value, int):

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 from base64 import b64encode
 from collections.abc import Mapping
+from decimal import Decimal
 from hashlib import md5
 from typing import Any, Final, final
 from uuid import UUID
@@ -12,6 +13,7 @@ from uuid import UUID
 from odradek.changes.column_types import exact_decimal
 
 UNAVAILABLE_VALUE: Final = "__debezium_unavailable_value"
+_NEVER_LARGE: Final = frozenset({int, float, bool, Decimal, type(None)})
 
 
 def unavailable_uuid(text: str) -> str:
@@ -32,7 +34,7 @@ class Placeholder:
         """Return the columns that have the placeholder."""
         found: tuple[str, ...] = ()
         for name, value in row.items():
-            if (value in self._texts) if (kind := type(value)) is str else (kind is not int and self._matches(value)):
+            if (value in self._texts) if (kind := type(value)) is str else (kind not in _NEVER_LARGE and self._matches(value)):
                 found += (name,)
         return found
 

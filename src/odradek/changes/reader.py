@@ -86,12 +86,13 @@ class ChangeReader:
 
 
 def _is_complete_snapshot(source: object) -> bool:
-    return isinstance(source, dict) and source.get("snapshot") not in (None, "false", "incremental")
+    return isinstance(source, dict) and source.get("snapshot") not in (None, "false", "incremental") and log_position(source) is not None
 
 
 def _declared_operation(event: object) -> str | None:
-    operation = event.get("op") if isinstance(event, dict) else None
-    return None if operation in ROW_OPERATIONS and isinstance(event, dict) and not isinstance(event.get("after"), dict) else operation
+    if not isinstance(event, dict):
+        return None
+    return None if (operation := event.get("op")) in ROW_OPERATIONS and not isinstance(event.get("after"), dict) else operation
 
 
 @lru_cache(SCHEMAS_CACHED)

@@ -6,10 +6,11 @@ A change event stands for its `after` row. JSON is unwrapped here, and registry-
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from itertools import repeat
 from typing import Any, Final, final
 
+import msgspec
 import pyarrow as pa
 import pyarrow.compute as pc
 
@@ -27,7 +28,6 @@ from odradek.values.model import ANY, Type
 
 _NOTHING_OMITTED: Final[dict[str, int]] = {}
 _REPAIR_HEADERS: Final = ((REPAIR_HEADER, None),)
-_decode_json: Final = json.JSONDecoder().decode
 
 
 @final
@@ -53,7 +53,8 @@ class KeyedRecords:
         self.row_types: dict[str, Type] = {}
         self._is_exact = is_exact
         self._version_ids: list[str] = []
-        self._json_keys, self._json_values = JsonParts(_loads), JsonParts(_loads)
+        self._json_keys, self._json_values = JsonParts(self._loads), JsonParts(self._loads)
+        self._dumps: Callable[[Any], bytes] = msgspec.json.encode
         self._identities: dict[bytes, bytes] = {}
         new_keys, key_ids, new_values = self._read(raw, keys or repeat(None), values or repeat(None))
         self.upserts.other_identities = {other: one for other, one in self._identities.items() if other != one}
@@ -88,6 +89,15 @@ class KeyedRecords:
             new_values.append(data if decoded or change.row is data else self._unwrapped(data, change))
         return new_keys, key_ids, new_values
 
+    def _loads(self, data: bytes) -> Any:
+        try:
+            return msgspec.json.decode(data)
+        except (msgspec.DecodeError, UnicodeError):
+            # Only the slower library keeps NaN, infinities and half a surrogate pair.
+            value = json.loads(data)
+            self._dumps = lambda row: json.dumps(row).encode()
+            return value
+
     def _json_key(self, key: bytes | None, is_event: bool) -> tuple[Any, bytes | None]:
         """Return the content and the identity. Without a schema, the bytes identify a key."""
         if key is None or not (is_event or b'"payload"' in key):
@@ -108,7 +118,7 @@ class KeyedRecords:
     def _unwrapped(self, data: bytes | None, change: Change) -> bytes | None:
         if change.row is None or not (change.operation or self._json_values.had_envelope):
             return data
-        return json.dumps(stored_row(change.row_type, False)[1](change.row) if self._is_exact else change.row).encode()
+        return self._dumps(stored_row(change.row_type, False)[1](change.row) if self._is_exact else change.row)
 
     def _add(self, key: bytes | None, change: Change, index: int) -> None:
         self._version_ids.append(change.version_id)
@@ -148,10 +158,6 @@ def _repair_flags(raw: pa.Table) -> set[int]:
     """Return the indexes of the records of a source's repair."""
     headers = raw["headers"].combine_chunks()
     return set(pc.list_parent_indices(headers).filter(pc.equal(headers.flatten().field("key"), REPAIR_HEADER)).to_pylist())
-
-
-def _loads(data: bytes) -> Any:
-    return _decode_json(data.decode(errors="surrogatepass"))
 
 
 def _json_part(parts: JsonParts, data: bytes | None) -> Part:

@@ -45,7 +45,7 @@ if TYPE_CHECKING:
 
 log = logging.getLogger("odradek.broker.tables")
 
-LIBRARIES: Final = ("pyarrow", "pyiceberg", "sqlalchemy")
+LIBRARIES: Final = ("pyarrow", "pyiceberg", "sqlalchemy", "msgspec")
 PROGRAM: Final = "odradek.iceberg.process"
 # How often the process is checked.
 LOOK_INTERVAL_S: Final = 1.0

@@ -10,7 +10,7 @@ from odradek.changes.column_types import exact_decimal, logical_type
 from odradek.sql.formats.json_coercion import coercion
 from odradek.sql.formats.schema_types import outline_of, value_reader
 from odradek.sql.functions.iso_time import finer_unit, parse_timestamp
-from odradek.sql.types.sql_types import STRING, ArrayType, SqlType
+from odradek.sql.types.sql_types import STRING, ArrayType, DecimalType, SqlType
 from odradek.values.conversion import Convert, nullable
 from odradek.values.model import ANY, PER_SECOND, TIME_KINDS, Type
 
@@ -37,6 +37,8 @@ class ColumnRules(NamedTuple):
         if isinstance(declared, ArrayType) and written.kind in ("list", "any"):
             item = nullable(self.conversion(written.item if written.parts else ANY, declared.item, pinned.item if pinned.parts else ANY))
             return lambda value: list(map(item, value)) if type(value) is list else coerce(value)
+        if not self.is_json and written.kind == "decimal" and isinstance(declared, DecimalType):
+            return value_reader(written, declared) or Decimal
         if logical.kind == "decimal" and (base in _NUMBERS or (base == "STRING" and not (self.is_key and logical.scale is None))):
             return lambda value: coerce(exact_decimal(value, logical.scale))
         if logical.kind in TIME_KINDS:
@@ -45,6 +47,8 @@ class ColumnRules(NamedTuple):
             return lambda value: self._untyped_time(value, base)
         if written.kind == "any" and base in ("DECIMAL", "DOUBLE"):
             return lambda value: coerce(_untyped_number(value))
+        if not self.is_json and logical.kind == "int" and (base == "BIGINT" or (base == "INTEGER" and logical.bits < 64)):
+            return int
         if self.is_json or written.kind in ("string", "int", "boolean"):
             return coerce
         if written.kind == "float" and base in (*_INTEGERS, "DECIMAL"):

@@ -39,6 +39,8 @@ _INFINITIES: Final = {
 # Marks the parameter until the names are escaped. No name can contain it.
 _ROWS: Final = "\0"
 _JSON_TYPES: Final = ("json", "jsonb")
+# The values that need no conversion.
+_PLAIN_CLASSES: Final = {"int2": int, "int4": int, "int8": int, "bool": bool, "text": str, "varchar": str, "uuid": str}
 
 
 class PostgresColumn(NamedTuple):
@@ -99,6 +101,8 @@ class PostgresWriter:
 
     def fitted(self, value: Any, kind: ColumnType, schema: Schema | None) -> Any:
         """A value as JSON that the column's input function takes. Raises DataError."""
+        if _PLAIN_CLASSES.get(kind.name) is type(value):
+            return value
         try:
             return self._fitted(value, kind, schema)
         except (ValueError, TypeError, ArithmeticError) as error:

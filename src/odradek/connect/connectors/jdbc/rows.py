@@ -26,6 +26,7 @@ from odradek.values.model import ANY, Type
 # The value of a record that deletes all rows of its table.
 TRUNCATION: Final = object()
 KAFKA_COLUMNS: Final = ("__connect_topic", "__connect_partition", "__connect_offset")
+_SCALAR_CLASSES: Final = frozenset({str, int, float, bool, type(None)})
 # For a record that was not read as a change event.
 NO_CHANGE: Final = Change(None, (0, 0, 0, 0))
 # By the schema's `id`, because comparing two equal schemas takes longer than writing a row.
@@ -139,7 +140,7 @@ class RowRules:
         value, value_schema = record.value, record.value_schema
         if not isinstance(value, dict) or (value_schema is not None and value_schema.type != "struct"):
             raise DataError(f"a row needs fields, but this value is {type(value).__name__}; wrap it with HoistField")
-        value_schemas = (value_schema or inferred_schema(value)).by_name
+        value_schemas = (value_schema or _inferred(value)).by_name
         keys, schemas = self._keys(record, key, value, value_schemas)
         if missing := [name for name, one in keys.items() if one is None]:
             raise DataError(f"the key column {missing[0]} is null")
@@ -169,10 +170,23 @@ class RowRules:
         if key is None:
             raise DataError("pk.mode=record_key needs a key, but this record has none; ValueToKey creates one from its fields")
         if isinstance(key, dict):
-            return _chosen(key, (schema or inferred_schema(key)).by_name, self._fields or tuple(key), "key")
+            return _chosen(key, (schema or _inferred(key)).by_name, self._fields or tuple(key), "key")
         if len(self._fields) != 1:
             raise DataError("the record key is a single value: pk.fields must name exactly one column for it")
         return {self._fields[0]: key}, {self._fields[0]: schema or inferred_schema(key)}
+
+
+def _inferred(row: dict[str, Any]) -> Schema:
+    """Most rows have only scalars, whose classes decide the schema."""
+    classes = tuple(map(type, row.values()))
+    if _SCALAR_CLASSES.issuperset(classes):
+        return _scalar_schema(tuple(row), classes)
+    return inferred_schema(row)
+
+
+@lru_cache(SCHEMAS_CACHED)
+def _scalar_schema(names: tuple[str, ...], classes: tuple[type, ...]) -> Schema:
+    return inferred_schema({name: one() for name, one in zip(names, classes, strict=True)})
 
 
 def _chosen(

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, final
 
 from odradek.connect.connectors.jdbc.change_values import postgres_equivalent, restored
 from odradek.connect.connectors.jdbc.library import mysql, sqlalchemy, sqlite
-from odradek.connect.connectors.jdbc.postgres_writer import PostgresWriter
+from odradek.connect.connectors.jdbc.postgres_writer import PostgresColumn, PostgresWriter
 from odradek.connect.connectors.jdbc.rows import Row
 from odradek.connect.connectors.jdbc.values import ColumnValues
 from odradek.connect.data.errors import DataError
@@ -70,7 +70,8 @@ class Statements:
         keys, rest = [names[field] for field in rows[0].keys], [names[field] for field in fields]
         if len(set(rest)) < len(rest):
             _check_shared_columns(names, rows, fields)
-        content = [self._content(connection, table, names, row, fields) for row in rows]
+        columns = {} if self._postgres is None else self._postgres.columns(connection, table)
+        content = [self._content(columns, table, names, row, fields) for row in rows]
         if mode != "insert":
             # Only the last record for a key matters, and one statement must not change a row twice. The last records keep their order,
             # because the database may treat keys as equal that differ here, such as "a" and "A".
@@ -88,10 +89,11 @@ class Statements:
         parameters = [{**{f"key {name}": one[name] for name in keys}, **{f"new {name}": one[name] for name in changed}} for one in content]
         return connection.execute(statement, parameters).rowcount
 
-    def _content(self, connection: Connection, table: Table, names: Mapping[str, str], row: Row, fields: Sequence[str]) -> dict[str, Any]:
+    def _content(
+        self, columns: Mapping[str, PostgresColumn], table: Table, names: Mapping[str, str], row: Row, fields: Sequence[str]
+    ) -> dict[str, Any]:
         values = {**row.keys, **{field: (row.values or {})[field] for field in fields}}
         schemas: dict[str, Schema | None] = {**row.declared_schemas}
-        columns = {} if self._postgres is None else self._postgres.columns(connection, table)
         for name in values.keys() & row.untyped:
             kind = columns[names[name]].kind if columns else postgres_equivalent(table.c[names[name]].type)
             values[name], schemas[name] = restored(values[name], kind, row.connector, names[name])
