@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import subprocess
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from signal import SIGKILL
@@ -42,6 +43,7 @@ def _settings(node: int, ports: Ports, directory: Path) -> dict[str, object]:
         "ssl.keystore.type": "PEM",
         "ssl.keystore.location": directory / "node.pem",
         "socket.listen.backlog.size": 4096,
+        "initial.broker.registration.timeout.ms": 300_000,
         "min.insync.replicas": 1,
         "group.initial.rebalance.delay.ms": 0,
         "group.streams.initial.rebalance.delay.ms": 0,
@@ -63,24 +65,22 @@ def running(product: ClusterCandidate, directory: Path, overrides: dict[str, obj
     authority.write(directory / AUTHORITY_FILE)
     authority.issue().write(directory / "node.pem")
     ports = {node: {name: free_port() for name in PROTOCOLS if name != "CONTROLLER" or node in VOTERS} for node in NODE_IDS}
+    with ThreadPoolExecutor(len(NODE_IDS)) as pool:
+        nodes = list(pool.map(lambda node_id: _formatted(product, node_id, ports, directory, overrides), NODE_IDS))
     with ExitStack() as stack:
-        nodes = []
-        for node_id in NODE_IDS:
-            file = directory / f"node-{node_id}.properties"
-            file.write_text("".join(f"{name}={value}\n" for name, value in (_settings(node_id, ports, directory) | overrides).items()))
-            done = subprocess.run(product.format_command(file), capture_output=True, text=True, check=False, env=product.environment)
-            if done.returncode:
-                raise NotMeasurable(f"a node of {product.name} could not be formatted: {done.stdout[-1000:]}{done.stderr[-1000:]}")
-            node = ClusterNode(
-                node_id=node_id,
-                port=ports[node_id]["PLAINTEXT"],
-                command=product.start_command(file),
-                environment=product.environment,
-                log=file.with_suffix(".log"),
-            )
+        for node in nodes:
             node.start()
             stack.callback(node.end, SIGKILL)
-            nodes.append(node)
         for node in nodes:
             node.as_broker().await_response()
         yield ports
+
+
+def _formatted(product: ClusterCandidate, node_id: int, ports: Ports, directory: Path, overrides: dict[str, object]) -> ClusterNode:
+    file = directory / f"node-{node_id}.properties"
+    file.write_text("".join(f"{name}={value}\n" for name, value in (_settings(node_id, ports, directory) | overrides).items()))
+    done = subprocess.run(product.format_command(file), capture_output=True, text=True, check=False, env=product.environment)
+    if done.returncode:
+        raise NotMeasurable(f"a node of {product.name} could not be formatted: {done.stdout[-1000:]}{done.stderr[-1000:]}")
+    command, port = product.start_command(file), ports[node_id]["PLAINTEXT"]
+    return ClusterNode(node_id=node_id, port=port, command=command, environment=product.environment, log=file.with_suffix(".log"))
