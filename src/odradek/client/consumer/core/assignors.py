@@ -13,6 +13,7 @@ from typing import Final, final
 
 from odradek.base.errors import Misuse
 from odradek.base.identifiers import TopicPartition, Uuid
+from odradek.base.steps import complete
 from odradek.client.consumer.core.group_membership import GroupMembership
 from odradek.client.consumer.core.partition_assignor import Assignment, PartitionAssignor, Subscriber
 from odradek.client.consumer.core.sticky_user_data import decode_previous, encode_previous
@@ -98,7 +99,7 @@ def _by(assignor: Assignor, *, keeps: bool) -> Callable[[Sequence[Subscriber], M
             )
             for one in subscribers
         ]
-        found = assignor(members, {id_by_name[name]: count for name, count in partition_counts.items()})
+        found = complete(assignor(members, {id_by_name[name]: count for name, count in partition_counts.items()}))
         return {
             member_id: frozenset(TopicPartition(name_by_id[topic], index) for topic, indexes in partitions.items() for index in indexes)
             for member_id, partitions in found.items()
