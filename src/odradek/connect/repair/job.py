@@ -137,8 +137,9 @@ class TableJob:
             async with self._topics.reader(dict.fromkeys(ends, 0)) as consumer:
                 await self._scan_topic(index, consumer, ends)
                 await asyncio.to_thread(index.match)
-                # A table that was replaced during the scan would have looked empty.
-                await self._watch.refreshed()
+                if index.extra_ranges():
+                    # A table that was replaced during the scan would have looked empty.
+                    await self._watch.refreshed()
                 yield index, consumer
 
     async def _read(self, progress: Progress, *, is_held: bool) -> tuple[Window, Progress]:

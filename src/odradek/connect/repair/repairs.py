@@ -144,7 +144,8 @@ class Repairs:
         return (COMPARE, self._compare(waiting[COMPARE])) if COMPARE in waiting else None
 
     async def _repair(self, name: str) -> None:
-        await self._watch.refreshed()
+        if not self._watch.is_current or self._watch.states[name].problem:
+            await self._watch.refreshed()
         try:
             if problem := self._problem(REPAIR):
                 raise UnreadableTable(problem)

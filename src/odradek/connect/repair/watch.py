@@ -46,6 +46,8 @@ class Watch:
         # The tables whose job is outdated. The caller clears it.
         self.restarted: set[str] = set()
         self.problem = ""
+        # Whether a check has followed the last need for a repair.
+        self.is_current = False
         self.policy_problems: dict[str, str] = {}
         self._due_s, self._is_flushed = 0.0, True
         self._checked = asyncio.Event()
@@ -76,7 +78,7 @@ class Watch:
             log.info("a topic needs a repair", extra={"table": name, "reason": reason})
         await self.update(name, phase=Phase.WAITING.value, reason=reason, problem="", rows=0, deletes=0, foreign=0, position="")
         self.restarted.add(name)
-        self._is_flushed = False
+        self._is_flushed = self.is_current = False
 
     def sharing_problem(self, name: str) -> str:
         others = [other for other, topic in self.topic_of.items() if topic == self.topic_of[name] and other != name]
@@ -88,11 +90,11 @@ class Watch:
         versions, reasons, has_gap = capture.versions, capture.reasons, capture.has_gap
         capture.versions, capture.reasons, capture.has_gap = [], {}, False
         is_watching = self._is_automatic or capture.is_active
-        is_new = not all(map(self._is_current, versions)) or (reasons and not reasons.keys() <= set(map(str.lower, self.shapes)))
+        is_new = not all(map(self._matches_catalog, versions)) or (reasons and not reasons.keys() <= set(map(str.lower, self.shapes)))
         if is_watching and (is_new or time.monotonic() >= self._due_s):
             checked = await self._try_check({one.topic for one in records if one.key is None})
         reasons = {
-            str(one.table).lower(): "its definition has changed" for one in versions if is_watching and not self._is_current(one)
+            str(one.table).lower(): "its definition has changed" for one in versions if is_watching and not self._matches_catalog(one)
         } | reasons
         for name, state in self.states.items() if reasons or has_gap else ():
             reason = "the log has a gap" if has_gap else reasons.get(name.lower())
@@ -110,7 +112,7 @@ class Watch:
     def _watches(self, name: str) -> bool:
         return self._is_automatic or self.states.get(name, TableState()).is_pending
 
-    def _is_current(self, version: ChangeEvents) -> bool:
+    def _matches_catalog(self, version: ChangeEvents) -> bool:
         """A change can reveal DDL that was undone between two checks."""
         if (shape := self.shapes.get(str(version.table))) is None:
             return version.is_signal_table
@@ -146,6 +148,7 @@ class Watch:
             if self.states[name].phase != Phase.MISSING:
                 await self.update(name, **TableState(self.states[name].topic, Phase.MISSING.value)._asdict())
                 self.restarted.add(name)
+        self.is_current = True
         self._is_flushed &= before == self.states
         self._due_s = time.monotonic() + max(settings.topic_repair_check_interval_ms / 1_000, delay_s)
 

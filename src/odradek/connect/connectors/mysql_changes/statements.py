@@ -58,7 +58,8 @@ def ddl_of(sql: str, default_database: str) -> Ddl | None:
 def rewritten_tables(sql: str, ddl: Ddl, default_database: str) -> set[tuple[str, str]]:
     """The databases and names of the tables whose existing rows or keys a DDL statement may change. It can include other names."""
     tokens = [found[1] for found in _TOKEN.finditer(sql) if found[1]]
-    words = " ".join(one.lower() for one in tokens if one[0] not in '`"')
+    # A string or a quoted name must not look like a keyword.
+    words = " ".join("?" if found[0][0] in "'`\"" else found[1].lower() for found in _TOKEN.finditer(sql) if found[1] or found[0][0] == "'")
     verb, _, rest = words.partition(" ")
     if ddl.table is None or _INDEX_DDL.match(words) or (verb == "alter" and not _REWRITING.search(rest)):
         return set()

@@ -41,13 +41,21 @@ class PostgresCapture(Capture):
         self._replication, self._publication = replication, publication
         self.visibility = Visibility(replication)
         self.stream: tuple[WalStream, WalRecords] | None = None
+        # A key's schema lists its enum values, but the stream does not announce a new one. The source then reconnects.
+        self.has_outdated_keys = False
+        self._key_labels: set[str] = set()
 
     def shapes(self) -> list[Shape]:
         captured = self._chunks.captured()
         if self.settings.topic_repair and self._publication.add_new(captured):
             captured = self._chunks.captured()
         shapes = Shapes(self._replication, self._selection, captured, is_debezium=self.settings.is_debezium)
-        return [shapes.of(one) for one in captured if not self._selection.is_signal_table(one.table)]
+        found = [shapes.of(one) for one in captured if not self._selection.is_signal_table(one.table)]
+        self.has_outdated_keys |= self.settings.topic_repair and shapes.key_labels != self._key_labels
+        self._key_labels = shapes.key_labels
+        if set("cud") <= set(self._publication.definition().operations):
+            return found
+        return [one._replace(problem="the publication does not send inserts, updates and deletes") for one in found]
 
     def log_end(self) -> LogPosition:
         return (int(self._replication.run(_LOG_END)[0][0]),)

@@ -42,6 +42,8 @@ class Shapes:
 
     def __init__(self, replication: Replication, selection: Selection, tables: Sequence[CapturedTable], *, is_debezium: bool) -> None:
         self._selection, self._is_debezium = selection, is_debezium
+        # The enum values in the keys of the tables that `of` has seen.
+        self.key_labels: set[str] = set()
         ids = {one.table.id for one in tables} | {lineage[0].id for one in tables for lineage in one.lineages}
         self._storage, self._columns, self._keys = (_by_table(replication, sql, ids) for sql in (_STORAGE, _COLUMNS, _KEYS))
 
@@ -61,6 +63,7 @@ class Shapes:
             if column.name in key:
                 # The schema is part of a key's bytes.
                 facts += (definition, f"{column.name} {column.constraints}", *column.labels)
+                self.key_labels.update(column.labels)
             elif self._selection.has_column(lineage, column.name):
                 (facts if column.name in filled else additions).append(definition)
                 additions += column.labels

@@ -412,6 +412,9 @@ class PostgresChanges(CdcSource[ChangesSettings]):
         """The next records, or else perhaps a new offset. It waits for the first record, and for the rest of a transaction."""
         if self._stream is not None and time.monotonic() >= self._check_due_s:
             self._check_stream()
+        if self.capture.has_outdated_keys:
+            self.capture.has_outdated_keys = False
+            self._release_slot()
         stream = self._stream or self._open_stream()
         self._incremental.read_chunk()
         records: list[ConnectRecord] = []
