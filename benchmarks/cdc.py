@@ -49,6 +49,10 @@ def cpu_s(pid: int) -> float:
     return (int(user) + int(system)) / os.sysconf("SC_CLK_TCK")
 
 
+def peak_mib(pid: int) -> int:
+    return int(Path(f"/proc/{pid}/status").read_text().partition("VmHWM:")[2].split()[0]) >> 10
+
+
 def median_delay_ms(consumer: Consumer, end: TopicPartition, insert: Callable[[int], None]) -> float:
     consumer.assign([end])
     delays_ms = []
@@ -94,7 +98,7 @@ def measure(kind: str, database: str, rows: int, *, is_snapshot: bool) -> Result
                 insert(rows)
                 await_end(existing + SINGLE_ROWS + rows)
                 used_s = cpu_s(pid) - before_s
-        return Result(rows / used_s, int(Path(f"/proc/{pid}/status").read_text().partition("VmHWM:")[2].split()[0]) >> 10, delay_ms)
+        return Result(rows / used_s, peak_mib(pid), delay_ms)
 
 
 def main() -> None:

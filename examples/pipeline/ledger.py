@@ -23,8 +23,6 @@ class Book(Processor):
     """Reverses what was booked for an order, and books its new state. A change that CDC repeats cannot count twice."""
 
     def process(self, record):
-        if record.key is None:
-            raise ValueError("a change without a key, such as a TRUNCATE, cannot be booked")
         booked = self.context.store(BOOKED)
         order = record.value["after"] if record.value else None
         old = booked.get(record.key)

@@ -59,7 +59,7 @@ class Deployment:
         self.run(f"topic create {CHANGES} ledger-dlq --partitions 3")
         self.run(f"topic create {ENTRIES} --partitions 3 --set odradek.iceberg.enable=true")
         self.start_services()
-        connector = json.loads((self.directory / "orders-cdc.json").read_text()) | {"snapshot.mode": "when_needed"}
+        connector = json.loads((self.directory / "orders-cdc.json").read_text()) | {"snapshot.mode": "when_needed", "topic.repair": "false"}
         wait_until(lambda: self.http.put(f"{self.url('connect')}/connectors/orders/config", json=connector).is_success, "the connector")
         wait_until(lambda: "entries-value" in self.http.get(f"{self.url('registry')}/subjects").text, "an entry", timeout_s=TIMEOUT_S)
         self.sql((self.directory / "revenue.sql").read_text())

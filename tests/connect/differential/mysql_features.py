@@ -3,15 +3,19 @@
 ODRADEK_MYSQLD=PATH pytest tests/connect/differential/mysql_features.py
 """
 
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 
 import pytest
 
 from odradek.connect import ConnectError
+from odradek.connect.connectors.mysql_changes.capture import MySqlCapture
 from tests.connect.connectors.test_cdc_history import assert_gap, stream
 from tests.connect.connectors.test_cdc_recovery import shop as shop
 from tests.connect.connectors.test_cdc_streaming import ids, start
 from tests.connect.differential.servers import MySql
+from tests.connect.repair.test_topic_repair import copies as copies
+from tests.connect.repair.test_topic_repair import worker as worker
+from tests.support.polling import wait_until
 
 pytestmark = pytest.mark.timeout(240)
 GTID_MODES = ["OFF", "OFF_PERMISSIVE", "ON_PERMISSIVE", "ON"]
@@ -87,3 +91,17 @@ def test_partial_json_is_rejected_at_startup(shop):
             shop.read(0)
     finally:
         shop.sql("SET GLOBAL binlog_row_value_options = ''")
+
+
+def test_a_repair_without_gtids_waits_for_locked_rows(copies, server, monkeypatch):
+    windows, read = [], MySqlCapture.read_window
+    monkeypatch.setattr(MySqlCapture, "read_window", lambda *arguments: windows.append(read(*arguments)) or windows[-1])
+    with without_gtids(copies.shop), closing(server.connect(copies.shop.name)) as other:
+        copies.start()
+        with copies.stopped():
+            copies.sql("TRUNCATE t", "INSERT INTO t VALUES (1, 1), (2, 2)")
+            other.begin()
+            other.cursor().execute("UPDATE t SET n = 0 WHERE id = 1")
+        wait_until(lambda: None in windows)
+        other.commit()
+        copies.assert_equal("t")

@@ -1,14 +1,24 @@
 """Topic repair and `odradek connect compare`, with real databases. One connector serves the tables of many cases."""
 
 import json
+import re
 from collections import Counter
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
+from functools import partial
 
+import psycopg
 import pytest
 
 from odradek.cli.main import main
+from odradek.client import NewTopic, ResourceKind
 from odradek.client.blocking import Admin, Producer
+from odradek.connect.connectors.cdc import capture
+from odradek.connect.connectors.postgres_changes.capture import PostgresCapture
 from odradek.connect.repair import job, repairs
 from odradek.connect.repair.job import TableJob
+from tests.access.cluster import acl, login, secured_cluster
+from tests.access.connect_workers import acl_worker
 from tests.connect.connectors.test_cdc_recovery import both, only_postgres
 from tests.connect.connectors.test_cdc_recovery import server as server
 from tests.connect.connectors.test_cdc_recovery import servers as servers
@@ -16,6 +26,7 @@ from tests.connect.connectors.test_cdc_recovery import shop as shop
 from tests.connect.killed_worker import EXACT, topics
 from tests.connect.repair.copies import TABLE, Copies
 from tests.connect.worker_server import GRACEFUL_STOP, WorkerServer
+from tests.console.harness import Session, console
 from tests.registry.registry_server import RegistryServer
 from tests.support.polling import eventually, wait_until
 
@@ -227,17 +238,19 @@ def test_nothing_is_deleted_when_a_table_or_its_topic_is_in_doubt(copies, monkey
 def test_partitions_labels_and_large_values_in_a_filtered_publication(copies):
     copies.sql(
         TABLE.format("parted") + " PARTITION BY LIST (id)", "CREATE TABLE p1 PARTITION OF parted FOR VALUES IN (1)",
-        "INSERT INTO parted VALUES (1, 1)", "CREATE TYPE mood AS ENUM ('sad')", "CREATE TABLE moods (id int PRIMARY KEY, m mood)",
+        "INSERT INTO parted VALUES (1, 1)", "CREATE TYPE mood AS ENUM ('sad')", "CREATE TABLE moods (id int, m mood PRIMARY KEY)",
         "INSERT INTO moods VALUES (1, 'sad')", "ALTER TABLE t ADD big text, ALTER big SET STORAGE EXTERNAL",
         "UPDATE t SET big = repeat('x', 3000)",
     )  # fmt: skip
     name = copies.shop.name
     copies.start({"publication.name": name, "publication.autocreate.mode": "filtered", "table.include.list": rf"{name}\.[a-z]+"})
-    copies.sql("CREATE TABLE p2 PARTITION OF parted FOR VALUES IN (2)", "INSERT INTO parted VALUES (2, 2)")
+    copies.sql("CREATE TABLE p2 PARTITION OF parted FOR VALUES IN (2)", "INSERT INTO parted VALUES (2, 2)", "UPDATE moods SET id = 2")
     assert copies.compare("parted")["parted"]["reason"] is None
 
     copies.sql("DROP TABLE p1", "ALTER TYPE mood RENAME VALUE 'sad' TO 'glad'", "UPDATE t SET n = 0; DELETE FROM t WHERE id = 1")
     copies.create("added")
+    copies.compare("moods")
+    copies.sql("UPDATE moods SET id = 3")
     copies.assert_equal("t", "parted", "moods", "added")
     assert {value["after"]["big"] for _, _, value in copies.events() if value and value["after"]} == {"x" * 3_000, None}
 
@@ -268,6 +281,7 @@ def test_command_lists_and_repairs_differences_of_a_connector_without_the_settin
 
 @only_postgres
 def test_turning_the_setting_on_compacts_and_repairs_an_existing_topic(copies):
+    assert copies.worker(f"PUT {copies.path}/config", copies.config | {"skipped.operations": "d"})[0] == 400
     copies.start({"topic.repair": "false"})
     copies.sql("TRUNCATE t")
     assert copies.compare()["t"]["comparison"]["extra"] == 8
@@ -276,3 +290,74 @@ def test_turning_the_setting_on_compacts_and_repairs_an_existing_topic(copies):
     copies.assert_equal("t")
     with Admin(copies.bootstrap) as admin:
         assert admin.topic_settings([copies.topic()]).single()["cleanup.policy"].value == "compact"
+
+
+@only_postgres
+def test_repair_waits_for_a_streamed_transaction_that_is_not_visible(copies, server, monkeypatch):
+    def use_standby(name):
+        copies.sql(f"ALTER SYSTEM SET synchronous_standby_names = '{name}'", "SELECT pg_reload_conf()")
+
+    def update_until_blocked():
+        with psycopg.connect(host="127.0.0.1", port=server.port, user=server.user, dbname="postgres", autocommit=True) as other:
+            while not windows:
+                other.execute(f"UPDATE {copies.shop.name}.t SET n = n + 1 WHERE id = 1")
+
+    windows, read = [], PostgresCapture.read_window
+    copies.start()
+    monkeypatch.setattr(capture, "VISIBILITY_WAIT_S", 0)
+    monkeypatch.setattr(PostgresCapture, "read_window", lambda *arguments: windows.append(read(*arguments)) or windows[-1])
+    with ThreadPoolExecutor(1) as pool:
+        try:
+            use_standby("absent")
+            pool.submit(update_until_blocked)
+            wait_until(lambda: copies.sql("SELECT 1 FROM pg_stat_activity WHERE wait_event = 'SyncRep'"))
+            copies.request("repair", "t")
+            assert wait_until(lambda: windows)[0] is None
+        finally:
+            windows.append(None)
+            use_standby("")
+    copies.assert_equal("t")
+
+
+@only_postgres
+def test_repair_stays_within_the_acls_of_the_owner(copies, tmp_path):
+    def allow(*operations):
+        cluster.set_acls("shop", acl("shop", "ALL", "shop*", ResourceKind.GROUP), *(acl("shop", one, "shop*") for one in operations))
+
+    def repaired():
+        copies.request("repair", "t")
+        return copies.compare()["t"]
+
+    with secured_cluster(tmp_path) as cluster, acl_worker(cluster) as worker:
+        cluster.add_team("shop")
+        cluster.add_team("bank")
+        cluster.admin.create_topics({copies.topic(): NewTopic(1, 1)}).all()
+        allow("WRITE", "CREATE")
+        copies.worker = partial(worker, auth=login("shop"))
+        wait_until(lambda: copies.worker(f"PUT {copies.path}/config", copies.config)[0] < 300)
+        copies.compare()
+        copies.sql("TRUNCATE t")
+        assert "owner may not read the topic" in repaired()["problem"]
+        assert worker(f"GET {copies.path}/tables", auth=login("bank"))[0] == 404
+
+        cluster.admin.acls.create([acl("shop", "READ", "shop*")])
+        assert "needs cleanup.policy=compact" in wait_until(repaired, accept=lambda one: one["comparison"]["extra"] == 8)["problem"]
+        cluster.admin.acls.create([acl("shop", "ALTER_CONFIGS", "shop*")])
+        assert wait_until(repaired, accept=lambda one: one["state"] == "ok")["comparison"]["extra"] == 0
+
+
+@only_postgres
+def test_console_recommends_the_setting_and_repairs_a_table(copies, worker, tmp_path):
+    name = copies.shop.name
+    copies.start({"topic.repair": "false"})
+    copies.sql("TRUNCATE t")
+    with console(tmp_path, "-b", copies.bootstrap, "--connect", worker.url) as url:
+        session = Session(f"{url}/c/local/")
+        with closing(session.client) as client:
+            assert re.search(
+                r'set.topic.repair"((?!</select>).)*"true" selected', client.get("connect/edit?plugin=postgres-changes").text, re.S
+            )
+            assert "tab=tables" in client.get(f"connector?name={name}").text
+            for verb, shown in (("compare", "8 extra"), ("repair", "8 deletes")):
+                assert session.post(f"connector/tables?name={name}&verb={verb}", {"table": f"{name}.t"}).is_success
+                wait_until(lambda: client.get(f"connector?name={name}&tab=tables").text, accept=lambda page: shown in page)  # noqa: B023

@@ -12,7 +12,7 @@ from odradek.cli.common.cluster_command import add_change_arguments
 from odradek.cli.common.confirmation import confirm
 from odradek.cli.connect.client import ConnectClient, add_worker_arguments
 from odradek.cli.output.report import Report, add_output_argument, listing
-from odradek.cli.problems import CommandFailed
+from odradek.cli.problems import CommandFailed, ExitCode
 
 COLUMNS: Final = ("table", "key", "difference", "partition", "offset")
 _KINDS: Final = ("missing", "extra", "different")
@@ -23,18 +23,21 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("connector", metavar="CONNECTOR")
     parser.add_argument("tables", nargs="*", metavar="TABLE", help="as SCHEMA.TABLE; default: all captured tables")
     parser.add_argument("--repair", action="store_true", help="repair the topics that differ, and compare them again")
+    parser.add_argument("--force", action="store_true", help="with --repair, also write the rows of equal topics again")
     add_change_arguments(parser)
     add_worker_arguments(parser)
     add_output_argument(parser)
 
 
 def run(options: argparse.Namespace) -> int:
+    if options.force and not options.repair:
+        raise CommandFailed("--force needs --repair", code=ExitCode.WRONG_USAGE)
     client, name = ConnectClient(options), options.connector
     tables = _compare(client, name, options.tables)
     keys = [{"table": one["table"], **key} for one in tables for key in one["comparison"]["keys"]]
     report = listing(options.output, COLUMNS, keys, none="no differences were found", dispensable=("offset", "partition"))
     report.notes += _summaries(tables)
-    differing = [one["table"] for one in tables if _count(one)]
+    differing = [one["table"] for one in tables if _count(one) or options.force]
     if differing and options.repair and options.dry_run:
         report.notes.append(f"the topics of {', '.join(differing)} would be repaired")
     elif differing and options.repair:
@@ -42,7 +45,7 @@ def run(options: argparse.Namespace) -> int:
         confirm(options, f"delete the extra keys, and write all rows of {', '.join(differing)} again?")
         _request(client, name, "repair", differing)
         repaired = _compare(client, name, differing)
-        tables, report = [*(one for one in tables if not _count(one)), *repaired], Report(notes=_summaries(repaired))
+        tables, report = [*(one for one in tables if one["table"] not in differing), *repaired], Report(notes=_summaries(repaired))
     report.failures += [failure for one in tables if (failure := _failure(name, one))]
     return report.show()
 

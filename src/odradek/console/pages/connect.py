@@ -1,11 +1,12 @@
 """Kafka Connect: connectors, a form generated from each plugin's settings, dry runs, logs and the DLQ. Also the lag of mirrors.
 
-Dry runs, logs and the DLQ are Odradek extensions. With another worker, their pages explain that.
+Dry runs, logs, the DLQ and topic repair are Odradek extensions. With another worker, their pages explain that.
 """
 
 from __future__ import annotations
 
 import asyncio
+import re
 from collections import Counter, defaultdict
 from collections.abc import Mapping
 from typing import Any, Final
@@ -27,6 +28,10 @@ routes: Final = Routes()
 CLASS: Final = "connector.class"
 CONTROLS: Final = {"pause": ("PUT", "Paused"), "resume": ("PUT", "Resumed"), "restart": ("POST", "Restarted")}
 NOT_FOUND: Final = 404
+# A new connector starts with these values if it has the settings. The worker's defaults stay those of earlier releases.
+RECOMMENDED: Final = {"topic.repair": "true"}
+SHOWN_KEYS_MAX: Final = 5
+_CDC_CLASS: Final = re.compile(r"(?:^|\.)(?:postgres|mysql|mariadb)(?:[-_]?changes)?(?:connector)?$", re.IGNORECASE)
 
 
 def _worker(page: Page) -> Service:
@@ -77,11 +82,16 @@ async def connector_list(page: Page) -> Response:
 
 @routes.get("/connector")
 async def connector_page(page: Page) -> Response:
-    name, tab = page.query.required("name"), page.query.choice("tab", ("status", "logs", "dlq"))
+    name, tab = page.query.required("name"), page.query.choice("tab", ("status", "logs", "dlq", "tables"))
     status, (config, shown) = await _worker(page).call("GET", "connectors", name, "status"), await _shown_config(page, name)
     secrets = _secrets(config, shown)
     values: dict[str, Any] = {"config": shown, "hide": lambda text: redacted_text(text, secrets)}
-    if tab == "logs":
+    values["is_cdc"] = bool(_CDC_CLASS.search(config.get(CLASS, "")))
+    if tab == "tables":
+        with hiding(secrets):
+            found = await _extension(page, "GET", "connectors", name, "tables")
+        values |= {"found": found, "tables": page.sliced(found["tables"] if found else []), "keys_max": SHOWN_KEYS_MAX}
+    elif tab == "logs":
         values["lines"] = await _extension(page, "GET", "connectors", name, "logs")
     elif tab == "dlq":
         has_dlq = bool(config.get("errors.deadletterqueue.topic.name"))
@@ -99,6 +109,8 @@ async def connector_form(page: Page) -> Response:
     if not plugin:
         return page.render("connect/plugins.html", plugins=await _worker(page).call("GET", "connector-plugins"))
     definitions = {one["name"]: one for one in await _worker(page).call("GET", "connector-plugins", plugin, "config")}
+    if not name:
+        values = {key: value for key, value in RECOMMENDED.items() if key in definitions}
     groups: dict[str, list[Any]] = {"": [], "Connector": []}
     for one in definitions.values():
         if one["name"] not in ("name", CLASS):
@@ -222,6 +234,21 @@ def resolve(page: Page) -> Change:
 
     command = _command(page, "dlq", verb, name, record_id or "--all")
     return Change(command=command, audit=(verb.upper(), "CONNECTOR", name), run=run, confirm=name if verb == "discard" else None)
+
+
+@routes.action("/connector/tables")
+def compare_or_repair(page: Page) -> Change:
+    """Compare all tables, or repair one."""
+    name, verb = page.query.required("name"), page.query.choice("verb", ("compare", "repair"))
+    tables = [page.form.required("table")] if verb == "repair" else []
+
+    async def run() -> str:
+        with hiding(_secrets(*await _shown_config(page, name))):
+            await _worker(page).call("POST", "connectors", name, "tables", verb, body={"tables": tables})
+        return f"Requested a repair of {tables[0]}." if tables else "Requested a comparison."
+
+    command = _command(page, "compare", name, *tables, *(["--repair", "--force"] if tables else ()))
+    return Change(command=command, audit=(verb.upper(), "CONNECTOR", name), run=run)
 
 
 @routes.get("/connect/mirrors")
