@@ -143,6 +143,23 @@ def test_only_the_survivors_of_a_long_full_collection_are_frozen() -> None:
     assert frozen_at == [6.0]
 
 
+def test_frozen_cycle_is_freed_when_the_heap_has_doubled():
+    program = """
+import gc, sys, weakref
+from odradek.broker.spare_memory import FrozenGarbage
+class Cycle: pass
+garbage, cycle = FrozenGarbage(), Cycle()
+cycle.itself, cycle.load, alive = cycle, [object() for _ in range(2 * sys.getallocatedblocks())], weakref.ref(cycle)
+gc.freeze()
+del cycle
+gc.collect()
+assert alive() is not None
+garbage.check()
+assert alive() is None
+"""
+    subprocess.run([sys.executable, "-c", program], check=True)
+
+
 def test_frozen_objects_are_collected_only_when_the_heap_has_doubled():
     heap, collected_at = [100], []
     garbage = FrozenGarbage(lambda: heap[-1], lambda: (collected_at.append(heap[-1]), heap.append(150)))

@@ -167,6 +167,7 @@ class Dispatcher:
         """
         api_key, api_version = int(read_i16_be(frame, 0)), int(read_i16_be(frame, 2))
         if len(frame) >= LARGE_REQUEST_SIZE_MIN:
+            connection.budget.used += len(frame)
             self._tasks.create_task(self._serve_large(connection, frame, api_key, api_version, _block(connection)), name="response")
             return
         context, request = _read(connection, frame, api_key, api_version)
@@ -176,10 +177,15 @@ class Dispatcher:
         decode = partial(self._names_limit.decode, frame, api_key, api_version, connection.listener_name in self.controller_listeners)
         try:
             header, request = await asyncio.get_running_loop().run_in_executor(self._decoding_pool, decode)
-        except ProtocolViolation as error:
-            connection.close(f"{apis.API_BY_KEY[api_key].name} version {api_version} cannot be read: {error}")
+        except Exception as error:  # the connection must not stay blocked, whatever has failed
+            name = apis.API_BY_KEY[api_key].name
+            if not isinstance(error, ProtocolViolation):
+                request_log.error("request failed", extra={"api": name, "version": api_version}, exc_info=error)
+            connection.close(f"{name} version {api_version} cannot be read: {error}")
             held.fulfil([])
+            connection.budget.give_back(len(frame))
             return
+        connection.budget.give_back(len(frame))
         context = context_of(connection, api_key, api_version, header.correlation_id, header.client_id)
         await self._node.slices.next_slice()
         now_s = self._node.slices.now_s

@@ -1,6 +1,7 @@
 """Large requests run in slices, and get the response that they would get without them. Function calls take the place of time."""
 
 import logging
+import re
 import sys
 import urllib.request
 from contextlib import closing
@@ -13,9 +14,12 @@ from odradek.broker.metrics.overruns import LOG_INTERVAL_MS, Overruns
 from odradek.broker.requests.frame_path import LARGE_REQUEST_SIZE_MIN
 from odradek.net.scheduler import RequestOrigin
 from odradek.protocol import apis
+from odradek.records.record import Record
 from odradek.security.acl import AclOperation, ResourceKind
 from odradek.storage.files.filesystem import RealFileSystem
+from tests.broker.test_spare_memory import left_to_the_collector
 from tests.support.node_in_process import NodeInProcess
+from tests.support.polling import wait_until
 from tests.system.generated_requests.messages import APIS, Labels, build
 
 NAMES = [f"topic-with-a-name-that-makes-the-requests-large-{number:04}" for number in range(600)]
@@ -116,7 +120,7 @@ def test_large_request_takes_many_short_turns_and_equals_its_small_parts(node, a
 
 def test_cached_list_of_all_topics_follows_topics_and_acls(node):
     def listed():
-        return {topic.name for topic in node.call_counted("Metadata", {"topics": None}).topics}
+        return {topic.name for topic in node.call_counted("Metadata", {"topics": None}).topics if not topic.is_internal}
 
     visible = set(NAMES) - {DENIED}
     assert listed() == listed() == visible
@@ -136,6 +140,37 @@ def test_malformed_large_request_closes_its_connection(node):
     with closing(node.client()) as client:
         client.send_raw(bytes([0, 3, 0, 1, 0, 0, 0, 1, 0, 0]) + b"\x7f" * LARGE_REQUEST_SIZE_MIN)
         assert client.is_closed_by_peer()
+
+
+def test_failure_of_the_decoding_thread_closes_the_connection(node, monkeypatch):
+    monkeypatch.setattr(apis.request_type(APIS["Metadata"].key), "decode", lambda *_: 1 / 0)
+
+    with pytest.raises(ConnectionError):
+        node.call("Metadata", REQUESTS["Metadata"][0](NAMES))
+
+
+def test_deleted_files_groups_and_sessions_are_freed_without_a_collection(node):
+    group = {"group_id": "short-lived", "member_id": "a"}
+    node.call("FindCoordinator", {"coordinator_keys": ["short-lived"]})
+    wait_until(lambda: not node.call("OffsetFetch", {"groups": [{"group_id": "short-lived"}]}).groups[0].error_code)
+    with left_to_the_collector() as names:
+        node.create(["short-lived-1"])
+        topic = {"topic_id": node.call("Metadata", {"topics": [{"name": "short-lived-1"}]}).topics[0].topic_id}
+        batch = {"records": [Record(0, 1, None, b"x")]}
+        node.call("Produce", {"acks": -1, "timeout_ms": 60_000, "topic_data": [topic | {"partition_data": [{"records": [batch]}]}]})
+        fetched = node.call("Fetch", {"session_epoch": 0, "topics": [topic | {"partitions": [{"partition_max_bytes": 1000}]}]})
+        assert fetched.responses[0].partitions[0].records
+        node.call("Fetch", {"session_id": fetched.session_id, "session_epoch": -1})
+        node.call(
+            "ConsumerGroupHeartbeat", group | {"rebalance_timeout_ms": 1, "subscribed_topic_regex": "short.*", "topic_partitions": []}
+        )
+        node.call("ConsumerGroupHeartbeat", group | {"member_epoch": -1})
+        assert not node.call("DeleteGroups", {"groups_names": ["short-lived"]}).results[0].error_code
+        assert not node.call("DeleteTopics", {"topics": [topic | {"name": None}], "timeout_ms": 60_000}).responses[0].error_code
+        node.call_counted("Metadata", REQUESTS["Metadata"][0](NAMES))
+
+    # A deleted log's tail and writer do form a cycle, without open files. `FrozenGarbage` bounds those.
+    assert not [name for name in names if re.search("RealFile|^Partition|Log$|Session|Group|Member|Connection|Request|Response", name)]
 
 
 def test_overrun_is_logged_with_its_api_and_client_and_counted(node, caplog):
