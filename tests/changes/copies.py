@@ -1,6 +1,7 @@
 """Each kind of copy without a broker. `apply` restarts it and returns its warnings, and `rows` has the columns `id` and `v`."""
 
 import asyncio
+from itertools import groupby
 from types import SimpleNamespace
 from uuid import uuid4
 
@@ -36,8 +37,8 @@ class View:
         self._view = RunningView("SELECT id, v FROM t", sources=lambda _: declared(_source(kind)))
 
     def apply(self, records):
-        for one in records:
-            self._view.waiting["t", one.partition].append(one)
+        for partition, run in groupby(records, lambda one: one.partition):
+            self._view.waiting["t", partition] += run
             while self._view.step(restarts=True):
                 pass
         return "\n".join(warnings_of(encode_offset_metadata(-1, one.context.offset_metadata) for one in self._view.tasks.values()))
@@ -74,6 +75,7 @@ class Iceberg:
         tables = [
             raw([Record(timestamp=one.timestamp_ms, key=one.key, value=one.value, headers=one.headers)], one.partition) for one in records
         ]
+        tables = [rows.set_column(1, rows.field(1), [[one.offset]]) for rows, one in zip(tables, records, strict=True)]
         writer.keeping._append(tables, writer.positions, {one.partition: LogPosition(one.offset + 1) for one in records})
         return writer.table.table.properties[WARNING_PROPERTY]
 
@@ -91,6 +93,7 @@ class Jdbc:
 
     def apply(self, records):
         asyncio.run(self._run(list(map(self.converted, records))))
+        self.errors = [str(error) for _, error in self.context.reported]
         return asyncio.run(self._run([]))
 
     def converted(self, record):
@@ -98,10 +101,10 @@ class Jdbc:
             LenientValues().read("t", one, ()) if one else (None, None) for one in (record.key, record.value)
         )
         where = {"partition": record.partition, "offset": record.offset, "timestamp": record.timestamp_ms}
-        return ConnectRecord("t", value, key, key_schema=key_schema, value_schema=schema, headers=record.headers, **where)
+        return ConnectRecord(record.topic, value, key, key_schema=key_schema, value_schema=schema, headers=record.headers, **where)
 
     async def opened(self):
-        context = SinkRun(self.config)
+        self.context = context = SinkRun(self.config)
         context.connector = self.table
         await (sink := DebeziumJdbcSink(settings_from(DebeziumSinkSettings, self.config), context)).open()
         await sink.on_assigned([TopicPartition("t", 0)])

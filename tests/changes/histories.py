@@ -2,6 +2,7 @@
 
 import json
 from base64 import b64encode
+from collections import Counter
 from decimal import Decimal
 
 from odradek.records.record import Header
@@ -38,22 +39,24 @@ class History:
 
     def __init__(self, **columns):
         self.columns, self.key, self.step_ms = {"id": INT, **columns}, ["id"], 1
-        self._records, self._offset, self._time_ms = [], 0, 0
+        self._records, self._lsn, self._time_ms = [], 0, 0
+        self._ends = Counter()
 
     def _struct(self, names):
         return {"type": "struct", "optional": True, "fields": [self.columns[one] | {"field": one} for one in names]}
 
     def write(self, *values, op="u", partition=0, is_repair=False, snapshot_lsn=None):
-        self._offset, self._time_ms = self._offset + 1, self._time_ms + self.step_ms
+        self._lsn, self._time_ms = self._lsn + 1, self._time_ms + self.step_ms
         row = {name: _encoded(schema, one) for (name, schema), one in zip(self.columns.items(), values, strict=False)}
         fields = [*(self._struct(self.columns) | {"field": one} for one in ("before", "after")), SOURCE, TEXT | {"field": "op"}]
-        event = {"before": None, "after": row if op == "u" else None, "source": {"lsn": self._offset}, "op": op}
+        event = {"before": None, "after": row if op == "u" else None, "source": {"lsn": self._lsn}, "op": op}
         if snapshot_lsn:
             event |= {"op": "r", "source": {"lsn": snapshot_lsn, "snapshot": "true"}}
         key = json.dumps({"schema": self._struct(self.key), "payload": {one: row[one] for one in self.key}}).encode() if row else None
         value = json.dumps({"schema": {"type": "struct", "fields": fields}, "payload": event}).encode()
         headers = [Header("__odradek.repair", b"delete")] * is_repair
-        self._records.append(TopicRecord("t", partition, self._offset, self._time_ms, key, value, headers))
+        self._ends[partition] += 1
+        self._records.append(TopicRecord("t", partition, self._ends[partition] - 1, self._time_ms, key, value, headers))
         return self
 
     def take(self):

@@ -1,6 +1,7 @@
 """After a migration, each copy equals its source or names the column. The warning survives restarts and clears with the last old row."""
 
 import asyncio
+import re
 from contextlib import ExitStack
 from decimal import Decimal
 from functools import cache
@@ -13,6 +14,7 @@ from odradek.tables.copy_audit import EXACT_PROPERTY
 from tests.changes.copies import Iceberg, Jdbc, Query, View
 from tests.changes.histories import BIGINT, INT, NUMERIC, TEXT, History, decimal
 from tests.connect.connectors.test_jdbc import DatabaseServer, database_at, missing_reason
+from tests.iceberg.test_keyed_tables import Writer
 
 SERVERS = ["postgresql", "mariadb"]
 
@@ -82,6 +84,14 @@ def test_rows_that_a_second_snapshot_lacks_are_reported(new_copy):
 
     assert "may have been deleted (rows: 1)" in copy.apply(history.take()[::-1])
     assert copy.apply(history.write(3, op="d").take()) == ""
+
+
+def test_rows_of_a_former_key_schema_are_reported_if_compaction_may_have_removed_their_deletes(new_copy):
+    history = History(v=INT).write(1)
+    history.columns["id"] = BIGINT
+    old, _, _, new = history.write(1, 1).write(1, op="d").write(2).take()
+
+    assert "without their deletes (rows: 1)" in new_copy().apply([old, new])
 
 
 def test_harmless_migrations_are_not_reported(new_copy):
@@ -180,6 +190,7 @@ def test_an_earlier_iceberg_table_keeps_its_encoding_and_reports_mixed_scales(tm
     history.columns["v"] = decimal(4)
 
     assert "column v was retyped" in copy.apply(history.write(2, Decimal("0.1999")).take())
+    assert copy.writer.keeping.may_differ
     assert copy.rows() == [(1, "B88="), (2, "B88=")]
 
 
@@ -194,13 +205,39 @@ def test_the_sink_reports_rounding_until_the_user_alters_the_column(url_of):
     assert copy.apply(history.write(1, Decimal("1.2345")).take()) == ""
 
 
-def test_the_sink_writes_and_warns_if_it_cannot_use_its_ledger(url_of):
-    copy = Jdbc(url_of("sqlite"))
-    # SQLite reserves such names.
-    copy.config["ledger.table.prefix"] = "sqlite"
+def test_the_sink_names_the_new_key_when_the_database_rejects_a_row(url_of):
+    copy, history = Jdbc(url_of("postgresql")), History(v=INT).write(1, 1)
+    history.key = ["id", "v"]
+    copy.apply(history.write(1, 2).take())
 
-    assert "ledger tables cannot be used" in copy.apply(History(v=INT).write(1, 1).take())
-    assert copy.rows() == [(1, 1)]
+    assert ["key is (id, v), which is not the PRIMARY KEY" in one for one in copy.errors] == [True]
+
+
+def test_a_user_without_create_permission_can_still_write(url_of):
+    owner, copy = Jdbc(url := url_of("postgresql")), Jdbc(re.sub(r"\?.*", "", url))
+    owner.execute("CREATE SCHEMA closed; CREATE TABLE closed.t (id int PRIMARY KEY, v int); CREATE USER writer")
+    owner.execute("GRANT USAGE ON SCHEMA closed TO writer; GRANT ALL ON closed.t TO writer")
+    copy.config |= {"connection.username": "writer", "collection.name.format": "closed.t"}
+
+    assert "ledger tables cannot be used: permission denied" in copy.apply(History(v=INT).write(1, 1).take())
+    assert owner.execute("SELECT * FROM closed.t") == [(1, 1)]
+
+
+def test_the_changes_of_a_captured_ledger_do_not_feed_back(url_of):
+    copy, (own, captured) = Jdbc(url_of("sqlite")), History(v=INT).write(1, 1).write(2, 2).take()
+    copy.apply([own])
+    ledger = copy.execute("SELECT * FROM odradek_copy_rows")
+    copy.apply([captured._replace(topic="shop.public.odradek_copy_rows")])
+
+    assert (copy.rows(), copy.execute("SELECT * FROM odradek_copy_rows")) == ([(1, 1)], ledger)
+
+
+def test_iceberg_rows_without_a_tag_are_compared_with_the_first_event(tmp_path):
+    Writer(tmp_path).commit(*((b'{"id":%d}' % key, {"id": key, "v": 1}) for key in (1, 2)))
+
+    assert "column v was dropped or renamed, but older rows still have it (rows: 1)" in Iceberg(tmp_path).apply(
+        History(w=INT).write(1, 1).take()
+    )
 
 
 def test_a_lagging_task_notices_the_version_that_another_task_has_seen(url_of, monkeypatch):

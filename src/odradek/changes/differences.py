@@ -29,6 +29,7 @@ class Cause(StrEnum):
     GONE = "gone"
     TRUNCATED = "truncated"
     NOT_IN_SNAPSHOT = "not-in-snapshot"
+    COMPACTED = "compacted"
     DROPPED = "dropped"
     ADDED = "added"
     CHANGED = "changed"
@@ -49,6 +50,7 @@ _TEXTS: Final = {
     Cause.GONE: ("The source has no column {}; it may have been dropped or renamed", "To follow it, {alter}."),
     Cause.TRUNCATED: ("A TRUNCATE was not applied, so its rows remain", _REPAIR),
     Cause.NOT_IN_SNAPSHOT: ("A new snapshot has not included some rows so far, so they may have been deleted", _REPAIR),
+    Cause.COMPACTED: ("The schema of the key ({}) has changed, so compaction may have kept older rows without their deletes", _REPAIR),
     Cause.DROPPED: ("The column {} was dropped or renamed, but older rows still have it", _SNAPSHOT),
     Cause.ADDED: ("The column {} was added or renamed, and older rows may lack its value", _SNAPSHOT),
     Cause.CHANGED: ("The column {} was retyped or replaced, and older rows may have other values", _SNAPSHOT),
@@ -113,6 +115,8 @@ def differences(copy: Copy, versions: Versions, counts: Mapping[str, int], count
             found[Cause.KEYLESS, ""] += count
         elif own.version.key != key:
             found[Cause.OLD_KEY, ", ".join(own.version.key)] += count
+        elif versions.gap and versions.gap > own.last and any(own.version.by_name.get(one) != latest.by_name.get(one) for one in key):
+            found[Cause.COMPACTED, ", ".join(key)] += count
         for difference, cause in _later_changes(copy, own, periods, latest).items():
             found[difference] += count if cause.last > own.last else count_until(own.version.id, cause.last[TIMESTAMP])
     return +found

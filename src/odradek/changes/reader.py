@@ -6,7 +6,8 @@ A copy applies a change if it `supersedes` the key's previous one, and stores th
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Sequence
+import sys
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import lru_cache
 from typing import Any, Final, final
@@ -50,6 +51,8 @@ class ChangeReader:
     def __init__(self, placeholder: Placeholder = DEFAULT_PLACEHOLDER, *, has_only_events: bool = False) -> None:
         """With `has_only_events`, any object with an `op` counts as an event."""
         self.versions = Versions()
+        # By partition. A caller that knows where it starts can set them.
+        self.next_offsets: dict[int, int] = {}
         self._placeholder = placeholder
         self._operation_of = _declared_operation if has_only_events else operation_of
         # A record without a log position has that of the previous event in its partition.
@@ -60,6 +63,12 @@ class ChangeReader:
         taken, self.versions = self.versions, Versions()
         return taken
 
+    def note_ends(self, ends: Mapping[int, int]) -> None:
+        """For a caller that has read all partitions to these offsets, and reads no more."""
+        for partition, end in ends.items():
+            if end - self.next_offsets.get(partition, end) > 1:
+                self.versions.note_gap((sys.maxsize, 0, partition, end))
+
     def read(self, key: object, value: Part, timestamp_ms: int, partition: int, offset: int, headers: Iterable[Sequence[Any]]) -> Change:
         """`headers` are read only for a delete."""
         event_type, event = value
@@ -67,6 +76,10 @@ class ChangeReader:
         if operation and event is not None and (position := log_position(event.get("source"))) is not None:
             self._positions[partition] = position
         stamp = timestamp_ms, self._positions.get(partition, 0), partition, offset
+        # A transaction marker takes one offset, and a delete with its tombstone takes two.
+        if offset - self.next_offsets.get(partition, offset) > 1:
+            self.versions.note_gap(stamp)
+        self.next_offsets[partition] = offset + 1
         if operation is None:
             return Change(None, stamp, event, self._placeholder.columns(event) if isinstance(event, dict) else ())
         key_names = tuple(key) if isinstance(key, dict) else () if key is None else ("",)

@@ -66,16 +66,18 @@ class Versions:
     """The result does not depend on the order in which partitions are read."""
 
     def __init__(self, text: str = "") -> None:
-        stored, snapshot = json.loads(text) if text else ((), None)
+        stored, snapshot, gap = json.loads(text) if text else ((), None, None)
         # The first event of the latest complete snapshot. Rows from before it may have been deleted without an event.
         self.snapshot: Stamp | None = snapshot and tuple(snapshot)
+        # The latest record that followed missing offsets.
+        self.gap: Stamp | None = gap and tuple(gap)
         periods = (Period(TableVersion.parse(version), tuple(first), tuple(last)) for version, first, last in stored)
         self.periods = {one.version.id: one for one in periods}
 
     @property
     def text(self) -> str:
         return json.dumps(
-            [[[one.version.text, one.first, one.last] for one in self.periods.values()], self.snapshot], separators=(",", ":")
+            [[[one.version.text, one.first, one.last] for one in self.periods.values()], self.snapshot, self.gap], separators=(",", ":")
         )
 
     @property
@@ -109,7 +111,12 @@ class Versions:
         if (known := self.snapshot) is None or (stamp < known if stamp[POSITION] == known[POSITION] else stamp > known):
             self.snapshot = stamp
 
+    def note_gap(self, stamp: Stamp) -> None:
+        self.gap = max(stamp, self.gap or stamp)
+
     def merge(self, other: Versions) -> None:
+        if other.gap is not None:
+            self.note_gap(other.gap)
         if other.snapshot is not None:
             self.note_snapshot(other.snapshot)
         for one in other.periods.values():

@@ -107,6 +107,10 @@ class TopicKeeping:
             table.defaults[EXACT_PROPERTY] = "true"
 
     @property
+    def may_differ(self) -> bool:
+        return bool(self._properties.get(WARNING_PROPERTY))
+
+    @property
     def _properties(self) -> Mapping[str, str]:
         return self._table.defaults if self._table.table is None else self._table.table.properties
 

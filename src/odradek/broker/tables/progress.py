@@ -16,6 +16,7 @@ class TableProgress:
     def __init__(self) -> None:
         self.misfits: Counter[str] = Counter()
         self.unapplied: Counter[str] = Counter()
+        self.may_differ: dict[str, bool] = {}
         self._reported_s: float | None = None
         self._failures: dict[str, tuple[float, str]] = {}
 
@@ -31,6 +32,8 @@ class TableProgress:
             self._failures.pop(topic, None)
             self.misfits[topic] += report.get("misfits", 0)
             self.unapplied[topic] += report.get("unapplied", 0)
+            if "may_differ" in report:
+                self.may_differ[topic] = report["may_differ"]
 
     def on_failure(self, topics: Collection[str], reason: str, now_s: float) -> None:
         for topic in topics:
@@ -41,6 +44,7 @@ class TableProgress:
             self._reported_s = now_s
         for topic in {*self._failures, *self.misfits}.difference(topics):
             self._failures.pop(topic, None)
+            self.may_differ.pop(topic, None)
             del self.misfits[topic], self.unapplied[topic]
 
     def stalled(self, topics: Collection[str], now_s: float) -> dict[str, str]:

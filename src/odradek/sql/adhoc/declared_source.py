@@ -163,6 +163,7 @@ class DeclaredSource:
         errors: list[FormatError] = []
         changes = ChangeRows(source, self._formats, {self.columns[index].name for index in used}, lambda _, error: errors.append(error))
         pick = picker([source_columns(source).index(self.columns[index]) for index in used])
+        changes.events.next_offsets = {one.partition: offsets.first for one, offsets in ranges.items()}
         keeps_deletes = self._topics.partition_count(source.topic) > 1
         latest: dict[Any, tuple[Sequence[int], str, Row | None]] = {}
         reserved_bytes = 0
@@ -187,6 +188,7 @@ class DeclaredSource:
             size_bytes = size_of_all([(key, stamp, row) for key, (stamp, _, row) in added]) + len(added) * _ENTRY_BYTES
             reserved_bytes += size_bytes
             self._run.reserve(size_bytes, purpose, _TABLE_HINT)
+        changes.events.note_ends({one.partition: offsets.until for one, offsets in ranges.items()})
         for warning in changes.warnings_of(latest.values()):
             self._run.warn(warning)
         for tag in (tag for _, tag, _ in latest.values() if tag and tag in reasons):

@@ -27,6 +27,7 @@ DELETES_RETENTION_MS: Final = 30 * 86_400_000
 CLEANUP_INTERVAL_S: Final = 3_600
 # Another task may be creating the ledger at the same time.
 _PREPARE_ATTEMPTS: Final = 3
+_REMEDIES: Final = {"recreate": "recreate the target table", "alter": "alter or drop that column in the target"}
 # The version of a row that came without an event.
 _UNWRAPPED: Final = "-" * ID_LENGTH
 
@@ -44,6 +45,8 @@ class _Known:
 class Copies:
     def __init__(self, database: Database, ledger: Ledger, *, evolves: bool) -> None:
         self._database, self._ledger, self._evolves = database, ledger, evolves
+        # The latest record of each topic that followed missing offsets.
+        self.gaps: dict[str, Stamp] = {}
         self._is_prepared = self._has_loaded = False
         # Why the ledger cannot be used. Rows are then written without it.
         self._failure: str | None = None
@@ -137,6 +140,10 @@ class Copies:
         known.merge(seen)
         if known.snapshot is not None and known.snapshot != snapshot:
             self._ledger.note_snapshot(connection, target, known.snapshot)
+        if (gap := self.gaps.get(target.topic)) is not None and (known.gap is None or gap > known.gap):
+            known.note_gap(gap)
+            self._ledger.note_gap(connection, target, gap)
+            self._harmless.pop(target, None)
         known.limit(seen.periods)
         if not seen.periods.keys() <= self._harmless.get(target, set()):
             self._harmless.pop(target, None)
@@ -167,6 +174,16 @@ class Copies:
             self._harmless.pop(target, None)
             return
         self._mark(connection, target, {_entry(row): (row.change.stamp, tag_of(_tag(row) or _UNWRAPPED, [(Cause.REJECTED, "")]))})
+
+    def explain(self, connection: Connection, row: Row) -> str:
+        """Return the migration that may have caused a row's rejection, with its remedy. Call `mark_rejected` first."""
+        versions = self._known[_target_of(row)].versions
+        if not _has_changed(versions) or (table := self._database.table(connection, row.schema, row.table)) is None:
+            return ""
+        found = differences(_declared(connection, table, versions), versions, {_tag(row): 1}, lambda *_: 0)
+        causes = {one: 1 for one in found if one[0] in (Cause.OTHER_KEY, Cause.GONE)}
+        causes |= {(Cause.UNFIT, name): 1 for name in unfit_columns(self._database, connection, table, versions, has_integers=True)}
+        return " ".join(difference_texts(causes, **_REMEDIES))
 
     def _mark(self, connection: Connection, target: Target, changes: dict[str, tuple[Stamp, str]]) -> None:
         if changes:
@@ -251,8 +268,7 @@ class Copies:
                 "Grant the permission and restart the task, or set ledger.table.prefix to an empty value."
             )
         for target, found in self._found.items():
-            remedies = {"recreate": "recreate the target table", "alter": "alter or drop that column in the target"}
-            for text in difference_texts(found, **remedies) if target.topic in topics else ():
+            for text in difference_texts(found, **_REMEDIES) if target.topic in topics else ():
                 yield f"The table {target.table} may differ from its source. {text}"
 
 

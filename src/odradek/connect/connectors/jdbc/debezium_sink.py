@@ -147,11 +147,13 @@ class DebeziumJdbcSink(SinkConnector[DebeziumSinkSettings]):
         self._readers: dict[str, ChangeReader] = {}
         self._assigned: set[TopicPartition] = set()
         self._audit_due_s = 0.0
+        self._ledger_topics: tuple[str, ...] = ()
         self._key_mode = self.settings.primary_key_mode.lower()
         await self._sink.open()
         is_copy = self.settings.insert_mode.lower() != "insert" and self._key_mode != "kafka"
         if is_copy and self.settings.ledger_table_prefix and self._sink.database.kind in DIALECTS:
             ledger = Ledger(name[1], self.settings.ledger_table_prefix, self.context.connector)
+            self._ledger_topics = tuple(f".{one}" for one in ledger.table_names)
             self._sink.copies = Copies(self._sink.database, ledger, evolves=self._sink.settings.auto_evolve)
 
     async def on_assigned(self, partitions: Collection[TopicPartition]) -> None:
@@ -163,6 +165,7 @@ class DebeziumJdbcSink(SinkConnector[DebeziumSinkSettings]):
 
     async def on_revoked(self, partitions: Collection[TopicPartition]) -> None:
         self._assigned.difference_update(partitions)
+        self._readers.clear()
 
     async def on_idle(self) -> None:
         """Update the status."""
@@ -196,9 +199,10 @@ class DebeziumJdbcSink(SinkConnector[DebeziumSinkSettings]):
                     rows.append(row)
             except DataError as error:
                 await self.context.report(record, error)
-        for reader in self._readers.values():
-            # Each row has its own version.
-            reader.take_versions()
+        for topic, reader in self._readers.items():
+            # The versions themselves travel with the rows, because one topic can fill several tables.
+            if (gap := reader.take_versions().gap) is not None and self._sink.copies is not None:
+                self._sink.copies.gaps[topic] = gap
         await self._sink.write_rows(rows)
         await self.on_idle()
 
@@ -210,6 +214,10 @@ class DebeziumJdbcSink(SinkConnector[DebeziumSinkSettings]):
         return reader.read(key, value, record.timestamp or 0, record.original_partition or 0, record.offset or 0, record.headers)
 
     def _row(self, record: ConnectRecord) -> Row | None:
+        if record.original_topic.endswith(self._ledger_topics):
+            # A source captures a ledger. Copying its changes would cause further ones, or overwrite this sink's ledger.
+            count_loss(Loss.CHANGE)
+            return None
         if isinstance(record.key, str):
             record = record.with_key(*self._sink.rules.parsed_key(record))
         value, schema, change = record.value, record.value_schema, self._change(record)

@@ -25,6 +25,7 @@ _TARGETS_CACHED: Final = 10_000
 # The entries of the versions table that are not versions.
 _TRUNCATE: Final = "truncate"
 _SNAPSHOT: Final = "snapshot"
+_GAP: Final = "gap"
 _TARGET: Final = "target"
 _UPDATED: Final = ("tag", "log_position", "timestamp_ms", "kafka_partition")
 
@@ -53,6 +54,7 @@ class Ledger:
     def __init__(self, schema: str | None, prefix: str, connector: str) -> None:
         self._rows, self._versions = (_table(schema, f"{prefix}_{name}") for name in ("rows", "versions"))
         self._connector = connector
+        self.table_names = self._rows.name, self._versions.name
 
     def prepare(self, connection: Connection) -> None:
         """Create the tables if necessary. It raises the database's error if they cannot be written."""
@@ -107,6 +109,9 @@ class Ledger:
     def note_snapshot(self, connection: Connection, target: Target, stamp: Stamp) -> None:
         _upsert(connection, self._versions, target, {f"{_SNAPSHOT} {stamp[PARTITION]}": (stamp, json.dumps(stamp))})
 
+    def note_gap(self, connection: Connection, target: Target, stamp: Stamp) -> None:
+        _upsert(connection, self._versions, target, {f"{_GAP} {stamp[PARTITION]}": (stamp, json.dumps(stamp))})
+
     def note_target(self, connection: Connection, target: Target, stamp: Stamp) -> None:
         _upsert(connection, self._versions, target, {f"{_TARGET} {stamp[PARTITION]}": (stamp, json.dumps([self._connector, *target]))})
 
@@ -127,6 +132,8 @@ class Ledger:
                 truncated_ms = row.timestamp_ms
             elif row.entry.startswith(_SNAPSHOT):
                 versions.note_snapshot(tuple(json.loads(row.tag)))
+            elif row.entry.startswith(_GAP):
+                versions.note_gap(tuple(json.loads(row.tag)))
             elif not row.entry.startswith(_TARGET):
                 stamp, text = json.loads(row.tag)
                 versions.note(TableVersion.parse(text), tuple(stamp))

@@ -119,10 +119,8 @@ class JdbcSink(SinkConnector[JdbcSinkSettings]):
                 self._in_transaction([row])
             except (sqlalchemy.exc.SQLAlchemyError, DataError, OSError) as error:
                 self._raise_if_passing(error)
-                self._mark_rejected(row)
-                refused.append(
-                    (row.record, f"{reason_of(error)}. {SCHEMA_HINT}" if row.untyped and _is_about_value(error) else reason_of(error))
-                )
+                hint = self._mark_rejected(row) or (SCHEMA_HINT if row.untyped and _is_about_value(error) else "")
+                refused.append((row.record, f"{reason_of(error)}. {hint}" if hint else reason_of(error)))
         return refused
 
     def _raise_if_passing(self, error: Exception) -> None:
@@ -157,14 +155,17 @@ class JdbcSink(SinkConnector[JdbcSinkSettings]):
         table, names = self._table(connection, batch)
         self._statements.execute(connection, table, names, batch)
 
-    def _mark_rejected(self, row: Row) -> None:
+    def _mark_rejected(self, row: Row) -> str:
+        """Return the likely cause if that is a migration of the source table."""
         if self.copies is None:
-            return
+            return ""
         try:
             with self._connection() as connection:
-                if self.copies.prepare(connection):
-                    with connection.begin():
-                        self.copies.mark_rejected(connection, row)
+                if not self.copies.prepare(connection):
+                    return ""
+                with connection.begin():
+                    self.copies.mark_rejected(connection, row)
+                    return self.copies.explain(connection, row)
         except sqlalchemy.exc.SQLAlchemyError as error:
             self.copies.on_rollback()
             self._raise_if_passing(error)

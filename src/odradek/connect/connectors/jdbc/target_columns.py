@@ -39,10 +39,12 @@ class _Column(NamedTuple):
     is_nullable: bool
 
 
-def unfit_columns(database: Database, connection: Connection, table: Table, versions: Versions) -> Iterator[str]:
-    """Yield the retyped columns whose values the database may round. It rejects the other values that do not fit."""
+def unfit_columns(
+    database: Database, connection: Connection, table: Table, versions: Versions, *, has_integers: bool = False
+) -> Iterator[str]:
+    """Yield the retyped columns that cannot hold the source's values. The database never rounds an integer, so those are optional."""
     for source, column in _pairs(database, connection, table, versions.latest) if versions.latest else ():
-        if not _holds(database, column, source, versions) and not source.label.startswith("int"):
+        if not _holds(database, column, source, versions) and (has_integers or not source.label.startswith("int")):
             yield source.name
 
 
