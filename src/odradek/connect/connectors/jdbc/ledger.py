@@ -61,6 +61,8 @@ class Ledger:
         for table in (self._rows, self._versions):
             table.create(connection, checkfirst=True)
             connection.execute(table.update().where(sqlalchemy.false()).values(tag=table.c.tag))
+            connection.execute(table.delete().where(sqlalchemy.false()))
+            connection.execute(table.insert().from_select(table.columns.keys(), table.select().where(sqlalchemy.false())))
 
     def offer(self, connection: Connection, target: Target, changes: Mapping[str, tuple[Stamp, str]]) -> set[str]:
         """Store the stamp and the tag of each key, and return the keys for which another partition has a later change."""
