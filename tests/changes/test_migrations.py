@@ -185,6 +185,14 @@ def test_iceberg_keeps_former_columns_only_while_rows_need_them(tmp_path):
     assert copy.writer.values() == [{"id": 1, "v": "1970-01-01T00:00:00.000001"}]
 
 
+def test_iceberg_follows_a_name_that_changes_only_its_case(tmp_path):
+    copy, history = Iceberg(tmp_path), History(V=INT).write(1, 1)
+    copy.apply(history.take())
+    history.columns = {"id": INT, "v": INT}
+
+    assert (copy.apply(history.write(1, 2).take()), copy.rows()) == ("", [(1, 2)])
+
+
 def test_an_earlier_iceberg_table_keeps_its_encoding_and_reports_mixed_scales(tmp_path):
     copy, history = Iceberg(tmp_path, **{EXACT_PROPERTY: ""}), History(v=decimal(2)).write(1, Decimal("19.99"))
     history.columns["v"] = decimal(4)

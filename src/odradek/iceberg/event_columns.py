@@ -67,9 +67,9 @@ def follow_types(table: Table | None, layout: Layout, row: Type, versions: Versi
     """Return the layout in which each retyped column suits `row`, the type of the source's newest version. It renames replaced columns."""
     if not pa.types.is_struct(layout.value):
         return layout
+    layout = _follow_case(table, layout, row, versions)
     is_typed, columns = "value" in layout.typed, {one.name: one.type for one in layout.value}
-    stored = table.schema().find_type("value").fields if table is not None and "value" in table.schema().column_names else ()
-    field_ids = {one.name: one.field_id for one in stored}
+    field_ids = _field_ids(table)
     for field in (one for one in stored_row(row, is_typed)[0].fields if len(versions.labels(one.name)) > 1):
         name, wanted = field.name, column_type(field.type, has_nanos=False) if is_typed else arrow_type(field.type)
         is_exhausted = sum(one.startswith(name + REPLACED_INFIX) for one in columns) >= REPLACEMENTS_MAX
@@ -81,6 +81,26 @@ def follow_types(table: Table | None, layout: Layout, row: Type, versions: Versi
             columns = {former if one == name else one: kind for one, kind in columns.items()}
         columns[name] = wanted
     return replace(layout, value=pa.struct(columns.items()))
+
+
+def _follow_case(table: Table | None, layout: Layout, row: Type, versions: Versions) -> Layout:
+    """A table cannot have two names that differ only in case, so such a column is renamed instead of added."""
+    current = {one.name for one in row.fields}
+    spellings = {name.lower(): name for name in sorted(current)}
+    former = [one.name for one in layout.value if one.name not in current and one.name.lower() in spellings]
+    for name in former if len(versions.periods) > 1 else ():
+        if table is not None and name in _field_ids(table):
+            table.update_schema().rename_column(("value", name), spellings[name.lower()]).commit()
+        layout = replace(
+            layout, value=pa.struct([one.with_name(spellings[name.lower()]) if one.name == name else one for one in layout.value])
+        )
+    return layout
+
+
+def _field_ids(table: Table | None) -> dict[str, int]:
+    if table is None or "value" not in table.schema().column_names:
+        return {}
+    return {one.name: one.field_id for one in table.schema().find_type("value").fields}
 
 
 def _is_same_kind(column: pa.DataType, wanted: pa.DataType) -> bool:
