@@ -1,4 +1,4 @@
-"""Three nodes with default timeouts. Two are also controllers and check ACLs. The third has no authorizer, and forwards to them.
+"""Three nodes with the default quorum timeouts. Two are also controllers and check ACLs. The third has no authorizer.
 
 One cluster thus serves both variants, because creating its partitions takes longer than most of the cases together.
 """
@@ -52,6 +52,9 @@ def _settings(node: int, ports: Ports, directory: Path) -> dict[str, object]:
             for topic in ("offsets.topic", "transaction.state.log", "share.coordinator.state.topic")
         },
     }
+    # The members of a case send no heartbeats while they wait for the others.
+    for kind in ("consumer", "share", "streams"):
+        settings |= {f"group.{kind}.{name}": 600_000 for name in ("session.timeout.ms", "max.session.timeout.ms")}
     if node in VOTERS:
         settings |= {"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users": "User:ANONYMOUS"}
     return settings

@@ -25,9 +25,9 @@ BUFFER_BYTES_MIN: Final = 1 << 20
 OPENED_PARTITIONS_MIN: Final = 4_000
 # A full collection takes this much CPU time for about 100,000 partitions.
 LONG_COLLECTION_S: Final = 0.1
-# A broker's clients wait for every collection. These thresholds start a full one after about 25,000 new objects, instead of 90,000.
+# A broker's clients wait for every collection. These thresholds start a full one after about 10,000 new objects, instead of 90,000.
 BROKER_LONG_COLLECTION_S: Final = 0.004
-BROKER_GC_THRESHOLDS: Final = (700, 10, 2)
+BROKER_GC_THRESHOLDS: Final = (700, 5, 1)
 OLDEST_GENERATION: Final = 2
 THAW_INTERVAL_S: Final = 3600.0
 THAW_GROWTH: Final = 2
