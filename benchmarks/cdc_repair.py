@@ -2,7 +2,7 @@
 
     python -m benchmarks.cdc_repair [--rows 5000000]
 
-It needs Linux and PostgreSQL's programs.
+It needs Linux, PostgreSQL's programs, and 5 GB of memory for the broker.
 """
 
 from __future__ import annotations

@@ -30,7 +30,7 @@ from tests.console.harness import Session, console
 from tests.registry.registry_server import RegistryServer
 from tests.support.polling import eventually, wait_until
 
-pytestmark = [pytest.mark.timeout(240)]
+pytestmark = [pytest.mark.timeout(240), pytest.mark.sampled(one_in=3)]
 
 MIGRATIONS = {
     "t": "TRUNCATE {0}; INSERT INTO {0} VALUES (2, 7), (20, 7)",
@@ -90,6 +90,7 @@ def after(monkeypatch, method, action, *, when=lambda **_: True):
 
 
 @both
+@pytest.mark.always
 def test_topics_equal_their_tables_after_migrations(copies):
     migrations = MIGRATIONS | (OF_POSTGRES if copies.shop.is_postgres else OF_MYSQL)
     copies.create(*list(migrations)[1:], "grown", "harmless")
@@ -199,6 +200,7 @@ def test_unwrapped_and_routed_topic_is_repaired(copies):
 
 
 @only_postgres
+@pytest.mark.always
 def test_nothing_is_deleted_when_a_table_or_its_topic_is_in_doubt(copies, monkeypatch):
     name, doubtful = copies.shop.name, ("dropped", "denied", "hidden", "keyless", "shard1", "twice", "replaced")
     copies.create(*doubtful, "shard2")

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections import Counter
 from typing import Any, Final, final
 
 from odradek.base.java_hashes import in_hash_map_order
@@ -30,21 +29,18 @@ class Transaction:
     def __init__(self, settings: CdcSettings, transaction_id: str, time_ms: int) -> None:
         self.id, self._time_ms = transaction_id, time_ms
         self._topic = topic_name(f"{settings.topic_prefix}{settings.topic_delimiter}{settings.topic_transaction}")
-        self._counts: Counter[str] = Counter()
+        self._counts: dict[str, int] = {}
         self._total = 0
 
     def add(self, table: Table, records: list[ConnectRecord], event_id: str) -> list[ConnectRecord]:
         """Number the events, and return them after the BEGIN record if they are the first."""
         begin = [self._boundary("BEGIN", self.id)] if records and not self._total else []
+        name = f"{table.schema}.{table.name}"
         for record in records:
             if record.value is not None:
                 self._total += 1
-                self._counts[str(table)] += 1
-                record.value["transaction"] = {
-                    "id": event_id,
-                    "total_order": self._total,
-                    "data_collection_order": self._counts[str(table)],
-                }
+                self._counts[name] = order = self._counts.get(name, 0) + 1
+                record.value["transaction"] = {"id": event_id, "total_order": self._total, "data_collection_order": order}
         return begin + records
 
     def end(self, event_id: str) -> list[ConnectRecord]:
