@@ -121,7 +121,7 @@ class JdbcSink:
         config = {
             "connector.class": "io.debezium.connector.jdbc.JdbcSinkConnector", "connection.url": self._target.jdbc_url, "topics": topic,
             "insert.mode": "upsert", "primary.key.mode": "record_key", "delete.enabled": "true", "truncate.enabled": "true",
-            "schema.evolution": "basic", "collection.name.format": self._name, "consumer.override.metadata.max.age.ms": "5000",
+            "schema.evolution": "basic", "collection.name.format": self._name,
         }  # fmt: skip
         self._connector = Connector(services, self._name, record_format, config)
 

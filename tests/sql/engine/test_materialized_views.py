@@ -200,6 +200,19 @@ def test_a_view_warns_when_only_its_source_offsets_were_changed(broker, service,
         eventually(lambda: re.findall(r"offsets were (\w+), so .*? counted twice: (\d+)", warnings(sql, "total")), [(change, "1")])
 
 
+def test_a_follower_of_a_debezium_table_warns_of_new_partitions(server, broker, topic, monkeypatch):
+    monkeypatch.setattr("odradek.sql.engine.following.PARTITIONS_CHECK_S", 0)
+    with connect(server.url) as sql, Admin(broker.bootstrap) as admin, Producer(broker.bootstrap) as producer:
+        sql.execute(
+            f"CREATE TABLE t (id INT PRIMARY KEY, n INT) WITH (KAFKA_TOPIC='{topic}', PARTITIONS=1, FORMAT='JSON', ENVELOPE='DEBEZIUM')"
+        )
+        result = sql.execute("SELECT * FROM t EMIT CHANGES LIMIT 1")
+        admin.add_partitions({topic: 2}).all()
+        producer.send(topic, json.dumps({"op": "c", "after": {"n": 5}}), key='{"id": 1}', partition=0)
+
+        assert (list(result), "has gained partitions" in " ".join(result.warnings)) == ([(1, 5)], True)
+
+
 def test_a_truncate_fails_every_reader_of_a_debezium_table(server, broker, topic):
     produce(broker, topic, *(({"id": key}, {"op": op, "after": {"n": 5}}) for key, op in ((1, "r"), (2, "c"), (1, "d"))))
     with connect(server.url) as sql:

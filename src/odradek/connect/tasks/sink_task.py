@@ -50,6 +50,8 @@ IDLE_S: Final = 0.5
 QUIET_AFTER_S: Final = 10.0
 QUIET_POLL_S: Final = 1.0
 QUIET_FETCH_WAIT_MS: Final = 3_000
+# A copy of a table lacks the changes in a new partition until it finds that partition.
+COPY_METADATA_AGE_MS: Final = 5_000
 REPORT_S: Final = 1.0
 # How often the pattern of a connector with an owner is matched against the topics.
 MATCH_S: Final = 5.0
@@ -130,6 +132,8 @@ class SinkTask:
         try:
             await sink.open()
             settings = self._plan.client.consumer(needed) | ({"allow.auto.create.topics": "false"} if self._has_owner else {})
+            if sink.copies_tables:
+                settings.setdefault("metadata.max.age.ms", str(COPY_METADATA_AGE_MS))
             self._sets_fetch_wait = not {"fetch.max.wait.ms", "fetch.min.bytes"} & settings.keys()
             self._consumer = consumer = Consumer(settings=settings)
             self._history = consumer.track_history()

@@ -13,13 +13,13 @@ import sqlite3
 import sys
 from collections import Counter
 from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator, Sequence
-from contextlib import aclosing, closing
+from contextlib import aclosing, closing, suppress
 from dataclasses import replace
 from typing import Final, final
 
 from odradek.base.identifiers import LATEST_TIMESTAMP
 from odradek.changes.order import PARTITION, supersedes
-from odradek.client import ConsumerRecord, TopicPartition
+from odradek.client import ClientError, ConsumerRecord, TopicPartition
 from odradek.sql.adhoc.run import picker
 from odradek.sql.catalog.catalog import Catalog
 from odradek.sql.catalog.model import ROWTIME, Source
@@ -44,6 +44,7 @@ from odradek.sql.types.sql_types import INTEGER, Row
 _WEIGHT: Final = "ROWWEIGHT"
 _NUMBER: Final = re.compile(r"[0-9,]+")
 _BATCH_ROWS: Final = 500
+PARTITIONS_CHECK_S: Final = 10.0
 _PAGE_BYTES: Final = 4096
 _SNAPSHOT_POLL_S: Final = 0.02
 
@@ -82,6 +83,7 @@ class Follower:
             columns.insert(self._weight[0], Column(self._weight[1], INTEGER))
         used = {one.name for root in (*projection.expressions, select.where) if root for one in walk(root) if isinstance(one, ColumnRef)}
         self._captured: ChangeRows | None = None
+        self._partitions_due_s = 0.0
         self._tag_counts = Counter[str]()
         self._counts_until: dict[tuple[str, int], int] = {}
         if source.value_format.is_debezium:
@@ -155,6 +157,15 @@ class Follower:
                 yield [row for change in changes for row in self._shown(*change)]
                 later = await consumer.get_many(_BATCH_ROWS, timeout_s=IDLE_S)
                 await self._check_source()
+                await self._check_partitions(len(partitions))
+
+    async def _check_partitions(self, count: int) -> None:
+        if self._captured is not None and (now_s := asyncio.get_running_loop().time()) >= self._partitions_due_s:
+            self._partitions_due_s = now_s + PARTITIONS_CHECK_S
+            # The query outlasts an outage of the brokers.
+            with suppress(ClientError):
+                if len(await self._services.cluster.partitions([self._source.topic])) > count:
+                    self._warn_once("The topic has gained partitions, whose changes are missing", "run the query again.")
 
     async def _check_source(self) -> None:
         """A view that has failed or was dropped must not look merely idle."""
