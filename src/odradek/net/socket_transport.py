@@ -180,8 +180,9 @@ class SocketTransport:
             return
         self.last_active_turn = self._turn.turns_count
         if tls is not None:
-            tls.received_size = size
-            self._is_behind_large_read = size >= LARGE_READ_SIZE_MIN
+            tls.received_size, tls.is_drained = size, 2 * size < len(view)
+            # The reads of one frame's buffer keep the flag.
+            self._is_behind_large_read = size >= LARGE_READ_SIZE_MIN or (self._is_behind_large_read and not is_shared)
         try:
             if is_shared:
                 connection.feed(view[:size].tobytes())

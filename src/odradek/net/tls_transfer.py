@@ -23,8 +23,6 @@ from odradek.net.workers import WorkerPool
 BYTES_PER_US: Final = 2_000
 # After this many bytes, other connections get the thread.
 TASK_BYTES_MAX: Final = 2 << 20
-# A read is expected to yield at most this many times the previous one, so a request that trickles in causes no handover per packet.
-READ_GROWTH_MAX: Final = 64
 
 _OF_THREAD: Final = threading.local()
 
@@ -41,15 +39,16 @@ def _scratch() -> memoryview:
 class TlsTransfer:
     """Without a `pool`, everything runs on the event loop."""
 
-    __slots__ = ("_encrypted_size", "_pool", "_skipped_size", "is_bulk", "received_size", "stream")
+    __slots__ = ("_encrypted_size", "_pool", "_skipped_size", "is_bulk", "is_drained", "received_size", "stream")
 
     def __init__(self, stream: TlsStream, pool: WorkerPool | None) -> None:
         self.stream = stream
         self._pool = pool
         # Whether the peer has sent or received so much at once that larger socket buffers pay.
         self.is_bulk = False
-        # The size of the latest read.
+        # The size of the latest read, and whether it seems to have taken all that had arrived.
         self.received_size = 0
+        self.is_drained = False
         # The bytes of the queue's first piece that are accounted for as sent, and the following ones that are encrypted too.
         self._skipped_size = 0
         self._encrypted_size = 0
@@ -57,11 +56,12 @@ class TlsTransfer:
     def hands_over_read(self, view: memoryview, on_received: Callable[[], None]) -> bool:
         """Let a worker fill `view` with what has arrived, if that pays. It releases the view and sets `received_size`."""
         pool = self._pool
-        expected_size = min(len(view), READ_GROWTH_MAX * self.received_size)
+        # A request that trickles in must not cause a handover per packet.
+        expected_size = min(len(view), self.received_size) if self.is_drained else len(view)
         if pool is None or not self.stream.is_open or not pool.wants(expected_size // BYTES_PER_US):
             return False
         self.is_bulk = self.is_bulk or expected_size >= PIECE_SIZE
-        self.received_size = 0
+        self.received_size, self.is_drained = 0, True
         self.stream.lend(pool, partial(self._receive, view), on_received)
         return True
 

@@ -222,7 +222,7 @@ OPENED_BATCH_MAX_BYTES = integer(
 
 WORKER_TASK_MIN_US = integer(
     "odradek.worker.task.min.us",
-    500,
+    1000,
     "TLS and validation tasks that are estimated to take this long go to a worker thread. A saturated node also hands over shorter ones.",
     minimum=0,
 )
