@@ -15,7 +15,7 @@ from tests.connect.copies.verdicts import Oracle, comparable_rows
 from tests.connect.differential.servers import WAIT_S, wait
 from tests.support.polling import Deadline
 
-REPAIR = {"topic.repair": "true"}
+REPAIR = {"topic.repair": "true", "topic.repair.partitions.delay.ms": "0"}
 RARE_POLLS = {"poll.ms": 500, "commit.interval.ms": 300, "fetch.max.wait.ms": 1_000}
 CATCH_UP_S = 90
 # A status is published shortly after the rows that it describes.

@@ -101,6 +101,9 @@ def test_topics_equal_their_tables_after_migrations(copies):
     with Admin(copies.bootstrap) as admin:
         admin.add_partitions({copies.topic("grown"): 5}).all()
         assert admin.topic_settings([copies.topic()]).single()["cleanup.policy"].value == "compact"
+    waiting = copies.compare("t")["grown"]
+    assert ("to find its new partitions" in waiting["problem"], waiting["deletes"]) == (True, 0)
+    copies.request("repair", "grown")
     copies.compare("t")
     copies.sql("UPDATE grown SET n = 0")
 

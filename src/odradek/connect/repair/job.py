@@ -88,6 +88,10 @@ class TableJob:
             return index.comparison(self._rows)
 
     async def repair(self) -> None:
+        # A consumer that has not found the new partitions would read the deletes of moved rows, but not the rows.
+        delay_ms, grown_ms = self._capture.settings.topic_repair_partitions_delay_ms, self._watch.states[self._name].grown_ms
+        if time.time() * 1_000 - grown_ms < delay_ms:
+            raise UnreadableTable(f"consumers get {delay_ms / 1_000:g} s to find its new partitions (topic.repair.partitions.delay.ms)")
         await self._prepare()
         if self._shape.problem:
             raise UnreadableTable(self._shape.problem)

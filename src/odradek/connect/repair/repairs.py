@@ -180,7 +180,7 @@ class Repairs:
         async with self._turns.take():
             for name in names:
                 await self._watch.require_repair(name, "a user has requested it")
-                await self._watch.update(name, topic=self._watch.topic_of[name])
+                await self._watch.update(name, topic=self._watch.topic_of[name], grown_ms=0)
             await self._output.flush()
             await self._answer(REPAIR, request, "done", problem=problem or None)
 

@@ -49,6 +49,9 @@ class TableState(NamedTuple):
     position: str = ""
     definition: str = ""
     topic_version: str = ""
+    partition_count: int = 0
+    # When the topic was seen to have more partitions.
+    grown_ms: int = 0
 
     @classmethod
     def of(cls, fields: Fields) -> TableState:

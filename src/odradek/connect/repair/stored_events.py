@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from hashlib import blake2b
 from typing import Any, Final, final
 
@@ -43,6 +45,7 @@ class StoredEvents:
         self._key, self._value = outlet.converters
         self._registry: RegistryClient | None = getattr(self._value, "registry", None) or getattr(self._key, "registry", None)
         self._topic, self._unlogged, self._is_unwrapped = topic, shape.unlogged, is_unwrapped
+        self._reformatted = shape.reformatted
         origin = table_topic(settings, shape.table)
         # Records from before the first repair have only Debezium's header, which does not name the table.
         marks = {ORIGIN_HEADER: origin} | ({_PREFIX_HEADER: settings.topic_prefix} if origin == topic else {})
@@ -68,6 +71,10 @@ class StoredEvents:
             row = {name: one for name, one in row.items() if not name.startswith("__")}
         if not isinstance(row, dict):
             return None if row is None else _UNDECODABLE
+        for name in self._reformatted:
+            # It may be absent, null or masked.
+            with suppress(KeyError, TypeError, ValueError):
+                row[name] = json.dumps(json.loads(row[name]), sort_keys=True)
         columns = sorted(item for item in row.items() if item[1] is not None and item[0] not in self._unlogged)
         return int.from_bytes(blake2b(repr(columns).encode(), digest_size=6).digest())
 

@@ -184,4 +184,13 @@ class Watch:
             await self.require_repair(name, reason)
         elif state.phase == Phase.MISSING:
             await self.update(name, phase=Phase.OK.value)
-        await self.update(name, topic=self.topic_of[name], definition=" ".join(sorted(current)), topic_version=version)
+        count = len(topic.partitions) if topic else 0
+        grown_ms = time.time_ns() // 1_000_000 if 0 < state.partition_count < count else state.grown_ms
+        await self.update(
+            name,
+            topic=self.topic_of[name],
+            topic_version=version,
+            partition_count=count,
+            grown_ms=grown_ms,
+            definition=" ".join(sorted(current)),
+        )

@@ -37,6 +37,8 @@ class Shape(NamedTuple):
     additions: Collection[str]
     unlogged: Collection[str] = ()
     problem: str = ""
+    # The columns whose JSON text is formatted differently in the log and in a query.
+    reformatted: Collection[str] = ()
 
 
 class InThread(Protocol):

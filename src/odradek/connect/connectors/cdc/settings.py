@@ -34,6 +34,11 @@ class CdcSettings(ExactSourceSettings, TlsSettings):
     topic_repair_check_interval_ms: int = setting(
         "How often topic.repair checks the definitions of the tables and topics.", default=5_000, minimum=100
     )
+    topic_repair_partitions_delay_ms: int = setting(
+        "How long a repair waits after a topic has gained partitions. It should exceed the consumers' `metadata.max.age.ms`.",
+        default=330_000,
+        minimum=0,
+    )
     record_format: str = setting(
         "Write Debezium's records, or those of earlier releases. With auto, a connector [keeps the format it has](cdc.md#record-formats).",
         default="auto", one_of=("auto", "debezium", "legacy"),

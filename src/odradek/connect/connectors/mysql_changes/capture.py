@@ -61,7 +61,7 @@ class MySqlCapture(Capture):
                 facts.append(f"{name} {declared} {default}")  # the schema is part of a key's bytes
             elif self._selection.has_column([table], name):
                 (additions if starts_as_null else facts).append(f"{name} {declared}")
-        return Shape(table, names, key, facts, additions)
+        return Shape(table, names, key, facts, additions, reformatted=[name for name, _, declared, *_ in columns if declared == "json"])
 
     def log_end(self) -> LogPosition:
         file, pos, *_ = self._server.binlog_status()
