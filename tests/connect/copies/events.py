@@ -42,6 +42,10 @@ def _exact(value, schema):
     return value
 
 
+def _identity(key):
+    return frozenset((name, comparable(one)) for name, one in (key or {}).items())
+
+
 class Recorder:
     def __init__(self, services, topic):
         self._services, self._topic, self._offsets, self._schemas = services, topic, {}, {}
@@ -65,6 +69,12 @@ class Recorder:
             rows[event.key] = event.row
         return [row for row in rows.values() if row]
 
+    def remaining_rows(self):
+        """The table that a new reader of the topic finds."""
+        records = sorted((one for _, one in self.records()), key=lambda one: one.timestamp)
+        rows = {_identity(self._decode(one.key)[1]): one.value and self._event(one).row for one in records}
+        return [row for row in rows.values() if row]
+
     def shows_change_at(self, index):
         """Whether a reader can see that more than a write happened before this event."""
         if not 0 < index < len(self.events):
@@ -77,8 +87,7 @@ class Recorder:
         (key_schema, key), (schema, value) = self._decode(record.key), self._decode(record.value)
         columns = _column_schemas(schema)
         row = value["after"] and {name: _exact(one, columns[name]) for name, one in value["after"].items()}
-        identity = frozenset((name, comparable(one)) for name, one in (key or {}).items())
-        return Event(value["ts_ns"], value["op"], identity, row, (key_schema, columns))
+        return Event(value["ts_ns"], value["op"], _identity(key), row, (key_schema, columns))
 
     def _decode(self, data):
         if not data or data[0]:

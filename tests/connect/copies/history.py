@@ -52,7 +52,7 @@ class History:
     @property
     def arguments(self):
         """The arguments that replay this history."""
-        indexes = map(History.of(self.seed).steps.index, self.steps)
+        indexes = [index for index, step in enumerate(History.of(self.seed).steps) if step in self.steps]
         return f"--seed {self.seed} --steps={','.join(map(str, indexes))}"
 
     def __str__(self):

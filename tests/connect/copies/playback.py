@@ -48,6 +48,7 @@ class Playback:
         self._facts = set() if history.has_repair else {"no repair"}
         # For each change of rows that was not a captured write, the index of the next event.
         self._changes = []
+        self._compacted = set()
 
     def run(self):
         """Return the verdict of each copy, and the statements that were run."""
@@ -189,6 +190,7 @@ class Playback:
     def _add_partitions(self, rng):
         admin = self._services.admin
         admin.add_partitions({self._topic: len(admin.describe_topics([self._topic]).topics[self._topic].partitions) + 2}).all()
+        self._facts.add("partitions added")
         # A new producer uses the new partitions immediately.
         with self._holding_binlog():
             self._source.stop()
@@ -212,11 +214,17 @@ class Playback:
         self._await_source()
 
         def is_compacted():
-            records = self._recorder.records()
+            # The tombstones of an earlier compaction keep the delete horizon that they got then.
+            records = [
+                (partition, one)
+                for partition, one in self._recorder.records()
+                if one.value or (partition, one.offset) not in self._compacted
+            ]
             return len(records) == len({(partition, one.key) for partition, one in records if one.value or not removes_tombstones})
 
         self._configure({"cleanup.policy": "compact", "min.cleanable.dirty.ratio": "0", "max.compaction.lag.ms": "1"})
         assert _within(WAIT_S, is_compacted), "the topic was not compacted"
+        self._compacted = {(partition, one.offset) for partition, one in self._recorder.records()}
         self._configure({"min.cleanable.dirty.ratio": None, "max.compaction.lag.ms": None})
         self._table.write(rng, rng.choice((0, 3)))
 
@@ -225,6 +233,7 @@ class Playback:
             self._set_paused(True)
         self._configure({"delete.retention.ms": str(TOMBSTONE_RETENTION_MS)})
         self._facts |= {"tombstones expired"} if self._copies else set()
+        self._facts |= {"moved tombstones expired"} if "partitions added" in self._facts else set()
         self._compaction(rng, removes_tombstones=True)
 
     def _await_copies(self):
@@ -250,7 +259,7 @@ class Playback:
         oracle.source_failure = failure
         if self._history.has_repair:
             verdicts.append(judge_topic())
-        oracle.event_rows = recorder.rows()
+        oracle.event_rows, oracle.remaining_rows = recorder.rows(), recorder.remaining_rows()
         stalled = self._await_copies()
         return verdicts + [self._judge(oracle, copy, copy in stalled) for copy in self._copies]
 

@@ -100,12 +100,13 @@ class Iceberg:
         return all(int(properties.get(f"odradek.next-offset.{one}", 0)) >= end for one, end in ends.items())
 
     def read(self):
-        pattern = rf'^(odradek_iceberg_\w+|odradek_service_stalled){{.*"{re.escape(self._topic)}".*}} [1-9]'
-        messages = re.findall(pattern, self._services.request("metrics", "/metrics").text, re.MULTILINE)
         if (table := self._table()) is None:
-            return Reading(None, [*messages, "the table does not exist"])
-        messages += [text for name, text in table.properties.items() if name.startswith("odradek.warning") and text]
-        messages += ["odradek.misfits"] * (table.properties.get("odradek.misfits", "0") != "0")
+            return Reading(None, ["the table does not exist"])
+        messages = [text for name, text in table.properties.items() if name.startswith("odradek.warning") and text]
+        if not any(name.startswith("odradek.caught-up") for name in table.properties):
+            # Earlier releases have only counters.
+            pattern = rf'^(odradek_iceberg_\w+){{.*"{re.escape(self._topic)}".*}} [1-9]'
+            messages += re.findall(pattern, self._services.request("metrics", "/metrics").text, re.MULTILINE)
         values = [row.get("value") for row in table.scan().to_arrow().to_pylist()]
         return Reading([one if isinstance(one, dict) else {"value": one} for one in values], messages)
 

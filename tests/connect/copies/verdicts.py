@@ -54,19 +54,22 @@ def _describe(expected, found):
 class Oracle:
     def __init__(self, history, rows, columns, facts):
         self._history, self._rows, self._columns, self._facts = history, rows, columns, facts
-        self.source_failure, self.event_rows = None, []
+        # The tables that all events describe, and those that the topic still has.
+        self.event_rows, self.remaining_rows = [], []
+        self.source_failure = None
 
     def judge(self, copy, reading, declared=None, *, is_stalled=False):
         columns = (declared or {}) | self._columns
         messages = tuple(one for one in reading.messages if not any(re.search(pattern, one) for pattern in RULES["not_reports"]))
-        expected = comparable_rows(_as_declared(self._rows, declared, "<gone>"), columns)
+        expected = comparable_rows(_as_declared(self._rows, declared, ("gone",)), columns)
         found = comparable_rows(reading.rows or [], columns)
         is_harmless = {step.kind for step in self._history.steps} <= HARMLESS
         if found == expected:
             return Verdict(copy, "equal" if not messages else "false alarm" if is_harmless else "equal but warned", messages=messages)
-        facts = self._facts | (
-            {"equals its events"} if found == comparable_rows(_as_declared(self.event_rows, declared, None), columns) else set()
-        )
+        others = {"equals its events": self.event_rows, "equals the remaining events": self.remaining_rows}
+        facts = self._facts | {
+            fact for fact, rows in others.items() if found == comparable_rows(_as_declared(rows, declared, None), columns)
+        }
         outcome = "reported" if messages else "stalled" if is_stalled else "silent"
         if self.source_failure:
             outcome, messages = "source failed", (self.source_failure,)
