@@ -155,6 +155,8 @@ class TopicKeeping:
         await self._store_warnings(gathered, stored, plan)
         count += await self._commit(gathered, stored, history)
         if self._completeness is not None:
+            # Another node may have created the table, without this node's warnings.
+            await self._store_warnings(gathered, stored, plan)
             self._completeness.end_round()
         for lost in plan.deleted:
             log.warning(

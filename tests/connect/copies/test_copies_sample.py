@@ -20,7 +20,11 @@ def history(kinds, record_format="JSON", *, has_repair=False):
 def test_copies_equal_their_table_or_report_that_they_do_not():
     if reason := missing_reason("postgresql"):
         pytest.skip(reason)
-    histories = [history("start truncate add-default", "AVRO", has_repair=True), history("start rename-column"), history("retention")]
+    histories = [
+        history("start truncate write add-default", "AVRO", has_repair=True),
+        history("start rename-column write"),
+        history("retention"),
+    ]
     outcomes = [[one.outcome for one in result.verdicts] for result in compare(histories, is_verbose=True)]
     assert outcomes == [["equal"] * 5, ["reported"] * 4, ["reported"] * 4]
 

@@ -109,7 +109,6 @@ class DebeziumSinkSettings(TlsSettings):
 class DebeziumJdbcSink(SinkConnector[DebeziumSinkSettings]):
     """Schema change events are skipped."""
 
-    copies_tables = True
     aliases = ("io.debezium.connector.jdbc.JdbcSinkConnector",)
     ignored_settings: ClassVar[Mapping[str, str]] = {
         **each("connection.pool.* connection.provider hibernate.* connection.restart.on.errors", "it configures Hibernate"),
@@ -150,7 +149,7 @@ class DebeziumJdbcSink(SinkConnector[DebeziumSinkSettings]):
         self._ledger_topics: tuple[str, ...] = ()
         self._key_mode = self.settings.primary_key_mode.lower()
         await self._sink.open()
-        is_copy = self.settings.insert_mode.lower() != "insert" and self._key_mode != "kafka"
+        is_copy = self.copies_tables = self.settings.insert_mode.lower() != "insert" and self._key_mode != "kafka"
         if is_copy and self.settings.ledger_table_prefix and self._sink.database.kind in DIALECTS:
             ledger = Ledger(name[1], self.settings.ledger_table_prefix, self.context.connector)
             self._ledger_topics = tuple(f".{one}" for one in ledger.table_names)
