@@ -47,7 +47,11 @@ def play(services, history, *, is_verbose=False):
         result = Result(history, *Playback(services, history).run())
     except Exception as error:
         result = Result(history, [Verdict("history", "not played", difference=traceback.format_exc(), messages=(repr(error),))], [])
-    outcomes = ", ".join(f"{one.copy} {one.outcome}{'' if one.is_accepted else '!'}" for one in result.verdicts if one.outcome != "equal")
+    outcomes = ", ".join(
+        f"{one.copy} {one.outcome}{f' ({one.listed})' if one.listed else '' if one.is_accepted else '!'}"
+        for one in result.verdicts
+        if one.outcome != "equal"
+    )
     lines = [f"{history.seed} {history} -> {outcomes or 'equal'}"]
     if is_verbose:
         lines += [*result.statements, *(f"{one.copy}: {details(one)}" for one in result.verdicts if one.outcome != "equal")]

@@ -8,14 +8,14 @@ from itertools import count
 import odradek.sql
 from tests.connect.copies.events import Recorder
 from tests.connect.copies.history import MIGRATIONS
-from tests.connect.copies.readers import Iceberg, JdbcSink, Query, Reading, View
+from tests.connect.copies.readers import Iceberg, JdbcSink, Query, Reading, Rejected, View
 from tests.connect.copies.services import Connector
 from tests.connect.copies.source_table import SourceTable, read_rows
 from tests.connect.copies.verdicts import Oracle, comparable_rows
 from tests.connect.differential.servers import WAIT_S, wait
 from tests.support.polling import Deadline
 
-REPAIR = {"topic.repair": "true", "topic.repair.partitions.delay.ms": "0"}
+REPAIR = {"topic.repair": "true", "topic.repair.partitions.delay.ms": "0", "topic.repair.check.interval.ms": "3000"}
 RARE_POLLS = {"poll.ms": 500, "commit.interval.ms": 300, "fetch.max.wait.ms": 1_000}
 CATCH_UP_S = 90
 # A status is published shortly after the rows that it describes.
@@ -139,10 +139,23 @@ class Playback:
     def _start(self, _):
         services, name, record_format = self._services, self._name, self._history.format
         sql = self._stack.enter_context(odradek.sql.connect(services.url("sql"), settings=RARE_POLLS))
-        copies = [Query(sql, name, self._topic, record_format, self._table), View(sql, name)]
+        copies = self._sql_copies(sql)
         copies += [Iceberg(services, self._topic), JdbcSink(services, name, self._topic, record_format)]
         self._copies, self._declared = [self._stack.enter_context(closing(one)) for one in copies], dict(self._table.columns)
         self._await_copies()
+
+    def _sql_copies(self, sql):
+        """SQL rejects a key that the registry does not have yet, which a repair has to change."""
+        deadline = Deadline(CATCH_UP_S if self._history.has_repair else 0)
+        while True:
+            try:
+                return [Query(sql, self._name, self._topic, self._history.format, self._table), View(sql, self._name)]
+            except odradek.sql.SqlError as error:
+                if "PRIMARY KEY" not in str(error):
+                    raise
+                if not deadline.is_ahead or self._source.failure():
+                    return [Rejected(one.name, error) for one in (Query, View)]
+            time.sleep(2)
 
     def _write(self, rng):
         self._table.write(rng, 8)

@@ -43,6 +43,16 @@ class Query:
         pass
 
 
+class Rejected(Query):
+    """A SQL copy that could not be created."""
+
+    def __init__(self, name, error):
+        self.name, self._error = name, error
+
+    def read(self):
+        return Reading(None, [str(self._error)])
+
+
 class View:
     name = "view"
 

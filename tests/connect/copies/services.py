@@ -88,7 +88,8 @@ class Connector:
         return self._request("GET", "/status")["tasks"]
 
     def failure(self):
-        return next((one["trace"] for one in self.tasks() if one["state"] == "FAILED"), None)
+        """The error of a failed task, or of a repair that the registry blocks."""
+        return next((one["trace"] for one in self.tasks() if one["state"] == "FAILED" or "incompatible" in one.get("trace", "")), None)
 
     def stop(self):
         self._request("PUT", "/stop")
