@@ -139,7 +139,7 @@ def test_a_wider_key_is_reported(new_copy):
     assert ("former key (id)" if isinstance(copy, Iceberg) else "key is (id, v)") in copy.apply(history.write(1, 2).take())
 
 
-@only("view", "query", "iceberg")
+@only("view", "query", "iceberg", "sqlite", "postgresql")
 def test_a_repair_removes_the_rows_of_a_former_key(new_copy):
     copy, history = new_copy(), History(v=INT)
     history.key = ["id", "v"]
@@ -215,6 +215,7 @@ def test_the_sink_reports_rounding_until_the_user_alters_the_column(url_of):
 
 def test_the_sink_names_the_new_key_when_the_database_rejects_a_row(url_of):
     copy, history = Jdbc(url_of("postgresql")), History(v=INT).write(1, 1)
+    copy.apply(history.take())
     history.key = ["id", "v"]
     copy.apply(history.write(1, 2).take())
 

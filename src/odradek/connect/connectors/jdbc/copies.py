@@ -8,11 +8,11 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final, final
 
-from odradek.changes.differences import Cause, marks_of, tag_of, version_of
+from odradek.changes.differences import Cause, is_same_key, marks_of, tag_of, version_of
 from odradek.changes.keys import value_identity
 from odradek.changes.order import TIMESTAMP, Stamp, supersedes
 from odradek.changes.versions import ID_LENGTH, Versions
-from odradek.connect.connectors.jdbc.copy_status import CopyStatus, has_changed
+from odradek.connect.connectors.jdbc.copy_status import CopyStatus, has_changed, primary_key
 from odradek.connect.connectors.jdbc.database import Database, is_passing, reason_of
 from odradek.connect.connectors.jdbc.ledger import Ledger, Target, entry_of
 from odradek.connect.connectors.jdbc.library import sqlalchemy
@@ -168,6 +168,19 @@ class Copies:
         if changes:
             self._ledger.offer(connection, target, changes)
             self._status.invalidate(target)
+
+    def has_former_key(self, connection: Connection, row: Row) -> bool:
+        """Whether a row has a key that neither the source nor the table has now. It is not written, and counts as a difference."""
+        versions, key = self._known[target := _target_of(row)].versions, row.record.key
+        if not isinstance(key, dict) or key.keys() != row.keys.keys() or not (row.change.operation and key):
+            return False
+        if row.change.version is None:
+            # A repair's delete does not show the current key, which another task may have seen.
+            versions.merge(self._ledger.history(connection, target)[0])
+        if not versions.latest_key or is_same_key(key, versions.latest_key):
+            return False
+        table = self._database.table(connection, row.schema, row.table)
+        return table is None or is_same_key(primary_key(connection, table), versions.latest_key)
 
     def follow(self, connection: Connection, row: Row) -> None:
         """Prepare the table's columns for the version of a row."""

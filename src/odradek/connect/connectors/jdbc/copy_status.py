@@ -136,4 +136,8 @@ def _declared(connection: Connection, table: Table, versions: Versions) -> Copy:
     columns = {*current, *(name for one in known for name in one.by_name if name.lower() in own)}
     if len({one.key for one in known}) < 2:
         return Copy(None, columns)
-    return Copy(sqlalchemy.inspect(connection).get_pk_constraint(table.name, table.schema)["constrained_columns"] or None, columns)
+    return Copy(primary_key(connection, table) or None, columns)
+
+
+def primary_key(connection: Connection, table: Table) -> list[str]:
+    return sqlalchemy.inspect(connection).get_pk_constraint(table.name, table.schema)["constrained_columns"]

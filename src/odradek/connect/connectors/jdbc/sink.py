@@ -135,6 +135,8 @@ class JdbcSink(SinkConnector[JdbcSinkSettings]):
                 with connection.begin(), copies.writing(connection, rows) if copies else nullcontext():
                     for batch in self._batches([row for row in rows if not row.is_skipped]):
                         if copies:
+                            if copies.has_former_key(connection, batch[0]):
+                                continue
                             copies.follow(connection, batch[0])
                         self._execute(connection, batch)
         except Exception:
