@@ -111,5 +111,6 @@ def test_a_comparison_ignores_how_json_is_formatted(copies):
     copies.sql("ALTER TABLE t ADD j JSON")
     copies.start()
     copies.sql("""UPDATE t SET j = '{"b": 1.0, "aa": [1e20, "é"]}' WHERE id < 3""")
+    copies.sql("UPDATE t SET j = JSON_ARRAY(1.50, 1e-5, 1e15, NOW(), CURDATE(), CURTIME(), x'00ff') WHERE id = 3")
     copies.sql("SET sql_log_bin = 0", "UPDATE t SET j = JSON_SET(j, '$.b', 2) WHERE id = 2")
     assert [one["key"] for one in copies.compare()["t"]["comparison"]["keys"]] == ['{"id":2}']

@@ -19,7 +19,7 @@ from odradek.connect.repair import job, repairs
 from odradek.connect.repair.job import TableJob
 from tests.access.cluster import acl, login, secured_cluster
 from tests.access.connect_workers import acl_worker
-from tests.connect.connectors.test_cdc_recovery import both, only_postgres
+from tests.connect.connectors.test_cdc_recovery import both, only_mariadb, only_postgres
 from tests.connect.connectors.test_cdc_recovery import server as server
 from tests.connect.connectors.test_cdc_recovery import servers as servers
 from tests.connect.connectors.test_cdc_recovery import shop as shop
@@ -237,6 +237,21 @@ def test_nothing_is_deleted_when_a_table_or_its_topic_is_in_doubt(copies, monkey
     assert (states["t"]["deletes"], [one["key"] for one in states["t"]["comparison"]["keys"]]) == (8, ["text", "another table"])
     causes = ("permission denied", "row-level security", "no primary key", "has the same topic", "another connector", "2 keys of other")
     eventually(lambda: [one for one in causes if one not in copies.trace()], [])
+
+
+@only_mariadb
+@pytest.mark.always
+def test_tables_and_columns_that_the_catalog_hides_block_a_repair(copies):
+    user = f"{copies.shop.name}@'127.0.0.1'"
+    copies.create("hidden")
+    copies.sql(f"CREATE USER {user}", f"GRANT REPLICATION SLAVE, REPLICATION CLIENT ON *.* TO {user}")
+    copies.sql(f"GRANT SELECT (id, n) ON t TO {user}", f"GRANT SELECT ON hidden TO {user}")
+    copies.start({"database.user": copies.shop.name})
+    with copies.stopped():
+        copies.sql(f"REVOKE SELECT ON hidden FROM {user}", "TRUNCATE hidden", "ALTER TABLE t ADD c int DEFAULT 4")
+
+    eventually(lambda: copies.trace().count("needs SELECT on the whole table"), 2)
+    assert [len(copies.events(one)) for one in ("t", "hidden")] == [8, 8]
 
 
 @only_postgres

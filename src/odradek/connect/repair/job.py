@@ -108,7 +108,7 @@ class TableJob:
 
     async def _prepare(self) -> None:
         if not self._shape.key:
-            raise UnreadableTable("it has no primary key")
+            raise UnreadableTable(self._shape.problem or "it has no primary key")
         if problem := self._watch.sharing_problem(self._name) or await self._host.topic_problem(AclOperation.READ, self._topic):
             raise UnreadableTable(problem)
         async with self._turns.caught_up():

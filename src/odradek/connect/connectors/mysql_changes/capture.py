@@ -7,18 +7,22 @@ from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any, Final, final
 
 from odradek.connect.connectors.cdc.capture import Capture, InThread, LogPosition, Shape, wait_briefly
-from odradek.connect.connectors.cdc.incremental import Window
+from odradek.connect.connectors.cdc.incremental import UnreadableTable, Window
 from odradek.connect.connectors.cdc.selection import Selection, Table
 from odradek.connect.connectors.cdc.signals import Progress
 from odradek.connect.connectors.mysql_changes.chunks import MySqlChunks, RowsLocked
 from odradek.connect.connectors.mysql_changes.position import file_number
 from odradek.connect.connectors.mysql_changes.records import Records
-from odradek.connect.connectors.mysql_changes.server import Server
+from odradek.connect.connectors.mysql_changes.server import Server, pymysql, quoted
 from odradek.connect.connectors.mysql_changes.settings import MySqlSettings
 
 if TYPE_CHECKING:
     from odradek.connect.connectors.mysql_changes.binlog import Binlog
 
+# The errors for a denied database, table and column, and for a missing database and table.
+_DENIED: Final = frozenset({1044, 1142, 1143})
+_UNKNOWN: Final = frozenset({1049, 1146})
+_UNREADABLE: Final = "the connector's user needs SELECT on the whole table, because the binlog has all of its columns"
 # MariaDB shows the default NULL as text.
 _COLUMNS: Final = """
     SELECT TABLE_SCHEMA, TABLE_NAME, COLUMN_NAME, COLUMN_KEY = 'PRI', COLUMN_TYPE, COLUMN_DEFAULT,
@@ -28,7 +32,7 @@ _COLUMNS: Final = """
 
 @final
 class MySqlCapture(Capture):
-    """The source sets `binlog` while it is connected."""
+    """The source sets `binlog` while it is connected, and adds the tables that have changes to `seen`."""
 
     def __init__(
         self,
@@ -44,13 +48,27 @@ class MySqlCapture(Capture):
         self._server, self._records = server, records
         self._chunk_size = settings.incremental_snapshot_chunk_size
         self.binlog: Binlog | None = None
+        self.seen: set[Table] = set()
 
     def shapes(self) -> list[Shape]:
         tables = [one for one in self._chunks.tables() if not self._selection.is_signal_table(one)]
         columns = defaultdict(list)
         for schema, name, *column in self._server.query(_COLUMNS, (tuple({one.schema for one in tables}),)) if tables else ():
             columns[schema, name].append(column)
-        return [self._shape(one, columns[one.schema, one.name]) for one in tables]
+        # The catalog hides what the user may not read.
+        hidden = [one for one in sorted(self.seen.difference(tables)) if not self._selection.is_signal_table(one) and self._is_denied(one)]
+        self.seen = {*tables, *hidden}
+        readable = [self._shape(one, columns[one.schema, one.name]) for one in tables]
+        return readable + [Shape(one, (), (), (), (), problem=_UNREADABLE) for one in hidden]
+
+    def _is_denied(self, table: Table) -> bool:
+        try:
+            self._server.query(f"SELECT * FROM {quoted(table.schema)}.{quoted(table.name)} LIMIT 0", ())
+        except pymysql.MySQLError as error:
+            if error.args[0] not in _DENIED | _UNKNOWN:
+                raise
+            return error.args[0] in _DENIED
+        return False
 
     def _shape(self, table: Table, columns: Sequence[Sequence[Any]]) -> Shape:
         names = [one[0] for one in columns]
@@ -82,6 +100,8 @@ class MySqlCapture(Capture):
         except RowsLocked:
             self._chunk_size = max(self._chunk_size // 2, 1)
             return None
+        if (builder := found[0].builder) is not None and self._is_denied(builder.table):
+            raise UnreadableTable(_UNREADABLE)
         self._chunk_size = min(self._chunk_size * 2, self.settings.incremental_snapshot_chunk_size)
         return found
 

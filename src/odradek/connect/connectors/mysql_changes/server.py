@@ -233,7 +233,7 @@ class Server:
             _query(connection, f"SELECT 1 FROM {name} LIMIT 1", ())
             definition = _definition(connection, table)
             if is_chunk and not definition.is_ordered_by(keys.key):
-                raise UnreadableTable(f"{', '.join(keys.key)} is not a column of numbers, strings or dates")
+                raise UnreadableTable(f"{', '.join(keys.key)} is not a column of numbers, strings or dates; give the table such a key")
             key = keys.key if is_chunk else definition.primary_key if definition.is_resumable else ()
             kinds = list(definition.columns.values())
             selected = [_expression(*one) for one in definition.columns.items()]

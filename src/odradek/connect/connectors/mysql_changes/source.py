@@ -378,6 +378,7 @@ class MySqlChanges(CdcSource[MySqlSettings]):
     def _row_records(self, rows: Rows, binlog: Binlog) -> list[ConnectRecord]:
         table, now_ms = rows.table, _now_ms()
         builder = self._records.of_table(table, rows.decoder.definition)
+        self.capture.seen.add(table)
         if not builder.key_columns and self.capture.withholds(builder):
             return []
         records = []
@@ -421,6 +422,7 @@ class MySqlChanges(CdcSource[MySqlSettings]):
         return records
 
     def _truncation(self, table: Table, source: dict[str, Any]) -> list[ConnectRecord]:
+        self.capture.seen.add(table)
         is_skipped = "t" in self.settings.skipped_operations
         if self.settings.topic_repair or not is_skipped:
             builder = self._records.of_table(table, self._server.definition(table))
