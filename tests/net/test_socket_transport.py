@@ -610,3 +610,23 @@ def test_little_of_a_frame_behind_a_large_one_goes_through_the_shared_buffer() -
         assert shared.count(b"b") <= FRONT_SIZE
 
     assert received == bodies
+
+
+def test_requests_behind_a_resumed_one_are_handled_before_the_end_of_input():
+    """A worker's callback and the end of input can arrive in one poll. With acks=0, the client does not wait before it closes."""
+    handled = []
+
+    def hand_over(connection, data, start, end):
+        handled.append(data[start:end])
+        connection.is_blocked = True
+
+    pair = HandPair(hand_over)
+    pair.peer.send(b"".join(framed(b"%d" % number) for number in range(4)))
+    pair.peer.close()
+    for _ in range(10):
+        pair.readiness.readers.get(pair.number, lambda: None)()
+        pair.turn.end()
+        pair.connection.unblock()
+
+    assert handled == [b"0", b"1", b"2", b"3"]
+    pair.close()

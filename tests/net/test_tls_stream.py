@@ -69,7 +69,7 @@ class Pipe(ScriptedSocket):
         self._loop, self._rng = loop, rng
         self.incoming, self.sends = bytearray(), []
         self.sizes = (0, 1, 100, 40_000, 400_000)
-        self.is_closed = self.is_full = False
+        self.is_closed = self.has_ended = self.is_full = False
         self.peer = self.failure = None
 
     def _check_owner(self):
@@ -79,7 +79,7 @@ class Pipe(ScriptedSocket):
     def recv_into(self, buffer):
         self._check_owner()
         size = min(len(buffer), len(self.incoming), self._rng.choice(self.sizes))
-        if size == 0 and (self.incoming or not self.peer.is_closed):
+        if size == 0 and (self.incoming or not self.peer.has_ended):
             raise BlockingIOError
         buffer[:size] = self.incoming[:size]
         del self.incoming[:size]
@@ -99,7 +99,7 @@ class Pipe(ScriptedSocket):
     def close(self):
         self._check_owner()
         assert (self._loop.readers, self._loop.writers) == ({}, {})
-        self.is_closed = True
+        self.is_closed = self.has_ended = True
 
 
 class Side:
@@ -147,7 +147,7 @@ class Link:
 
     def run(self, steps):
         for side in (self.server, self.client) * steps:
-            side.loop.step(side.pipe.incoming or side.pipe.peer.is_closed)
+            side.loop.step(side.pipe.incoming or side.pipe.peer.has_ended)
 
     def run_until(self, condition):
         for _ in range(STEPS_MAX):
@@ -275,6 +275,25 @@ def test_no_request_is_served_if_the_certificate_has_no_principal(contexts):
     link.client.send(b"request")
     link.run_until(lambda: link.server.pipe.is_closed)
     assert link.server.frames == []
+
+
+def test_half_close_without_close_notify_still_gets_the_response(contexts):
+    link = Link(contexts).connect()
+    held = link.server.connection.hold()
+    link.client.pipe.has_ended = True
+    link.run(50)
+    held.fulfil([b"\0\0\0\4late"])
+    link.run_until(lambda: link.client.pipe.is_closed)
+    assert link.client.frames == [b"late"]
+
+
+def test_last_byte_of_a_frame_takes_few_reads(contexts):
+    link = Link(contexts, task_us_min=500).connect()
+    link.server.pipe.sizes = link.client.pipe.sizes = (1 << 20,)
+    for data in ((5_001).to_bytes(4) + bytes(5_000), b"\0" + (16_000).to_bytes(4) + bytes(16_000)):
+        link.client.connection.send(data)
+        link.run(5)
+    assert list(map(len, link.server.frames)) == [5_001, 16_000]
 
 
 def test_peer_without_tls_is_told_apart(contexts, caplog):

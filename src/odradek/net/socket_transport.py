@@ -148,7 +148,7 @@ class SocketTransport:
         if self._is_leaving:
             self._throw_away()
             return
-        if not connection.wants_more and (connection.has_frames_waiting or not connection.is_blocked):
+        if _has_backlog(connection):
             # Leave further input in the kernel until the current request is answered. One more read is allowed, because only a read detects
             # a disconnected peer.
             self._pause_reading()
@@ -213,6 +213,12 @@ class SocketTransport:
     def _on_peer_ended(self) -> None:
         """Handle end of input. The peer may still be reading, so send its pending responses."""
         connection = self.connection
+        if connection.has_frames_waiting:
+            # The request before them has finished in this turn. A later read reports the end again.
+            connection.process()
+            if connection.close_reason is None and _has_backlog(connection):
+                self._pause_reading()
+                return
         if not self.has_output:
             self._end("")
             return
@@ -521,6 +527,11 @@ class SocketTransport:
             )
         connection.closed()
         self._on_closed(self)
+
+
+def _has_backlog(connection: FrameConnection) -> bool:
+    """Whether the connection cannot take input for another reason than one request in progress."""
+    return not connection.wants_more and (connection.has_frames_waiting or not connection.is_blocked)
 
 
 def _take_place_of_first(connection: FrameConnection, pieces: Sequence[bytes | FileRange]) -> None:

@@ -31,7 +31,8 @@ log = logging.getLogger("odradek.net")
 # The chunk size for encrypting and sending, chosen to stay in the CPU cache. Twice the size costs 25% more, and eight times the size costs
 # twice as much.
 PIECE_SIZE: Final = 128 << 10
-HANDSHAKE_SIZE: Final = 16 << 10
+# A full TLS record with its overhead.
+RECORD_SIZE: Final = 17 << 10
 # With less room, another read is left to the next call. It would usually find an incomplete record and raise an exception.
 READ_ROOM_MIN: Final = 2 << 10
 
@@ -80,7 +81,7 @@ class TlsStream:
             OSError: the connection was lost, or one side rejected the other.
         """
         with suppress(BlockingIOError):
-            self._receive(memoryview(bytearray(HANDSHAKE_SIZE)))
+            self._receive(memoryview(bytearray(RECORD_SIZE)))
         try:
             self._tls.do_handshake()
             self.is_secured = self._has_more = True
@@ -198,7 +199,7 @@ class TlsStream:
             raise BlockingIOError
         view = memoryview(buffer)
         if not self._has_more:
-            self._receive(view)
+            self._receive(view if len(view) >= READ_ROOM_MIN else memoryview(bytearray(RECORD_SIZE)))
         size = self._decrypt(view)
         if size < 0 and not self._has_ended:
             raise BlockingIOError
@@ -217,8 +218,8 @@ class TlsStream:
         """Receive ciphertext into the plaintext buffer. OpenSSL copies it before it writes any plaintext there."""
         size = self._socket.recv_into(view)
         if size == 0:
+            # OpenSSL is not told, because it would then fail the writes of the pending responses.
             self._has_ended = True
-            self._incoming.write_eof()
         else:
             self._incoming.write(view[:size])
 
