@@ -175,3 +175,16 @@ def test_no_topic_waits_for_a_registry_that_two_others_could_not_reach(run):
         assert outcomes(site.send(FIRST)) == [(RETRY, -1)]
 
     run(scenario)
+
+
+def test_hanging_subject_leaves_threads_for_other_topics(run):
+    async def scenario(site):
+        site.delay_s = 30
+        for _ in range(3 * THREADS):
+            site.send(FIRST, topic="audit")
+        await site.wait(1)
+        site.delay_s = 0.01
+        assert await site.code(FIRST) == 0
+        await site.wait(40)
+
+    run(scenario)

@@ -4,7 +4,8 @@ Misses are not cached, so a schema is accepted as soon as it is registered. Inst
 the load on the registry. Lookups run in the order of arrival and a connection has one at a time, so a flood cannot crowd out other
 connections.
 
-A failure affects only its topic. The whole registry counts as down once the lookups of two topics in a row could not reach it.
+A failure affects only its topic, which gets at most half of the threads. The whole registry counts as down once the lookups of two topics
+in a row could not reach it.
 """
 
 from __future__ import annotations
@@ -14,6 +15,7 @@ import logging
 from collections.abc import Coroutine
 from concurrent.futures import Executor, ThreadPoolExecutor
 from typing import TYPE_CHECKING, Final, NamedTuple, final
+from weakref import WeakValueDictionary
 
 from odradek.base.clock import Clock
 from odradek.base.errors import OdradekError
@@ -60,6 +62,7 @@ class Lookups:
         self._pool = pool or ThreadPoolExecutor(THREADS, thread_name_prefix="odradek-schemas")
         self._registry: Registry | None = None
         self._threads = asyncio.Semaphore(THREADS)
+        self._shares: WeakValueDictionary[bytes, asyncio.Semaphore] = WeakValueDictionary()
         self._refreshing: set[CacheKey] = set()
         self._running: set[asyncio.Task[None]] = set()
         self._warned_ms = clock.monotonic_ms() - WARNING_INTERVAL_MS
@@ -87,12 +90,19 @@ class Lookups:
 
     async def look_up(self, topic: str, key: CacheKey) -> str | None:
         """Return why the id is invalid, "" if it is valid, or None if the registry failed. A started lookup survives cancellation."""
-        await self._threads.acquire()
+        share = self._shares.setdefault(key[0], asyncio.Semaphore(THREADS // 2))
+        await share.acquire()
+        try:
+            await self._threads.acquire()
+        except asyncio.CancelledError:
+            share.release()
+            raise
         if self.is_confirmed(key, REFRESH_MS):
             self._threads.release()
+            share.release()
             return ""
         result: asyncio.Future[str | None] = asyncio.get_running_loop().create_future()
-        self.start(self._use_thread(topic, key, result))
+        self.start(self._use_thread(topic, key, result, share))
         return await asyncio.shield(result)
 
     def start(self, work: Coroutine[object, None, None]) -> None:
@@ -114,7 +124,7 @@ class Lookups:
         finally:
             self._refreshing.discard(key)
 
-    async def _use_thread(self, topic: str, key: CacheKey, result: asyncio.Future[str | None]) -> None:
+    async def _use_thread(self, topic: str, key: CacheKey, result: asyncio.Future[str | None], share: asyncio.Semaphore) -> None:
         reason = None
         try:
             reason = await asyncio.get_running_loop().run_in_executor(self._pool, self._query, topic, key)
@@ -131,6 +141,7 @@ class Lookups:
         if reason != "":
             await asyncio.sleep(THREADS / MISSES_PER_SECOND_MAX)
         self._threads.release()
+        share.release()
 
     def _query(self, topic: str, key: CacheKey) -> str:
         if self._registry is None:
