@@ -131,8 +131,9 @@ class BrokerSessions:
                 return broker
         return None
 
-    def expiry_cause(self, broker_id: int) -> str:
-        if broker_id not in self._sessions:
+    def expiry_cause(self, broker_id: int, epoch: int) -> str:
+        session = self._sessions.get(broker_id)
+        if session is None or session.epoch != epoch:
             return "its process has ended"
         return f"no heartbeat within broker.session.timeout.ms ({self.timeout_ms})"
 

@@ -240,9 +240,9 @@ class Controller:
         if self._settings.fences_ended_brokers:
             self._sessions.forget(broker_id)
 
-    def expiry_cause(self, broker_id: int) -> str:
-        """Why `on_time_passed` has fenced this broker."""
-        return self._sessions.expiry_cause(broker_id)
+    def expiry_cause(self, broker_id: int, epoch: int) -> str:
+        """Why `on_time_passed` has fenced this incarnation of a broker. The next one may have registered since."""
+        return self._sessions.expiry_cause(broker_id, epoch)
 
     def replay(self, records: Sequence[MetadataRecord], *, base_offset: int, epoch: int, append_time_ms: int) -> MetadataUpdate:
         """Apply records whose log offsets start at `base_offset`.
