@@ -261,8 +261,7 @@ class Playback:
         oracle = Oracle(self._history, self._table.rows(), self._table.columns, self._facts)
 
         def judge_topic():
-            recorder.catch_up()
-            return oracle.judge("topic", Reading(recorder.rows(), []))
+            return oracle.judge("topic", Reading(recorder.remaining_rows(), []))
 
         if self._history.has_repair and not failure:
             _within(CATCH_UP_S, lambda: judge_topic().outcome == "equal" or self._source.failure())

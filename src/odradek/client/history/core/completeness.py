@@ -32,7 +32,8 @@ _MESSAGES: Final = {
     Cause.EXPIRING: "The topic {topic} is read as a table, but its retention will delete rows that do not change, so later readers "
     "will miss them. Run `odradek topic alter {topic} --set cleanup.policy=compact`.",
     Cause.DELETED: "Rows may be missing or outdated, because records of the topic {topic} were deleted before they were read. "
-    "Write the whole table to a new topic with cleanup.policy=compact, and read that.",
+    "A snapshot or a repair restores missing rows, but readers cannot verify that. To end this warning, write the whole table to a new "
+    "topic with cleanup.policy=compact.",
     Cause.TOMBSTONES: "Deleted rows may remain, because the topic {topic} was compacted while its reader was behind for longer than "
     "delete.retention.ms. Raise that setting, and rebuild the table from the start of the topic.",
 }
