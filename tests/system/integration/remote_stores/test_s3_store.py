@@ -23,8 +23,6 @@ from tests.support.s3_server import installed_servers, s3_server
 
 pytest.importorskip("obstore")
 pytest.importorskip("pyiceberg")
-from tests.tables.test_table_recovery import clean
-
 from odradek.broker.tiering.stores.object_bucket import ObjectBucket
 from odradek.broker.tiering.stores.plain_downloads import PlainDownloads
 from odradek.tables.catalog import catalog_properties
@@ -32,6 +30,7 @@ from odradek.tables.data_files import write_rows
 from odradek.tables.iceberg_table import IcebergTable
 from odradek.tables.log_position import LogPosition
 from tests.tables.test_iceberg_table import ids, rows
+from tests.tables.test_table_recovery import clean
 
 
 @pytest.fixture(scope="module", params=["versitygw", "moto_server"])
