@@ -112,11 +112,12 @@ class TableJob:
         if problem := self._watch.sharing_problem(self._name) or await self._host.topic_problem(AclOperation.READ, self._topic):
             raise UnreadableTable(problem)
         async with self._turns.caught_up():
+            self._source = self._capture.source(self._shape.table)  # storing an offset can close the stream
             await self._output.flush()
             self._info = (await self._topics.describe([self._topic])).get(self._topic, TopicInfo([], "", ""))
             if self._info.partitions and not self._has_values:
                 await self._output.use_partitions(self._topic, len(self._info.partitions))
-            self._marks, self._source = await self._flushed_ends(), self._capture.source(self._shape.table)
+            self._marks = await self._flushed_ends()
 
     async def _flushed_ends(self) -> Offsets:
         await self._output.flush()
