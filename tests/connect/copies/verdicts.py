@@ -70,6 +70,9 @@ class Oracle:
         facts = self._facts | {
             fact for fact, rows in others.items() if found == comparable_rows(_as_declared(rows, declared, None), columns)
         }
+        if any(row.keys() - self._columns.keys() for row in reading.rows or ()):
+            # A new sink also creates the columns of old events.
+            facts.add("column gone")
         outcome = "reported" if messages else "stalled" if is_stalled else "silent"
         if self.source_failure:
             outcome, messages = "source failed", (self.source_failure,)
