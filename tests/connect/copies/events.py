@@ -2,6 +2,7 @@
 
 import io
 import json
+from base64 import b64encode
 from datetime import timedelta
 from typing import NamedTuple
 
@@ -9,6 +10,8 @@ import fastavro
 
 from tests.connect.copies.columns import EPOCH, comparable, unscaled
 
+UNCHANGED = b"__debezium_unavailable_value"
+PLACEHOLDERS = (UNCHANGED, UNCHANGED.decode(), b64encode(UNCHANGED).decode(), list(UNCHANGED))
 MICROSECONDS = {"io.debezium.time.Timestamp": 1_000, "io.debezium.time.MicroTimestamp": 1}
 
 
@@ -66,7 +69,10 @@ class Recorder:
         for event in self.events:
             if event.operation == "t":
                 rows.clear()
-            rows[event.key] = event.row
+            earlier = rows.get(event.key) or {}
+            rows[event.key] = event.row and {
+                name: earlier.get(name, one) if one in PLACEHOLDERS else one for name, one in event.row.items()
+            }
         return [row for row in rows.values() if row]
 
     def remaining_rows(self):

@@ -91,6 +91,12 @@ class Playback:
     def _holding_binlog(self, *, is_exclusive=False):
         return nullcontext() if self._is_postgres else self._services.holding_binlog(is_exclusive=is_exclusive)
 
+    def _stop_source(self):
+        if not self._is_postgres:
+            # Another history may have purged the binlog since this source's last record.
+            self._await_source()
+        self._source.stop()
+
     def _await_source(self):
         """Wait until the source has published a row that is written now, and so everything before it."""
         mark, self._captured_count = next(_numbers), len(self._table.statements)
@@ -110,7 +116,7 @@ class Playback:
         method = step.kind.replace("-", "_")
         if step.is_read_late:
             with self._holding_binlog():
-                self._source.stop()
+                self._stop_source()
                 early_events = self._table.delete(rng)
                 self._migrate(method, rng, early_events)
                 self._source.resume()
@@ -206,7 +212,7 @@ class Playback:
         self._facts.add("partitions added")
         # A new producer uses the new partitions immediately.
         with self._holding_binlog():
-            self._source.stop()
+            self._stop_source()
             self._source.resume()
             self._write(rng)
             self._await_source()
