@@ -359,6 +359,8 @@ def test_repair_stays_within_the_acls_of_the_owner(copies, tmp_path):
         copies.sql("TRUNCATE t")
         assert "owner may not read the topic" in repaired()["problem"]
         assert worker(f"GET {copies.path}/tables", auth=login("bank"))[0] == 404
+        with Admin(settings=cluster.client("shop")) as reader:
+            wait_until(lambda: reader.committed_offsets([f"{copies.topic()}.source-status"]).single())
 
         cluster.admin.acls.create([acl("shop", "READ", "shop*")])
         assert "needs cleanup.policy=compact" in wait_until(repaired, accept=lambda one: one["comparison"]["extra"] == 8)["problem"]

@@ -2,20 +2,24 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Collection
 from contextlib import aclosing
 from typing import Final, final
 
+from odradek.base.error_codes import ErrorCode
 from odradek.base.identifiers import EARLIEST_TIMESTAMP, TopicPartition
 from odradek.client.admin.admin_client import AdminClient
 from odradek.client.consumer.core.fetch_calls import IsolationLevel
 from odradek.client.consumer.core.reading_plan import OffsetRange, ReadingPlan
 from odradek.client.consumer.partition_reader import PartitionReader
-from odradek.client.errors import ClientError
+from odradek.client.errors import BrokerError, ClientError
 from odradek.client.history.core.completeness import SETTING_NAMES, Retention
+from odradek.client.history.source_status import read_reasons
 from odradek.records.batch import iterate_batches
 
 _TIMEOUT_S: Final = 30.0
+_STATUS_TIMEOUT_S: Final = 5.0
 
 
 @final
@@ -25,10 +29,33 @@ class TableTopic:
     def __init__(self, admin: AdminClient, name: str) -> None:
         self.retention = Retention()
         self._admin, self._name = admin, name
-        self._may_describe = True
+        self._may_describe = self._may_read_status = True
+        # Set while the topic's source reports that it differs from its table.
+        self.source_warning = ""
 
     async def refresh(self) -> None:
-        """Update `retention`. A reader does not need DescribeConfigs, and a denied request is not repeated."""
+        """Update `retention` and `source_warning`. A reader needs no permission for either, and a denied request is not repeated."""
+        await self._refresh_retention()
+        if self._may_read_status and (self.source_warning or not self.retention.deletes_rows):
+            await self._refresh_source_warning()
+
+    async def _refresh_source_warning(self) -> None:
+        """An unavailable coordinator must not stop a reader, so the last warning stays."""
+        try:
+            async with asyncio.timeout(_STATUS_TIMEOUT_S):
+                reason = (await read_reasons(self._admin, [self._name])).get(self._name, "")
+        except (ClientError, TimeoutError) as error:
+            self._may_read_status = not (isinstance(error, BrokerError) and error.code == ErrorCode.GROUP_AUTHORIZATION_FAILED)
+            return
+        self.source_warning = reason and (
+            f"The topic {self._name} may differ from its source table, because {reason}. See the source connector's status."
+        )
+
+    def warnings(self, log_start: int = 0) -> list[str]:
+        """Why a reader that starts at `log_start` may not get the whole table."""
+        return sorted(filter(None, [self.source_warning, *(cause.message(self._name) for cause in self.retention.causes(log_start))]))
+
+    async def _refresh_retention(self) -> None:
         if not self._may_describe:
             return
         try:
@@ -44,7 +71,7 @@ class TableTopic:
         """Why these partitions cannot give the whole table to a reader that starts now."""
         await self.refresh()
         starts = (await self._admin.offsets_at(partitions, EARLIEST_TIMESTAMP, timeout_s=_TIMEOUT_S)).all()
-        return sorted(cause.message(self._name) for cause in self.retention.causes(max(starts.values(), default=0)))
+        return self.warnings(max(starts.values(), default=0))
 
     async def was_compacted(self, partition: TopicPartition, offsets: range) -> bool:
         """Whether compaction has removed records of the batches with these offsets. The scan ends at the first such batch."""

@@ -107,8 +107,11 @@ class TableWatch:
             findings[_name(CAUGHT_UP, partition.topic)] = progress.time_to_save(topic.retention)
 
     def warnings(self, partitions: Iterable[TopicPartition]) -> set[str]:
-        """What retention will delete, and what the reader has missed in these partitions."""
-        return {cause.message(name) for name, topic in self._topics.items() for cause in topic.retention.causes()} | self.missed(partitions)
+        """What retention will delete, what the sources report, and what the reader has missed in these partitions."""
+        return {text for topic in self._topics.values() for text in topic.warnings()} | self.missed(partitions)
+
+    def source_warnings(self) -> list[str]:
+        return [topic.source_warning for topic in self._topics.values() if topic.source_warning]
 
     def missed(self, partitions: Iterable[TopicPartition]) -> set[str]:
         return {text for one in partitions if one in self._findings for text in stored_warnings([one.topic], self._findings[one])}

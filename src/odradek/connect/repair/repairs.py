@@ -19,8 +19,9 @@ from odradek.connect.data.record import ConnectHeader, ConnectRecord
 from odradek.connect.data.schema import STRING
 from odradek.connect.plugin.errors import ConnectError, RetriableError
 from odradek.connect.repair.job import Parts, TableJob
+from odradek.connect.repair.reader_warnings import ReaderWarnings
 from odradek.connect.repair.requirements import comparison_problems, format_text, repair_problems, unwraps
-from odradek.connect.repair.state import ANSWER, COMPARE, COMPARISON, REPAIR, Comparison, TableRequest, entries, partition_of
+from odradek.connect.repair.state import ANSWER, COMPARE, COMPARISON, REPAIR, Comparison, TableRequest, TableState, entries, partition_of
 from odradek.connect.repair.stored_events import ORIGIN_HEADER
 from odradek.connect.repair.topics import Topics
 from odradek.connect.repair.turns import Output, Turns
@@ -60,6 +61,9 @@ class Repairs:
         self._watch = Watch(capture, topics, outlet, output, offsets, format_text(capture.settings, plan.config, plan.defaults))
         self._parts = Parts(capture, self._turns, self._watch, topics, outlet, output, host, unwraps(plan.config))
         self._adds_origins = self._parts.is_unwrapped and capture.settings.topic_repair
+        self._warnings = ReaderWarnings(plan, host)
+        # The warnings of an earlier configuration with the setting must end.
+        self._has_old_warnings = not capture.settings.topic_repair and any(one.definition for one in self._watch.states.values())
         self._requests: dict[str, TableRequest] = {}
         self._answered = {action: one["id"] for action, one in entries(offsets, ANSWER).items() if one["state"] == "done"}
         self._compared = {name: one["id"] for name, one in entries(offsets, COMPARISON).items()}
@@ -77,6 +81,9 @@ class Repairs:
         # The worker's settings may have changed since validation.
         if self._capture.settings.topic_repair and (problem := self._problem(REPAIR)):
             raise ConnectError(f"topic.repair=true cannot be used: {problem}")
+        if self._has_old_warnings:
+            await self._warnings.update({name: TableState(one.topic) for name, one in self._watch.states.items()})
+            self._warnings.problem = ""
         await self._watch.start()
 
     async def close(self) -> None:
@@ -120,6 +127,8 @@ class Repairs:
         if self._job is None and self._capture.connection_count and (work := self._next_job()):
             self._job_name, self._job, self._capture.is_active = work[0], asyncio.create_task(work[1]), True
         if is_due or was_active != self._capture.is_active:
+            if self._capture.settings.topic_repair:
+                await self._warnings.update(self._watch.states)
             self._report()
         return self._capture.is_active
 
@@ -210,7 +219,7 @@ class Repairs:
             f"the topic of {name} " + (f"may differ from it: {one['problem']}" if one["problem"] else f"is being repaired: {one['reason']}")
             for name, one in sorted(shown.items(), key=lambda item: not item[1]["problem"])[:NOTICE_TABLES_MAX]
         ]
-        if (notice := "\n".join(filter(None, [self._watch.problem, *lines]))) != self._notice:
+        if (notice := "\n".join(filter(None, [self._watch.problem, *lines, self._warnings.problem]))) != self._notice:
             self._notice = notice
             self._host.on_notice(notice or None)
 

@@ -32,11 +32,15 @@ class SinkCompleteness:
     """`notice` is the text for the task's status."""
 
     def __init__(self, watch: TableWatch, history: ConsumerHistory) -> None:
-        self.notice = ""
+        self._missed: list[str] = []
         self._watch, self._history = watch, history
         self._findings: dict[TopicPartition, dict[str, int]] = {}
         # The partitions without a committed offset whose log start is not known yet.
         self._unchecked: set[TopicPartition] = set()
+
+    @property
+    def notice(self) -> str:
+        return "\n".join(self._watch.source_warnings() + self._missed)
 
     async def on_assigned(self, partitions: Collection[TopicPartition], committed: Mapping[TopicPartition, OffsetAndMetadata]) -> None:
         await self._watch.add_topics(sorted({one.topic for one in partitions}))
@@ -64,7 +68,7 @@ class SinkCompleteness:
             if self._history.take_skipped(partition):
                 self._watch.note(partition, Cause.DELETED)
             await self._watch.before_commit(partition, position, offsets.get(partition, position))
-        self.notice = "\n".join(sorted(self._watch.missed(self._findings)))
+        self._missed = sorted(self._watch.missed(self._findings))
 
     def metadata(self, partition: TopicPartition) -> str:
         return "".join(f" {name}={number}" for name, number in self._findings.get(partition, {}).items())

@@ -21,6 +21,7 @@ from odradek.connect.data.losses import counting_losses
 from odradek.connect.error_redaction import error_redactor
 from odradek.connect.plugin.connector import SinkConnector, SourceConnector
 from odradek.connect.plugin.settings import settings_from
+from odradek.connect.repair.reader_warnings import ReaderWarnings
 from odradek.connect.store.own_offsets import OwnOffsets
 from odradek.connect.tasks.conversion import intake_of, outlet_of
 from odradek.connect.tasks.dead_letters import DeadLetters
@@ -102,8 +103,13 @@ async def _run_source(plan: TaskPlan, connector: type[SourceConnector[Any]], hos
 
         return Repairs(plan, opened.capture, outlet, creation, host, source, offsets)
 
+    instance = connector(settings_from(connector.settings_class, plan.config), source)
     try:
-        await source.run(connector(settings_from(connector.settings_class, plan.config), source), companion_of)
+        await source.run(instance, companion_of)
+    except Exception:
+        if isinstance(instance, CdcSource) and instance.settings.topic_repair and not signals.stop.is_set():
+            await ReaderWarnings(plan, host).on_failed([*plan.offsets, *source.stored.values()])
+        raise
     finally:
         if own_host is not None:
             await own_host.leave(list(source.stored.values()))

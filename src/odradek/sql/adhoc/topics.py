@@ -134,8 +134,8 @@ class Topics:
         """Yield all records of a table's topic, and warn if they cannot be the whole table."""
         ranges, topic = self.ranges(name, Bounds()), TableTopic(self._admin, name)
         self._bridge.call(topic.refresh())
-        for cause in sorted(topic.retention.causes(max(one.first for one in self._ranges[name].values())), key=str):
-            self._run.warn(cause.message(name))
+        for text in topic.warnings(max(one.first for one in self._ranges[name].values())):
+            self._run.warn(text)
         progress = {partition: ReadProgress(one.first, _now_ms()) for partition, one in ranges.items()}
         for records in filter(None, self.records(ranges, Span())):
             progress[TopicPartition(name, records[0].partition)].record_count += len(records)

@@ -1,0 +1,74 @@
+"""Warns the copies of a table while its repair is blocked, and after the task has failed."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import time
+from collections.abc import Iterable, Mapping
+from typing import Final, final
+
+from odradek.client.admin.admin import Admin
+from odradek.client.errors import ClientError
+from odradek.client.history.source_status import read_reasons, write_reason
+from odradek.connect.core.source_offsets import Fields
+from odradek.connect.error_redaction import error_redactor
+from odradek.connect.repair.state import TABLE, Phase, TableState, entries
+from odradek.connect.store.errors import StoreFailed
+from odradek.connect.tasks.host import Host, TaskPlan
+from odradek.security.acl import AclOperation
+
+log = logging.getLogger("odradek.connect")
+
+REFRESH_S: Final = 3_600.0
+RETRY_S: Final = 30.0
+TIMEOUT_S: Final = 15.0
+
+
+@final
+class ReaderWarnings:
+    """`problem` is why readers cannot be warned, for the task's status."""
+
+    def __init__(self, plan: TaskPlan, host: Host) -> None:
+        self._plan, self._host = plan, host
+        self._redacted = error_redactor(plan.connector, plan.config, plan.providers)
+        self.problem = ""
+        # The reasons of the last attempt, by topic. An empty one keeps an earlier warning.
+        self._attempted: dict[str, str] = {}
+        self._warned: set[str] = set()
+        self._due_s = 0.0
+
+    async def update(self, states: Mapping[str, TableState]) -> None:
+        """A warning lasts until its repair is complete."""
+        pending = {one.topic: one.problem for one in states.values() if one.is_pending}
+        if self._relevant(pending) == self._attempted and time.monotonic() < self._due_s:
+            return
+        reasons = {topic: problem and f"its repair is blocked: {self._redacted(problem)}" for topic, problem in pending.items()}
+        await self._publish({one.topic for one in states.values()}, reasons)
+        self._attempted, self._due_s = self._relevant(pending), time.monotonic() + (RETRY_S if self.problem else REFRESH_S)
+
+    def _relevant(self, pending: Mapping[str, str]) -> dict[str, str]:
+        return {topic: problem for topic, problem in pending.items() if problem or topic in self._warned}
+
+    async def on_failed(self, offsets: Iterable[tuple[Fields, Fields]]) -> None:
+        """The error can quote another table's data, so only the connector's status has it."""
+        topics = {one.topic for one in map(TableState.of, entries(offsets, TABLE).values()) if one.phase != Phase.MISSING}
+        await self._publish(topics, dict.fromkeys(topics, f"the connector {self._plan.id.connector} has failed"))
+
+    async def _publish(self, topics: set[str], reasons: Mapping[str, str]) -> None:
+        problem = ""
+        try:
+            async with asyncio.timeout(TIMEOUT_S), Admin(settings=self._plan.client.admin()) as admin:
+                stored = await read_reasons(admin, topics - {""})
+                changes = dict.fromkeys(stored.keys() - reasons.keys(), "") | {topic: text for topic, text in reasons.items() if text}
+                self._warned = {topic for topic, text in (stored | changes).items() if text}
+                for topic, reason in changes.items():
+                    if denial := await self._host.topic_problem(AclOperation.WRITE, topic):
+                        problem = denial
+                    else:
+                        await write_reason(admin, topic, reason)
+        except (ClientError, TimeoutError, StoreFailed) as error:
+            problem = str(error) or f"Kafka has not responded within {TIMEOUT_S:g} s"
+        if problem and not self.problem:
+            log.warning("a source cannot warn the readers of its topics", extra={"task": str(self._plan.id), "reason": problem})
+        self.problem = problem and f"readers cannot be warned when a topic differs from its table: {problem}"
