@@ -131,6 +131,14 @@ def test_json_schema_keeps_null_on_request(registry, settings, state):
     assert gone_through(converter(JSON_SCHEMA, registry, **settings), {"state": None}, schema)[0] == {"state": state}
 
 
+def test_avro_keeps_the_logical_defaults_of_a_captured_row_and_its_nulls(registry):
+    types = {"price": logical.decimal_schema(2), "day": logical.DATE, "days": replace_schema(INT32, name="io.debezium.time.Date")}
+    defaults = {"price": Decimal("-1.50"), "day": date(2026, 1, 31), "days": 7}
+    row = struct_of({name: replace_schema(one, default=defaults[name], is_optional=True) for name, one in types.items()})
+    value, schema = gone_through(converter(AVRO, registry), dict.fromkeys(types), replace_schema(row, name="shop.orders.Value"))
+    assert (value, {one.name: one.schema.default for one in schema.fields}) == (dict.fromkeys(types), defaults)
+
+
 def test_avro_local_timestamps_and_uuids_fit_their_schemas(registry):
     uuids = {"type": "array", "items": ["null", {"type": "string", "logicalType": "uuid"}]}
     fields = [{"name": "at", "type": {"type": "long", "logicalType": "local-timestamp-millis"}}, {"name": "ids", "type": uuids}]

@@ -9,15 +9,18 @@ from dataclasses import replace
 from typing import Any, Final
 
 from odradek.connect.converters.json_payload import PayloadRules, writer_of
+from odradek.connect.data.errors import DataError
 from odradek.connect.data.logical_types import (
     LOGICAL_NAMES,
     SCALE,
     TIME_NAME,
     TIMESTAMP_NAME,
     as_base,
+    as_logical,
     checked_precision,
     decimal_schema,
 )
+from odradek.connect.data.nulls import keeps_nulls
 from odradek.connect.data.schema import Field, Schema, replace_schema
 from odradek.connect.data.value_types import connect_schema, scalar_type
 from odradek.schema.avro.avro_schema import parse
@@ -95,7 +98,8 @@ def annotated(type_: Type, schema: Schema) -> Schema:
     """See `connect_schema`."""
     properties = type_.properties
     if type_.kind == "struct":
-        fields = tuple(Field(one.name, _with_default(schema.by_name[one.name], one.default)) for one in type_.fields)
+        is_row = keeps_nulls(schema, None)
+        fields = tuple(Field(one.name, _with_default(schema.by_name[one.name], one.default, is_row=is_row)) for one in type_.fields)
         name = None if type_.name == DEFAULT_NAME else properties.get("connect.name", type_.name)
         return replace_schema(schema, fields=fields, name=name, version=properties.get("connect.version"), doc=properties.get("doc"))
     if schema.items is not None and is_map(type_):
@@ -105,10 +109,15 @@ def annotated(type_: Type, schema: Schema) -> Schema:
     return replace_schema(schema, name=schema.name or properties.get("connect.name"))
 
 
-def _with_default(schema: Schema, default: Any) -> Schema:
-    if default is None or schema.type in ("struct", "map", "array") or schema.name is not None:
+def _with_default(schema: Schema, default: Any, *, is_row: bool) -> Schema:
+    """Only the row of a change event gets the defaults of named types: copies need them, and there they do not replace nulls."""
+    if default is None or schema.type in ("struct", "map", "array") or (schema.name is not None and not is_row):
         return schema
-    return replace_schema(schema, default=default.encode("iso-8859-1") if schema.type == "bytes" else default)
+    try:
+        return replace_schema(schema, default=as_logical(schema, default.encode("iso-8859-1") if schema.type == "bytes" else default))
+    except (DataError, AttributeError):
+        # Avro does not check a default against its logical type, and every record has its own value.
+        return schema
 
 
 def change_for_writing(schema: Schema) -> Convert | None:
