@@ -134,7 +134,9 @@ class Worker:
             self._changed.clear()
             self._statuses.generation = self.membership.place.generation
             for task in self._restarts.take_due(_now_ms()):
-                self._failed.pop(task, None)
+                # A task that was removed stays failed until `_due` deletes its status.
+                if task in self._store.state.configs.tasks_of(task.connector):
+                    self._failed.pop(task, None)
             if self._rights.access.has_acls:
                 await self._apply_rights()
             self._connectors.update(self.membership.place.work)
