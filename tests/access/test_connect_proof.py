@@ -22,7 +22,8 @@ MARKER = "m4rker"
 THEIRS = f"payments-{MARKER}"
 ONE, PLUGIN = "/connectors/{connector}", "/connector-plugins/{plugin}/config"
 RUNS = {"read in", "write dlq", "read group"}
-# What each route needs for the caller's own sink. No user has a worker's signature.
+# What each route needs for the caller's own sink. No user has a worker's signature, and a sink has no captured tables.
+UNMET = {"signature", "tables"}
 NEEDS = {
     **{f"GET {path}": set() for path in ("/", "/health", "/connectors", "/connector-plugins", PLUGIN)},
     **{f"GET {ONE}{part}": set() for part in ("", "/config", "/status", "/tasks", "/tasks/{task}/status", "/topics", "/logs", "/owner")},
@@ -33,6 +34,7 @@ NEEDS = {
     **{f"POST {ONE}/{name}/retry": {"read dlq", *RUNS} for name in ("dlq", "letters")},
     **{f"POST {ONE}/{name}/discard": {"read dlq"} for name in ("dlq", "letters")},
     **{f"GET {path}": {"describe cluster"} for path in ("/metrics", "/admin/loggers", "/admin/loggers/{logger}")},
+    **{route: {"tables"} for route in (f"GET {ONE}/tables", f"POST {ONE}/tables/compare", f"POST {ONE}/tables/repair")},
     f"PUT {PLUGIN}/validate": set(),
     f"GET {ONE}/offsets": {"describe group"},
     f"PATCH {ONE}/offsets": {"read group", "read in"},
@@ -133,6 +135,7 @@ def test_no_route_shows_or_changes_another_teams_connector(cluster, world):
     for route in world.routes:
         response = call(world, "rival", route, "payments-known", sink(world.url, "") | {"topics.regex": ".*"})
         assert MARKER not in response.text, route
+        assert "tables" not in NEEDS[route] or response.status_code in (403, 404), route
         assert response.is_client_error or ("{connector}" not in route and route != "POST /connectors"), route
     assert world.worker("GET /connectors?expand=info&expand=status") == before
 
@@ -150,7 +153,7 @@ def test_route_succeeds_exactly_where_the_broker_allows_the_same(cluster, world,
     fixed = {"team": full, "operator": [*full, acl(user, "ALTER", "kafka-cluster", ResourceKind.CLUSTER)], "powerless": []}
     cluster.set_acls(user, acl(user, "READ", "probe", ResourceKind.GROUP), *fixed.get(user, random_acls(random.Random(seed), user)))
     allowed = allowed_by_broker(cluster, user)
-    assert user != "operator" or set().union(*NEEDS.values()) - allowed == {"signature"}
+    assert user != "operator" or set().union(*NEEDS.values()) - allowed == UNMET
 
     last = [f"PUT {ONE}/stop", f"PATCH {ONE}/offsets", f"DELETE {ONE}/offsets", f"DELETE {ONE}", "POST /connectors"]
     for letter, route in enumerate([*(one for one in world.routes if one not in last), *last]):
@@ -158,7 +161,7 @@ def test_route_succeeds_exactly_where_the_broker_allows_the_same(cluster, world,
             worker.wait_for(name, "STOPPED")
         response = call(world, user, route, name, config, letter)
         assert response.is_success is (NEEDS[route] <= allowed), (route, allowed, response.text)
-        assert response.is_success or response.status_code == (400 if "signature" in NEEDS[route] else 403), route
+        assert response.is_success or response.status_code == (400 if NEEDS[route] & UNMET else 403), route
         assert user == "operator" or MARKER not in response.text, route
     status, _ = worker(f"PUT /connectors/{name}/config", source(f"{user}-dlq"), auth=login(user))
     assert (status < 300) is ({"write dlq", "read group"} <= allowed)

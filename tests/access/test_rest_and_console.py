@@ -33,6 +33,7 @@ from tests.support.polling import TIMEOUT_S, wait_until
 # The other team's names, and its records, schemas and secrets. PAYLOAD is in the records that the user's ACLs decide about.
 OTHER, SECRET, PAYLOAD = "zzother", "zzsecret", "zzpayload"
 RANDOM_ROUNDS = 2
+COMPARE = f"POST /connector/tables?name={OTHER}&verb=compare"
 # In a request, WORK stands for the name of the round's topic, group and connector.
 PARTITION = {"topic": "WORK", "partition": 0}
 PARTITIONS, OFFSETS = {"partitions": [PARTITION]}, {"offsets": [PARTITION | {"offset": 0}]}
@@ -98,6 +99,7 @@ CONSOLE = {
     **{f"GET /{path}?name=WORK": ("group:READ", None) for path in ("connector", "connect/edit")},
     "POST /connector/control?name=WORK&verb=pause": ("group:READ", {}),
     f"POST /connector/dlq?name={OTHER}&verb=discard": ("other", {"confirm": OTHER}),
+    COMPARE: ("other", {}),
     "POST /connector/delete?name=WORK": ("group:READ", {}),
     "GET /security": ("cluster:DESCRIBE", None),
     "GET /security/acls": ("cluster:DESCRIBE", None),
@@ -327,6 +329,9 @@ def test_every_route_succeeds_with_all_permissions(site, table, request):
     site.cluster.add_user(name, acl(name, "ALL", "kafka-cluster", ResourceKind.CLUSTER), *(acl(name, "ALL", "*", kind) for kind in kinds))
     client = client_of(site, table, name)
     results = {row: send(site, client, name, row, body) for row, (_, body) in table.items()}
+    if table is CONSOLE:
+        # The request is authorized, but the connector is a sink.
+        assert "has no captured tables" in results.pop(COMPARE)[1]
     # Apache Kafka cannot trace requests.
     lacking = "/live" if "apache" in request.node.name else "none"
     assert {

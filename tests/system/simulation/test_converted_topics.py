@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+from functools import partial
+
 import pytest
 
+from odradek.broker import assembly
 from odradek.broker.produce import conversions
-from odradek.records.validation import ValidationResult, do_not_pause
+from odradek.records.validation import validate_batch
 from tests.system.simulation.aimed_scenarios import converted_topics
 
 
@@ -13,15 +16,14 @@ from tests.system.simulation.aimed_scenarios import converted_topics
 @pytest.mark.parametrize(("seed", "is_in_threads"), [(2, True), (3, False)], ids=["in threads", "at once"])
 def test_producers_of_converted_topics_lose_nothing(seed: int, is_in_threads: bool, monkeypatch: pytest.MonkeyPatch) -> None:
     converted: list[int] = []
-    outcome_of = conversions.Work._outcome
 
-    def counted(work: conversions.Work, opened_bytes_max: int, pause: object) -> ValidationResult:
+    def counted(*arguments, **options):
         converted.append(1)
-        return outcome_of(work, opened_bytes_max, do_not_pause)
+        return validate_batch(*arguments, **options)
 
-    monkeypatch.setattr(conversions.Work, "_outcome", counted)
+    monkeypatch.setattr(conversions, "validate_batch", counted)
     if is_in_threads:
-        monkeypatch.setattr(conversions, "is_quick", lambda header, rules: False)
+        monkeypatch.setattr(assembly, "Conversions", partial(conversions.Conversions, quick_max=0))
     outcome = converted_topics(seed)
     assert outcome.failure is None, outcome.scenario()
     assert len(converted) > 20, "hardly anything was converted"
