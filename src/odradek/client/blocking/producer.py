@@ -247,13 +247,13 @@ class Producer(PerProcessClient[asynchronous_producer.Producer]):
         if self._thread is not None:
             self._opened().run(self._client.flush(timeout_s=timeout_s))
 
-    def partitions(self, topic: str, *, timeout_s: float | None = None) -> int:
+    def partitions(self, topic: str, *, timeout_s: float | None = None, refresh: bool = False) -> int:
         """Return the number of partitions of a topic.
 
         >>> producer.partitions("drinks")
         1
         """
-        return self._opened().run(self._client.partitions(topic, timeout_s=timeout_s))
+        return self._opened().run(self._client.partitions(topic, timeout_s=timeout_s, refresh=refresh))
 
     def statistics(self) -> Statistics:
         """Return counters of the delivered, failed and buffered records.
