@@ -13,6 +13,7 @@ import pytest
 from odradek.registry import leader_topic, serving
 from odradek.registry.core.election import Identity, assignments
 from odradek.web.access.settings import AccessSettings
+from odradek.web.exchange import exchanged
 from odradek.web.login import password_hash
 from tests.registry.asking import Asking, record
 from tests.registry.registry_server import RegistryServer
@@ -28,6 +29,8 @@ def unnamed(monkeypatch):
         serving, "_identity", lambda *given: replace(identity(*given), topic=None) if remaining and remaining.pop() else identity(*given)
     )
     monkeypatch.setattr(leader_topic, "PROBE_S", 30.0)
+    # A shorter probe makes fewer requests, but must not make one time out.
+    monkeypatch.setattr(leader_topic, "exchanged", lambda *given, timeout_s, tls: exchanged(*given, timeout_s=30.0, tls=tls))
 
 
 @contextmanager
