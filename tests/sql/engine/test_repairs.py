@@ -78,7 +78,7 @@ def test_every_client_gets_the_warnings_also_after_a_restart(broker, service, tm
 
 
 def test_queries_keep_their_state_when_the_source_grows(broker, sql, capfd):
-    topic, prices = broker.create_topic(partitions=2), broker.create_topic(partitions=2)
+    topic, prices = broker.create_topic(partitions=2), broker.create_topic(partitions=2, settings={"retention.ms": -1})
 
     def send(target):
         producer = Producer({"bootstrap.servers": broker.bootstrap})
