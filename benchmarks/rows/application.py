@@ -25,6 +25,7 @@ from odradek.records.compression import Codec
 from odradek.records.record import Record
 
 MEASURED_S: Final = 10
+SAMPLED_S: Final = 4
 RUN_S_MAX: Final = 300
 VALUE_BYTES: Final = 1_000
 VALUES_COUNT: Final = 2_000
@@ -62,15 +63,20 @@ def _saturating(session: Session) -> Mapping[str, float]:
     now_ms = int(time.time() * 1000)
     records = [Record(0, now_ms, b"%09d" % number, value) for number, value in enumerate(_values()[:SATURATING_BATCH_RECORDS])]
     batch.write_bytes(encode_batch(records, compression=Codec.ZSTD))
-    return _run(session, broker, 12, {"batch": str(batch)})
+    figures = _run(session, broker, 12, {"batch": str(batch)})
+    if session.name == KAFKA_NAME:
+        return figures
+    # `perf` slows every context switch, so a separate run finds the serial share.
+    sampled = _run(session, broker, 12, {"batch": str(batch), "seconds": SAMPLED_S}, session.directory / "samples")
+    return {**figures, SERIAL: figures[CPU_PER_BATCH] * sampled[SERIAL] / sampled[CPU_PER_BATCH]}
 
 
-def _run(session: Session, broker: Broker, partitions: int, load: Mapping[str, object]) -> Mapping[str, float]:
+def _run(session: Session, broker: Broker, partitions: int, load: Mapping[str, object], samples: Path | None = None) -> Mapping[str, float]:
     if broker.encrypted is None or broker.process_id is None:
         raise NotMeasurable("this row needs a local broker with a TLS listener")
     topic = session.fresh_name("application")
-    plan = {"address": broker.encrypted.address, "authority": str(broker.encrypted.authority), "topic": topic, **load}
-    plan |= {"partitions": partitions, "seconds": round(session.effort.seconds(MEASURED_S))}
+    plan = {"address": broker.encrypted.address, "authority": str(broker.encrypted.authority), "topic": topic}
+    plan |= {"partitions": partitions, "seconds": round(session.effort.seconds(MEASURED_S)), **load}
     command = pinned([str(_program()), json.dumps(plan)], session.effort.load_processor)
     with topics.temporary_topic(broker, topic, partitions), subprocess.Popen(command, stdout=subprocess.PIPE) as program:
         assert program.stdout is not None
@@ -78,7 +84,6 @@ def _run(session: Session, broker: Broker, partitions: int, load: Mapping[str, o
         timeout.start()
         try:
             program.stdout.readline()
-            samples = session.directory / "samples" if "batch" in load and session.name != KAFKA_NAME else None
             serial, started_s, cpu_before_s = SerialTime(broker.process_id, samples), time.monotonic(), broker.cpu_s()
             program.stdout.readline()
             elapsed_s, cpu_s, serial_s = time.monotonic() - started_s, broker.cpu_s() - cpu_before_s, serial.stop()
