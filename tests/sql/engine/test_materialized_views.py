@@ -206,11 +206,16 @@ def test_a_follower_of_a_debezium_table_warns_of_new_partitions(server, broker, 
         sql.execute(
             f"CREATE TABLE t (id INT PRIMARY KEY, n INT) WITH (KAFKA_TOPIC='{topic}', PARTITIONS=1, FORMAT='JSON', ENVELOPE='DEBEZIUM')"
         )
-        result = sql.execute("SELECT * FROM t EMIT CHANGES LIMIT 1")
-        admin.add_partitions({topic: 2}).all()
-        producer.send(topic, json.dumps({"op": "c", "after": {"n": 5}}), key='{"id": 1}', partition=0)
+        result = sql.execute("SELECT * FROM t EMIT CHANGES LIMIT 3")
+        rows = iter(result)
+        # The first row can be part of the snapshot, and the partitions are checked only after that.
+        for key in (1, 2, 3):
+            producer.send(topic, json.dumps({"op": "c", "after": {"n": 5}}), key=json.dumps({"id": key}), partition=0)
+            assert next(rows) == (key, 5)
+            if key == 1:
+                admin.add_partitions({topic: 2}).all()
 
-        assert (list(result), "has gained partitions" in " ".join(result.warnings)) == ([(1, 5)], True)
+        assert (list(rows), "has gained partitions" in " ".join(result.warnings)) == ([], True)
 
 
 def test_a_truncate_fails_every_reader_of_a_debezium_table(server, broker, topic):
