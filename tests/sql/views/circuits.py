@@ -15,6 +15,7 @@ from odradek.sql.types.schema import Column, Schema
 from odradek.sql.views.planning import plan_view
 from odradek.sql.views.problems import warnings_of
 from odradek.sql.views.sources import declared
+from odradek.sql.views.stored_plan import dump_plan, load_plan
 from odradek.sql.views.topology import build_view
 from odradek.streams.processors.node import TaskEnvironment
 from odradek.streams.processors.task import Task
@@ -41,7 +42,7 @@ def plan_of(text, functions=None, sources=find_source, **options):
 
 class RunningView:
     def __init__(self, text, partitions=3, seed=0, **options):
-        self.plan, self.failures, self.rng = plan_of(text, **options), [], random.Random(seed)
+        self.plan, self.failures, self.rng = load_plan(dump_plan(plan_of(text, **options))), [], random.Random(seed)
         sink = Source("V", "TABLE", self.plan.schema, "out", JSON, JSON)
         environment = Environment(Formats(), Functions(), lambda name: None)
         self.built = build_view(self.plan, sink, partitions, "v", {}, environment, log=self.failures.append)

@@ -31,6 +31,8 @@ EXACT_RECORD_VERSION: Final = 2
 VIEW_RECORD_VERSION: Final = 3
 # The version of a command with an owner. An older server would run its query without the owner's limits, so it must not run it.
 OWNED_RECORD_VERSION: Final = 4
+# The version of a command with a stored plan. An older server would plan the view again, and could get another plan.
+STORED_PLAN_RECORD_VERSION: Final = 5
 TERMINATE_CLUSTER: Final = "TERMINATE CLUSTER;"
 TERMINATE_CLUSTER_ID: Final = "cluster/TerminateCluster/terminate"
 _CONTROL_MESSAGES: Final = {
@@ -106,7 +108,7 @@ def decode_record(data: bytes | None) -> CommandRecord:
         record = msgspec.json.decode(data or b"", type=CommandRecord)
     except msgspec.DecodeError as error:
         raise SqlError(f"it is not a command of Odradek ({error}); if ksqlDB uses this topic, choose another ksql.service.id") from None
-    if record.odradek_version not in (RECORD_VERSION, EXACT_RECORD_VERSION, VIEW_RECORD_VERSION, OWNED_RECORD_VERSION):
+    if not RECORD_VERSION <= record.odradek_version <= STORED_PLAN_RECORD_VERSION:
         raise SqlError(f"it has the format {record.odradek_version}; upgrade this server")
     return record
 

@@ -36,6 +36,7 @@ from odradek.sql.engine.state import (
     EXACT_RECORD_VERSION,
     OWNED_RECORD_VERSION,
     RECORD_VERSION,
+    STORED_PLAN_RECORD_VERSION,
     TERMINATE_CLUSTER,
     VIEW_RECORD_VERSION,
     CommandRecord,
@@ -106,7 +107,7 @@ def plan_change(state: State, change: Change, number: int, environment: Environm
             _check_limits(state, outcome, settings)
             version = EXACT_RECORD_VERSION if EXACT_PLAN in outcome.command.facts else RECORD_VERSION
             if (created := outcome.command.created) is not None and created.is_standard:
-                version = VIEW_RECORD_VERSION
+                version = STORED_PLAN_RECORD_VERSION if created.view else VIEW_RECORD_VERSION
                 if created.view:
                     _check_view_settings(change)
             record = msgspec.structs.replace(record, odradek_version=max(version, record.odradek_version), facts=outcome.command.facts)

@@ -16,6 +16,7 @@ from odradek.sql.types.schema import Column, Schema
 from odradek.sql.types.sql_types import Primitive
 
 EXACT_PLAN: Final = "plan/exact"
+VIEW_PLAN: Final = "plan/view"
 
 
 class TopicInfo(NamedTuple):

@@ -16,11 +16,11 @@ from odradek.sql.errors import SqlError
 from odradek.sql.formats.spec import FormatSpec
 from odradek.sql.planner.command import Command, command_id, id_part
 from odradek.sql.planner.declarations import check_column_names
-from odradek.sql.planner.environment import Environment, Facts, TopicInfo
+from odradek.sql.planner.environment import VIEW_PLAN, Environment, Facts, TopicInfo
 from odradek.sql.planner.processing_log import ProcessingFailure
 from odradek.sql.planner.properties import VIEW_PROPERTIES, WithClause, part_name
 from odradek.sql.planner.queries import plan_source_table
-from odradek.sql.planner.source_rows import query_columns, topic_reader
+from odradek.sql.planner.source_rows import query_columns
 from odradek.sql.planner.topics import topic_to_create
 from odradek.sql.syntax.formatting import format_query
 from odradek.sql.syntax.queries import Query, SourceRef
@@ -30,6 +30,7 @@ from odradek.sql.types.sql_types import backquoted
 from odradek.sql.views.plan import ViewPlan
 from odradek.sql.views.planning import plan_view
 from odradek.sql.views.sources import ViewSource, declared
+from odradek.sql.views.stored_plan import dump_plan, load_plan
 from odradek.sql.views.topology import RunnableView, build_view
 
 
@@ -82,7 +83,7 @@ class _Sources:
         if stream is not None and not self._catalog.is_view_topic(stream.topic, name):
             check_column_names(stream.schema.columns, PSEUDO_NAMES)
             found = declared(stream, hidden=PSEUDO_NAMES | {"ROWHEADERS"})
-            return replace(found, is_declared=False, open_rows=lambda formats, used: topic_reader(stream, formats, used))
+            return replace(found, is_declared=False)
         if len(names := matching(name, known)) != 1:
             raise UnknownSource(f"{name} does not exist.", reference.position, self._catalog.suggestion(name))
         source = self.declared[names[0]] = known[names[0]]
@@ -99,16 +100,18 @@ def create_view(statement: CreateView, text: str, catalog: Catalog, facts: Facts
             return Command(catalog, identifier, message, message)
         hint = f"Its state belongs to its query, so it cannot be replaced. Run DROP MATERIALIZED VIEW {name} first, or use a new name."
         raise SqlError(message, statement.position, hint if existing.view else None)
-    sources = _Sources(catalog, facts)
-    view = plan_view(statement.query, sources.find, facts.functions, retention_ms=clause.duration_ms("RETENTION"))
+    if VIEW_PLAN not in facts.recorded:
+        facts.recorded[VIEW_PLAN] = _new_plan(statement, clause, catalog, facts)
+    view = load_plan(facts.recorded[VIEW_PLAN])
+    sources = [catalog.source(one) for one in facts.recorded[VIEW_PLAN]["sources"]]
     sink = _sink(statement, view, clause, text, facts)
     if sink.topic in view.topics or any(one.topic == sink.topic for one in catalog.sources.values()):
         raise SqlError(f"A view needs its own topic, but {sink.topic} is in use.", hint="Choose another name, or set KAFKA_TOPIC.")
     layout = facts.topic(sink.topic) or TopicInfo(1, max((facts.existing_topic(one).replicas for one in view.topics), default=-1))
     topic = topic_to_create(sink, clause, facts, layout)
     shape = Shape(sink.schema.values, sink.schema.keys, sink.key_format, None, True)
-    root = _Maintain("View", shape, tuple(plan_source_table(one).root for one in sources.declared.values()))
-    topic_ids = facts.topic_ids([one.topic for one in sources.declared.values() if one.kind == "TABLE"])
+    root = _Maintain("View", shape, tuple(plan_source_table(one).root for one in sources))
+    topic_ids = facts.topic_ids([one.topic for one in sources if one.kind == "TABLE"])
     plan = ViewQueryPlan(root, view.columns, view=view, sink=sink, partitions=(topic or layout).partitions, topic_ids=topic_ids)
     return Command(
         catalog.with_source(sink, plan.sources),
@@ -119,6 +122,13 @@ def create_view(statement: CreateView, text: str, catalog: Catalog, facts: Facts
         created=sink,
         notices=tuple(view.notices),
     )
+
+
+def _new_plan(statement: CreateView, clause: WithClause, catalog: Catalog, facts: Facts) -> dict[str, Any]:
+    """Return the stored plan, with the names of the declared sources. A replay does not call this."""
+    sources = _Sources(catalog, facts)
+    view = plan_view(statement.query, sources.find, facts.functions, retention_ms=clause.duration_ms("RETENTION"))
+    return dump_plan(view) | {"sources": list(sources.declared)}
 
 
 def _sink(statement: CreateView, view: ViewPlan, clause: WithClause, text: str, facts: Facts) -> Source:

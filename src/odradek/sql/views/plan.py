@@ -261,6 +261,7 @@ class ViewPlan:
     steps: Sequence[Step]
     columns: tuple[Column, ...]
     notices: tuple[str, ...] = ()
+    stored_fingerprint: str | None = field(default=None, kw_only=True)
 
     @property
     def schema(self) -> Schema:
@@ -286,6 +287,8 @@ class ViewPlan:
 
     @cached_property
     def fingerprint(self) -> str:
+        if self.stored_fingerprint is not None:
+            return self.stored_fingerprint
         parts: list[object] = [FORMAT_VERSION]
         for step in self.steps:
             parts += [step.id, *step.parameters()]

@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
-from functools import partial
+from dataclasses import dataclass, replace
+from functools import cached_property
 
 from odradek.client import Header
 from odradek.sql.adhoc.run import picker
 from odradek.sql.catalog.model import PSEUDO_NAMES, WINDOW_COLUMNS, Source
 from odradek.sql.formats.codecs import Formats
-from odradek.sql.planner.source_rows import key_reader, record_reader, source_columns
+from odradek.sql.planner.source_rows import key_reader, record_reader, source_columns, topic_reader
 from odradek.sql.types.schema import Column
 from odradek.sql.types.sql_types import Row
 from odradek.streams.records import RawRecord
@@ -20,49 +20,54 @@ from odradek.streams.records import RawRecord
 class ViewSource:
     """A topic with fixed columns. Its readers raise FormatError for a record that should be skipped."""
 
-    name: str
-    topic: str
+    definition: Source
     columns: Sequence[Column]
     # The columns that `*` omits.
     hidden: frozenset[str]
-    # The primary key of a table, or None if each record adds a row.
-    key: tuple[str, ...] | None
-    # Takes the indexes of the columns to read, in any order. The reader returns None for a deletion.
-    open_rows: Callable[[Formats, Sequence[int]], Callable[[RawRecord], Row | None]]
-    open_keys: Callable[[Formats], Callable[[bytes | None, Sequence[Header]], Row]] | None = None
     # False if the columns were inferred. Text that holds ISO times is then compared by time.
     is_declared: bool = True
-    # Set for a Debezium table, which is read with `ChangeRows` instead of the functions above.
-    captured: Source | None = None
+
+    @property
+    def name(self) -> str:
+        return self.definition.name
+
+    @property
+    def topic(self) -> str:
+        return self.definition.topic
+
+    @cached_property
+    def key(self) -> tuple[str, ...] | None:
+        """The primary key of a table, or None if each record adds a row."""
+        source = self.definition
+        columns = (*source.schema.keys, *(WINDOW_COLUMNS if source.window else ()))
+        return tuple(column.name for column in columns) if source.kind == "TABLE" else None
+
+    @property
+    def captured(self) -> Source | None:
+        """Set for a Debezium table, which is read with `ChangeRows` instead of the methods below."""
+        return self.definition if self.definition.value_format.is_debezium else None
+
+    def open_keys(self, formats: Formats) -> Callable[[bytes | None, Sequence[Header]], Row]:
+        return key_reader(self.definition, formats)
+
+    def open_rows(self, formats: Formats, used: Sequence[int]) -> Callable[[RawRecord], Row | None]:
+        """Takes the indexes of the columns to read, in any order. The reader returns None for a deletion."""
+        source, names = self.definition, [self.columns[index].name for index in used]
+        if not self.is_declared and source.schema.headers:
+            return topic_reader(source, formats, used)
+        plain = {one.name for one in (*source.schema.keys, *source.schema.values)}
+        if source.window is None and source.timestamp is None and {*names} <= plain:
+            return _plain_reader(source, formats, names)
+        stored = {column.name: index for index, column in enumerate(source_columns(source))}
+        read, pick = record_reader(source, formats, set(names)), picker([stored[name] for name in names])
+        return lambda record: None if (row := read(record)) is None else pick(row)
 
 
 def declared(source: Source, columns: Sequence[Column] | None = None, hidden: frozenset[str] = PSEUDO_NAMES) -> ViewSource:
     """Describe a stream or a table. `columns` can change the order of its columns."""
-    stored = {column.name: index for index, column in enumerate(source_columns(source))}
-    shown = columns or source_columns(source)
-
-    def open_rows(formats: Formats, used: Sequence[int]) -> Callable[[RawRecord], Row | None]:
-        names = [shown[index].name for index in used]
-        if (
-            source.window is None
-            and source.timestamp is None
-            and {*names} <= {one.name for one in (*source.schema.keys, *source.schema.values)}
-        ):
-            return _plain_reader(source, formats, names)
-        read, pick = record_reader(source, formats, set(names)), picker([stored[name] for name in names])
-        return lambda record: None if (row := read(record)) is None else pick(row)
-
-    key = tuple(column.name for column in (*source.schema.keys, *(WINDOW_COLUMNS if source.window else ())))
-    return ViewSource(
-        source.name,
-        source.topic,
-        shown,
-        hidden,
-        key if source.kind == "TABLE" else None,
-        open_rows,
-        partial(key_reader, source),
-        captured=source if source.value_format.is_debezium else None,
-    )
+    # The source is stored with the plan, which does not need its SQL text.
+    definition = replace(source, statement="", view=source.view and replace(source.view, definition=""))
+    return ViewSource(definition, columns or source_columns(source), hidden)
 
 
 def _plain_reader(source: Source, formats: Formats, names: Sequence[str]) -> Callable[[RawRecord], Row | None]:
