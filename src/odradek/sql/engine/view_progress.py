@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import time
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from itertools import count
@@ -12,7 +13,7 @@ from odradek.client import ClientError, TopicPartition
 from odradek.sql.engine.cluster import Cluster
 from odradek.sql.planner.view_commands import ViewQueryPlan
 from odradek.sql.views.exchange import TOPIC
-from odradek.sql.views.problems import FAILED, LATE, UNREADABLE, UNWRITABLE, has_stored_work, total_counts, warnings_of
+from odradek.sql.views.problems import FAILED, LATE, UNREADABLE, UNWRITABLE, committed_clock_ms, has_stored_work, total_counts, warnings_of
 from odradek.streams.runtime.offset_metadata import SKIPPED
 
 # Readers get a warning if a view may lack records that are older than this.
@@ -42,9 +43,13 @@ class ViewProgress:
     async def catch_up(self, pause: Callable[[], Awaitable[bool]]) -> bool:
         """Wait for the records that exist now. `pause` runs between two polls. If it returns False, so does this method."""
         complete_s = self._now_s()
+        uses_clock, started_ms = self._plan.view.uses_clock, time.time_ns() // 1_000_000
         awaited = sources = await self._ends(*self._plan.topics)
         if not await self._committed(sources, pause):
             return False
+        while uses_clock and await self._clock_ms() < started_ms:
+            if not await pause():
+                return False
         changes = await self._ends(self._changes)
         # The tasks send changes to each other, so each round can cause another. With busy sources that never ends.
         for rounds in count(1):
@@ -55,10 +60,16 @@ class ViewProgress:
             if sources == awaited:
                 # No record has arrived during the wait, so its length does not leave the view behind.
                 complete_s = checked_s
-            if changes == old_changes or (rounds >= self._plan.view.depth and sources != old_sources):
+            if changes == old_changes or (rounds >= self._plan.view.depth and (uses_clock or sources != old_sources)):
                 break
         self._complete_s = max(complete_s, self._complete_s or complete_s)
         return True
+
+    async def _clock_ms(self) -> int:
+        """The time that NOW() has reached in all tasks."""
+        committed = (await self._cluster.admin.committed_offsets([self._group])).single()
+        offsets = (committed.get(TopicPartition(self._changes, one)) for one in range(self._plan.partitions))
+        return min(committed_clock_ms((one and one.metadata) or "") for one in offsets)
 
     async def _ends(self, *topics: str) -> dict[TopicPartition, int]:
         return await self._cluster.end_offsets(await self._cluster.partitions(topics))

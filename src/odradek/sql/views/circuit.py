@@ -21,7 +21,7 @@ from odradek.sql.views.operators.result import KeyedResult, KeylessResult, Publi
 from odradek.sql.views.operators.table import Table
 from odradek.sql.views.operators.top import TopPeers, TopRows
 from odradek.sql.views.plan import AggregateStep, ExplodeStep, JoinStep, ReadStep, ResultStep, Step, TableStep, TopStep
-from odradek.sql.views.problems import PENDING, Problems
+from odradek.sql.views.problems import PENDING, Problems, note_clocks
 from odradek.sql.views.scheduling import Scheduler
 from odradek.sql.views.source_starts import note_starts
 from odradek.sql.views.state import ViewState
@@ -35,6 +35,8 @@ _BATCH_ITEMS: Final = 8_192
 _BATCH_BYTES: Final = 1 << 20
 # This bounds the memory of a transaction if the commit interval is long.
 _RUNS_PER_COMMIT_MAX: Final = 4
+# The steps of a view with NOW() also run at this interval.
+TICK_MS: Final = 1_000
 
 
 @final
@@ -67,6 +69,11 @@ class Circuit:
             header.writes[header.prefix] = expected.encode()
             for scheduler in self._schedulers.values() if node.context.partition == 0 else ():
                 scheduler.operator.initialize()
+        if view.plan.uses_clock:
+            node.wall_clock_punctuations.add(node.context.now_ms(), TICK_MS, node.name, self._tick)
+
+    def _tick(self, now_ms: int) -> None:
+        self._is_due = True
 
     def process(self, key: None, records: Iterator[RawRecord]) -> None:
         plan = self._view.plan
@@ -99,6 +106,8 @@ class Circuit:
             self._runs = 0
             for scheduler in self._schedulers.values():
                 scheduler.save()
+            clocks = [one.operator.clock_ms for one in self._schedulers.values() if one.operator.clock_ms is not None]
+            note_clocks(clocks, self._context)
             self._context.offset_metadata[PENDING] = int(not self._is_idle())
             if not self._is_idle():
                 self._exchange.send(self._context.partition, self._view.plan.steps[-1], 0, [])
@@ -111,6 +120,8 @@ class Circuit:
         self._runs += 1
         self._context.timestamp = self._context.now_ms()
         for step, scheduler in self._schedulers.items():
+            if step.uses_clock and scheduler.is_idle:
+                scheduler.operator.advance_clock(self._context.timestamp)
             scheduler.run(self._exchange.inboxes.pop(step.number, {}))
             if changes := scheduler.operator.output:
                 scheduler.operator.output = []

@@ -69,6 +69,7 @@ class Step:
     is_unbounded: bool = field(default=False, init=False)
 
     kind: ClassVar[str] = "VALUES"
+    uses_clock: ClassVar[bool] = False
 
     @property
     def id(self) -> str:
@@ -275,6 +276,10 @@ class ViewPlan:
     @property
     def topics(self) -> tuple[str, ...]:
         return tuple(dict.fromkeys(step.source.topic for step in self.steps if isinstance(step, ReadStep)))
+
+    @property
+    def uses_clock(self) -> bool:
+        return any(step.uses_clock for step in self.steps)
 
     @property
     def depth(self) -> int:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Final, final
 
 from odradek.changes.differences import Cause, Difference, most_serious
@@ -20,6 +20,11 @@ UNWRITABLE: Final = "view:unwritable"
 LATE: Final = "view:late"
 REREAD: Final = "view:reread"
 ZONES_CHANGED: Final = "view:zones-changed"
+OVER_LIMIT: Final = "view:over-limit"
+# The time up to which a compute task has applied its conditions on NOW().
+_CLOCK: Final = "view:clock"
+_CLOCK_AHEAD: Final = "view:clock-ahead"
+_CLOCK_AHEAD_MS_MAX: Final = 30_000
 # 1 if a compute task has stored work, and otherwise 0.
 PENDING: Final = "view:pending"
 # Starts the name of a difference from a source table. The step, the table, the cause and the column follow, each after a NUL.
@@ -38,6 +43,8 @@ _TEXTS: Final = {
     RESET: ("Partitions whose offsets were reset, so records may be missing or counted twice", _RECREATE),
     REREAD: ("Partitions that were read again after their offsets were deleted, so records may be counted twice", _RECREATE),
     ZONES_CHANGED: ("Tasks whose time zone rules have changed, so rows at the affected times may be wrong", _RECREATE),
+    OVER_LIMIT: ("Results that are NULL because their window or group has too many rows", "EXPLAIN shows the limit."),
+    _CLOCK_AHEAD: ("Tasks whose NOW() is ahead of the server's clock, which has stepped back", "Wait, or create the view again."),
     LATE: ("Records that arrived after the retention had deleted their window", "A longer retention would keep those windows."),
 }
 
@@ -63,6 +70,16 @@ def warnings_of(metadata: Iterable[str]) -> list[str]:
 def has_stored_work(metadata: str) -> bool:
     """Return whether some records before a committed offset have not had their full effect yet."""
     return bool(decode_offset_metadata(metadata)[1].get(PENDING))
+
+
+def note_clocks(clocks_ms: Sequence[int], context: TaskContext) -> None:
+    if clocks_ms:
+        context.offset_metadata[_CLOCK] = min(clocks_ms)
+        context.offset_metadata[_CLOCK_AHEAD] = int(max(clocks_ms) > context.now_ms() + _CLOCK_AHEAD_MS_MAX)
+
+
+def committed_clock_ms(metadata: str) -> int:
+    return decode_offset_metadata(metadata)[1].get(_CLOCK, 0)
 
 
 @final

@@ -44,6 +44,7 @@ class Scheduler:
         for side in sorted(inputs, reverse=True):
             if self.is_idle:
                 self.operator.accept(side, inputs[side])
+                self.operator.settle()
                 self._resume()
             else:
                 for data in packed_batches(inputs[side]):
@@ -60,8 +61,10 @@ class Scheduler:
                 queue.writes[key] = None
                 operator.accept(key[-1], items := operator.decoders[key[-1]](data))
                 self._budget -= len(items)
-            else:
+            elif self._sequence:
                 self._sequence = 0
+                operator.settle()
+            else:
                 return
 
     def save(self) -> None:

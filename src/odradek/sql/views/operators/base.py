@@ -40,6 +40,8 @@ class Operator:
     def __init__(self, step: Step) -> None:
         self.output: list[Change] = []
         self.jobs: deque[Any] = deque()
+        # The time that the output is for, if it depends on one.
+        self.clock_ms: int | None = None
         # For each input, the function that reverses `pack` for a list of its items.
         self.decoders = [batch_decoder(one.types) for one in step.inputs]
 
@@ -53,6 +55,12 @@ class Operator:
     def work(self, job: Any) -> int:
         """Do a part of a job, put the rest at the front of `jobs`, and return the cost in rows."""
         raise NotImplementedError
+
+    def advance_clock(self, now_ms: int) -> None:
+        """Follow the wall clock. This runs before the input, and only while the operator has no work left."""
+
+    def settle(self) -> None:
+        """Add jobs for deferred work. This runs after `accept` once no input is queued, so a backlog causes that work only once."""
 
 
 class OneRow(Operator):
