@@ -7,6 +7,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any, Final
 
+from odradek.sql.dialect import Dialect
 from odradek.sql.errors import Position, SqlError, nearest
 from odradek.sql.functions import user_functions
 from odradek.sql.functions.builtin import (
@@ -57,6 +58,7 @@ class Functions:
     def __init__(self, settings: Mapping[str, Any] | None = None) -> None:
         self.settings: Mapping[str, Any] = settings or {}
         self.wraps = str(self.settings.get(ARITHMETIC, "")).strip().lower() == "ksqldb"
+        self.dialect = Dialect.of(self.settings)
         self._by_name = dict(_BUILT_IN)
 
     def with_settings(self, settings: Mapping[str, Any]) -> Functions:

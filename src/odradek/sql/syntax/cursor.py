@@ -28,6 +28,7 @@ _OTHER_TYPE_NAMES: Final = {
     **dict.fromkeys(("INT2", "INT4", "SMALLINT"), sql_types.INTEGER),
     **dict.fromkeys(("FLOAT4", "FLOAT8", "FLOAT", "REAL"), sql_types.DOUBLE),
     "TIMESTAMPTZ": sql_types.TIMESTAMP,
+    **sql_types.STANDARD_TYPES,
     "INT8": sql_types.BIGINT,
     "BOOL": sql_types.BOOLEAN,
     "BYTEA": sql_types.BYTES,
@@ -40,7 +41,8 @@ def time_unit(word: str) -> str | None:
 
 
 class Cursor:
-    def __init__(self, tokens: list[Token], types: Mapping[str, SqlType]) -> None:
+    def __init__(self, tokens: list[Token], types: Mapping[str, SqlType], *, is_standard: bool = False) -> None:
+        self.is_standard = is_standard
         self._tokens = tokens
         self._types = types
         self._nesting = 0

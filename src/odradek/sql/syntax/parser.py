@@ -5,6 +5,7 @@ from __future__ import annotations
 import dataclasses
 from collections.abc import Mapping
 
+from odradek.sql.dialect import KSQLDB, Dialect
 from odradek.sql.errors import nearest
 from odradek.sql.syntax.cursor import Cursor
 from odradek.sql.syntax.expressions import Expression
@@ -21,12 +22,16 @@ _CLAUSE_WORDS = ("FROM", "WHERE", "GROUP", "HAVING", "ORDER", "LIMIT", "EMIT", "
 
 
 def parse_statement(
-    text: str | StatementText, variables: Mapping[str, str] | None = None, types: Mapping[str, SqlType] | None = None, script: bool = False
+    text: str | StatementText,
+    variables: Mapping[str, str] | None = None,
+    types: Mapping[str, SqlType] | None = None,
+    script: bool = False,
+    dialect: Dialect = KSQLDB,
 ) -> Statement:
     """Parse one statement, whose semicolon is optional. `types` are the custom types. `script` allows test assertions and RUN SCRIPT."""
     piece = StatementText(text) if isinstance(text, str) else text
     piece = piece._replace(text=substitute(piece.text, variables or {}, piece.line, piece.column))
-    cursor = Cursor(tokenize(piece), {} if types is None else types)
+    cursor = Cursor(tokenize(piece), {} if types is None else types, is_standard=dialect.is_standard)
     first, second = cursor.peek(), cursor.peek(2 if cursor.at("EXPLAIN", "ANALYZE") else 1)
     statement = StatementParser(cursor, script=script).statement()
     last = cursor.peek() if cursor.at(";") else cursor.peek(-1)

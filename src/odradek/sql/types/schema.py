@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Literal
 
-from odradek.sql.types.sql_types import SqlType, backquoted
+from odradek.sql.types.sql_types import SqlType, backquoted, unfolded
 
 
 @dataclass(frozen=True)
@@ -16,6 +16,12 @@ class Column:
     type: SqlType
     part: Literal["key", "value", "headers"] = "value"
     header_key: str | None = None
+    # The name in the standard dialect, if it is known. Unlike `name`, it has its exact case and need not be unique.
+    label: str | None = field(default=None, compare=False, repr=False, kw_only=True)
+
+    @property
+    def standard_name(self) -> str:
+        return self.label or unfolded(self.name)
 
     def __str__(self) -> str:
         text = f"{backquoted(self.name)} {self.type}"

@@ -3,6 +3,9 @@
 At run time, BOOLEAN is `bool`; INT and BIGINT are `int`; DOUBLE is `float`; DECIMAL is `decimal.Decimal`; STRING is `str`;
 BYTES is `bytes`; DATE, TIME and TIMESTAMP are `int` (days since 1970, milliseconds since midnight, milliseconds since 1970); ARRAY is
 `list`; MAP is `dict`; and STRUCT is a `dict` with every field. NULL is `None`. Values are never mutated.
+
+The standard dialect adds TIME_US, TIMESTAMP_US and TIMESTAMP_TZ, which are `int` microseconds; NUMERIC, a `Decimal` with its own scale;
+and INTERVAL, JSON and JSONB, which are PostgreSQL's text as a `str`.
 """
 
 from __future__ import annotations
@@ -22,6 +25,11 @@ Row: TypeAlias = tuple[Any, ...]
 
 def backquoted(name: str) -> str:
     return "`" + name.replace("`", "``") + "`"
+
+
+def unfolded(name: str) -> str:
+    """Unquoted names are stored in upper case, and PostgreSQL shows them in lower case."""
+    return name.lower() if name == name.upper() else name
 
 
 class _Type:
@@ -94,6 +102,8 @@ class Field(NamedTuple):
 class StructType(_Type):
     base: ClassVar[str] = "STRUCT"
     fields: tuple[Field, ...]
+    # Whether the names are the exact keys of the data, even those in upper case.
+    keeps_case: bool = attribute(default=False, compare=False, repr=False, kw_only=True)
 
     def __post_init__(self) -> None:
         seen: dict[str, Field] = {}
@@ -101,6 +111,10 @@ class StructType(_Type):
             if (first := seen.setdefault(field.name, field)) is not field:
                 name = backquoted(field.name)
                 raise SqlError(f"Duplicate field names found in STRUCT: '{name} {first.type}' and '{name} {field.type}'")
+
+    def key_of(self, name: str) -> str:
+        """Return a field's name as the standard dialect shows it."""
+        return name if self.keeps_case else unfolded(name)
 
     def field(self, name: str) -> Field | None:
         return next((field for field in self.fields if field.name == name), None)
@@ -127,6 +141,16 @@ PRIMITIVES: Final = {each.base: each for each in (BOOLEAN, INTEGER, BIGINT, DOUB
     "INT": INTEGER,
     "VARCHAR": STRING,
 }
+TIME_US: Final = Primitive("TIME_US")
+TIMESTAMP_US: Final = Primitive("TIMESTAMP_US")
+TIMESTAMP_TZ: Final = Primitive("TIMESTAMP_TZ")
+INTERVAL: Final = Primitive("INTERVAL")
+# A type's name must parse to the same type in both dialects, and NUMERIC is DECIMAL(38, 12) in ksqlDB's.
+NUMERIC: Final = Primitive("DECFLOAT")
+JSON: Final = Primitive("JSON")
+JSONB: Final = Primitive("JSONB")
+STANDARD_TYPES: Final = {each.base: each for each in (TIME_US, TIMESTAMP_US, TIMESTAMP_TZ, INTERVAL, NUMERIC, JSON, JSONB)}
+
 HEADERS_TYPE: Final = ArrayType(StructType((Field("KEY", STRING), Field("VALUE", BYTES))))
 
 
@@ -136,6 +160,15 @@ def is_number(sql_type: SqlType | None) -> bool:
 
 def is_time(sql_type: SqlType | None) -> bool:
     return sql_type in (DATE, TIME, TIMESTAMP)
+
+
+def has_spellings(sql_type: SqlType | None) -> bool:
+    """Whether equal values can differ, as 1.0 and 1.00 do. They are compared by their SORT_KEY."""
+    return sql_type in (NUMERIC, INTERVAL, JSONB)
+
+
+def is_standard_only(sql_type: SqlType | None) -> bool:
+    return sql_type is not None and any(one.base in STANDARD_TYPES for one in nested_types(sql_type))
 
 
 def units_per_ms(sql_type: SqlType | None) -> int:

@@ -1,0 +1,67 @@
+"""JSON documents as text. A `json` value keeps its spelling, and a `jsonb` value has PostgreSQL's normal form."""
+
+from __future__ import annotations
+
+import json
+from decimal import Decimal
+from typing import Any, Final, NoReturn
+
+from odradek.sql.functions.limits import checked
+from odradek.sql.functions.standard import decimals
+
+quoted: Final = json.JSONEncoder(ensure_ascii=False).encode
+
+
+def _reject(word: str) -> NoReturn:
+    raise ValueError(f"{word} is not a JSON value")
+
+
+_decode: Final = json.JSONDecoder(parse_float=Decimal, parse_int=Decimal, parse_constant=_reject).decode
+
+
+def decoded(text: str) -> Any:
+    try:
+        return _decode(text)
+    except (ValueError, RecursionError) as error:
+        raise ValueError(f"invalid input syntax for type json: {error}") from None
+
+
+def validated(text: str) -> str:
+    decoded(text)
+    return text
+
+
+def _keys(document: dict[str, Any]) -> list[str]:
+    return sorted(document, key=lambda key: (len(key.encode()), key))
+
+
+def encoded(document: Any) -> str:
+    if isinstance(document, dict):
+        return checked("{" + ", ".join(f"{quoted(key)}: {encoded(document[key])}" for key in _keys(document)) + "}")
+    if isinstance(document, list):
+        return checked("[" + ", ".join(map(encoded, document)) + "]")
+    return f"{decimals.checked(document):f}" if isinstance(document, Decimal) else quoted(document)
+
+
+def normalized(text: str) -> str:
+    return encoded(decoded(text))
+
+
+def sort_key(text: str) -> str:
+    """Return text that sorts as `jsonb` does: by kind, then by size, then by members. An empty array at the top precedes everything."""
+    return "0" if text == "[]" else _sort_key(decoded(text))
+
+
+def _sort_key(document: Any) -> str:
+    match document:
+        case str():
+            return f"2{document.encode().hex()} "
+        case Decimal():
+            return f"3{decimals.sort_key(document)} "
+        case bool():
+            return f"4{document:d}"
+        case list():
+            return f"5{len(document):09}" + "".join(map(_sort_key, document))
+        case dict():
+            return f"6{len(document):09}" + "".join(_sort_key(key) + _sort_key(document[key]) for key in _keys(document))
+    return "1"
