@@ -21,6 +21,7 @@ from odradek.sql.engine.repartitioning import carry_over_progress, find_realignm
 from odradek.sql.engine.services import Services
 from odradek.sql.engine.settings import ERRORS_KEPT, RETRY_INITIAL_MS, RETRY_MAX_MS, SHUTDOWN_TIMEOUT_MS, VIEW_SETTINGS, SqlSettings
 from odradek.sql.engine.state import Deployment
+from odradek.sql.engine.view_limits import look_up_limits
 from odradek.sql.engine.view_progress import ViewProgress
 from odradek.sql.engine.visibility import allows
 from odradek.sql.errors import IncompleteChange, SqlError
@@ -258,6 +259,8 @@ class QueryRunner:
         settings = {**query.app.settings, "num.stream.threads": 1} if self.has_thread else query.app.settings
         instance = Instance(topology, StreamsSettings(deployment.application_id, settings), environment)
         codec = None if query.table is None else StoreCodec(topology, query.table.store)
+        if isinstance(query, RunnableView) and isinstance(plan := deployment.query.plan, ViewQueryPlan):
+            await look_up_limits(services.cluster, instance.settings, plan.sink.topic, query.view.limits)
         await instance.start()
         self.running = Running(query, instance, Router(instance), codec)
         waits = [asyncio.ensure_future(one) for one in (instance.wait(), self._stopping.wait(), self._watch(instance))]

@@ -11,7 +11,7 @@ from typing import Final, final
 
 from odradek.sql.planner.change_rows import declared_copy
 from odradek.sql.views.encoding import unpack
-from odradek.sql.views.exchange import Exchange, View
+from odradek.sql.views.exchange import Exchange, View, assembled
 from odradek.sql.views.operators.aggregate import Aggregate, ExpiringAggregate
 from odradek.sql.views.operators.base import OneRow, Operator, Resources
 from odradek.sql.views.operators.change_table import ChangeTable
@@ -24,7 +24,7 @@ from odradek.sql.views.plan import AggregateStep, ExplodeStep, JoinStep, ReadSte
 from odradek.sql.views.problems import PENDING, Problems, note_clocks
 from odradek.sql.views.scheduling import Scheduler
 from odradek.sql.views.source_starts import note_starts
-from odradek.sql.views.state import ViewState
+from odradek.sql.views.state import TaskSection, ViewState
 from odradek.sql.views.time_zones import check_zone_rules
 from odradek.streams.errors import FatalError
 from odradek.streams.processors.node import NodeContext
@@ -45,18 +45,18 @@ class Circuit:
         self._view, self._context = view, node.context
         self._exchange = Exchange(view, node, is_reader=False)
         self._items = self._size_bytes = self._runs = 0
-        header, expected = state.section(0, 0), f"{view.plan.fingerprint}/{view.partitions}"
+        header, expected = state.section(0, TaskSection.FORMAT), f"{view.plan.fingerprint}/{view.partitions}"
         if (stored := header.synced().get(header.prefix)) is not None:
             _check_format(stored.decode(), expected)
         # This entry exists from the first commit that includes a record, and therefore an offset.
-        self._progress = state.section(0, 1)
+        self._progress = state.section(0, TaskSection.PROGRESS)
         self._has_progress = self._progress.synced().get(self._progress.prefix) is not None
         if self._has_progress and PENDING not in node.context.offset_metadata:
             raise FatalError(
                 "the view has state, but its committed offsets have expired or were reset, so it would count records twice; "
                 "drop the view and create it again"
             )
-        self._starts = state.section(0, 2)
+        self._starts, self._pieces = state.section(0, TaskSection.SOURCE_STARTS), state.section(0, TaskSection.PIECES)
         check_zone_rules(view.plan, node.context.offset_metadata)
         self._schedulers: dict[Step, Scheduler] = {}
         for step in view.plan.steps:
@@ -80,9 +80,11 @@ class Circuit:
         for record in records:
             assert record.key is not None
             assert record.value is not None
-            fingerprint, number, side = unpack(record.key)
+            fingerprint, number, side, *piece = unpack(record.key)
             _check_format(fingerprint, plan.fingerprint)
-            if items := self._schedulers[plan.steps[number - 1]].operator.decoders[side](record.value):
+            if (data := assembled(self._pieces, record.value, *piece) if piece else record.value) is None:
+                continue
+            if items := self._schedulers[plan.steps[number - 1]].operator.decoders[side](data):
                 self._exchange.inboxes[number][side] += items
             else:
                 note_starts(record.headers, self._starts, self._context.offset_metadata)
@@ -92,7 +94,7 @@ class Circuit:
                 self._progress.writes[self._progress.prefix], self._has_progress = b"1", True
             self._is_due = True
             self._items += len(items)
-            self._size_bytes += len(record.value)
+            self._size_bytes += len(data)
             if self._items >= _BATCH_ITEMS or self._size_bytes >= _BATCH_BYTES:
                 self._run()
                 self._context.commit_requested |= self._runs >= _RUNS_PER_COMMIT_MAX or not self._is_idle()

@@ -1,6 +1,7 @@
 """Passes the output of a step to the steps that read it: in memory within a task, and otherwise through the repartition topic.
 
-The key of a repartition record has the plan's fingerprint, the step and its input. The value is a list of items.
+The key of a repartition record has the plan's fingerprint, the step and its input. The value is a list of items. A larger one than
+a record can hold is sent in pieces, whose keys also have the sending task, the piece's index and the number of pieces.
 """
 
 from __future__ import annotations
@@ -15,11 +16,14 @@ from odradek.records.record import Header
 from odradek.sql.planner.environment import Environment
 from odradek.sql.planner.processing_log import ProcessingFailure
 from odradek.sql.views.encoding import Change, consolidator, key_getter, pack
+from odradek.sql.views.large_entries import pieces_of
 from odradek.sql.views.operators.accumulators import Accumulators
 from odradek.sql.views.operators.base import chunks
 from odradek.sql.views.plan import AggregateStep, Flow, Step, ViewPlan
 from odradek.sql.views.problems import Problems
+from odradek.sql.views.record_limits import RecordLimits
 from odradek.sql.views.stages import compile_flow
+from odradek.sql.views.state import Section
 from odradek.streams.processors.node import NodeContext
 
 TOPIC: Final = "changes-repartition"
@@ -36,6 +40,7 @@ class View:
     env: Environment
     log: Callable[[ProcessingFailure], None]
     counts: Counter[str] = field(default_factory=Counter)
+    limits: RecordLimits = field(default_factory=RecordLimits)
 
 
 def packed_batches(items: list[Any]) -> Iterator[bytes]:
@@ -44,6 +49,17 @@ def packed_batches(items: list[Any]) -> Iterator[bytes]:
     else:
         for part in chunks(items, max(1, len(items) // (len(data) // RECORD_BYTES_MAX + 2))):
             yield from packed_batches(part)
+
+
+def assembled(pieces: Section, data: bytes, sender: str, index: int, count: int) -> bytes | None:
+    """Return the whole value with its last piece. The others are stored, because a commit can come between two."""
+    if index < count - 1:
+        pieces.writes[pieces.prefix + pack((sender, index))] = data
+        return None
+    keys = [pieces.prefix + pack((sender, earlier)) for earlier in range(index)]
+    stored = pieces.get_many(keys)
+    pieces.writes.update(dict.fromkeys(keys))
+    return b"".join(stored[key] for key in keys) + data
 
 
 @final
@@ -106,5 +122,13 @@ class Exchange:
             self.send(partition, step, side, items)
 
     def send(self, partition: int, step: Step, side: int, items: list[Any], headers: Sequence[Header] = ()) -> None:
-        key, now_ms = pack((self._view.plan.fingerprint, step.number, side)), self._context.now_ms()
-        self._context.output.extend([(self._topic, partition, key, data, now_ms, headers, None) for data in packed_batches(items)])
+        context, address = self._context, (self._view.plan.fingerprint, step.number, side)
+        key, now_ms = pack(address), context.now_ms()
+        for data in packed_batches(items):
+            if len(key) + len(data) <= self._view.limits.changes:
+                context.output.append((self._topic, partition, key, data, now_ms, headers, None))
+                continue
+            pieces = pieces_of(data)
+            for index, piece in enumerate(pieces):
+                piece_key = pack((*address, context.task_id, index, len(pieces)))
+                context.output.append((self._topic, partition, piece_key, piece, now_ms, headers, None))

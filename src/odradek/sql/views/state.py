@@ -2,16 +2,28 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
+from enum import IntEnum
 from typing import Final, final
 
 from odradek.sql.views.encoding import END, pack, unpack
+from odradek.sql.views.large_entries import HEAD, LargeEntries, restore_head
 from odradek.streams.records import RawRecord
 from odradek.streams.stores.backend import Backend
 from odradek.streams.stores.store import StateStore, StoreContext, StoreSpec
 
 _ONE: Final = pack(1)
+
+
+class TaskSection(IntEnum):
+    """The sections that belong to no step. Their step number is 0."""
+
+    FORMAT = 0
+    PROGRESS = 1
+    SOURCE_STARTS = 2
+    PIECES = 10
+    OVERSIZED_ROWS = 11
 
 
 @final
@@ -31,6 +43,9 @@ class Section:
             self._unlogged.update(self.writes)
             self.writes.clear()
         return self._backend
+
+    def get(self, key: bytes) -> bytes | None:
+        return self.writes[key] if key in self.writes else self._backend.get(key)
 
     def get_many(self, keys: Iterable[bytes]) -> dict[bytes, bytes]:
         return self.synced().get_many(list(keys))
@@ -59,18 +74,20 @@ class Section:
 @dataclass(kw_only=True, eq=False)
 class ViewStateSpec(StoreSpec):
     kind = "view"
+    record_bytes_max: Callable[[], int]
 
     def open(self, context: StoreContext) -> ViewState:
-        return ViewState(self.name, context)
+        return ViewState(self.name, context, self.record_bytes_max())
 
 
 @final
 class ViewState(StateStore):
     """Only the last write of a key between two flushes reaches the changelog."""
 
-    def __init__(self, name: str, context: StoreContext) -> None:
+    def __init__(self, name: str, context: StoreContext, record_bytes_max: int) -> None:
         super().__init__(name)
-        self._context = context
+        self._context, self._record_bytes_max = context, record_bytes_max
+        self._large: LargeEntries | None = None
         self._sections: list[Section] = []
         self._unlogged: dict[bytes, bytes | None] = {}
 
@@ -79,13 +96,25 @@ class ViewState(StateStore):
         return self._sections[-1]
 
     def restore(self, records: Iterable[RawRecord]) -> None:
-        self._context.backend.write([(record.key, record.value) for record in records if record.key is not None])
+        backend, writes = self._context.backend, []
+        for record in records:
+            if (key := record.key) is not None:
+                writes.append((key, record.value))
+                if key.startswith(HEAD):
+                    backend.write(writes)
+                    writes = []
+                    restore_head(backend, key, record.value)
+        backend.write(writes)
+        self._large = None
 
     def flush(self) -> bool:
         for section in self._sections:
             section.synced()
-        task, topic, has_updates = self._context.task, self._context.topic, bool(self._unlogged)
+        if not self._unlogged:
+            return False
+        self._large = self._large or LargeEntries(self._context.backend, self._record_bytes_max)
+        task, topic = self._context.task, self._context.topic
         partition, now_ms = task.partition, task.now_ms()
-        task.output.extend([(topic, partition, key, value, now_ms, (), None) for key, value in self._unlogged.items()])
+        task.output.extend([(topic, partition, key, value, now_ms, (), None) for key, value in self._large.records(self._unlogged)])
         self._unlogged.clear()
-        return has_updates
+        return True

@@ -7,19 +7,15 @@ from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any, Final
 
-from odradek.sql.adhoc.run import picker
 from odradek.sql.catalog.model import WINDOW_COLUMNS, Source
-from odradek.sql.errors import FormatError
 from odradek.sql.planner.environment import Environment
-from odradek.sql.planner.processing_log import ProcessingFailure, causes_of
+from odradek.sql.planner.processing_log import ProcessingFailure
 from odradek.sql.planner.topology import TableAccess
-from odradek.sql.types.sql_types import Row
 from odradek.sql.views.circuit import Circuit
 from odradek.sql.views.encoding import are_plain, normalized, pack, row_decoder
 from odradek.sql.views.exchange import TOPIC, View
-from odradek.sql.views.operators.result import Publish
 from odradek.sql.views.plan import ReadStep, ViewPlan
-from odradek.sql.views.problems import UNWRITABLE, Problems
+from odradek.sql.views.publisher import ROWS, Publisher
 from odradek.sql.views.reader import open_reader
 from odradek.sql.views.state import ViewStateSpec
 from odradek.streams import Serde, Streams
@@ -39,18 +35,17 @@ DEFAULT_SETTINGS: Final = {
 # Skipping a batch or a repartition record would leave wrong weights for good.
 _HANDLERS: Final = {f"{kind}.exception.handler": "fail" for kind in ("deserialization", "processing", "production")}
 _STATE: Final = "state"
-_ROWS: Final = "rows"
 
 
 @dataclass(frozen=True)
 class RunnableView:
     app: Streams
     table: TableAccess
-    _view: View
+    view: View
 
     def counts(self) -> dict[str, int]:
         """Return the number of changes that each step has produced in this process, by step id."""
-        return {step.id: self._view.counts[step.id] for step in self._view.plan.steps}
+        return {step.id: self.view.counts[step.id] for step in self.view.plan.steps}
 
 
 class _Application(Streams):
@@ -81,8 +76,10 @@ def build_view(
     values = Serde.of(pack, row_decoder(column.type for column in sink.schema.values), is_immutable=True)
     topology = Topology(application_id)
     topology.internal_topics[TOPIC] = partitions
-    topology.add_store(ViewStateSpec(name=_STATE, key_serde=BYTES, value_serde=BYTES, is_queryable=False))
-    topology.add_store(KeyValueSpec(name=_ROWS, key_serde=keys, value_serde=values, caching=True))
+    topology.add_store(
+        ViewStateSpec(name=_STATE, key_serde=BYTES, value_serde=BYTES, is_queryable=False, record_bytes_max=lambda: view.limits.state)
+    )
+    topology.add_store(KeyValueSpec(name=ROWS, key_serde=keys, value_serde=values, caching=True))
 
     read = [step.source for step in plan.steps if isinstance(step, ReadStep)]
     tables = {one.topic for one in read if one.key is not None and WINDOW_COLUMNS[0].name not in one.key}
@@ -98,8 +95,8 @@ def build_view(
 
     for number, topic in enumerate(plan.topics):
         add(f"Read-{number}", topic, partial(_reading, view, topic), [], [TOPIC])
-    add("Compute", TOPIC, partial(_computing, view, sink), [_STATE, _ROWS], [TOPIC, sink.topic])
-    table = TableAccess(_ROWS, None, keys, (*sink.schema.keys, *sink.schema.values), ())
+    add("Compute", TOPIC, partial(_computing, view, sink), [_STATE, ROWS], [TOPIC, sink.topic])
+    table = TableAccess(ROWS, None, keys, (*sink.schema.keys, *sink.schema.values), ())
     return RunnableView(_Application(topology, {**DEFAULT_SETTINGS, **streams_settings, **_HANDLERS}), table, view)
 
 
@@ -121,30 +118,7 @@ def _reading(view: View, topic: str, node: NodeContext) -> Process:
 
 
 def _computing(view: View, sink: Source, node: NodeContext) -> Process:
-    circuit = Circuit(view, node, node.store(_STATE), _publisher(view, sink, node))
+    state = node.store(_STATE)
+    circuit = Circuit(view, node, state, Publisher(view, sink, node, state).publish)
     node.on_flush = circuit.flush
     return circuit.process
-
-
-def _publisher(view: View, sink: Source, node: NodeContext) -> Publish:
-    context, store, step_id = node.context, node.store(_ROWS), view.plan.steps[-1].id
-    write_key = view.env.formats.writer(sink.key_format, sink.schema.keys, sink.topic, True)
-    # The value repeats the key columns, so that a consumer needs the key only to identify the row.
-    write_value = view.env.formats.writer(sink.value_format, view.plan.columns, sink.topic, False)
-    selected = picker([(*view.plan.schema.keys, *view.plan.schema.values).index(column) for column in view.plan.columns])
-
-    def publish(key: Row, values: Row | None) -> None:
-        store.write(key, values, context.timestamp)
-        view.counts[step_id] += 1
-        key_bytes = value_bytes = None
-        try:
-            key_bytes = write_key(key)
-            value_bytes = None if values is None else write_value(selected(key + values))
-        except FormatError as error:
-            # A deletion is written instead, so that the topic does not keep an outdated row.
-            Problems(context, view.log, step_id).report(UNWRITABLE, ProcessingFailure("serialization", error.message, causes_of(error)))
-            if key_bytes is None:
-                return
-        context.output.append((sink.topic, None, key_bytes, value_bytes, context.timestamp, (), None))
-
-    return publish

@@ -1,0 +1,56 @@
+"""Writes the changes of a view's result to its topic, and to the store that SELECT reads."""
+
+from __future__ import annotations
+
+from typing import Final, final
+
+from odradek.sql.adhoc.run import picker
+from odradek.sql.catalog.model import Source
+from odradek.sql.errors import FormatError
+from odradek.sql.planner.processing_log import ProcessingFailure, causes_of
+from odradek.sql.types.sql_types import Row
+from odradek.sql.views.encoding import pack
+from odradek.sql.views.exchange import View
+from odradek.sql.views.problems import UNWRITABLE, Problems
+from odradek.sql.views.record_limits import OversizedRows
+from odradek.sql.views.state import TaskSection, ViewState
+from odradek.streams.processors.node import NodeContext
+
+ROWS: Final = "rows"
+
+
+@final
+class Publisher:
+    def __init__(self, view: View, sink: Source, node: NodeContext, state: ViewState) -> None:
+        plan, formats = view.plan, view.env.formats
+        self._view, self._topic, self._context, self._store = view, sink.topic, node.context, node.store(ROWS)
+        self._step_id = plan.steps[-1].id
+        self._problems = Problems(node.context, view.log, self._step_id)
+        self._oversized = OversizedRows(state.section(0, TaskSection.OVERSIZED_ROWS), self._problems, view.limits.result)
+        self._write_key = formats.writer(sink.key_format, sink.schema.keys, sink.topic, True)
+        # The value repeats the key columns, so that a consumer needs the key only to identify the row.
+        self._write_value = formats.writer(sink.value_format, plan.columns, sink.topic, False)
+        self._selected = picker([(*plan.schema.keys, *plan.schema.values).index(column) for column in plan.columns])
+
+    def publish(self, key: Row, values: Row | None) -> None:
+        """A row that cannot be written becomes a deletion, so that no outdated row remains."""
+        self._view.counts[self._step_id] += 1
+        key_bytes = value_bytes = None
+        try:
+            key_bytes = self._write_key(key)
+            value_bytes = None if values is None else self._write_value(self._selected(key + values))
+        except FormatError as error:
+            self._problems.report(UNWRITABLE, ProcessingFailure("serialization", error.message, causes_of(error)))
+        # The topic and the store's changelog have different formats.
+        key_size = max(len(key_bytes or b""), len(pack(key)))
+        row_size = 0 if values is None else key_size + max(len(value_bytes or b""), len(pack(values)))
+        if self._oversized.omits(key, row_size):
+            values = value_bytes = None
+        if key_size <= self._view.limits.result:
+            self._write(key, values, key_bytes, value_bytes)
+
+    def _write(self, key: Row, values: Row | None, key_bytes: bytes | None, value_bytes: bytes | None) -> None:
+        context = self._context
+        self._store.write(key, values, context.timestamp)
+        if key_bytes is not None:
+            context.output.append((self._topic, None, key_bytes, value_bytes, context.timestamp, (), None))

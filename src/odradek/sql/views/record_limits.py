@@ -1,0 +1,50 @@
+"""The sizes that a view's records may have, and the rows of its result that exceed them."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from hashlib import blake2b
+from typing import Final, final
+
+from odradek.sql.planner.processing_log import ProcessingFailure
+from odradek.sql.types.sql_types import Row
+from odradek.sql.views.encoding import END, pack
+from odradek.sql.views.problems import OVERSIZED, Problems
+from odradek.sql.views.state import Section
+
+# What a batch of one record takes apart from the key and the value.
+RECORD_OVERHEAD_BYTES: Final = 128
+DEFAULT_BYTES_MAX: Final = (1 << 20) - RECORD_OVERHEAD_BYTES
+
+
+@dataclass
+class RecordLimits:
+    """The bytes of a key and a value together. A server sets them from the topics' settings before it starts the tasks."""
+
+    changes: int = DEFAULT_BYTES_MAX
+    state: int = DEFAULT_BYTES_MAX
+    result: int = DEFAULT_BYTES_MAX
+
+
+@final
+class OversizedRows:
+    """Remembers the keys of the omitted rows, so that the warning ends with the last of them."""
+
+    def __init__(self, keys: Section, problems: Problems, bytes_max: int) -> None:
+        self._keys, self._problems, self._bytes_max = keys, problems, bytes_max
+        self._may_have_keys = bool(keys.synced().scan(keys.prefix, keys.prefix + END, 1))
+
+    def omits(self, key: Row, size_bytes: int) -> bool:
+        """Call this for each change of the result. A deletion has the size 0."""
+        is_oversized = size_bytes > self._bytes_max
+        if not (is_oversized or self._may_have_keys):
+            return False
+        self._may_have_keys = True
+        entry = self._keys.prefix + blake2b(pack(key), digest_size=16).digest()
+        if is_oversized != (self._keys.get(entry) is not None):
+            self._keys.writes[entry] = b"1" if is_oversized else None
+            self._problems.count(OVERSIZED, 1 if is_oversized else -1)
+            if is_oversized:
+                message = f"The row with the key {list(key)!r:.200} takes {size_bytes:,} bytes, but the limit is {self._bytes_max:,}."
+                self._problems.log(ProcessingFailure("serialization", message, ()))
+        return is_oversized

@@ -1,0 +1,72 @@
+"""A row that exceeds a record stays exact inside a view. Only a result row of that size is omitted."""
+
+import random
+
+import pytest
+
+from odradek.sql.views.large_entries import HEAD, LargeEntries, restore_head
+from odradek.sql.views.record_limits import DEFAULT_BYTES_MAX
+from odradek.streams.stores.backend import MemoryBackend
+from tests.sampling import random_seed
+from tests.sql.views.circuits import STATE, RunningView
+
+LARGE = "x" * 1_200_000
+WARNING = "Rows that are too large for a record and are missing from the view: 1"
+
+
+def rows_after_restarts(view):
+    while view.step(count=7, restarts=True):
+        pass
+    written = (one for topic, records in view.logs.items() if topic not in view.plan.topics for one in records)
+    assert max(len(one.key) + len(one.value or b"") for one in written) <= DEFAULT_BYTES_MAX
+    return sorted(view.rows())
+
+
+@pytest.mark.parametrize(
+    "query",
+    [
+        "SELECT a.id, LEN(a.t) FROM a JOIN a other ON a.t = other.t",
+        "SELECT MIN(id), LEN(t) FROM a GROUP BY t",
+        "SELECT k, LEN(MAX(t)) FROM a GROUP BY k",
+        "SELECT id, LEN(t) FROM (SELECT id, t FROM a ORDER BY t LIMIT 5) first",
+    ],
+)
+def test_result_is_exact_when_only_internal_rows_are_large(query):
+    view = RunningView(query)
+    view.send("a", 1, {"k": 1, "t": LARGE})
+    view.send("a", 2, {"k": 2, "t": "small"})
+    assert (rows_after_restarts(view), view.warnings()) == ([(1, len(LARGE)), (2, 5)], [])
+    view.send("a", 1, {"k": 1, "t": "tiny"})
+    assert rows_after_restarts(view) == [(1, 4), (2, 5)]
+    assert sum(map(len, view.compacted(STATE).values())) < 1_000
+
+
+@pytest.mark.parametrize("query", ["SELECT t, id FROM a", "SELECT t, MIN(id) FROM a GROUP BY t", "SELECT t, k FROM a"])
+@pytest.mark.parametrize(("correction", "corrected"), [(None, []), ({"k": 1, "t": "c"}, [("c", 1)])])
+def test_oversized_result_row_is_omitted_with_a_warning_until_it_is_gone(query, correction, corrected):
+    view = RunningView(query)
+    view.send("a", 1, {"k": 1, "t": "a"})
+    view.rows()
+    view.send("a", 2, {"k": 2, "t": "b"})
+    for text in (LARGE, LARGE + "y"):
+        view.send("a", 1, {"k": 1, "t": text})
+        assert (rows_after_restarts(view), view.warnings()) == ([("b", 2)], [WARNING])
+    view.send("a", 1, correction)
+    assert (rows_after_restarts(view), view.warnings()) == ([("b", 2), *corrected], [])
+
+
+def test_large_entries_are_restored_from_a_partly_compacted_changelog():
+    rng = random.Random(random_seed())
+    for _ in range(30):
+        active, restored, expected, log = MemoryBackend(), MemoryBackend(), {}, []
+        for _ in range(12):
+            key = rng.choice([b"a", b"b" * 150_000])
+            expected[key] = rng.choice([None, b"small", rng.randbytes(rng.randrange(300_000))])
+            log += LargeEntries(active, 100_000).records({key: expected[key]})
+        latest = {key: offset for offset, (key, _) in enumerate(log)}
+        for offset, (key, value) in enumerate(log):
+            if offset == latest[key] or rng.random() < 0.7:
+                restored.put(key, value)
+                if key.startswith(HEAD):
+                    restore_head(restored, key, value)
+        assert {key: restored.get(key) for key in expected} == expected
