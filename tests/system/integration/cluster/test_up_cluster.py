@@ -95,8 +95,9 @@ def test_cluster_of_one_command_outlives_a_node_that_loses_its_data_and_stops_wi
         assert process.stderr is not None
         if interpreted_notice():
             assert "running interpreted" in process.stderr.readline()
-        assert "ERROR node 2 was killed by SIGKILL; restarting it in 0.5 s" in process.stderr.readline()
-        assert "WARN  node 2 has lost its data: it starts empty" in process.stderr.readline()
+        # The other nodes' warnings can appear between these lines.
+        assert any("ERROR node 2 was killed by SIGKILL; restarting it in 0.5 s" in line for line in process.stderr)
+        assert any("WARN  node 2 has lost its data: it starts empty" in line for line in process.stderr)
         assert any(f"WARN  node 2 serves at {bootstrap.split(',')[1]} again" in line for line in process.stderr)
 
         process.send_signal(signal.SIGINT)
