@@ -146,6 +146,9 @@ class Playback:
         services, name, record_format = self._services, self._name, self._history.format
         sql = self._stack.enter_context(odradek.sql.connect(services.url("sql"), settings=RARE_POLLS))
         copies = self._sql_copies(sql)
+        self._recorder.catch_up()
+        keys = [{name for name, _ in one.key} for one in self._recorder.events if one.row]
+        self._facts |= {"key not published"} if keys and keys[-1] != set(self._table.key) else set()
         copies += [Iceberg(services, self._topic), JdbcSink(services, name, self._topic, record_format)]
         self._copies, self._declared = [self._stack.enter_context(closing(one)) for one in copies], dict(self._table.columns)
         self._await_copies()

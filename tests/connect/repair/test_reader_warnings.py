@@ -2,9 +2,11 @@
 
 import asyncio
 import json
-from contextlib import closing
+from contextlib import closing, suppress
 
+import psycopg
 import pytest
+from psycopg.errors import UndefinedTable
 
 import odradek.sql
 from odradek.client import Admin, TopicPartition
@@ -30,6 +32,29 @@ async def iceberg_properties(bootstrap, topic, directory):
     return table.table.refresh().properties
 
 
+def start_sink(worker, server, topic, name):
+    sink = {
+        "connector.class": "debezium-jdbc-sink", "connection.url": server.jdbc_url, "topics": topic, "insert.mode": "upsert",
+        "primary.key.mode": "record_key", "delete.enabled": "true", "schema.evolution": "basic", "collection.name.format": name,
+        "key.converter": "JsonConverter", "value.converter": "JsonConverter", "consumer.override.max.poll.records": "1",
+    }  # fmt: skip
+    assert worker(f"PUT /connectors/{name}/config", sink)[0] == 201
+
+
+@only_postgres
+def test_new_sink_gets_the_current_key_although_its_first_batch_has_a_former_one(copies, server, worker):
+    copies.start({"topic.creation.default.partitions": "1"})
+    copies.sql("TRUNCATE t", "ALTER TABLE t DROP CONSTRAINT t_pkey, ADD PRIMARY KEY (id, n)", "INSERT INTO t VALUES (1, 7), (1, 8)")
+    copies.assert_equal("t")
+    start_sink(worker, server, copies.topic(), "rekeyed")
+
+    def copied_rows():
+        with suppress(UndefinedTable), psycopg.connect(server.jdbc_url.removeprefix("jdbc:")) as connection:
+            return connection.execute("SELECT id, n FROM rekeyed ORDER BY n").fetchall()
+
+    eventually(copied_rows, [(1, 7), (1, 8)])
+
+
 @only_postgres
 @pytest.mark.timeout(300)
 def test_copies_warn_of_a_blocked_repair_and_of_a_failed_source(copies, server, worker, tmp_path, monkeypatch):
@@ -37,12 +62,7 @@ def test_copies_warn_of_a_blocked_repair_and_of_a_failed_source(copies, server, 
     copies.create("u")
     copies.start({"topic.creation.default.partitions": "1", "column.mask.with.1.chars": r".*\.secret"})
     topic = copies.topic()
-    sink = {
-        "connector.class": "debezium-jdbc-sink", "connection.url": server.jdbc_url, "topics": topic, "insert.mode": "upsert",
-        "primary.key.mode": "record_key", "delete.enabled": "true", "schema.evolution": "basic", "collection.name.format": "copied",
-        "key.converter": "JsonConverter", "value.converter": "JsonConverter",
-    }  # fmt: skip
-    assert worker("PUT /connectors/sink/config", sink)[0] == 201
+    start_sink(worker, server, topic, "copied")
     with closing(odradek.sql.connect(bootstrap=copies.bootstrap, settings=FAST | {"state.dir": str(tmp_path / "sql")})) as sql:
         sql.execute(f"""
             CREATE TABLE t (id INT PRIMARY KEY, n INT) WITH (KAFKA_TOPIC = '{topic}', FORMAT = 'JSON', ENVELOPE = 'DEBEZIUM');
@@ -54,7 +74,7 @@ def test_copies_warn_of_a_blocked_repair_and_of_a_failed_source(copies, server, 
 
         def expect(text, *, is_shown):
             for read in (
-                lambda: worker("GET /connectors/sink/status")[1],
+                lambda: worker("GET /connectors/copied/status")[1],
                 lambda: warnings_of("v"),
                 lambda: warnings_of("t"),
                 lambda: asyncio.run(iceberg_properties(copies.bootstrap, topic, tmp_path)),

@@ -145,6 +145,9 @@ class SinkConnector(Connector[S]):
     async def on_idle(self) -> None:
         """Called whenever a poll returns no records, for time-based work."""
 
+    def preview(self, record: ConnectRecord) -> None:
+        """With `copies_tables`, called with the last few records of a topic before its first `write`, if they can be read."""
+
     async def on_assigned(self, partitions: Collection[TopicPartition]) -> None:
         """Called when partitions are assigned to this task."""
 

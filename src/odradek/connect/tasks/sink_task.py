@@ -30,11 +30,12 @@ from odradek.config.client.consumer_settings import FETCH_MAX_WAIT_MS
 from odradek.connect.core.connector_settings import SinkSettings
 from odradek.connect.core.error_handling import FILTERED, Failure, Stage
 from odradek.connect.core.owners import OWNER
-from odradek.connect.data.losses import counted_on_success
+from odradek.connect.data.losses import counted_on_success, counting_losses
 from odradek.connect.data.record import ConnectRecord
 from odradek.connect.plugin.connector import SinkConnector
 from odradek.connect.plugin.errors import ConnectError, RetriableError, ToleranceExceeded
 from odradek.connect.tasks.host import Host, Signals, TaskPlan
+from odradek.connect.tasks.newest_records import read_newest
 from odradek.connect.tasks.record_errors import RecordErrors
 from odradek.connect.tasks.sink_completeness import SinkCompleteness, watching, without_findings
 from odradek.connect.tasks.stall import Stall
@@ -330,12 +331,16 @@ class SinkTask:
         self, records: Sequence[ConsumerRecord], positions: dict[TopicPartition, int]
     ) -> tuple[list[ConnectRecord], ToleranceExceeded | None]:
         """Convert records up to the first that fails the task. In that case, rewind `positions` to the first unconverted offsets."""
-        for topic in {record.topic for record in records} - self._topics:
+        for topic in (new_topics := {record.topic for record in records} - self._topics):
             # The subscription proves nothing, because the group's leader can assign any partition.
             if self._has_owner:
                 await self._host.authorize(AclOperation.READ, topic)
             self._topics.add(topic)
             self._host.on_topic(topic)
+        if new_topics and self._sink.copies_tables:
+            # Without a preview, the sink learns of a migration when it reaches its records.
+            with suppress(ClientError, TimeoutError):
+                await read_newest(self._plan.client.consumer({}), new_topics, self._preview)
         ready = self._intake.plain(records)
         for index in range(len(ready), len(records)):
             record = records[index]
@@ -352,6 +357,12 @@ class SinkTask:
             if converted is not None:
                 ready.append(converted)
         return ready, None
+
+    def _preview(self, record: ConsumerRecord) -> None:
+        """A record's errors and losses are handled when the task reaches it."""
+        with suppress(Exception), counting_losses(None):
+            if (converted := self._intake.read(record)) is not None:
+                self._sink.preview(converted)
 
     async def _read_again(self, record: ConsumerRecord, error: Exception) -> ConnectRecord | None:
         try:

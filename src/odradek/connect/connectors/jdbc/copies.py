@@ -43,6 +43,8 @@ class Copies:
         self._database, self._ledger, self._evolves = database, ledger, evolves
         # The latest record of each topic that followed missing offsets.
         self.gaps: dict[str, Stamp] = {}
+        # The versions that each topic ended with when this task started, by topic and table.
+        self.previewed: defaultdict[tuple[str, str], Versions] = defaultdict(Versions)
         self._status = CopyStatus(database, ledger)
         self._is_prepared = False
         # Why the ledger cannot be used. Rows are then written without it.
@@ -177,10 +179,12 @@ class Copies:
         if row.change.version is None:
             # A repair's delete does not show the current key, which another task may have seen.
             versions.merge(self._ledger.history(connection, target)[0])
-        if not versions.latest_key or is_same_key(key, versions.latest_key):
+        periods = [*versions.periods.values(), *self.previewed[target.topic, row.record.topic].periods.values()]
+        current_key = max(periods, key=lambda one: one.last).version.key if periods else ()
+        if not current_key or is_same_key(key, current_key):
             return False
         table = self._database.table(connection, row.schema, row.table)
-        return table is None or is_same_key(primary_key(connection, table), versions.latest_key)
+        return table is None or is_same_key(primary_key(connection, table), current_key)
 
     def follow(self, connection: Connection, row: Row) -> None:
         """Prepare the table's columns for the version of a row."""

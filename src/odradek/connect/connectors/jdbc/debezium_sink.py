@@ -205,9 +205,14 @@ class DebeziumJdbcSink(SinkConnector[DebeziumSinkSettings]):
         await self._sink.write_rows(rows)
         await self.on_idle()
 
-    def _change(self, record: ConnectRecord) -> Change:
-        if (reader := self._readers.get(record.original_topic)) is None:
-            reader = self._readers[record.original_topic] = ChangeReader(self._placeholder)
+    def preview(self, record: ConnectRecord) -> None:
+        """Note the source's current key, so that a new table does not get a former one."""
+        if self._sink.copies is None or self._source_fields or not isinstance(record.key, dict):
+            return
+        if (change := self._change(ChangeReader(self._placeholder), record)).version is not None:
+            self._sink.copies.previewed[record.original_topic, self._table_of({"topic": record.topic})].note(change.version, change.stamp)
+
+    def _change(self, reader: ChangeReader, record: ConnectRecord) -> Change:
         key = record.key if self._key_mode == "record_key" else dict.fromkeys(self.settings.primary_key_fields or [""])
         value = written_type(record.value_schema), record.value
         return reader.read(key, value, record.timestamp or 0, record.original_partition or 0, record.offset or 0, record.headers)
@@ -219,7 +224,9 @@ class DebeziumJdbcSink(SinkConnector[DebeziumSinkSettings]):
             return None
         if isinstance(record.key, str):
             record = record.with_key(*self._sink.rules.parsed_key(record))
-        value, schema, change = record.value, record.value_schema, self._change(record)
+        if (reader := self._readers.get(record.original_topic)) is None:
+            reader = self._readers[record.original_topic] = ChangeReader(self._placeholder)
+        value, schema, change = record.value, record.value_schema, self._change(reader, record)
         names = {"topic": record.topic}
         if change.operation == MESSAGE or (change.operation is None and _is_schema_change(value)):
             return None
