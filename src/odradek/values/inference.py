@@ -18,6 +18,8 @@ from odradek.values.model import Field, Type
 from odradek.values.scalars import scale_of
 
 INT64_RANGE: Final = range(-(1 << 63), 1 << 63)
+# JSON has no such numbers, so data frames, Protobuf and Jackson write them as strings.
+FLOAT_NAMES: Final = frozenset({"NaN", "Infinity", "-Infinity"})
 # The order matters, because bool is a subclass of int and datetime is a subclass of date. Integers and floats count as one class.
 _CLASSES: Final = (
     (bool, model.BOOLEAN),
@@ -46,13 +48,17 @@ class Inference(NamedTuple):
     long_integers: Type
     # Values get the type that this share of them has.
     majority: float = 1.0
+    # Whether `FLOAT_NAMES` count as floats among numbers.
+    reads_float_names: bool = False
 
     def type_of(self, values: Iterable[Any], depth: int = 0) -> Type:
         present = [one for one in values if one is not None]
         if not present:
             return model.NULL
         found = _class_type(present[0].__class__)
-        if len(present) > 1 and len(set(map(type, present))) > 1:
+        if len(present) > 1 and len(classes := set(map(type, present))) > 1:
+            if self.reads_float_names and classes & {int, float}:
+                present = [float(one) if type(one) is str and one in FLOAT_NAMES else one for one in present]
             found, count = Counter(_class_type(one.__class__) for one in present).most_common(1)[0]
             if count < self.majority * len(present):
                 return model.ANY

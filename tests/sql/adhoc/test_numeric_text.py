@@ -7,6 +7,7 @@ import pytest
 def sales(cluster):
     rows = [("9", "7", "01234"), ("100", "7b", "99999"), ("25.5", "8", "12345"), (None, "9", None)]
     cluster.fill("sales", [{"amount": amount, "house": house, "zip": code, "item": {"price": amount}} for amount, house, code in rows])
+    cluster.fill("runs", [{"score": score, "took": f"PT{seconds}S", "word": "NaN"} for score, seconds in ((9, 9), ("NaN", 100), (100, 25))])
 
 
 @pytest.mark.parametrize(
@@ -63,3 +64,14 @@ def test_scalar_functions_warn_of_numbers_but_not_of_codes(cluster, call):
     cluster.query(f"SELECT {call.format('TRIM(amount), TRIM(item->price)')}, {call.format('zip, house')} FROM sales")
     operands = ["ARRAY[TRIM(AMOUNT), TRIM(ITEM->PRICE)]"] if "ARRAY" in call else ["TRIM(AMOUNT)", "TRIM(ITEM->PRICE)"]
     assert [one.partition(" is text that holds only numbers")[0] for one in cluster.warnings] == operands
+
+
+@pytest.mark.parametrize("query", ["MIN(took) FROM runs", "* FROM runs ORDER BY took", "* FROM runs WHERE took > 'PT20S'"])
+def test_durations_that_are_ordered_as_text_cause_a_warning(cluster, query):
+    cluster.query(f"SELECT {query}")
+    assert ["holds durations" in one for one in cluster.warnings] == [True]
+
+
+def test_names_of_special_floats_are_numbers_only_among_numbers(cluster):
+    rows = cluster.query("SELECT MIN(score), MAX(score), MIN(word) FROM runs")
+    assert (repr(rows), cluster.warnings) == ("[(9.0, nan, 'NaN')]", [])

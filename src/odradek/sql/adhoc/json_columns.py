@@ -17,12 +17,14 @@ from typing import Annotated, Any, Final, final
 import msgspec
 
 from odradek.sql.types.sql_types import BIGINT, BOOLEAN, DOUBLE, STRING, ArrayType, DecimalType, Field, MapType, SqlType, StructType
-from odradek.values.inference import INT64_RANGE, Inference
+from odradek.values.inference import FLOAT_NAMES, INT64_RANGE, Inference
 from odradek.values.model import FLOAT64, Type
 
 COLUMNS_MAX: Final = 1000
 # Deeper values, and values without a majority type, are kept as JSON text.
-INFERENCE: Final = Inference(depth_max=8, fields_max=200, integer_digits_max=38, long_integers=FLOAT64, majority=0.9)
+INFERENCE: Final = Inference(
+    depth_max=8, fields_max=200, integer_digits_max=38, long_integers=FLOAT64, majority=0.9, reads_float_names=True
+)
 
 # The type of whole numbers that exceed BIGINT, such as unsigned 64-bit ids. A DOUBLE would merge different ones.
 _WIDE_INTEGER: Final = DecimalType(38, 0)
@@ -140,6 +142,8 @@ def _bigint(value: Any) -> Any:
 
 
 def _double(value: Any) -> Any:
+    if type(value) is str and value in FLOAT_NAMES:
+        return float(value)
     if type(value) not in (int, float) or (type(value) is int and value.bit_length() > 1023):
         raise Misfit
     return float(value)

@@ -9,7 +9,7 @@ from typing import Any, final
 
 from odradek.sql.adhoc.json_columns import INFERENCE
 from odradek.values import model
-from odradek.values.inference import values_by_key
+from odradek.values.inference import FLOAT_NAMES, values_by_key
 from odradek.values.model import Field, Type
 
 
@@ -22,6 +22,7 @@ class Tally:
         # Integers count as floats.
         self._counts: Counter[type] = Counter()
         self._has_fraction = False
+        self._float_name_count = 0
         self._lowest = self._highest = 0
         self._items: Tally | None = None
         self._fields: dict[str, Tally] = {}
@@ -35,6 +36,8 @@ class Tally:
             self._has_fraction |= kind is float
             if kind is int:
                 self._lowest, self._highest = min(self._lowest, *found), max(self._highest, *found)
+            elif kind is str:
+                self._float_name_count += sum(map(FLOAT_NAMES.__contains__, found))
             elif kind is list and self._depth < INFERENCE.depth_max:
                 self._item().add(list(chain.from_iterable(found)))
             elif kind is dict and self._depth < INFERENCE.depth_max:
@@ -62,6 +65,7 @@ class Tally:
     def _merge(self, other: Tally) -> None:
         self._counts += other._counts
         self._has_fraction |= other._has_fraction
+        self._float_name_count += other._float_name_count
         self._lowest, self._highest = min(self._lowest, other._lowest), max(self._highest, other._highest)
         if other._items:
             self._item()._merge(other._items)
@@ -75,19 +79,23 @@ class Tally:
         for one in filter(None, (self._items, self._map_values, *self._fields.values())):
             yield from one.paths()
 
+    def _kinds(self) -> Counter[type]:
+        moved = self._float_name_count if float in self._counts else 0
+        return self._counts + Counter({float: moved, str: -moved})
+
     @property
     def is_mixed(self) -> bool:
         """Whether the type depends on how often each kind occurs, here or in a nested value."""
-        return any(len(one._counts) > 1 for one in self.paths())
+        return any(len(one._kinds()) > 1 for one in self.paths())
 
     def inferred(self) -> Type:
         if not self._counts:
             return model.NULL
-        ((kind, count),) = self._counts.most_common(1)
+        ((kind, count),) = self._kinds().most_common(1)
         if count < INFERENCE.majority * self._counts.total():
             return model.ANY
         if kind is float:
-            return INFERENCE.type_of([self._lowest, self._highest, 0.5 if self._has_fraction else 0])
+            return INFERENCE.type_of([self._lowest, self._highest, 0.5 if self._has_fraction or self._float_name_count else 0])
         if kind is list and self._items:
             return Type("list", parts=(self._items.inferred(),))
         if kind is dict and self._map_values:

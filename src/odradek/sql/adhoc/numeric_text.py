@@ -1,6 +1,6 @@
-"""Warns when a query orders text that holds only numbers, because '9' then comes after '100'.
+"""Warns when a query orders text that holds only numbers or durations, because '9' then comes after '100'.
 
-Each ordered expression gets two DuckDB sequences, one for the numbers that pass and one for other text. They are read after the query.
+Each ordered expression gets a DuckDB sequence for each kind of text that can pass. They are read after the query.
 """
 
 from __future__ import annotations
@@ -10,7 +10,7 @@ from collections.abc import Collection, Iterator
 from typing import final
 
 from odradek.sql.adhoc.conditions import is_volatile
-from odradek.sql.expressions.text_order import MISSING, NUMBER, operand_text, warning_for
+from odradek.sql.expressions.text_order import DURATION, MISSING, NUMBER, duration_warning, operand_text, warning_for
 from odradek.sql.functions.registry import Functions
 from odradek.sql.syntax.expressions import Between, ColumnRef, Comparison, Expression, FunctionCall, Literal, walk
 from odradek.sql.syntax.queries import AnalyticCall, Exists, InSubquery, ScalarSubquery
@@ -24,13 +24,15 @@ class NumericText:
 
     @property
     def sequences(self) -> list[str]:
-        return [f"{kind}{number}" for number in self._numbers.values() for kind in ("numbers", "words")]
+        return [f"{kind}{number}" for number in self._numbers.values() for kind in ("numbers", "durations", "words")]
 
     def probe(self, expression: Expression, name: str) -> str:
         """Return a condition that is always true, and that classifies `name`, the value of `expression`."""
         number = self._numbers.setdefault(operand_text(expression), len(self._numbers))
         return (
-            f"CASE WHEN {name} IS NULL OR {name} IN {MISSING} THEN 1 WHEN {name} >= ':' THEN nextval('words{number}') "
+            f"CASE WHEN {name} IS NULL OR {name} IN {MISSING} THEN 1 "
+            f"WHEN starts_with({name}, 'PT') AND regexp_full_match({name}, '{DURATION}') THEN nextval('durations{number}') "
+            f"WHEN {name} >= ':' THEN nextval('words{number}') "
             f"WHEN regexp_full_match({name}, '{NUMBER}') THEN nextval('numbers{number}') ELSE nextval('words{number}') END > 0"
         )
 
@@ -43,6 +45,8 @@ class NumericText:
         for text, number in self._numbers.items():
             if f"numbers{number}" in used and f"words{number}" not in used:
                 yield warning_for(text)
+            elif f"durations{number}" in used and f"words{number}" not in used:
+                yield duration_warning(text)
             elif text in self._suspects and f"words{number}" not in used:
                 yield (
                     f"{text} is text, so it was compared alphabetically with a number in quotes. "
@@ -67,7 +71,7 @@ def compared_operands(expression: Expression, *, needs_literal: bool = False) ->
             case _:
                 continue
         literals = [one for one in operands if isinstance(one, Literal)]
-        if (literals or not needs_literal) and all(re.fullmatch(NUMBER, str(one.value)) for one in literals):
+        if (literals or not needs_literal) and all(re.fullmatch(f"{NUMBER}|{DURATION}", str(one.value)) for one in literals):
             yield from operands
 
 

@@ -14,6 +14,8 @@ from odradek.sql.types.sql_types import STRING, ArrayType, Row
 
 # A leading zero marks a code, such as a postal code, which is meant to be text. Cells from a CSV file can also be 9,5 or 1,234.5.
 NUMBER: Final = r" *[+-]?((0|[1-9]\d*)(\.\d*|,\d+)?|\.\d+|[1-9]\d{0,2}((,\d{3})+(\.\d+)?|(\.\d{3})+,\d+))([eE][+-]?\d+)? *"
+# A duration as `send_frame` writes it.
+DURATION: Final = r"PT-?\d+(\.\d+)?S"
 # Placeholders for a missing number count as neither numbers nor other text.
 MISSING: Final = ("", "-", "NA", "N/A", "n/a", "NULL", "null")
 SAMPLE_SIZE: Final = 1_000
@@ -40,6 +42,13 @@ def warning_for(text: str, target: str = "DOUBLE") -> str:
     return (
         f"{text} is text that holds only numbers, and was ordered alphabetically, so '9' comes after '100'. "
         f"Write CAST({text} AS {target}), or load CSV files with `odradek produce --infer-types`."
+    )
+
+
+def duration_warning(text: str) -> str:
+    return (
+        f"{text} is text that holds durations, and was ordered alphabetically, so 'PT9S' comes after 'PT100S'. "
+        "Read it as an interval in the standard dialect."
     )
 
 
@@ -78,7 +87,10 @@ class TextSample:
         texts = [one for one in ([value] if isinstance(value, str) else value[:SAMPLE_SIZE]) if one and one not in MISSING]
         if texts and not self._seen:
             texts += self._constants
-        if not all(map(_is_number, texts)):
+        if texts and not self._seen and all(re.fullmatch(DURATION, one) for one in texts):
+            self.is_open, warning = False, duration_warning("An operand")
+            self._report(warning, NumericTextWarning(warning), ())
+        elif not all(map(_is_number, texts)):
             self.is_open = False
         elif not all(map(self._insert, texts)) or len(self._seen) >= SAMPLE_SIZE:
             self.is_open = False
