@@ -2,7 +2,7 @@
 
 import asyncio
 import json
-from datetime import UTC, date, datetime, time
+from datetime import UTC, date, datetime, time, timedelta
 from decimal import Decimal
 
 import pandas as pd
@@ -153,12 +153,65 @@ def test_produce_suggests_and_applies_type_inference():
     assert consumed("cells") == [(None, {"zip": "01", "amount": "9"}), ("9", {"zip": "01", "amount": 9})]
 
 
+@pytest.mark.parametrize(
+    ("days", "setting", "warning"),
+    [
+        (30, "cleanup.policy=compact,delete", "within minutes"),
+        (6.5, "cleanup.policy=delete", "within a day"),
+        (2, "cleanup.policy=delete", None),
+        (31, "retention.ms=-1", None),
+        (32, "cleanup.policy=compact", None),
+        (33, "message.timestamp.type=LogAppendTime", None),
+        (0, "retention.bytes=1000000", "retention.bytes=-1"),
+    ],
+)
+def test_loaders_warn_when_retention_is_about_to_delete_their_records(send, caplog, days, setting, warning):
+    topic, now = f"history-{days}", datetime.now(UTC)
+    table = pa.table({"id": [1, 2], "at": [now, now - timedelta(days)], "note": ["x" * 600_000] * 2})
+    parquet.write_table(table, "in.parquet")
+    run(f"topic create {topic} --partitions 1 --set {setting}")
+    run(f"topic create {topic}-source --set retention.ms=-1")
+    for name in (f"{topic}-source", topic):
+        send(name, table, key="id", timestamp="at")
+    outputs = [
+        caplog.text,
+        run(f"produce {topic} in.parquet --key-from id --time-from at").err,
+        run(f"topic copy {topic}-source {topic}").err,
+    ]
+    assert [one.count(warning or "retention") for one in outputs] == [bool(warning)] * 3
+
+
+@pytest.mark.parametrize("has_schema", [False, True])
+def test_bins_and_periods_are_sent(send, address, has_schema):
+    frame = pd.DataFrame({"bin": pd.cut([20, 500], [0, 9, 100]), "month": pd.PeriodIndex(["2026-01", None], freq="M")})
+    send(f"binned-{has_schema}", frame, serializer=FrameSerializer(address) if has_schema else None)
+    values = exported(f"binned-{has_schema}", f"--registry {address} --values schema" * has_schema)["value"].to_pylist()
+    assert values == [{"bin": {"left": 9, "right": 100}, "month": "2026-01"}, {"bin": None, "month": None}]
+
+
+@pytest.mark.parametrize(
+    ("frame", "warnings"),
+    [
+        (pd.DataFrame({"n": [1, 2]}, index=[2021, 2022]), ["index has no name"]),
+        (pd.DataFrame({"size": pd.cut([1, 20], [0, 9, 100], labels=["small", "large"])}), ["categories of 'size' lose their order"]),
+        (pl.DataFrame({"size": ["large"]}, {"size": pl.Enum(["small", "large"])}), ["categories of 'size' lose their order"]),
+        (pd.DataFrame({"grade": pd.Categorical(["b", "a"], ordered=True)}, index=[1, 5]), []),
+    ],
+)
+def test_frame_warns_of_what_its_records_cannot_hold(send, caplog, frame, warnings):
+    send("lossy", frame)
+    assert all(text in message for text, message in zip(warnings, caplog.messages, strict=True))
+
+
 def test_console_import_infers_types_and_reports_skipped_lines(request, tmp_path):
     run("topic create uploaded")
     with console(tmp_path, "-b", request.getfixturevalue("bootstrap")) as base:
         session = Session(f"{base}/c/local/")
         response = session.post("topic/uploaded/import", {"format": "csv", "cells": "typed", "file": "Sales\nzip;amount\n01;9,5\n"})
+        run("topic create backdated")
+        backdated = session.post("topic/backdated/import", {"format": "records", "file": '{"value": "a", "timestamp": 5}'})
         session.client.close()
+    assert "retention.ms=-1" in backdated.text
     assert consumed("uploaded") == [(None, {"zip": "01", "amount": 9.5})]
     assert "skipped the lines above the header" in response.text
 

@@ -55,6 +55,8 @@ def test_header_line_can_be_given():
     [
         ("9|100|-25||N/A", [9, 100, -25, None, None]),
         ("10|10.5|1e-3", [10.0, 10.5, 0.001]),
+        ("1012.5|1e3|NA|12E3", [1012.5, 1000.0, None, 12000.0]),
+        ("1|inf|-Infinity", [1.0, "Infinity", "-Infinity"]),
         ("1.234|1.234,5|0,25", [1234.0, 1234.5, 0.25]),
         ("1,234|1,234,567", [1234, 1234567]),
         ("(9.25)|9.25-", [-9.25, -9.25]),
@@ -62,7 +64,7 @@ def test_header_line_can_be_given():
         ("01/02/2026|1/13/2026 1:05 PM", ["2026-01-02", "2026-01-13T13:05:00"]),
         ("01.02.2026", ["2026-02-01"]),
         ("1-Feb-2026|Feb 1, 2026|2026/02/01", ["2026-02-01"] * 3),
-        *[(text, text.split("|")) for text in ("7|007", "1|1234567890123456", "+420123", "12E3", "NA|DE|", "1.2.10")],
+        *[(text, text.split("|")) for text in ("7|007", "1|1234567890123456", "+420123", "12E3", "INF", "1|1e999", "NA|DE|", "1.2.10")],
     ],
 )
 def test_column_gets_the_type_that_fits_all_its_cells(cells, expected):
@@ -119,3 +121,13 @@ def test_single_column_with_decimal_commas_names_the_cause_and_a_remedy():
         read(text, infers_types=True)
     assert "9,5 looks like a number with a decimal comma" in raised.value.remedy
     assert read(f"sep=;\n{text}", infers_types=True)[0] == [{"amount": 9.5}, {"amount": 100.25}]
+
+
+@pytest.mark.parametrize("infers_types", [False, True])
+@pytest.mark.parametrize(
+    ("last", "is_total"),
+    [("Total;;3", True), ("Grand total:;;3,00 €", True), (";Summe;3", True), (";;3", True), ("Totally;x;3", False), ("c;;3", False)],
+)
+def test_last_row_of_totals_is_kept_and_named(last, is_total, infers_types):
+    rows, notes = read(f"shop;city;amount\na;x;1\nb;y;2\n{last}\n;;\n", infers_types=infers_types)
+    assert (len(rows), any(f"{last!r} in line 4, looks like a row of totals" in one for one in notes)) == (3, is_total)

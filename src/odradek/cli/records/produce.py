@@ -139,6 +139,8 @@ async def _produce(options: argparse.Namespace, settings: dict[str, str], encode
             failure = CommandFailed(str(error), help_line=error.remedy, code=ExitCode.WRONG_USAGE)
         await producer.flush()
         written, lost, reason = writing.outcome()
+        if written and reason is None:
+            await writing.warn_of_retention()
     if failure is not None:
         before = f"the preceding input was written: {written:,} record{'s' * (written != 1)}" if written else None
         raise CommandFailed(failure.what, why=failure.why or before, help_line=failure.help_line, code=failure.code)

@@ -62,6 +62,8 @@ class RecordWriting:
         self._delimiter = options.key_delimiter
         self._line, self._source = status_line(), InputProgress()
         self._count = 0
+        self._oldest_ms: int | None = None
+        self._retention_warning: str | None = None
         self._error: ClientError | None = None
         # The block being sent, its file, and the number of lines before it in that file.
         self._lines: LineBlock | None = None
@@ -103,6 +105,13 @@ class RecordWriting:
         done = self._producer.statistics()
         return done.records, done.errors, self._error
 
+    async def warn_of_retention(self) -> None:
+        if self._retention_warning is None:
+            topic, size_bytes = self._options.topic, self._producer.statistics().bytes
+            self._retention_warning = await self._producer.retention_warning(topic, oldest_ms=self._oldest_ms, size_bytes=size_bytes)
+            if self._retention_warning is not None:
+                print(f"warning: {self._retention_warning}", file=sys.stderr)
+
     def _unsendable(self, error: Misuse) -> CommandFailed:
         """Return the error for a record that the producer rejected, with its position in the input."""
         where = f"record {self._count + 1:,}"
@@ -134,6 +143,9 @@ class RecordWriting:
                     delivery = self._send(record)
                 under_way.append(delivery)
                 self._count += 1
+            # A long load could lose its first records before it ends.
+            if self._count == len(records):
+                await self.warn_of_retention()
             self._told()
             under_way = self._left(under_way)
             if self._error is not None:
@@ -157,6 +169,10 @@ class RecordWriting:
         value = None if options.empty_is_null and not record.value else record.value
         named = [header for header in record.headers if header.key not in self._header_names] + self._headers
         time_ms = record.timestamp_ms if options.time_from is None else self._timestamp_ms(record)
+        if options.timestamp is not None:
+            time_ms = options.timestamp
+        if time_ms is not None and (self._oldest_ms is None or time_ms < self._oldest_ms):
+            self._oldest_ms = time_ms
         if self._encode_key is not None and key is not None:
             key = self._encoded(self._encode_key, key, record, named, "the key of record")
         if self._encode_value is not None and value is not None:
@@ -168,7 +184,7 @@ class RecordWriting:
                 key=key,
                 partition=options.partition,
                 headers=named,
-                timestamp_ms=time_ms if options.timestamp is None else options.timestamp,
+                timestamp_ms=time_ms,
             )
         except BufferFull:
             return None

@@ -210,6 +210,14 @@ class Producer(PerProcessClient[asynchronous_producer.Producer]):
         """
         return self._opened().run(self._client.send_frame(topic, frame, key=key, timestamp=timestamp, serializer=serializer))
 
+    def retention_warning(self, topic: str, *, oldest_ms: int | None = None, size_bytes: int = 0) -> str | None:
+        """Return a warning with the remedy if the topic's retention is about to delete a load with this oldest timestamp and size.
+
+        >>> "retention.ms=-1" in (producer.retention_warning("drinks", oldest_ms=0) or "")
+        True
+        """
+        return self._opened().run(self._client.retention_warning(topic, oldest_ms=oldest_ms, size_bytes=size_bytes))
+
     def send_many(
         self,
         topic: str,

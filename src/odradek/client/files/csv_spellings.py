@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import re
 from collections.abc import Callable, Mapping
 from datetime import date, time
@@ -22,6 +23,7 @@ _NUMBERS: Final = {
     for mark, group in (".,", ",.")
 }
 _ACCOUNTING_NEGATIVE: Final = re.compile(r"\(\d[\d., ]*[.,]\d+\)|\d[\d., ]*[.,]\d+-")
+_INFINITY: Final = re.compile(r"[-+]?inf(inity)?", re.IGNORECASE)
 _MONTHS: Final = "january february march april may june july august september october november december"
 _MONTH_NUMBERS: Final = {name[:length]: number for number, name in enumerate(_MONTHS.split(), 1) for length in (3, 4, None)}
 _TIME: Final = (
@@ -41,13 +43,13 @@ def _number(separator: str, cell: str) -> str | None:
     if _ACCOUNTING_NEGATIVE.fullmatch(cell):
         cell = "-" + cell.strip("()-")
     if (found := _NUMBERS[separator].fullmatch(cell)) is None:
-        return None
+        return "-" * cell.startswith("-") + "Infinity" if _INFINITY.fullmatch(cell) else None
     sign, whole, group, fraction, exponent = found.groups("")
     whole = whole.replace(group, "")
-    # 12E3 is a code, unlike 1.2E3 and 1E+3.
-    if not fraction and (not whole or len(whole) > DIGITS_MAX or exponent[1:].isdigit()):
+    if not fraction and (not whole or len(whole) > DIGITS_MAX):
         return None
-    return f"{'-' if sign.strip('+') else ''}{whole or 0}{fraction and '.'}{fraction}{exponent}"
+    text = f"{'-' if sign.strip('+') else ''}{whole or 0}{fraction and '.'}{fraction}{exponent}"
+    return None if exponent and math.isinf(float(text)) else text
 
 
 def _date(order: str, has_short_years: bool, cell: str) -> str | None:

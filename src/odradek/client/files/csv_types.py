@@ -21,6 +21,8 @@ from odradek.client.files.csv_spellings import DATE_ORDERS, DECIMAL_SEPARATORS, 
 _NULLS: Final = frozenset({"", "na", "n/a", "#n/a", "nan", "null", "none", "\\n", "-"})
 _AMOUNT: Final = re.compile(r"[-+(]?[$€£¥]? ?-?\d[\d.,' \uff0e]*\s?[%$€£¥]?[-)]?")
 _IP_ADDRESS: Final = re.compile(r"\.".join([r"(25[0-5]|2[0-4]\d|1\d\d|[1-9]?\d)"] * 4))
+# 12E3 and INF are numbers only among other numbers, unlike 1.2E3, 1E+3 and 1e3.
+_CODE: Final = re.compile(r"\d+E\d+|(?i:inf|infinity)")
 _SAMPLE_CELLS_MAX: Final = 100
 _encode: Final = json.JSONEncoder(ensure_ascii=False).encode
 
@@ -31,7 +33,7 @@ class _Column:
         # The readings that fit all cells so far.
         self.possible = dict(possible)
         self.has_values = False
-        self.has_only_addresses = True
+        self.has_only_addresses = self.has_only_codes = True
         self._all = possible
         # Among the first cells: how many have any type, less those that have none.
         self._typed_lead, self._sample_count = 0, 0
@@ -59,6 +61,7 @@ class _Column:
         self.with_fractions.update(name for name, text in results.items() if not text.lstrip("-").isdigit())
         self.has_values = True
         self.has_only_addresses = self.has_only_addresses and _IP_ADDRESS.fullmatch(cell) is not None
+        self.has_only_codes = self.has_only_codes and _CODE.fullmatch(cell) is not None
 
     @property
     def looks_typed(self) -> bool:
@@ -73,7 +76,7 @@ class _Column:
         name, read = next(iter(self.possible.items()))
         if (text := read(cell.strip())) is None:
             return "", "null"
-        if name in DATE_ORDERS:
+        if name in DATE_ORDERS or text.endswith("Infinity"):
             return text, f'"{text}"'
         # Tools that infer types from the first records must see a fraction in those too.
         return text, f"{text}.0" if name in self.with_fractions and text.lstrip("-").isdigit() else text
@@ -91,9 +94,9 @@ def typed_rows(rows: Iterable[Row], name: str, options: CsvOptions, on_note: Cal
                 columns[title].add(row.line, cell.strip())
         for title, column in columns.items():
             # With a decimal comma, 192.168.100.200 is also a number.
-            if column.possible and column.has_values and column.has_only_addresses:
-                column.possible = {}
-                on_note(f"{name}: the column {title!r} stays text because all its cells look like IP addresses")
+            if column.possible and column.has_values and (column.has_only_addresses or column.has_only_codes):
+                column.possible, kind = {}, "codes" if column.has_only_codes else "IP addresses"
+                on_note(f"{name}: the column {title!r} stays text because all its cells look like {kind}")
         _decide(columns, name, delimiter)
         for title, column in columns.items():
             if column.odd is not None and column.looks_typed:

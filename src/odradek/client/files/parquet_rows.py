@@ -15,7 +15,7 @@ from pyarrow import parquet
 
 from odradek.base.errors import InvalidInput, Misuse
 from odradek.client.files.input_record import InputRecord
-from odradek.client.frames.frame_records import BLOCK_BYTES_MAX, bounded, timestamps_ms
+from odradek.client.frames.frame_records import BLOCK_BYTES_MAX, plain_batches, timestamps_ms
 from odradek.client.frames.json_rows import as_bytes, cell_texts, json_rows
 from odradek.records.record import Header
 from odradek.tables.layout import Layout
@@ -37,7 +37,7 @@ def parquet_records(file: BinaryIO, name: str, on_note: Callable[[str], None]) -
             opened = parquet.ParquetFile(file, buffer_size=_BUFFER_BYTES, pre_buffer=False)
             if is_export := _is_export(opened):
                 on_note(f"{name} is a topic export, so its keys, values, headers and timestamps are restored")
-            for batch in _batches(opened):
+            for batch in plain_batches(_batches(opened), lambda text: on_note(f"{name}: {text}")):
                 yield from _exported(batch) if is_export else (InputRecord(row, is_frame_row=True) for row in json_rows(batch))
     except (pa.ArrowException, OSError, Misuse) as error:
         raise InvalidInput(f"{name} cannot be read as Parquet: {error}") from error
@@ -60,8 +60,7 @@ def _batches(opened: parquet.ParquetFile) -> Iterator[pa.RecordBatch]:
     for index in range(opened.num_row_groups):
         group = opened.metadata.row_group(index)
         count = max(1, min(_BATCH_ROWS_MAX, BLOCK_BYTES_MAX * group.num_rows // max(1, group.total_byte_size)))
-        for batch in opened.iter_batches(count, [index], use_threads=False):
-            yield from bounded(batch)
+        yield from opened.iter_batches(count, [index], use_threads=False)
 
 
 def _exported(batch: pa.RecordBatch) -> Iterator[InputRecord]:

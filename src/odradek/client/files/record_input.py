@@ -19,6 +19,7 @@ from odradek.base.errors import InvalidInput, invalid_line
 from odradek.base.install_hint import install_command
 from odradek.client.display.record_json import printed_bytes, printed_headers, printed_value
 from odradek.client.files.csv_rows import CsvOptions, rows_in
+from odradek.client.files.csv_totals import noting_totals
 from odradek.client.files.decompression import SUFFIXES, compression_of, decompressed
 from odradek.client.files.input_record import InputRecord
 from odradek.client.files.json_values import values_in
@@ -90,7 +91,7 @@ def records_in(
 def _csv_records(file: BinaryIO, name: str, options: CsvOptions, on_note: Callable[[str], None]) -> Iterator[InputRecord]:
     from odradek.client.files.csv_types import typed_rows
 
-    rows = rows_in(_utf8_stream(file, name), name, options.header_line, on_note)
+    rows = noting_totals(rows_in(_utf8_stream(file, name), name, options.header_line, on_note), name, on_note)
     untyped = ((row.cells, json.dumps(row.cells, ensure_ascii=False)) for row in rows)
     for cells, text in typed_rows(rows, name, options, on_note) if options.infers_types else untyped:
         yield InputRecord(text.encode(), fields=cells, is_row=True)

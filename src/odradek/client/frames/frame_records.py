@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import sys
-from collections.abc import Iterator
+from collections.abc import Callable, Iterable, Iterator
 from typing import Any, Final, NamedTuple
 
 from odradek.base.errors import Misuse
@@ -16,12 +16,14 @@ try:
     import pyarrow as pa
     import pyarrow.compute as pc
 
-    from odradek.client.frames.json_rows import cell_texts, json_rows
+    from odradek.client.frames.json_rows import cell_texts, json_rows, plain_column
+    from odradek.client.frames.pandas_frames import table_of, without_pandas_types
 except ImportError as error:
     raise ImportError(f"data frames need pyarrow: {install_command('tables')}") from error
 
 BLOCK_ROWS_MAX: Final = 20_000
 BLOCK_BYTES_MAX: Final = 8 << 20
+_SIZE_SAMPLES: Final = 200
 
 
 class Block(NamedTuple):
@@ -29,6 +31,16 @@ class Block(NamedTuple):
     keys: list[Any] | None
     timestamps_ms: list[int | None] | None
     headers: list[list[Header]] | None
+
+    @property
+    def oldest_ms(self) -> int | None:
+        return min((one for one in self.timestamps_ms or () if one is not None), default=None)
+
+    @property
+    def size_bytes(self) -> int:
+        """An estimate from a sample of the values that are already serialized."""
+        step = len(self.values) // _SIZE_SAMPLES + 1
+        return step * sum(len(one) for one in self.values[::step] if isinstance(one, bytes))
 
 
 def frame_blocks(
@@ -38,19 +50,20 @@ def frame_blocks(
     timestamp: str | None,
     serializer: BatchSerializer | RecordSerializer | Serializer | None,
     has_serializers: tuple[bool, bool],
+    on_note: Callable[[str], None],
 ) -> Iterator[Block]:
     """Keys and values stay Python objects if the producer has a serializer for them. Raises Misuse."""
     serializes_keys, serializes_values = has_serializers
     if serializer is not None and serializes_values:
         raise Misuse("this producer has a value_serializer, so send_frame cannot take another serializer")
-    reader = _reader(frame)
+    reader = _reader(frame, on_note)
     names = reader.schema.names
     if not names or len(set(names)) < len(names):
         raise Misuse(f"the frame needs columns with distinct names, but has {names}")
     for name in (key, timestamp):
         if name is not None and name not in names:
             raise Misuse(f"the frame has no column {name!r}; its columns are {', '.join(names)}")
-    for batch in (part for whole in reader for part in bounded(whole)):
+    for batch in plain_batches(reader, on_note):
         keys = None if key is None else batch[key].to_pylist(maps_as_pydicts="strict") if serializes_keys else cell_texts(batch[key])
         times = None if timestamp is None else timestamps_ms(batch[timestamp], timestamp)
         if isinstance(serializer, BatchSerializer):
@@ -66,7 +79,7 @@ def frame_blocks(
             yield Block(json_rows(batch), keys, times, None)
 
 
-def _reader(frame: Any) -> pa.RecordBatchReader:
+def _reader(frame: Any, on_note: Callable[[str], None]) -> pa.RecordBatchReader:
     if (polars := sys.modules.get("polars")) and isinstance(frame, polars.DataFrame):
         for name, kind in frame.schema.items():
             # Polars exports such a column as the objects' memory addresses.
@@ -74,16 +87,31 @@ def _reader(frame: Any) -> pa.RecordBatchReader:
                 raise Misuse(f"the column {name!r} holds Python objects: convert it, for example with map_elements(str)")
     try:
         if hasattr(frame, "iloc") and hasattr(frame, "columns"):
-            # An index without a name only numbers the rows of a pandas frame, unless it holds other values, such as times.
-            is_data = any(name is not None for name in frame.index.names) or frame.index.dtype.kind not in "iu"
-            is_copy = all(name in frame.columns and frame.index.to_frame()[name].equals(frame[name]) for name in frame.index.names)
-            frame = pa.Table.from_pandas(frame.reset_index() if is_data and not is_copy else frame, preserve_index=False)
+            frame = table_of(frame, on_note)
         return pa.RecordBatchReader.from_stream(frame)
     except (TypeError, ValueError, pa.ArrowException) as error:
         raise Misuse(f"the {type(frame).__name__} cannot be read as an Arrow table, or a pandas or Polars frame: {error}") from error
 
 
-def bounded(batch: pa.RecordBatch) -> Iterator[pa.RecordBatch]:
+def plain_batches(batches: Iterable[pa.RecordBatch], on_note: Callable[[str], None]) -> Iterator[pa.RecordBatch]:
+    """Yield batches of a limited size that have only Arrow's own types."""
+    noted: set[str] = set()
+    for batch in batches:
+        for name, column in zip(batch.schema.names, batch.columns, strict=True):
+            if name not in noted and _has_own_order(column):
+                noted.add(name)
+                on_note(f"the categories of {name!r} lose their order, and will sort by their values; send their codes as well")
+        yield from map(without_pandas_types, _bounded(batch))
+
+
+def _has_own_order(column: pa.Array) -> bool:
+    if not (pa.types.is_dictionary(column.type) and column.type.ordered) or isinstance(column.type.value_type, pa.ExtensionType):
+        return False
+    categories = plain_column(column.dictionary)
+    return not categories.equals(categories.sort())
+
+
+def _bounded(batch: pa.RecordBatch) -> Iterator[pa.RecordBatch]:
     count = max(1, min(BLOCK_ROWS_MAX, BLOCK_BYTES_MAX * len(batch) // max(1, batch.nbytes)))
     return (batch.slice(start, count) for start in range(0, len(batch), count))
 

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import asyncio
+import logging
 from abc import abstractmethod
 from collections.abc import AsyncIterable, Iterable, Iterator
 from contextlib import contextmanager
+from functools import partial
 from itertools import repeat
 from operator import add, itemgetter, length_hint
-from typing import Any
+from typing import Any, Final
 
 from odradek.base.errors import Misuse
 from odradek.client.errors import ClientError
@@ -21,6 +23,11 @@ from odradek.client.producer.placement import WaitingRecord, as_client_error
 from odradek.client.producer.record_sending import RecordSending
 from odradek.client.serialization import RecordSerializer, Serializer
 
+log = logging.getLogger("odradek.client")
+
+# A producer logs each warning about its frames once, and remembers this many.
+_FRAME_NOTES_MAX: Final = 1_000
+
 
 class BulkSending(RecordSending):
     """The bulk methods of `Producer`."""
@@ -29,10 +36,15 @@ class BulkSending(RecordSending):
     _sees_each_record: bool
     # Whether the producer has a serializer for keys, and one for values.
     _has_serializers: tuple[bool, bool]
+    _frame_notes: set[tuple[str, str]]
 
     @abstractmethod
     async def partitions(self, topic: str) -> int:
         """Wait until the topic is known."""
+
+    @abstractmethod
+    async def retention_warning(self, topic: str, *, oldest_ms: int | None = None, size_bytes: int = 0) -> str | None:
+        """Why retention is about to delete a load."""
 
     @abstractmethod
     async def wait_for_buffer_space(self) -> None:
@@ -119,6 +131,7 @@ class BulkSending(RecordSending):
 
         A row becomes a JSON object, unless `serializer` or the producer's `value_serializer` writes it. `key` and `timestamp` name
         columns, which also stay in the value. A key is written as text unless the producer has a `key_serializer`.
+        A warning is logged if retention is about to delete the rows.
 
         Raises:
             Misuse: a column is missing, or has a type that cannot be written. Or a row is too large; earlier rows may be delivered.
@@ -131,7 +144,8 @@ class BulkSending(RecordSending):
         from odradek.client.frames.frame_records import frame_blocks
 
         self._check_may_send()
-        blocks, sent, count = frame_blocks(topic, frame, key, timestamp, serializer, self._has_serializers), BlockDelivery(), 0
+        blocks = frame_blocks(topic, frame, key, timestamp, serializer, self._has_serializers, partial(self._warn_of_frame, topic))
+        sent, count, size_bytes, oldest_times = BlockDelivery(), 0, 0, list[int]()
         with self._as_a_whole():
             # A serializer may block on its registry, and a stream on its source.
             while block := await asyncio.to_thread(next, blocks, None):
@@ -144,10 +158,22 @@ class BulkSending(RecordSending):
                     if not (taken := len(block.values) - length_hint(values)):
                         raise
                     raise Misuse(f"row {count + taken - 1} of the frame (counted from 0): {error}") from error
+                size_bytes += block.size_bytes
+                if block.oldest_ms is not None:
+                    oldest_times.append(block.oldest_ms)
         await self.flush()
         _raise_failed(sent.batches)
         _raise_first([delivery.error for delivery in sent.late])
+        if count and (warning := await self.retention_warning(topic, oldest_ms=min(oldest_times, default=None), size_bytes=size_bytes)):
+            self._warn_of_frame(topic, warning)
         return count
+
+    def _warn_of_frame(self, topic: str, reason: str) -> None:
+        if (topic, reason) not in self._frame_notes:
+            if len(self._frame_notes) < _FRAME_NOTES_MAX:
+                self._frame_notes.add((topic, reason))
+            # Python's default handler does not show a record's fields.
+            log.warning("a frame's topic may differ from the frame: %s", reason, extra={"topic": topic})
 
     async def send_rows(self, topic: str, rows: Iterable[tuple[Any, ...]], into: BlockDelivery) -> int:
         """Accept one record for each row of key, value, partition, timestamp and headers, and return their number.

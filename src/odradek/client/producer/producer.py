@@ -51,6 +51,7 @@ from odradek.client.producer.failure_log import FailureLog
 from odradek.client.producer.interceptors import Interceptor, notify_interceptors
 from odradek.client.producer.limits import limits_of
 from odradek.client.producer.placement import Partitioner, RecordPlacement, WaitingRecord, as_client_error
+from odradek.client.producer.retention_check import check_retention
 from odradek.client.producer.sender import Sender
 from odradek.client.producer.transactional_sending import CLEANUP_S, TransactionalSending
 from odradek.client.producer.transactions import ProducerIdentity
@@ -143,6 +144,7 @@ class Producer(BulkSending, TransactionalSending, ClosedWhenAbandoned):
         super().__init__(buffer_size=self._settings[setting.BUFFER_MEMORY])
         self._block_s = self._settings[setting.MAX_BLOCK_MS] / 1_000
         self._has_serializers = key_serializer is not None, value_serializer is not None
+        self._frame_notes = set()
         self._key_serializer: Serializer | None = None
         self._value_serializer: Serializer | None = None
         # Used only for serializers that need the headers, because it is slower.
@@ -192,7 +194,7 @@ class Producer(BulkSending, TransactionalSending, ClosedWhenAbandoned):
         self._loop_thread_id = threading.get_ident()
         clock = self._loop.time
         self._failure_log = FailureLog()
-        requester = Requester(self._pool, request_timeout_s=self._settings[REQUEST_TIMEOUT_MS] / 1_000)
+        self._requester = requester = Requester(self._pool, request_timeout_s=self._settings[REQUEST_TIMEOUT_MS] / 1_000)
         self._leaders = TopicLeaders(
             requester,
             age_ms_max=self._settings[METADATA_MAX_AGE_MS],
@@ -432,6 +434,16 @@ class Producer(BulkSending, TransactionalSending, ClosedWhenAbandoned):
         """Flush, and log the failed records now, because the process is about to end."""
         await self.flush(timeout_s=timeout_s)
         self._failure_log.write()
+
+    async def retention_warning(self, topic: str, *, oldest_ms: int | None = None, size_bytes: int = 0) -> str | None:
+        """Return a warning with the remedy if the topic's retention is about to delete a load with this oldest timestamp and size.
+
+        >>> "retention.ms=-1" in (await producer.retention_warning("drinks", oldest_ms=0) or "")
+        True
+        """
+        partition_bytes = size_bytes // await self.partitions(topic)
+        age_ms = 0 if oldest_ms is None else self._time_ns() // 1_000_000 - oldest_ms
+        return await check_retention(self._requester, topic, age_ms, partition_bytes)
 
     async def partitions(self, topic: str, *, timeout_s: float | None = None, refresh: bool = False) -> int:
         """Return the number of partitions of a topic.
