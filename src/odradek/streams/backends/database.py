@@ -6,6 +6,7 @@ from collections.abc import Collection
 from pathlib import Path
 from typing import Protocol
 
+from odradek.streams.backends.snapshots import Snapshots
 from odradek.streams.errors import StoreError
 from odradek.streams.stores.backend import Backend
 
@@ -32,6 +33,10 @@ class Database(Protocol):
     @property
     def is_commit_wasteful(self) -> bool:
         """Whether a commit now would rewrite much that further loading will rewrite again."""
+
+    @property
+    def snapshots(self) -> Snapshots | None:
+        """Readers of the committed data, if the database was opened for them."""
 
     def start_loading(self) -> None:
         """Expect many writes and few reads until the next commit."""

@@ -40,6 +40,8 @@ _UNKNOWN: Final[Any] = object()
 class RocksDatabase:
     """Implements `Database`. rocksdict raises plain `Exception`, so each call into it is wrapped separately."""
 
+    snapshots: Final = None
+
     def __init__(self, directory: Path, stores: Collection[str]) -> None:
         self.is_corrupt = False
         self.uncommitted_bytes = 0

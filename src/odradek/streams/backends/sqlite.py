@@ -7,6 +7,7 @@ than the page cache.
 from __future__ import annotations
 
 import sqlite3
+import time
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import suppress
 from itertools import chain, islice
@@ -16,14 +17,13 @@ from typing import Any, Final, final
 
 from odradek.streams.backends.database import CorruptDatabase
 from odradek.streams.backends.external_sort import ExternalSort, Write
+from odradek.streams.backends.snapshots import Snapshots
 from odradek.streams.errors import StoreError
 from odradek.streams.stores.backend import Backend
 
 FILE_NAME: Final = "state.sqlite"
 _PAGE_CACHE_KIB: Final = 4_096
 _PRAGMAS: Final = (
-    # The task's directory is locked, and an exclusive connection needs neither shared memory nor a lock per transaction.
-    "locking_mode=EXCLUSIVE",
     "journal_mode=WAL",
     # A power loss can undo the latest commits but cannot tear one, and the changelog has what was undone.
     "synchronous=NORMAL",
@@ -46,7 +46,9 @@ class SqliteDatabase:
 
     uncommitted_bytes: Final = 0
 
-    def __init__(self, directory: Path, stores: Collection[str]) -> None:
+    def __init__(self, directory: Path, stores: Collection[str], *, is_shared: bool = False) -> None:
+        """Only a shared database has snapshots, which are further connections."""
+        self.snapshots = Snapshots(lambda: SqliteDatabase(directory, (), is_shared=True), time.monotonic) if is_shared else None
         self.is_corrupt = False
         self._path = directory / FILE_NAME
         self._failure: str | None = None
@@ -61,6 +63,8 @@ class SqliteDatabase:
         except sqlite3.Error as error:
             raise StoreError(f"the state database {self._path} cannot be opened: {error}") from error
         self._run(
+            # The task's directory is locked, and an exclusive connection needs neither shared memory nor a lock per transaction.
+            f"PRAGMA locking_mode={'NORMAL' if is_shared else 'EXCLUSIVE'}",
             *(f"PRAGMA {pragma}" for pragma in _PRAGMAS),
             "BEGIN",
             "CREATE TABLE IF NOT EXISTS checkpoint (id INTEGER PRIMARY KEY, data BLOB NOT NULL)",
@@ -96,12 +100,16 @@ class SqliteDatabase:
         self._end_loading()
         self.query("INSERT OR REPLACE INTO checkpoint VALUES (0, ?)", checkpoint)
         self._run("COMMIT", "BEGIN")
+        if self.snapshots is not None:
+            self.snapshots.expire()
 
     def rollback(self) -> None:
         self._end_loading()
         self._run("ROLLBACK", "BEGIN")
 
     def close(self) -> None:
+        if self.snapshots is not None:
+            self.snapshots.close()
         self._end_loading()
         with suppress(sqlite3.Error):
             self._cursor.close()

@@ -7,7 +7,7 @@ Between table operators the value is a `Change` tuple.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, TypeAlias
 
@@ -46,6 +46,8 @@ class TaskEnvironment:
     # Whether a timestamp far ahead of `now_ms` is logged. That needs a real clock, and matters only to operators that depend on time.
     warns_of_future: bool = False
     late_topic: str | None = None
+    # Whether the caller runs `Task.long_flush` after a flush.
+    defers_long_flushes: bool = False
     # With Java's rule, the minimum wall-clock time between two scans for the closed windows of a join.
     emit_interval_ms: int = 1000
     on_deserialization_error: ErrorHandler = fail
@@ -82,6 +84,8 @@ class NodeContext:
     on_drain: Callable[[], object] | None = None
     # Runs once before each commit, before the stores are flushed.
     on_flush: Callable[[], object] | None = None
+    # `on_flush` can set this to work whose output must be in this commit, but may not fit in memory. The output is sent after each step.
+    long_flush: Iterator[object] | None = None
     on_close: Callable[[], object] | None = None
     # If an operator sets this before it opens a lookup, the lookup does not see the cached updates that are not forwarded yet.
     reads_flushed: bool = False

@@ -6,6 +6,7 @@ from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import ExitStack
 from functools import partial
+from itertools import chain
 from types import FunctionType
 from typing import Any
 
@@ -304,6 +305,24 @@ class Task:
         for node in self.nodes.values():
             if node.on_flush is not None:
                 self.run(node, node.on_flush)
+        self._flush_all_stores()
+        if not self.environment.defers_long_flushes:
+            for _ in self.long_flush():
+                pass
+
+    @property
+    def has_long_flush(self) -> bool:
+        return any(node.long_flush is not None for node in self.nodes.values())
+
+    def long_flush(self) -> Iterator[None]:
+        """Complete a flush in steps. The caller can take the output after each."""
+        for node in self.nodes.values():
+            steps, node.long_flush = node.long_flush, None
+            for _ in () if steps is None else chain(steps, [None]):
+                self._flush_all_stores()
+                yield
+
+    def _flush_all_stores(self) -> None:
         # Flushing one store can update another one that was already flushed.
         while any([self._in_store(store, store.flush) for store in self.stores.values()]):  # noqa: C419
             pass

@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from operator import itemgetter
 from typing import Final, TypeAlias
 
+from odradek.streams.backends.snapshots import SnapshotUse
 from odradek.streams.durations import TIME_MAX
 from odradek.streams.errors import StreamsError
 
@@ -51,6 +52,8 @@ class Query:
     after: bytes | None = None
     limit: int = LIMIT_DEFAULT
     allows_stale: bool = False
+    # Reads the committed state of running tasks, for a key-value store of a task that has snapshots.
+    snapshot: SnapshotUse | None = None
 
     def __post_init__(self) -> None:
         if not 1 <= self.limit <= LIMIT_MAX:

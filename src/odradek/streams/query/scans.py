@@ -6,10 +6,14 @@ A query leaves no entries in a store's cache, because only processing evicts the
 from __future__ import annotations
 
 from collections.abc import Collection, Iterator
+from contextlib import ExitStack
 from typing import TYPE_CHECKING, Any, Final
 
-from odradek.streams.query.model import Entry, InvalidQuery, Page, Query, UnknownStore, Visit, first_page
+from odradek.streams.backends.snapshots import SnapshotUse
+from odradek.streams.errors import StoreError
+from odradek.streams.query.model import Entry, InvalidQuery, Page, Query, StoreUnavailable, UnknownStore, Visit, first_page
 from odradek.streams.serdes.serde import SerdeUse
+from odradek.streams.stores.backend import Backend, iterate
 from odradek.streams.stores.key_value import KeyValueSpec, KeyValueStore
 from odradek.streams.stores.segmented import TIME, SegmentedSpec, SegmentedStore
 from odradek.streams.stores.session import SessionSpec, SessionStore
@@ -55,9 +59,27 @@ def read_page(worker: Worker, query: Query, partitions: Collection[int] | None) 
         raise InvalidQuery(f"{query.store} is a key-value store, so it cannot be queried by time")
     if query.has_times and isinstance(codec.spec, VersionedSpec) and query.key is None:
         raise InvalidQuery(f"{query.store} is a versioned store, so a query by time needs a key")
+    if query.snapshot is not None:
+        return _read_snapshots(worker, query, query.snapshot, partitions)
     local = worker.local_stores(query.store, include_stale=query.allows_stale)
     stores = {partition: store for partition, store in sorted(local.items()) if partitions is None or partition in partitions}
     return first_page(stores, [_scan(store, codec, query, partition) for partition, store in stores.items()], query.limit)
+
+
+def _read_snapshots(worker: Worker, query: Query, use: SnapshotUse, partitions: Collection[int] | None) -> Page:
+    wanted = {one: own for one, own in worker.local_snapshots(query.store).items() if partitions is None or one in partitions}
+    try:
+        with ExitStack() as stack:
+            scans = [_committed(stack.enter_context(own.reading(use, query.store)), query, one) for one, own in wanted.items()]
+            return first_page(wanted, scans, query.limit)
+    except StoreError as error:
+        raise StoreUnavailable(str(error)) from error
+
+
+def _committed(backend: Backend, query: Query, partition: int) -> Iterator[Visit]:
+    start, end = (query.key_from, query.key_before) if query.key is None else (query.key, query.key + b"\0")
+    for key, stored in iterate(backend, start if query.after is None else max(start, query.after + b"\0"), end):
+        yield key, Entry(key, partition, key, stored[_TIMESTAMP_BYTES:], timestamp=_timestamp(stored))
 
 
 def _scan(store: StateStore, codec: StoreCodec, query: Query, partition: int) -> Iterator[Visit]:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import random
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import final
 from uuid import UUID
@@ -67,11 +67,16 @@ class Clients:
     def waits_for_replicas(self) -> bool:
         return str(self.producer_settings.get("acks", "all")) in ("all", "-1")
 
-    def producer(self) -> Producer:
+    def producer(self, extra: Mapping[str, object] | None = None) -> Producer:
         """The producer of output and changelog records."""
         given = self.environment
         return Producer(
-            None, self.producer_settings, connector=given.connector, token=given.token, rng=given.new_rng(), time_ns=given.time_ns
+            None,
+            {**self.producer_settings, **(extra or {})},
+            connector=given.connector,
+            token=given.token,
+            rng=given.new_rng(),
+            time_ns=given.time_ns,
         )
 
     def admin(self) -> Admin:

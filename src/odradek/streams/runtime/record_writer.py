@@ -42,6 +42,8 @@ from odradek.streams.stores.store import StoreSpec
 
 # How long a producer that is replaced or closed may take to abort its transaction.
 _CLOSE_S: Final = 5.0
+# The default of the broker's `transaction.max.timeout.ms`.
+LONG_TRANSACTION_MS: Final = 900_000
 _HELD_CHANGES_MAX: Final = 10_000
 # The broker's errors that concern a record itself. After any other error, the same record can succeed later.
 _RECORD_ERRORS: Final = frozenset(
@@ -69,7 +71,7 @@ class RecordWriter:
         self._is_transactional = clients.settings.is_exactly_once
         self._record_size_max = int(str(clients.producer_settings.get(MAX_REQUEST_SIZE.name, MAX_REQUEST_SIZE.default)))
         self._producer: Producer | None = None
-        self._is_in_transaction = False
+        self._is_in_transaction = self._has_long_timeout = False
         self._block = BlockDelivery()
         self._last_changes: dict[TopicPartition, Delivery] = {}
         self._held_changes: dict[TopicPartition, list[OutputRecord]] = {}
@@ -92,6 +94,20 @@ class RecordWriter:
         if self._producer is None:
             self._producer = await self._clients.producer().start()
             self.history = None if self._is_transactional else self._producer.track_history()
+
+    async def choose_timeout(self, *, is_long: bool) -> None:
+        """Set the timeout of the next transaction, which takes a new producer. A long one would delay every failover after a kill."""
+        if not self._is_transactional or self.has_written or is_long == self._has_long_timeout:
+            return
+        await self.close()
+        try:
+            if is_long:
+                self._producer = await self._clients.producer({"transaction.timeout.ms": LONG_TRANSACTION_MS}).start()
+                self._has_long_timeout = True
+        except BrokerError as error:
+            if error.code != ErrorCode.INVALID_TRANSACTION_TIMEOUT:
+                raise
+        await self.start()
 
     async def send(self, task: TaskContext, output: list[OutputRecord]) -> None:
         """Send the output of one task, and the dead letters so far."""
@@ -284,7 +300,7 @@ class RecordWriter:
         try:
             await self._abort()
         finally:
-            producer, self._producer = self._producer, None
+            producer, self._producer, self._has_long_timeout = self._producer, None, False
             if producer is not None:
                 await producer.close(timeout_s=0 if self._is_transactional else _CLOSE_S)
 

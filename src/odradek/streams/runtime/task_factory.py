@@ -63,13 +63,14 @@ class TaskFactory:
         return self._state(f"global-{self._clients.worker_number}-{part.id}", part, 0, dict.fromkeys(partitions, spec))
 
     def _state(self, name: str, part: SubTopology, partition: int, changelogs: Mapping[TopicPartition, StoreSpec]) -> TaskState:
-        is_in_memory = self._settings[DEFAULT_DSL_STORE] == "in_memory"
+        has_snapshots = any(spec.has_snapshots for spec in part.stores.values())
+        is_in_memory = self._settings[DEFAULT_DSL_STORE] == "in_memory" and not has_snapshots
         return TaskState(
             name,
             changelogs,
             frozenset(store for store, spec in part.stores.items() if not (spec.in_memory or is_in_memory)),
             try_lock=partial(self._directory.try_lock, name),
-            open_database=database_kind(self._settings),
+            open_database=database_kind(self._settings, has_snapshots=has_snapshots),
             new_core=partial(self._core, part, partition),
         )
 
@@ -89,6 +90,7 @@ class TaskFactory:
             follows_java=self._settings.follows_java,
             max_ahead_ms=-1 if part.is_global else self.max_ahead_ms,
             warns_of_future=self._depends_on_time and not part.is_global,
+            defers_long_flushes=True,
             late_topic=self._settings[LATE_TOPIC],
         )
         return Task(self.topology, part, partition, environment)

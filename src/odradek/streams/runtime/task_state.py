@@ -11,6 +11,7 @@ import json
 import logging
 from collections.abc import Callable, Mapping
 from contextlib import closing, suppress
+from functools import partial
 from typing import final
 
 from odradek.base.errors import CorruptRecords, SettingError
@@ -18,6 +19,7 @@ from odradek.base.install_hint import install_command
 from odradek.client import TopicPartition
 from odradek.client.history.core.position import LogPosition
 from odradek.streams.backends.database import CorruptDatabase, Database, OpenDatabase
+from odradek.streams.backends.snapshots import Snapshots
 from odradek.streams.errors import StoreError
 from odradek.streams.processors.task import Task
 from odradek.streams.runtime.state_directory import LockedDirectory
@@ -30,12 +32,12 @@ log = logging.getLogger("odradek.streams")
 NewCore = Callable[[Callable[[StoreSpec], Backend]], Task]
 
 
-def database_kind(settings: StreamsSettings) -> OpenDatabase:
+def database_kind(settings: StreamsSettings, *, has_snapshots: bool = False) -> OpenDatabase:
     """The class that `state.backend` selects. Raises SettingError if its library is not installed."""
-    if settings[STATE_BACKEND] == "sqlite":
+    if has_snapshots or settings[STATE_BACKEND] == "sqlite":
         from odradek.streams.backends.sqlite import SqliteDatabase
 
-        return SqliteDatabase
+        return partial(SqliteDatabase, is_shared=True) if has_snapshots else SqliteDatabase
     try:
         from odradek.streams.backends.rocksdb import RocksDatabase
     except ImportError as error:
@@ -151,6 +153,10 @@ class TaskState:
     @property
     def uncommitted_bytes(self) -> int:
         return 0 if self._database is None else self._database.uncommitted_bytes
+
+    @property
+    def snapshots(self) -> Snapshots | None:
+        return None if self._database is None else self._database.snapshots
 
     def start_loading(self) -> None:
         if self._database is not None:

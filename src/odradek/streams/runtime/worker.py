@@ -20,6 +20,7 @@ from odradek.client.history.core.divergence import LogDiverged
 from odradek.client.history.table_watch import TableWatch
 from odradek.client.services.core.progress import PartPositions
 from odradek.streams.assignment.task_id import TaskId
+from odradek.streams.backends.snapshots import Snapshots
 from odradek.streams.errors import FatalError
 from odradek.streams.runtime.changelog_reader import UNCOMMITTED_BYTES_MAX, ChangelogReader
 from odradek.streams.runtime.classic_membership import ClassicMembership
@@ -102,6 +103,9 @@ class Worker:
         self._subtopologies = subtopology_topics(topology, settings)
         changelogs = {topology.changelog_topic(name): spec for name, spec in topology.stores.items() if topology.is_logged(name)}
         self._writer = RecordWriter(clients, self._handlers, counters, changelogs)
+        # A transaction that is already open cannot get the timeout of a long flush.
+        has_snapshots = any(spec.has_snapshots for spec in topology.stores.values())
+        self._defers_output = has_snapshots or settings.commit_interval_ms <= _DEFERRING_INTERVAL_MS_MAX
         self._clock = asyncio.get_running_loop().time
         self._poll_s = settings[POLL_MS] / 1_000
         self._timeout_s = settings[TASK_TIMEOUT_MS] / 1_000
@@ -376,7 +380,7 @@ class Worker:
 
     async def _send_or_defer_output(self, task: RunningTask, is_slow: bool) -> None:
         settings, context = self._settings, task.core.context
-        is_deferring = settings.commit_interval_ms <= _DEFERRING_INTERVAL_MS_MAX or self._clock() < self._slow_until_s
+        is_deferring = self._defers_output or self._clock() < self._slow_until_s
         if settings.is_exactly_once and is_deferring:
             context.commit_requested |= is_slow or len(context.output) > _DEFERRED_RECORDS_MAX
             return
@@ -411,9 +415,13 @@ class Worker:
         for task in tasks:
             self._current = task
             await task.flush(advance_time)
+        await self._writer.choose_timeout(is_long=any(task.core.has_long_flush for task in tasks))
         for task in tasks:
             self._current = task
             await self._send_output(task)
+            for _ in task.core.long_flush():
+                await self._send_output(task)
+                await asyncio.sleep(0)
         self._current = None
         written = await self._writer.flush() if self._writer.has_written else {}
         self._history.check_written(written)
@@ -579,6 +587,11 @@ class Worker:
         states = self._tasks.states.items() if self.has_started else ()
         usable = ((task_id, state) for task_id, state in states if task_id in self._tasks.running or (include_stale and state.is_open))
         return {task_id.partition: state.core.stores[name] for task_id, state in usable if name in state.core.stores}
+
+    def local_snapshots(self, store: str) -> dict[int, Snapshots]:
+        """The snapshots of the running tasks that have a store, by partition."""
+        running = self._tasks.running.values() if self.has_started else ()
+        return {task.id.partition: task.state.snapshots for task in running if task.state.snapshots and store in task.core.stores}
 
 
 def _warn_of_table(reason: str) -> None:

@@ -112,6 +112,8 @@ class StoreSpec(ABC):
     logging: bool = True
     caching: bool = False
     in_memory: bool = False
+    # Whether queries can read snapshots of the task's key-value stores. The task then keeps all its stores in SQLite.
+    has_snapshots: bool = False
     # False if the name was generated.
     is_queryable: bool = True
     # Turns a stored value into what queries show, such as a sum and a count into a mean.
