@@ -12,7 +12,7 @@ import time
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, fields
 from itertools import islice
-from typing import ClassVar, Final, final
+from typing import Any, ClassVar, Final, final
 
 from odradek.base.identifiers import TopicPartition
 from odradek.changes.differences import REPORTED_MAX
@@ -207,10 +207,17 @@ class DebeziumJdbcSink(SinkConnector[DebeziumSinkSettings]):
 
     def preview(self, record: ConnectRecord) -> None:
         """Note the source's current key, so that a new table does not get a former one."""
-        if self._sink.copies is None or self._source_fields or not isinstance(record.key, dict):
-            return
-        if (change := self._change(ChangeReader(self._placeholder), record)).version is not None:
-            self._sink.copies.previewed[record.original_topic, self._table_of({"topic": record.topic})].note(change.version, change.stamp)
+        change = self._change(ChangeReader(self._placeholder), record := self._with_parsed_key(record))
+        if self._sink.copies is not None and change.version is not None and record.value is not None:
+            table = self._table_of({"topic": record.topic} | self._source_names(record.value))
+            self._sink.copies.previewed[record.original_topic, table].note(change.version, change.stamp)
+
+    def _with_parsed_key(self, record: ConnectRecord) -> ConnectRecord:
+        return record.with_key(*self._sink.rules.parsed_key(record)) if isinstance(record.key, str) else record
+
+    def _source_names(self, event: Mapping[str, Any]) -> dict[str, str]:
+        origin = event["source"] if isinstance(event.get("source"), dict) else {}
+        return {f"source.{name}": str(origin[name]) for name in self._source_fields if name in origin}
 
     def _change(self, reader: ChangeReader, record: ConnectRecord) -> Change:
         key = record.key if self._key_mode == "record_key" else dict.fromkeys(self.settings.primary_key_fields or [""])
@@ -222,8 +229,7 @@ class DebeziumJdbcSink(SinkConnector[DebeziumSinkSettings]):
             # A source captures a ledger. Copying its changes would cause further ones, or overwrite this sink's ledger.
             count_loss(Loss.CHANGE)
             return None
-        if isinstance(record.key, str):
-            record = record.with_key(*self._sink.rules.parsed_key(record))
+        record = self._with_parsed_key(record)
         if (reader := self._readers.get(record.original_topic)) is None:
             reader = self._readers[record.original_topic] = ChangeReader(self._placeholder)
         value, schema, change = record.value, record.value_schema, self._change(reader, record)
@@ -231,8 +237,7 @@ class DebeziumJdbcSink(SinkConnector[DebeziumSinkSettings]):
         if change.operation == MESSAGE or (change.operation is None and _is_schema_change(value)):
             return None
         if change.operation and value is not None:
-            origin = value["source"] if isinstance(value.get("source"), dict) else {}
-            names |= {f"source.{name}": str(origin[name]) for name in self._source_fields if name in origin}
+            names |= self._source_names(value)
             if self._sources is not None:
                 self._sources.on_event(record, names)
             if change.operation == TRUNCATE:
