@@ -111,11 +111,19 @@ def _topics(entity: Entity) -> _Table:
     return "TOPIC PARTITIONS REPLICAS" + (" CONSUMERS GROUPS" if extra else ""), rows
 
 
+def _views(entity: Entity) -> _Table:
+    views = [*entity["views"], *({"name": name, "state": "NOT MATERIALIZED"} for name in entity.get("plainViews", ()))]
+    fields = ("name", "topic", "state", "lag", "backfillPercent")
+    return "NAME TOPIC STATE LAG BACKFILL_PERCENT", (list(map(one.get, fields)) for one in views)
+
+
 _SOURCES: Final = ("NAME TOPIC KEY_FORMAT VALUE_FORMAT WINDOWED", "name", "topic", "keyFormat", "valueFormat", "isWindowed")
 _TABLES: Final[dict[str, Callable[[Entity], _Table]]] = {
     "streams": _listed("streams", *_SOURCES),
     "tables": _listed("tables", *_SOURCES),
-    "views": _listed("views", "NAME TOPIC STATE LAG BACKFILL_PERCENT", "name", "topic", "state", "lag", "backfillPercent"),
+    "views": _views,
+    "plain_view": lambda entity: ("FIELD TYPE", [*_fields(entity["fields"]), ("(query)", entity["definition"])]),
+    "indexes": _listed("indexes", "NAME VIEW COLUMNS", "name", "view", "columns"),
     "queries": _listed("queries", "ID TYPE STATE SINK STATEMENT", "id", "queryType", "state", "sinks", "queryString"),
     "function_names": _listed("functions", "NAME TYPE CATEGORY", "name", "type", "category"),
     "properties": _listed("properties", "NAME VALUE", "name", "value"),

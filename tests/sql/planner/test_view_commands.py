@@ -5,6 +5,7 @@ from pathlib import Path
 
 import pytest
 
+from odradek.sql.catalog.catalog import Catalog
 from odradek.sql.errors import SqlError
 from odradek.sql.testing.engine import MemoryEngine
 from odradek.sql.testing.scripts import run_file
@@ -26,7 +27,27 @@ def engine():
 @pytest.mark.parametrize(
     ("statement", "message"),
     [
-        ("CREATE VIEW x AS SELECT * FROM t", "Write MATERIALIZED VIEW"),
+        ("CREATE VIEW v AS SELECT * FROM t", "A materialized view with the same name"),
+        ("CREATE VIEW x AS SELECT missing FROM t", "cannot be resolved"),
+        ("CREATE VIEW x AS SELECT 1; CREATE MATERIALIZED VIEW x AS SELECT * FROM t", "A view with the same name"),
+        ("CREATE VIEW x AS SELECT 1; CREATE VIEW y AS SELECT * FROM x; CREATE OR REPLACE VIEW x AS SELECT * FROM y", "depend on itself"),
+        ("CREATE VIEW x AS SELECT 1 a; CREATE VIEW y AS SELECT * FROM x; CREATE OR REPLACE VIEW x AS SELECT 1 b", "only gain columns"),
+        (
+            "CREATE VIEW x AS SELECT * FROM t; CREATE MATERIALIZED VIEW y AS SELECT * FROM x; CREATE OR REPLACE VIEW x AS SELECT * FROM v",
+            "state of Y",
+        ),
+        ("CREATE VIEW x AS SELECT * FROM w; DROP MATERIALIZED VIEW w", "read from this source: [X]"),
+        ("CREATE VIEW x AS SELECT * FROM t; CREATE TABLE y AS SELECT * FROM x", "X is a plain view"),
+        ("ALTER TABLE t RENAME TO x", "only views can be renamed"),
+        ("ALTER VIEW v RENAME TO x", "Use ALTER MATERIALIZED VIEW"),
+        ("ALTER TABLE v RENAME TO t", "the table T already exists"),
+        ("DROP VIEW w", "type is materialized view"),
+        ("CREATE INDEX ON t (g)", "only a materialized view"),
+        ("CREATE INDEX ON v (missing)", "no column MISSING"),
+        ("CREATE INDEX ON v (LCASE(g))", "takes column names"),
+        ("CREATE UNIQUE INDEX ON v (g)", "must include the key"),
+        ("CREATE INDEX i ON v (g); CREATE INDEX i ON w (n)", "already exists"),
+        ("DROP INDEX i", "does not exist"),
         ("CREATE MATERIALIZED VIEW x AS SELECT * FROM t EMIT CHANGES", "no EMIT clause"),
         ("CREATE MATERIALIZED VIEW x AS SELECT * FROM t WITH NO DATA", "always filled"),
         ("CREATE MATERIALIZED VIEW x AS SELECT * FROM missing", "MISSING does not exist"),
@@ -106,3 +127,30 @@ def test_the_examples_of_the_page_pass_and_other_rows_fail(tmp_path):
     assert as_printed is None
     assert "missing: COUNTRY='DE', CENTS=751\n  extra: COUNTRY='DE', CENTS=750" in other
     assert none.count("extra") == 2
+
+
+def test_dependents_and_indexes_follow_a_rename_and_the_name_is_free_again(engine):
+    engine.run("""
+        CREATE VIEW p AS WITH old AS (SELECT 1 AS one) SELECT v.g FROM v, old;
+        CREATE INDEX i ON v (g);
+        ALTER MATERIALIZED VIEW v RENAME TO old;
+        CREATE MATERIALIZED VIEW v AS SELECT * FROM t WHERE id > 1;
+        CREATE MATERIALIZED VIEW x AS WITH old AS (SELECT 'hidden' AS g) SELECT * FROM p;
+        INSERT INTO t VALUES (1, 'a');
+    """)
+
+    assert [engine.rows(name) for name in ("OLD", "V", "W", "X")] == [[(1, "a")], [], [(1, "a")], [("a",)]]
+    assert (engine.catalog.dependents("OLD"), engine.catalog.indexes["I"].view) == (["P", "W"], "OLD")
+    assert "FROM OLD AS V" in engine.catalog.sources["W"].statement
+
+
+def test_cascade_drops_all_dependents_and_only_the_topics_of_views(engine):
+    engine.run("""
+        CREATE VIEW p AS SELECT * FROM w;
+        CREATE MATERIALIZED VIEW x AS SELECT * FROM p;
+        CREATE INDEX ON x (n);
+        CREATE TABLE c AS SELECT * FROM t;
+        DROP TABLE t CASCADE;
+    """)
+
+    assert (engine.catalog, engine.queries, engine.topics.keys() & set("tVWXC")) == (Catalog(), {}, {"t", "C"})

@@ -8,6 +8,7 @@ from collections.abc import AsyncGenerator, AsyncIterator, Callable, Generator, 
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass, field
+from functools import cached_property
 from typing import Final, TypeVar, final
 
 import pyarrow as pa
@@ -27,6 +28,8 @@ from odradek.sql.adhoc.topic_source import TopicSource
 from odradek.sql.adhoc.topics import Topics
 from odradek.sql.catalog import model
 from odradek.sql.catalog.catalog import Catalog
+from odradek.sql.catalog.references import expand_views
+from odradek.sql.dialect import Dialect
 from odradek.sql.duck.storage import rows_of
 from odradek.sql.errors import LimitExceeded, Position, SqlError, nearest
 from odradek.sql.formats.codecs import Formats
@@ -153,7 +156,6 @@ class _RunningQuery:
         self._topics = Topics(context.admin, self._bridge, self._run)
         self._thread = ThreadPoolExecutor(1, "odradek sql query")
         self._topic_sources: dict[str, TopicSource] = {}
-        self._topic_names: list[str] | None = None
         self._progress_due_s = self._loop.time() + PROGRESS_INTERVAL_S
         self._tables: Generator[pa.Table, None, None] = (one for one in list[pa.Table]())
         self._held: deque[pa.Table] = deque()
@@ -176,6 +178,8 @@ class _RunningQuery:
         self._is_arrow = True
 
     def plan(self) -> tuple[Column, ...]:
+        dialect = Dialect.of(self._context.functions.settings)
+        query = expand_views(self._query, self._context.catalog, dialect, lambda name: bool(matching(name, self._topic_names)))
         while True:
             self._plan_count += 1
             self._run.reset()
@@ -183,7 +187,7 @@ class _RunningQuery:
                 source.update_columns()
             program = Program(self._context.functions, self._run)
             try:
-                translated = translate_query(self._query, self._source, program)
+                translated = translate_query(query, self._source, program)
                 break
             except SqlError as error:
                 if self._plan_count > RESTARTS_MAX or not self._search(error, program):
@@ -272,16 +276,18 @@ class _RunningQuery:
         finally:
             future.cancel()
 
+    @cached_property
+    def _topic_names(self) -> list[str]:
+        return list(filter(self._context.guard.sees_topic, self._topics.names()))
+
     def _source(self, reference: SourceRef) -> Source:
         """Find a declared source with exactly this name, then a topic as it was written, then either in another case."""
         context, name = self._context, reference.name
         written = reference.written or name
-        if reference.schema is not None:
+        if reference.schema:
             written = name = f"{reference.schema}.{written}"
-        declared = context.catalog.sources
+        declared = {} if reference.is_topic else context.catalog.sources
         if name not in declared:
-            if self._topic_names is None:
-                self._topic_names = list(filter(context.guard.sees_topic, self._topics.names()))
             topic = _find_topic(written, self._topic_names, reference.position)
             if topic is not None and not context.catalog.is_view_topic(topic, name):
                 if topic not in self._topic_sources:

@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any, Literal
 
 from odradek.sql.catalog.model import Source
 from odradek.sql.catalog.plan import QueryPlan
+from odradek.sql.dialect import Dialect
 from odradek.sql.errors import Position, SqlError, nearest
+from odradek.sql.syntax.formatting import format_query
+from odradek.sql.syntax.queries import Query
+from odradek.sql.types.schema import Column
 from odradek.sql.types.sql_types import SqlType
 
 
@@ -17,7 +21,8 @@ class PersistentQuery:
     """A query that runs until it is terminated. The query of a source table has no sink: it only fills the table's store."""
 
     id: str
-    kind: Literal["CREATE_AS", "INSERT", "SOURCE_TABLE", "VIEW"]
+    # A REPLACEMENT does not write to its sink yet. It becomes the VIEW query when it has caught up.
+    kind: Literal["CREATE_AS", "INSERT", "SOURCE_TABLE", "VIEW", "REPLACEMENT"]
     statement: str
     sources: tuple[str, ...]
     sink: str | None
@@ -25,6 +30,31 @@ class PersistentQuery:
     settings: Mapping[str, Any] = field(default_factory=dict)
     # Whether the plan departs from ksqlDB's to keep values exact. A replacement must do the same, because it keeps the state.
     is_exact: bool = False
+    # For a view, the sources and plain views that its statement names.
+    parents: tuple[str, ...] = ()
+
+
+@dataclass(frozen=True)
+class PlainView:
+    """A stored query with pinned names. `columns` are those at its creation, and `topics` exclude those of other plain views."""
+
+    name: str
+    query: Query
+    columns: tuple[Column, ...]
+    topics: tuple[str, ...]
+    dialect: Dialect
+
+    @property
+    def definition(self) -> str:
+        return format_query(self.query)
+
+
+@dataclass(frozen=True)
+class Index:
+    name: str
+    view: str
+    columns: tuple[str, ...]
+    is_unique: bool = False
 
 
 @dataclass(frozen=True)
@@ -34,6 +64,12 @@ class Catalog:
     queries: Mapping[str, PersistentQuery] = field(default_factory=dict)
     # The sources from which each derived source was created. They cannot be dropped before it, even if its query was terminated.
     parents: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+    plain_views: Mapping[str, PlainView] = field(default_factory=dict)
+    indexes: Mapping[str, Index] = field(default_factory=dict)
+
+    def noun(self, name: str) -> str | None:
+        """What has this name. Sources and plain views share their names."""
+        return self.sources[name].noun if name in self.sources else "view" if name in self.plain_views else None
 
     def source(self, name: str, position: Position | None = None) -> Source:
         if name not in self.sources:
@@ -42,9 +78,11 @@ class Catalog:
 
     def suggestion(self, name: str) -> str | None:
         """Return a hint for a source name that does not exist."""
+        if name in self.plain_views:
+            return f"{name} is a plain view, which only a SELECT without EMIT or another view can read."
         same = [other for other in sorted(self.sources) if other.upper() == name.upper()]
         if not same:
-            return nearest(name, self.sources)
+            return nearest(name, [*self.sources, *self.plain_views])
         if len(same) == 1 and same[0] == same[0].upper():
             return f"Did you mean {same[0]}? Hint: try removing double quotes from the source name."
         choices = [f'"{other}"' + (f" ({self.sources[other].kind})" if len(same) > 1 else "") for other in same]
@@ -52,8 +90,13 @@ class Catalog:
         return f"Did you mean {listed}? Hint: wrap the source name in double quotes to make it case-sensitive."
 
     def is_view_topic(self, topic: str, name: str) -> bool:
-        """Whether a topic belongs to the view with this name in any case. The name then means the view, without its outdated rows."""
-        return any(one.view and one.topic == topic and one.name.upper() == name.upper() for one in self.sources.values())
+        """Whether a topic belongs to the view with this name in any case. The name then means the view, without its outdated rows.
+
+        The former name of a renamed view must not show those rows either.
+        """
+        return any(
+            one.view and one.topic == topic and (one.view.is_renamed or one.name.upper() == name.upper()) for one in self.sources.values()
+        )
 
     def check_topic_owner(self, sink: str) -> None:
         """Raises SqlError if writing to a source would add records to the topic of a view with another name."""
@@ -65,21 +108,49 @@ class Catalog:
         return [query for query in self.queries.values() if name in query.sources]
 
     def writers(self, name: str) -> list[PersistentQuery]:
-        return [query for query in self.queries.values() if query.sink == name]
+        return [query for query in self.queries.values() if query.sink == name and query.kind != "REPLACEMENT"]
+
+    def replacement(self, view: str) -> PersistentQuery | None:
+        return next((query for query in self.queries.values() if query.kind == "REPLACEMENT" and query.sink == view), None)
+
+    def indexes_of(self, view: str) -> list[Index]:
+        return [index for index in self.indexes.values() if index.view == view]
 
     def dependents(self, name: str) -> list[str]:
         """Return the sources that were derived from a source."""
         return sorted(child for child, parents in self.parents.items() if name in parents)
 
+    def downstream(self, name: str, *, with_replacements: bool = True) -> list[str]:
+        """Return everything that depends on a source or plain view, directly or not."""
+        edges = list(self.parents.items())
+        if with_replacements:
+            edges += [(query.sink, query.parents) for query in self.queries.values() if query.sink and query.kind == "REPLACEMENT"]
+        found = {name}
+        while added := {child for child, parents in edges if child not in found and not found.isdisjoint(parents)}:
+            found |= added
+        return sorted(found - {name})
+
+    def check_acyclic(self, name: str, parents: Collection[str]) -> None:
+        for one in (name, *self.downstream(name)):
+            if one in parents:
+                raise SqlError(f"The view {name} cannot read {one}, because it would depend on itself.")
+
+    def underlying(self, names: Iterable[str]) -> list[str]:
+        """Replace the plain views among these names with the sources that they read."""
+        found = set(names)
+        while added := {parent for name in found if name in self.plain_views for parent in self.parents[name]} - found:
+            found |= added
+        return sorted(name for name in found if name in self.sources)
+
     def users_of(self, topic: str) -> list[str]:
         """Return the sources that are declared over a topic, and the views that read it."""
-        views = {query.sink for query in self.queries.values() if query.kind == "VIEW" and topic in query.plan.topics}
+        views = {query.sink for query in self.queries.values() if query.kind in ("VIEW", "REPLACEMENT") and topic in query.plan.topics}
         return sorted(name for name, source in self.sources.items() if source.topic == topic or name in views)
 
     def materializing(self, name: str) -> PersistentQuery | None:
         """Return the query whose store holds a table, if there is one."""
         for query in self.queries.values():
-            if query.plan.is_table and (query.sink or query.sources[0]) == name:
+            if query.plan.is_table and (query.sink or query.sources[0]) == name and query.kind != "REPLACEMENT":
                 return query
         return None
 
@@ -88,7 +159,14 @@ class Catalog:
         return replace(self, sources={**self.sources, source.name: source}, parents=all_parents)
 
     def without_source(self, name: str) -> Catalog:
-        return replace(self, sources=_without(self.sources, name), parents=_without(self.parents, name))
+        """Remove a source with its indexes, or a plain view."""
+        return replace(
+            self,
+            sources=_without(self.sources, name),
+            parents=_without(self.parents, name),
+            plain_views=_without(self.plain_views, name),
+            indexes={key: index for key, index in self.indexes.items() if index.view != name},
+        )
 
     def with_query(self, query: PersistentQuery) -> Catalog:
         return replace(self, queries={**self.queries, query.id: query})

@@ -41,6 +41,7 @@ class ViewInfo:
 
     definition: str
     columns: tuple[Column, ...]
+    is_renamed: bool = False
 
 
 @dataclass(frozen=True)

@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterator
 from typing import Final, NamedTuple
 
 from odradek.security.acl import AclOperation
+from odradek.sql.catalog.catalog import Catalog
 from odradek.sql.engine.errors import Forbidden, Unavailable
 from odradek.sql.engine.permissions import Permissions
 from odradek.sql.engine.settings import PERSISTENT_MAX, USER_PERCENT_MAX, SqlSettings
@@ -60,6 +61,12 @@ def audit_change(permissions: Permissions, before: State, outcome: Outcome) -> N
 def _effects(before: State, outcome: Outcome) -> Iterator[_Effect]:
     after, command = outcome.state, outcome.command
     old, new = before.catalog, after.catalog
+    if command is not None and command.renamed is not None:
+        # The views that follow a rename keep their meaning, whoever owns them.
+        old_name, new_name = command.renamed
+        yield from (_Effect("ALTER", "VIEW", old_name, before.source_owners.get(old_name)), _Effect("CREATE", "VIEW", new_name))
+        return
+    yield from _view_effects(before, new)
     for name, source in sorted({**old.sources, **new.sources}.items()):
         if operation := _operation(old.sources.get(name), new.sources.get(name)):
             yield _Effect(operation, "VIEW" if source.view else source.kind, name, before.source_owners.get(name))
@@ -76,8 +83,23 @@ def _effects(before: State, outcome: Outcome) -> Iterator[_Effect]:
         yield from (_Effect(needed.name, "TOPIC", topic) for needed, topic in after.deployments[command.start.id].needs)
     if command.create_topic is not None:
         yield _Effect("CREATE", "TOPIC", command.create_topic.name)
-    if command.delete_topic is not None:
-        yield _Effect("DELETE", "TOPIC", command.delete_topic)
+    yield from (_Effect("DELETE", "TOPIC", topic) for topic in command.delete_topics)
+
+
+def _view_effects(before: State, new: Catalog) -> Iterator[_Effect]:
+    """Plain views, and the indexes and replacements that change a materialized view."""
+    old, owners = before.catalog, before.source_owners
+    for name in sorted({*old.plain_views, *new.plain_views}):
+        if operation := _operation(old.plain_views.get(name), view := new.plain_views.get(name)):
+            yield _Effect(operation, "VIEW", name, owners.get(name))
+            yield from (_Effect("READ", "TOPIC", topic) for topic in (view.topics if view else ()))
+    for name, index in sorted({**old.indexes, **new.indexes}.items()):
+        if operation := _operation(old.indexes.get(name), new.indexes.get(name)):
+            yield _Effect("ALTER", "VIEW", index.view, owners.get(index.view))
+            yield _Effect(operation, "INDEX", name, owners.get(index.view))
+    for query in new.queries.values():
+        if query.kind == "REPLACEMENT" and query.sink and query.id not in old.queries:
+            yield _Effect("ALTER", "VIEW", query.sink, owners.get(query.sink))
 
 
 def _operation(old: object, new: object) -> str | None:

@@ -219,4 +219,4 @@ class ClientQueries:
 def _source_names(query: Query, catalog: Catalog) -> list[str]:
     """The declared sources in all FROM clauses, including those of subqueries."""
     written = {node.name for node in nodes_of(query) if isinstance(node, SourceRef)}
-    return [name for one in written for name in matching(one, catalog.sources)]
+    return catalog.underlying(name for one in written for name in matching(one, [*catalog.sources, *catalog.plain_views]))

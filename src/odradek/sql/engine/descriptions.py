@@ -85,9 +85,14 @@ class Descriptions:
                 visible = [one for one in self._services.state.deployments.values() if one.query.sink in self._catalog.sources]
                 views = [view for view in await asyncio.gather(*map(self._view, visible)) if view]
                 views.sort(key=lambda view: view["name"])
-                return {"@type": "views", "views": views} | await self._warnings(
+                return {"@type": "views", "views": views, "plainViews": sorted(self._catalog.plain_views)} | await self._warnings(
                     view["queryId"] for view in views if view["queryId"] in self._state.deployments
                 )
+            case "INDEXES":
+                indexes = [
+                    {"name": name, "view": one.view, "columns": list(one.columns)} for name, one in sorted(self._catalog.indexes.items())
+                ]
+                return {"@type": "indexes", "indexes": indexes}
             case "TOPICS":
                 return await self._topics(statement, settings)
             case "QUERIES":
@@ -116,6 +121,8 @@ class Descriptions:
             entity = await Connectors(settings, self._permissions).describe(name)
             sources = [one for one in self._catalog.sources.values() if one.topic in entity["topics"]]
             return entity | {"sources": [await self._source(one, is_extended=False) for one in sources]}
+        if (view := self._catalog.plain_views.get(name)) is not None:
+            return {"@type": "plain_view", "name": name, "fields": list(map(field_json, view.columns)), "definition": view.definition}
         if name not in self._catalog.sources:
             raise SqlError(f"Could not find STREAM/TABLE '{name}' in the Metastore", statement.position, self._catalog.suggestion(name))
         source = await self._source(self._catalog.sources[name], is_extended=statement.extended)

@@ -35,7 +35,7 @@ from odradek.sql.engine.writer import Change, Writer, perform, plan_change
 from odradek.sql.errors import SqlError
 from odradek.sql.planner.commands import COMMAND_STATEMENTS
 from odradek.sql.syntax.parser import parse, parse_statement
-from odradek.sql.syntax.statements import ControlQuery, Define, SetProperty
+from odradek.sql.syntax.statements import ControlQuery, Define, DropSource, SetProperty
 from odradek.web.access.access import Access
 from odradek.web.access.caller import Caller
 from odradek.web.periodic import repeating
@@ -169,7 +169,8 @@ class Engine:
                     await session.execute(statement)
                     continue
                 is_repair = isinstance(statement, ControlQuery) and statement.action == "REPARTITION"
-                if not (isinstance(statement, COMMAND_STATEMENTS) or is_repair) or getattr(statement, "delete_topic", False):
+                deletes_topics = isinstance(statement, DropSource) and (statement.delete_topic or statement.cascade)
+                if not (isinstance(statement, COMMAND_STATEMENTS) or is_repair) or deletes_topics:
                     raise SqlError("A queries file can only define sources, types and persistent queries.", statement.position)
                 change = Change(
                     statement=statement,
@@ -193,11 +194,14 @@ class Engine:
     async def _on_written(self, outcome: Outcome) -> None:
         """A topic is deleted only after its queries have stopped, because their producers could create it again."""
         await self.queries.cleaned_up(_CLEANUP_WAIT_S)
-        if outcome.command is not None and (topic := outcome.command.delete_topic) is not None:
+        failures = []
+        for topic, subjects in outcome.command.delete_topics.items() if outcome.command else ():
             try:
-                await self.parts.writer.delete_topic(topic, outcome.command.delete_subjects)
+                await self.parts.writer.delete_topic(topic, subjects)
             except SqlError as error:
-                raise SqlError(f"The source was dropped, but its topic {topic} or its schemas could not be deleted: {error}") from error
+                failures.append(f"The source was dropped, but its topic {topic} or its schemas could not be deleted: {error}")
+        if failures:
+            raise SqlError("\n".join(failures))
 
     async def terminate_cluster(self, topic_patterns: list[str], permissions: Permissions) -> Outcome:
         """End all queries on all servers, and delete the command topic and the matching topics that queries wrote. Raises SqlError."""

@@ -169,8 +169,11 @@ class Follower:
 
     async def _check_source(self) -> None:
         """A view that has failed or was dropped must not look merely idle."""
-        if self._source.name not in self._services.state.catalog.sources:
-            raise SqlError(f"The {self._source.noun} {self._source.name} was dropped.")
+        source, current = self._source, self._services.state.catalog.sources.get(self._source.name)
+        if current is None or current.topic != source.topic:
+            raise SqlError(f"The {source.noun} {source.name} was dropped{' or renamed' if source.view else ''}.")
+        if source.view and not set(source.schema.columns) <= set(current.schema.columns):
+            raise SqlError(f"The view {source.name} was replaced, and its columns have changed.", hint="Run the query again.")
         self._add_warnings(await self._source_warnings())
 
     def _check_copy(self, database: sqlite3.Connection) -> None:

@@ -87,6 +87,8 @@ class PersistentQueries:
             old, new = runner.deployment, wanted.get(name)
             if new is None or new.record is not old.record or new.is_repartitioned != old.is_repartitioned:
                 self.runners.pop(name).stop()
+            elif new.query is not old.query:
+                runner.follow_rename(new)
         for name, deployment in wanted.items():
             if name not in self.runners:
                 runner = self.runners[name] = QueryRunner(self._services, deployment, self._endpoint, partial(self._is_paused, name))

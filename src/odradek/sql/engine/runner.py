@@ -169,6 +169,10 @@ class QueryRunner:
                 return await self.running.instance.call(function) if self.running else []
         return []
 
+    def follow_rename(self, deployment: Deployment) -> None:
+        if self.view is not None and deployment.query.sink is not None:
+            self.deployment, self.view.name = deployment, deployment.query.sink
+
     def stop(self) -> None:
         """Make `run` commit and return."""
         self._stopping.set()

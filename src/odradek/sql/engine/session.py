@@ -58,6 +58,8 @@ _FIXED_TAGS = {
     s.Define: "SET",
     s.Explain: "EXPLAIN",
     s.CreateView: "CREATE MATERIALIZED VIEW",
+    s.CreatePlainView: "CREATE VIEW",
+    s.CreateIndex: "CREATE INDEX",
     s.RefreshView: "REFRESH MATERIALIZED VIEW",
 }
 
@@ -320,7 +322,7 @@ class EngineSession:
 
 def _tag(statement: s.Statement, text: str) -> str:
     tag = _FIXED_TAGS.get(type(statement)) or " ".join(text.upper().rstrip(";").split()[: 2 if isinstance(statement, _CHANGING) else 1])
-    tag += " VIEW" * (isinstance(statement, s.DropSource) and statement.is_view)
+    tag += " VIEW" * tag.endswith(" MATERIALIZED")
     return f"CREATE {statement.kind}" if isinstance(statement, s.CreateSource | s.CreateAsSelect) else tag
 
 
@@ -330,8 +332,7 @@ def _note_effects(outcome: Outcome, created: dict[str, TopicInfo | None]) -> boo
     assert command is not None
     if (topic := command.create_topic) is not None:
         created[topic.name] = TopicInfo(topic.partitions, topic.replicas or 1)
-    if command.delete_topic is not None:
-        created[command.delete_topic] = None
+    created.update(dict.fromkeys(command.delete_topics))
     return command.created is None or not (command.created.key_format.uses_registry or command.created.value_format.uses_registry)
 
 

@@ -31,7 +31,7 @@ EXACT_RECORD_VERSION: Final = 2
 VIEW_RECORD_VERSION: Final = 3
 # The version of a command with an owner. An older server would run its query without the owner's limits, so it must not run it.
 OWNED_RECORD_VERSION: Final = 4
-# The version of a command with a stored plan. An older server would plan the view again, and could get another plan.
+# The version of a command for a view or an index. An older server would ignore the stored plan, or could not parse the statement.
 STORED_PLAN_RECORD_VERSION: Final = 5
 TERMINATE_CLUSTER: Final = "TERMINATE CLUSTER;"
 TERMINATE_CLUSTER_ID: Final = "cluster/TerminateCluster/terminate"
@@ -136,6 +136,9 @@ def decide(
         return Outcome(state=state, command_id=command.command_id, message=command.warning, command=command)
     query, state = command.start, _with_provenance(state, command, record.owner)
     state = replace(_without(state, [one for one in command.stop if query is None or one != query.id]), catalog=command.catalog)
+    if command.renamed is not None:
+        renamed = {name: replace(one, query=state.catalog.queries[name]) for name, one in state.deployments.items()}
+        state = replace(state, deployments=renamed)
     if query is not None:
         state = replace(state, deployments={**state.deployments, query.id: _deployed(state, query, record, prefix)})
     query_id = None if query is None else query.id
@@ -146,6 +149,12 @@ def _with_provenance(state: State, command: Command, owner: str | None) -> State
     """A source belongs to the user who created or last replaced it."""
     catalog, query = command.catalog, command.start
     sources = {name: owner if one is command.created else state.source_owners.get(name) for name, one in catalog.sources.items()}
+    for name, view in catalog.plain_views.items():
+        is_kept = command.renamed is not None or view is state.catalog.plain_views.get(name)
+        sources[name] = state.source_owners.get(name) if is_kept else owner
+    if command.renamed is not None:
+        old_name, new_name = command.renamed
+        sources[new_name] = state.source_owners.get(old_name)
     types = {name: state.type_owners.get(name, owner) for name in catalog.types}
     origins = state.origins
     if query is not None and query.sink is not None:

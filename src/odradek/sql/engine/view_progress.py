@@ -27,6 +27,7 @@ _DROP_REASONS: Final = {UNREADABLE: "deserialization-error", UNWRITABLE: "serial
 class ViewProgress:
     def __init__(self, cluster: Cluster, application_id: str, plan: ViewQueryPlan) -> None:
         self._cluster, self._group, self._plan = cluster, application_id, plan
+        self.name = plan.sink.name
         self._changes = f"{application_id}-{TOPIC}"
         self._now_s = asyncio.get_running_loop().time
         # The view has processed the records that existed at this time.
@@ -136,7 +137,7 @@ class ViewProgress:
         problems = [*self.problems, *(f"The topic {topic} {stale}" for topic in self._replaced)]
         if is_paused:
             return problems
-        advice = f"REFRESH MATERIALIZED VIEW {self._plan.sink.name} waits until it has caught up."
+        advice = f"REFRESH MATERIALIZED VIEW {self.name} waits until it has caught up."
         if self._complete_s is None:
             return [f"the view is still backfilling{detail}, so its rows are incomplete. {advice}", *problems]
         is_behind = self._now_s() - self._complete_s > _BEHIND_S

@@ -7,7 +7,7 @@ from dataclasses import replace
 from typing import TypeVar, final
 
 from odradek.security.acl import AclOperation, ResourceKind
-from odradek.sql.catalog.catalog import Catalog
+from odradek.sql.catalog.catalog import Catalog, PlainView
 from odradek.sql.catalog.model import Source
 from odradek.sql.engine.settings import INTERNAL_PREFIX
 from odradek.sql.engine.state import Deployment, State
@@ -67,13 +67,24 @@ def visible_state(caller: Caller, state: State, access: Access) -> State:
         # Its query names the columns and values of other topics.
         return replace(source, statement="", view=source.view and replace(source.view, definition=""))
 
-    sources = _Selection(state.catalog.sources, shown)
+    def shown_view(name: str, view: PlainView) -> PlainView | None:
+        """A plain view grants nothing, so it is visible to those who could run its query. One that reads nothing is like a type."""
+        owner, inner = state.source_owners.get(name), [one for one in state.catalog.parents[name] if one in state.catalog.plain_views]
+        if caller.may_manage(owner):
+            return view
+        if not (view.topics or inner):
+            return view if access.owner(owner).is_admin else None
+        return view if reads_all(caller, view.topics) and all(one in plain_views for one in inner) else None
+
+    sources, plain_views = _Selection(state.catalog.sources, shown), _Selection(state.catalog.plain_views, shown_view)
     deployments = _Selection(state.deployments, lambda _, one: one if sees_query(caller, one) else None)
     catalog = Catalog(
         sources,
         visible_types(caller, state, access),
         _Selection(state.catalog.queries, lambda name, one: one if name in deployments else None),
-        _Selection(state.catalog.parents, lambda name, one: one if name in sources else None),
+        _Selection(state.catalog.parents, lambda name, one: one if name in sources or name in plain_views else None),
+        plain_views,
+        _Selection(state.catalog.indexes, lambda _, one: one if one.view in sources else None),
     )
     return replace(state, catalog=catalog, deployments=deployments)
 

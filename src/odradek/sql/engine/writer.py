@@ -48,6 +48,7 @@ from odradek.sql.engine.state import (
     replay,
 )
 from odradek.sql.errors import LimitExceeded, SqlError
+from odradek.sql.planner.commands import VIEW_STATEMENTS
 from odradek.sql.planner.environment import EXACT_PLAN, Environment
 from odradek.sql.syntax.statements import ControlQuery, Statement
 
@@ -107,9 +108,11 @@ def plan_change(state: State, change: Change, number: int, environment: Environm
             _check_limits(state, outcome, settings)
             version = EXACT_RECORD_VERSION if EXACT_PLAN in outcome.command.facts else RECORD_VERSION
             if (created := outcome.command.created) is not None and created.is_standard:
-                version = STORED_PLAN_RECORD_VERSION if created.view else VIEW_RECORD_VERSION
+                version = VIEW_RECORD_VERSION
                 if created.view:
                     _check_view_settings(change)
+            if isinstance(change.statement, VIEW_STATEMENTS) or getattr(change.statement, "cascade", False):
+                version = STORED_PLAN_RECORD_VERSION
             record = msgspec.structs.replace(record, odradek_version=max(version, record.odradek_version), facts=outcome.command.facts)
     # A record that cannot be replayed would stop every server, so it is tried in its serialized form first.
     record = msgspec.json.decode(msgspec.json.encode(record), type=CommandRecord)
@@ -139,8 +142,8 @@ def _check_limits(state: State, outcome: Outcome, settings: SqlSettings) -> None
         check_writable(settings, sink, "insert into")
     if command.create_topic is not None:
         check_writable(settings, command.create_topic.name, "create")
-    if command.delete_topic is not None:
-        check_writable(settings, command.delete_topic, "delete")
+    for topic in command.delete_topics:
+        check_writable(settings, topic, "delete")
 
 
 def check_writable(settings: SqlSettings, topic: str, action: str) -> None:

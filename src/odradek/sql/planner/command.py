@@ -30,8 +30,8 @@ class Command:
     # Set if IF [NOT] EXISTS made the statement do nothing.
     warning: str | None = None
     create_topic: NewTopic | None = None
-    delete_topic: str | None = None
-    delete_subjects: tuple[str, ...] = ()
+    # The topics to delete, each with its registry subjects.
+    delete_topics: dict[str, tuple[str, ...]] = field(default_factory=dict)
     start: PersistentQuery | None = None
     # The ids of the queries to stop. A replaced query is stopped and then started with the same id.
     stop: tuple[str, ...] = ()
@@ -40,6 +40,8 @@ class Command:
     created: Source | None = None
     # What the user should know about a statement that took effect.
     notices: tuple[str, ...] = ()
+    # The old and the new name of a view.
+    renamed: tuple[str, str] | None = None
 
     def register_schemas(self, formats: Formats, dry_run: bool = False) -> None:
         """Register the schemas of a new source. Declaring an existing topic never adds a version to its subjects."""

@@ -14,9 +14,13 @@ from odradek.sql.catalog.plan import Aggregate, Join, QueryPlan, first_source
 from odradek.sql.errors import SqlError
 from odradek.sql.planner.command import Command, command_id, id_part
 from odradek.sql.planner.declarations import check_column_names, declared_source
+from odradek.sql.planner.dropping import drop, listed_ids
 from odradek.sql.planner.environment import EXACT_PLAN, Environment, Facts
+from odradek.sql.planner.index_commands import create_index, drop_index
+from odradek.sql.planner.plain_views import create_plain_view
 from odradek.sql.planner.properties import CREATE_AS_PROPERTIES, CREATE_PROPERTIES, WithClause
 from odradek.sql.planner.queries import plan_persistent, plan_source_table
+from odradek.sql.planner.renaming import rename_view
 from odradek.sql.planner.repeats import repeated
 from odradek.sql.planner.sinks import fitted_to, new_sink, persistent_plan
 from odradek.sql.planner.topics import topic_to_create
@@ -25,18 +29,23 @@ from odradek.sql.planner.view_commands import create_view, suggesting_view
 from odradek.sql.syntax.statements import (
     AlterSource,
     CreateAsSelect,
+    CreateIndex,
+    CreatePlainView,
     CreateSource,
     CreateType,
     CreateView,
+    DropIndex,
     DropSource,
     DropType,
     InsertSelect,
+    RenameView,
     Statement,
 )
 from odradek.sql.types.schema import Column, Schema
 from odradek.sql.types.sql_types import PRIMITIVES, backquoted
 
-COMMAND_STATEMENTS: Final = (CreateSource, CreateAsSelect, CreateView, InsertSelect, DropSource, AlterSource, CreateType, DropType)
+VIEW_STATEMENTS: Final = (CreateView, CreatePlainView, RenameView, CreateIndex, DropIndex)
+COMMAND_STATEMENTS: Final = (CreateSource, CreateAsSelect, *VIEW_STATEMENTS, InsertSelect, DropSource, AlterSource, CreateType, DropType)
 _RESERVED_ID_PREFIXES: Final = ("INSERTQUERY_", "CTAS_", "CSAS_", "CST_")
 _TRUNCATE_NOTICE: Final = (
     "By default, a connector does not publish TRUNCATE, so truncated rows would stay in this table. "
@@ -55,30 +64,57 @@ def plan_command(
     known = Facts(env, facts)
     if facts is None and (message := repeated(statement, catalog)):
         return Command(catalog, "", message, message)
-    if isinstance(statement, CreateSource):
-        command = _create(statement, text, catalog, known, number)
-    elif isinstance(statement, CreateAsSelect):
-        command = _create_as(statement, text, catalog, known, number)
-    elif isinstance(statement, CreateView):
-        command = create_view(statement, text, catalog, known, number)
-    elif isinstance(statement, InsertSelect):
-        command = _insert(statement, text, catalog, known, number)
-    elif isinstance(statement, DropSource):
-        command = _drop(statement, catalog)
-    elif isinstance(statement, AlterSource):
-        command = _alter(statement, text, catalog, known)
-    elif isinstance(statement, CreateType):
-        command = _create_type(statement, catalog)
-    elif isinstance(statement, DropType):
-        command = _drop_type(statement, catalog)
-    else:
-        raise SqlError("This statement does not change the catalog.", statement.position)
+    command = _name_clash(statement, catalog) or _plan(statement, text, catalog, known, number)
     if command.start is None:
         return replace(command, facts=known.recorded)
     if command.start.sink is not None:
         command.catalog.check_topic_owner(command.start.sink)
     query = replace(command.start, settings=env.settings, is_exact=EXACT_PLAN in known.recorded)
     return replace(command, catalog=command.catalog.with_query(query), start=query, facts=known.recorded)
+
+
+def _plan(statement: Statement, text: str, catalog: Catalog, facts: Facts, number: int) -> Command:
+    match statement:
+        case CreateSource():
+            return _create(statement, text, catalog, facts, number)
+        case CreateAsSelect():
+            return _create_as(statement, text, catalog, facts, number)
+        case CreateView():
+            return create_view(statement, text, catalog, facts, number)
+        case CreatePlainView():
+            return create_plain_view(statement, catalog, facts)
+        case RenameView():
+            return rename_view(statement, catalog)
+        case CreateIndex():
+            return create_index(statement, catalog)
+        case DropIndex():
+            return drop_index(statement, catalog)
+        case InsertSelect():
+            return _insert(statement, text, catalog, facts, number)
+        case DropSource():
+            return drop(statement, catalog)
+        case AlterSource():
+            return _alter(statement, text, catalog, facts)
+        case CreateType():
+            return _create_type(statement, catalog)
+        case DropType():
+            return _drop_type(statement, catalog)
+    raise SqlError("This statement does not change the catalog.", statement.position)
+
+
+def _name_clash(statement: Statement, catalog: Catalog) -> Command | None:
+    """Like `_skipped`, for the names that sources share with plain views."""
+    match statement:
+        case CreatePlainView(name) if name in catalog.sources or (statement.if_not_exists and name in catalog.plain_views):
+            pass
+        case CreateSource(name=name) | CreateAsSelect(name=name) | CreateView(name) if name in catalog.plain_views:
+            pass
+        case _:
+            return None
+    message = f"Cannot add {backquoted(name)}: A {catalog.noun(name)} with the same name already exists."
+    if not statement.if_not_exists:
+        raise SqlError(message, statement.position, "Drop it first.")
+    return Command(catalog, "", message, message)
 
 
 def _skipped(statement: CreateSource | CreateAsSelect, catalog: Catalog) -> Command | None:
@@ -163,17 +199,14 @@ def _replaced_query(sink: Source, plan: QueryPlan, catalog: Catalog, facts: Fact
     writers = catalog.writers(sink.name)
     if len(writers) > 1:
         raise SqlError(
-            f"REPLACE for sink {backquoted(sink.name)} is not supported because there are multiple queries writing into it: {_ids(writers)}"
+            f"REPLACE for sink {backquoted(sink.name)} is not supported because there are multiple queries writing into it: "
+            f"{listed_ids(writers)}"
         )
     check_source_upgrade(catalog.sources[sink.name], sink)
     if not writers:
         return None
     check_plan_upgrade(writers[0].plan, plan, facts.functions)
     return writers[0].id
-
-
-def _ids(queries: list[PersistentQuery]) -> str:
-    return f"[{', '.join(sorted(query.id for query in queries))}]"
 
 
 def _insert(statement: InsertSelect, text: str, catalog: Catalog, facts: Facts, number: int) -> Command:
@@ -205,56 +238,12 @@ def _checked_id(query_id: str, catalog: Catalog) -> str:
     return query_id
 
 
-def _drop(statement: DropSource, catalog: Catalog) -> Command:
-    name, kind, source = (
-        statement.name,
-        "materialized view" if statement.is_view else statement.kind.lower(),
-        catalog.sources.get(statement.name),
-    )
-    identifier = command_id(statement.kind, name, "drop")
-    if source is None:
-        if not statement.if_exists:
-            raise SqlError(f"{kind.capitalize()} {name} does not exist.", statement.position, catalog.suggestion(name))
-        warning = f"Source {backquoted(name)} does not exist."
-        return Command(catalog, identifier, warning, warning)
-    if source.kind != statement.kind or statement.is_view != (source.view is not None):
-        raise SqlError(f"Incompatible data source type is {source.noun}, but statement was DROP {kind}", statement.position)
-    if statement.delete_topic:
-        if source.is_read_only and not source.view:
-            raise SqlError(f"Cannot delete topic for read-only source: {name}")
-        if others := [other for other in catalog.users_of(source.topic) if other != name and other not in catalog.dependents(name)]:
-            raise SqlError(f"Refusing to delete topic. Found other data sources ({', '.join(others)}) using topic {source.topic}")
-    if dependents := catalog.dependents(name):
-        raise SqlError(
-            f"Cannot drop {name}.\nThe following streams and/or tables read from this source: [{', '.join(dependents)}].\n"
-            f"You need to drop them before dropping {name}."
-        )
-    readers, writers = ([query for query in each if query.kind == "INSERT"] for each in (catalog.readers(name), catalog.writers(name)))
-    if readers or writers:
-        raise SqlError(
-            f"Cannot drop {name}.\nThe following queries read from this source: {_ids(readers)}.\n"
-            f"The following queries write into this source: {_ids(writers)}.\nYou need to terminate them before dropping {name}."
-        )
-    stop = tuple(query.id for query in (*catalog.readers(name), *catalog.writers(name)))
-    for query_id in stop:
-        catalog = catalog.without_query(query_id)
-    parts = (("key", source.key_format), ("value", source.value_format))
-    return Command(
-        catalog.without_source(name),
-        identifier,
-        f"Source {backquoted(name)} (topic: {source.topic}) was dropped.",
-        delete_topic=source.topic if statement.delete_topic else None,
-        delete_subjects=tuple(f"{source.topic}-{part}" for part, spec in parts if statement.delete_topic and spec.uses_registry),
-        stop=stop,
-    )
-
-
 def _alter(statement: AlterSource, text: str, catalog: Catalog, facts: Facts) -> Command:
     name, kind, source = statement.name, statement.kind.lower(), catalog.sources.get(statement.name)
     if source is None:
         raise SqlError(f"Source {name} does not exist.", statement.position, catalog.suggestion(name))
     if source.view:
-        raise SqlError(f"Cannot alter the materialized view {name}.", hint="Drop it and create it again.")
+        raise SqlError(f"Cannot alter the materialized view {name}.", hint="Use CREATE OR REPLACE MATERIALIZED VIEW.")
     if source.is_read_only and not source.value_format.is_debezium:
         raise SqlError(f"Cannot alter {kind} '{name}': ALTER operations are not supported on source {kind}s.")
     if source.kind != statement.kind:

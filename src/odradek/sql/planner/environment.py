@@ -7,6 +7,7 @@ from dataclasses import asdict, dataclass, field, replace
 from typing import Any, Final, NamedTuple
 
 from odradek.sql.catalog.model import Source
+from odradek.sql.dialect import Dialect
 from odradek.sql.errors import SqlError
 from odradek.sql.formats.codecs import Formats, retyped
 from odradek.sql.formats.spec import FormatSpec
@@ -52,6 +53,7 @@ class Facts:
     def __init__(self, env: Environment, recorded: Mapping[str, Any] | None = None) -> None:
         self.formats, self.functions, self._env = env.formats, env.functions, env
         self.recorded: dict[str, Any] = dict(recorded or {})
+        self.dialect = Dialect.of(env.settings)
         self.is_replay = recorded is not None
         # Set for the replacement of a running query, whose sources may have gained partitions since it was first planned.
         self.replaces_query = False

@@ -7,8 +7,6 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field, replace
 from typing import Any
 
-from odradek.sql.adhoc.names import matching
-from odradek.sql.adhoc.sources import UnknownSource
 from odradek.sql.catalog.catalog import Catalog, PersistentQuery
 from odradek.sql.catalog.model import PSEUDO_NAMES, Source, ViewInfo
 from odradek.sql.catalog.plan import QueryPlan, Shape, Step
@@ -20,16 +18,15 @@ from odradek.sql.planner.environment import VIEW_PLAN, Environment, Facts, Topic
 from odradek.sql.planner.processing_log import ProcessingFailure
 from odradek.sql.planner.properties import VIEW_PROPERTIES, WithClause, part_name
 from odradek.sql.planner.queries import plan_source_table
-from odradek.sql.planner.source_rows import query_columns
 from odradek.sql.planner.topics import topic_to_create
+from odradek.sql.planner.view_sources import ViewSources
 from odradek.sql.syntax.formatting import format_query
-from odradek.sql.syntax.queries import Query, SourceRef
+from odradek.sql.syntax.queries import Query
 from odradek.sql.syntax.statements import CreateView
 from odradek.sql.types.schema import Column
 from odradek.sql.types.sql_types import backquoted
 from odradek.sql.views.plan import ViewPlan
 from odradek.sql.views.planning import plan_view
-from odradek.sql.views.sources import ViewSource, declared
 from odradek.sql.views.stored_plan import dump_plan, load_plan
 from odradek.sql.views.topology import RunnableView, build_view
 
@@ -52,8 +49,15 @@ class ViewQueryPlan(QueryPlan):
     view: ViewPlan
     sink: Source
     partitions: int
+    # These two follow renames, unlike the names in `view`. The statement's names are pinned.
+    statement: CreateView
+    source_names: tuple[str, ...]
     # The ids that its tables' topics and the command topic had at its creation.
     topic_ids: Mapping[str, str] = field(default_factory=dict, compare=False)
+
+    @property
+    def sources(self) -> tuple[str, ...]:
+        return self.source_names
 
     @property
     def topics(self) -> tuple[str, ...]:
@@ -66,29 +70,6 @@ class ViewQueryPlan(QueryPlan):
         self, application_id: str, settings: Mapping[str, Any], env: Environment, *, log: Callable[[ProcessingFailure], None]
     ) -> RunnableView:
         return build_view(self.view, self.sink, self.partitions, application_id, settings, env, log=log)
-
-
-class _Sources:
-    """Resolves names in the same order as an ad hoc query, and collects the declared sources that it has found."""
-
-    def __init__(self, catalog: Catalog, facts: Facts) -> None:
-        self.declared: dict[str, Source] = {}
-        self._catalog, self._facts = catalog, facts
-
-    def find(self, reference: SourceRef) -> ViewSource:
-        name, written, known = reference.name, reference.written or reference.name, self._catalog.sources
-        if reference.schema is not None:
-            name = written = f"{reference.schema}.{written}"
-        stream = None if name in known else self._facts.inferred_stream(written)
-        if stream is not None and not self._catalog.is_view_topic(stream.topic, name):
-            check_column_names(stream.schema.columns, PSEUDO_NAMES)
-            found = declared(stream, hidden=PSEUDO_NAMES | {"ROWHEADERS"})
-            return replace(found, is_declared=False)
-        if len(names := matching(name, known)) != 1:
-            raise UnknownSource(f"{name} does not exist.", reference.position, self._catalog.suggestion(name))
-        source = self.declared[names[0]] = known[names[0]]
-        row_id = [one for one in source.schema.keys if one not in source.visible_columns]
-        return declared(source, (*query_columns(source), *row_id), PSEUDO_NAMES | {one.name for one in row_id})
 
 
 def create_view(statement: CreateView, text: str, catalog: Catalog, facts: Facts, number: int) -> Command:
@@ -104,7 +85,15 @@ def create_view(statement: CreateView, text: str, catalog: Catalog, facts: Facts
         facts.recorded[VIEW_PLAN] = _new_plan(statement, clause, catalog, facts)
     view = load_plan(facts.recorded[VIEW_PLAN])
     sources = [catalog.source(one) for one in facts.recorded[VIEW_PLAN]["sources"]]
+    named = ViewSources(catalog, facts)
+    pinned = replace(statement, query=named.pin(statement.query), or_replace=False, if_not_exists=False)
+    # An earlier release could drop a source that only an unused CTE names.
+    parents = tuple(sorted(named.names & {*catalog.plain_views, *(one.name for one in sources)}))
     sink = _sink(statement, view, clause, text, facts)
+    if "KAFKA_TOPIC" not in clause and any(
+        one.topic == sink.topic and one.view and one.view.is_renamed for one in catalog.sources.values()
+    ):
+        sink = replace(sink, topic=f"{sink.topic}_{number}")
     if sink.topic in view.topics or any(one.topic == sink.topic for one in catalog.sources.values()):
         raise SqlError(f"A view needs its own topic, but {sink.topic} is in use.", hint="Choose another name, or set KAFKA_TOPIC.")
     layout = facts.topic(sink.topic) or TopicInfo(1, max((facts.existing_topic(one).replicas for one in view.topics), default=-1))
@@ -112,13 +101,22 @@ def create_view(statement: CreateView, text: str, catalog: Catalog, facts: Facts
     shape = Shape(sink.schema.values, sink.schema.keys, sink.key_format, None, True)
     root = _Maintain("View", shape, tuple(plan_source_table(one).root for one in sources))
     topic_ids = facts.topic_ids([one.topic for one in sources if one.kind == "TABLE"])
-    plan = ViewQueryPlan(root, view.columns, view=view, sink=sink, partitions=(topic or layout).partitions, topic_ids=topic_ids)
+    plan = ViewQueryPlan(
+        root,
+        view.columns,
+        view=view,
+        sink=sink,
+        partitions=(topic or layout).partitions,
+        topic_ids=topic_ids,
+        statement=pinned,
+        source_names=tuple(one.name for one in sources),
+    )
     return Command(
-        catalog.with_source(sink, plan.sources),
+        catalog.with_source(sink, parents),
         identifier,
         f"Created materialized view {name}",
         create_topic=topic,
-        start=PersistentQuery(f"VIEW_{id_part(name)}_{number}", "VIEW", text, plan.sources, name, plan),
+        start=PersistentQuery(f"VIEW_{id_part(name)}_{number}", "VIEW", text, plan.sources, name, plan, parents=parents),
         created=sink,
         notices=tuple(view.notices),
     )
@@ -126,8 +124,8 @@ def create_view(statement: CreateView, text: str, catalog: Catalog, facts: Facts
 
 def _new_plan(statement: CreateView, clause: WithClause, catalog: Catalog, facts: Facts) -> dict[str, Any]:
     """Return the stored plan, with the names of the declared sources. A replay does not call this."""
-    sources = _Sources(catalog, facts)
-    view = plan_view(statement.query, sources.find, facts.functions, retention_ms=clause.duration_ms("RETENTION"))
+    sources = ViewSources(catalog, facts)
+    view = plan_view(sources.expand(statement.query), sources.find, facts.functions, retention_ms=clause.duration_ms("RETENTION"))
     return dump_plan(view) | {"sources": list(sources.declared)}
 
 
@@ -153,6 +151,6 @@ def suggesting_view(query: Query, catalog: Catalog, facts: Facts) -> Iterator[No
     except SqlError as error:
         with suppress(SqlError):
             if query.emit != "FINAL" and not facts.is_replay:
-                plan_view(replace(query, emit=None), _Sources(catalog, facts).find, facts.functions)
+                plan_view(replace(query, emit=None), ViewSources(catalog, facts).find, facts.functions)
                 error.hint = " ".join(filter(None, [error.hint, "CREATE MATERIALIZED VIEW can keep this query's result up to date."]))
         raise

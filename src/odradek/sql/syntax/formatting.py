@@ -225,6 +225,8 @@ def format_statement(statement: s.Statement, quote: Quote = quoted_if_needed) ->
             )
         case s.CreateAsSelect():
             return f"{_create(statement, '', quote)}{_with(statement.properties)} AS {format_query(statement.query, quote)};"
+        case s.CreateView(name, query, properties):
+            return f"CREATE MATERIALIZED VIEW {quote(name)}{_with(properties)} AS {format_query(query, quote)};"
         case s.InsertSelect(name, query, properties):
             return f"INSERT INTO {quote(name)}{_with(properties)} {format_query(query, quote)};"
     return statement.text

@@ -72,7 +72,13 @@ class SourceRef(Node):
     name: str
     alias: str | None = None
     written: str = ""
+    # Empty in a stored query, where the name is exact and never means a CTE.
     schema: str | None = None
+
+    @property
+    def is_topic(self) -> bool:
+        """Whether a stored query has pinned the name to an undeclared topic."""
+        return self.schema == "" and bool(self.written)
 
 
 @dataclass(frozen=True)

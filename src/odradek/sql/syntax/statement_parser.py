@@ -129,6 +129,10 @@ class StatementParser:
             return ast.CreateType(name, cursor.sql_type(), if_not_exists)
         if self._accept_view():
             return self._create_view(or_replace)
+        if cursor.accept("VIEW"):
+            return self._create_plain_view(or_replace)
+        if not or_replace and cursor.peek().key in ("UNIQUE", "INDEX"):
+            return self._create_index()
         is_source = cursor.accept("SOURCE")
         kind = cast("SourceKind", cursor.one_of("STREAM", "TABLE"))
         if_not_exists = cursor.accept("IF", "NOT", "EXISTS")
@@ -141,26 +145,58 @@ class StatementParser:
 
     def _accept_view(self) -> bool:
         cursor = self._cursor
-        if cursor.at("VIEW"):
-            raise cursor.unexpected("Every view is materialized. Write MATERIALIZED VIEW.")
         if is_view := cursor.accept("MATERIALIZED"):
             cursor.expect("VIEW")
         return is_view
 
-    def _create_view(self, or_replace: bool) -> Statement:
+    def _create_view(self, or_replace: bool) -> ast.CreateView:
         cursor = self._cursor
         if_not_exists, name = cursor.accept("IF", "NOT", "EXISTS"), self._source_name()
         columns, properties = self._column_names(), self._properties()
         cursor.expect("AS")
         query = self._queries.query()
         if query.emit is not None:
-            raise SqlError("A materialized view has no EMIT clause.", query.position, "Remove it: every change updates the view.")
+            raise SqlError("A view has no EMIT clause.", query.position, "Remove it: every change updates the view.")
         if cursor.at("WITH", "NO", "DATA"):
             raise cursor.unexpected("A view is always filled. PAUSE stops its updates.")
         cursor.accept("WITH", "DATA")
         if columns:
             query = Select((AllColumns(),), Subquery(query, name, columns))
         return ast.CreateView(name, query, properties, or_replace, if_not_exists)
+
+    def _create_plain_view(self, or_replace: bool) -> Statement:
+        view = self._create_view(or_replace)
+        if view.properties:
+            raise SqlError("A plain view has no properties.", hint="Remove WITH (...), or use CREATE MATERIALIZED VIEW.")
+        return ast.CreatePlainView(view.name, view.query, or_replace, view.if_not_exists)
+
+    def _create_index(self) -> Statement:
+        """Every index is built concurrently, and finds the same rows whatever its method and direction."""
+        cursor = self._cursor
+        is_unique = cursor.accept("UNIQUE")
+        cursor.expect("INDEX")
+        cursor.accept("CONCURRENTLY")
+        if_not_exists = cursor.accept("IF", "NOT", "EXISTS")
+        name = None if cursor.at("ON") else cursor.name()
+        cursor.expect("ON")
+        view = self._source_name()
+        if cursor.accept("USING"):
+            cursor.one_of("BTREE", "HASH")
+        columns = cursor.enclosed(self._index_column)
+        if cursor.at("WHERE") or cursor.at("INCLUDE"):
+            raise cursor.unexpected("An index covers all rows and returns all columns of its view. Remove this clause.")
+        return ast.CreateIndex(name, view, columns, is_unique, if_not_exists)
+
+    def _index_column(self) -> str:
+        cursor = self._cursor
+        if cursor.at("(") or cursor.peek(1).key == "(":
+            raise cursor.unexpected("An index takes column names. Select the expression in the view, and index that column.")
+        name = cursor.name()
+        if not cursor.accept("ASC"):
+            cursor.accept("DESC")
+        if cursor.accept("NULLS"):
+            cursor.one_of("FIRST", "LAST")
+        return name
 
     def _refresh(self) -> Statement:
         cursor = self._cursor
@@ -198,28 +234,33 @@ class StatementParser:
 
     def _drop(self) -> Statement:
         cursor = self._cursor
-        if self._accept_view():
-            if_exists, name = cursor.accept("IF", "EXISTS"), self._source_name()
-            if cursor.at("CASCADE"):
-                raise cursor.unexpected("CASCADE is not supported. Drop the views that read this one first.")
-            cursor.accept("DELETE", "TOPIC")
-            return ast.DropSource("TABLE", name, if_exists, delete_topic=True, is_view=True)
-        what = cursor.one_of("STREAM", "TABLE", "CONNECTOR", "TYPE")
+        is_view = self._accept_view()
+        what = "TABLE" if is_view else cursor.one_of("STREAM", "TABLE", "CONNECTOR", "TYPE", "VIEW", "INDEX")
+        if what == "INDEX":
+            cursor.accept("CONCURRENTLY")
         if_exists = cursor.accept("IF", "EXISTS")
         if what == "CONNECTOR":
             return ast.DropConnector(cursor.name(), if_exists)
         if what == "TYPE":
             return ast.DropType(cursor.name(), if_exists)
-        return ast.DropSource(cast("SourceKind", what), self._source_name(), if_exists, cursor.accept("DELETE", "TOPIC"))
+        name = cursor.name() if what == "INDEX" else self._source_name()
+        delete_topic = what in ("STREAM", "TABLE") and cursor.accept("DELETE", "TOPIC")
+        cascade = not cursor.accept("RESTRICT") and cursor.accept("CASCADE")
+        if what == "INDEX":
+            return ast.DropIndex(name, if_exists)
+        return ast.DropSource(cast("SourceKind", what), name, if_exists, delete_topic or is_view, is_view, cascade)
 
     def _alter(self) -> Statement:
         cursor = self._cursor
-        if cursor.at("MATERIALIZED"):
-            raise cursor.unexpected("A materialized view cannot be altered. Drop it and create it again.")
-        what = cursor.one_of("STREAM", "TABLE", "SYSTEM")
+        what = "MATERIALIZED VIEW" if self._accept_view() else cursor.one_of("STREAM", "TABLE", "SYSTEM", "VIEW")
         if what == "SYSTEM":
             return ast.AlterSystem(cursor.string(), self._assigned_string())
-        return ast.AlterSource(cast("SourceKind", what), self._source_name(), cursor.separated(self._added_column))
+        if_exists, name = cursor.accept("IF", "EXISTS"), self._source_name()
+        if cursor.accept("RENAME", "TO"):
+            return ast.RenameView(what.lower(), name, self._source_name(), if_exists)
+        if if_exists or what not in ("STREAM", "TABLE"):
+            raise cursor.unexpected("Expected RENAME TO. To change a view's query or columns, use CREATE OR REPLACE.")
+        return ast.AlterSource(cast("SourceKind", what), name, cursor.separated(self._added_column))
 
     def _added_column(self) -> ast.ColumnDefinition:
         cursor = self._cursor
@@ -232,6 +273,8 @@ class StatementParser:
         cursor = self._cursor
         if cursor.accept("CONNECTOR", "PLUGINS"):
             return ast.Show("CONNECTOR PLUGINS")
+        if cursor.accept("INDEXES"):
+            return ast.Show("INDEXES")
         if cursor.accept("VIEWS") or cursor.accept("MATERIALIZED", "VIEWS"):
             return ast.Show("VIEWS")
         scope = cursor.take().key if cursor.peek().key in ("ALL", "SOURCE", "SINK") else None

@@ -71,6 +71,41 @@ class CreateView(Statement):
 
 
 @dataclass(frozen=True)
+class CreatePlainView(Statement):
+    """`CREATE VIEW`."""
+
+    name: str
+    query: Query
+    or_replace: bool = False
+    if_not_exists: bool = False
+
+
+@dataclass(frozen=True)
+class RenameView(Statement):
+    """`noun` is view or materialized view. As in PostgreSQL, table stands for both."""
+
+    noun: str
+    name: str
+    new_name: str
+    if_exists: bool = False
+
+
+@dataclass(frozen=True)
+class CreateIndex(Statement):
+    name: str | None
+    view: str
+    columns: tuple[str, ...]
+    is_unique: bool = False
+    if_not_exists: bool = False
+
+
+@dataclass(frozen=True)
+class DropIndex(Statement):
+    name: str
+    if_exists: bool = False
+
+
+@dataclass(frozen=True)
 class RefreshView(Statement):
     """Waits until a view has processed the records that exist now."""
 
@@ -98,11 +133,14 @@ class InsertValues(Statement):
 
 @dataclass(frozen=True)
 class DropSource(Statement):
-    kind: SourceKind
+    """A plain view has the kind VIEW. A materialized view is a TABLE with `is_view`."""
+
+    kind: SourceKind | typing.Literal["VIEW"]
     name: str
     if_exists: bool = False
     delete_topic: bool = False
     is_view: bool = False
+    cascade: bool = False
 
 
 @dataclass(frozen=True)

@@ -119,10 +119,10 @@ class MemoryEngine:
         self.catalog = command.catalog
         if (topic := command.create_topic) is not None:
             self.topics[topic.name] = MemoryTopic(TopicInfo(topic.partitions, topic.replicas or 1))
-        if command.delete_topic is not None:
-            self.topics.pop(command.delete_topic, None)
-        for subject in command.delete_subjects:
-            self.registry.delete_subject(subject)
+        for name, subjects in command.delete_topics.items():
+            self.topics.pop(name, None)
+            for subject in subjects:
+                self.registry.delete_subject(subject)
         for query_id in command.stop:
             self.queries.pop(query_id).driver.close()
         if command.start is not None:

@@ -43,6 +43,14 @@ class _CheckedSource:
         raise AssertionError("the translation is never executed")
 
 
+def result_columns(query: ast.Query, sources: Callable[[ast.SourceRef], ViewSource], functions: Functions) -> tuple[Column, ...]:
+    """Check any query without running it. Raises SqlError."""
+    try:
+        return translate_query(query, lambda name: _CheckedSource(sources(name)), Program(functions, Run())).columns
+    except RecursionError:
+        raise too_many_steps() from None
+
+
 def plan_view(
     query: ast.Query, sources: Callable[[ast.SourceRef], ViewSource], functions: Functions, *, retention_ms: int | None = None
 ) -> ViewPlan:

@@ -1,0 +1,76 @@
+"""Rewrites the names in a query's FROM clauses: to pin them, to follow a rename, and to expand plain views."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import fields, replace
+from typing import Any
+
+from odradek.sql.catalog.catalog import Catalog
+from odradek.sql.dialect import Dialect
+from odradek.sql.errors import LimitExceeded, SqlError
+from odradek.sql.syntax.expressions import Node
+from odradek.sql.syntax.queries import Query, Select, SourceRef, Subquery, Union
+
+# Views that each read the previous one twice would double a query at every level.
+EXPANSIONS_MAX = 250
+
+
+def map_references(query: Query, change: Callable[[SourceRef], SourceRef | Subquery]) -> Query:
+    """Apply `change` to each name that does not refer to a CTE."""
+
+    def visit(value: Any, ctes: frozenset[str]) -> Any:
+        if isinstance(value, SourceRef):
+            return value if value.schema is None and value.name.upper() in ctes else change(value)
+        if isinstance(value, Select | Union) and value.ctes:
+            tables = []
+            for table in value.ctes:
+                with_itself = ctes | {table.name.upper()}
+                tables.append(visit(table, with_itself if table.is_recursive else ctes))
+                ctes = with_itself
+            return replace(visit(replace(value, ctes=()), ctes), ctes=tuple(tables))
+        if isinstance(value, Node):
+            return replace(value, **{field.name: visit(getattr(value, field.name), ctes) for field in fields(value)})
+        return tuple([visit(item, ctes) for item in value]) if type(value) is tuple else value
+
+    try:
+        result: Query = visit(query, frozenset())
+    except RecursionError:
+        raise LimitExceeded("The query is nested too deeply.") from None
+    return result
+
+
+def pinned(reference: SourceRef, name: str, *, is_topic: bool = False) -> SourceRef:
+    """Return a reference to exactly this name, which no CTE can hide. Its columns keep their qualifier."""
+    alias = reference.alias or (None if reference.name == name else reference.name)
+    return SourceRef(name, alias, written=name if is_topic else "", schema="")
+
+
+def plain_view_name(reference: SourceRef, catalog: Catalog, is_topic: Callable[[str], bool]) -> str | None:
+    """As for any source, a topic precedes a name that matches only in another case."""
+    if reference.schema or reference.is_topic or reference.name in catalog.sources:
+        return None
+    if reference.name in catalog.plain_views:
+        return reference.name
+    similar = [name for name in catalog.plain_views if name.upper() == reference.name.upper()]
+    return similar[0] if len(similar) == 1 and not is_topic(reference.written or reference.name) else None
+
+
+def expand_views(query: Query, catalog: Catalog, dialect: Dialect, is_topic: Callable[[str], bool]) -> Query:
+    """Replace each plain view with its query. The reader therefore needs the permissions for what that reads."""
+    count = 0
+
+    def expand(reference: SourceRef) -> SourceRef | Subquery:
+        nonlocal count
+        if (name := plain_view_name(reference, catalog, is_topic)) is None:
+            return reference
+        if (count := count + 1) > EXPANSIONS_MAX:
+            raise LimitExceeded(f"The query reads views more than {EXPANSIONS_MAX} times.", hint="Materialize one of them.")
+        view = catalog.plain_views[name]
+        if view.dialect != dialect:
+            statements = " ".join(f"SET '{setting}' = '{value}';" for setting, value in view.dialect.settings.items())
+            message = f"The view {name} was created in another dialect or time zone."
+            raise SqlError(message, reference.position, f"Run {statements} first.")
+        return Subquery(map_references(view.query, expand), reference.alias or reference.name, position=reference.position)
+
+    return map_references(query, expand) if catalog.plain_views else query

@@ -1,0 +1,50 @@
+"""Plans CREATE VIEW. A plain view is a stored query, and has no topic and no state."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Final
+
+from odradek.sql.catalog.catalog import Catalog, PlainView
+from odradek.sql.errors import SqlError
+from odradek.sql.planner.command import Command, command_id
+from odradek.sql.planner.environment import Facts
+from odradek.sql.planner.view_sources import ViewSources
+from odradek.sql.syntax.parser import parse_type
+from odradek.sql.syntax.statements import CreatePlainView
+from odradek.sql.types.schema import Column
+from odradek.sql.types.sql_types import backquoted
+from odradek.sql.views.planning import result_columns
+
+_COLUMNS: Final = "plan/columns"
+
+
+def create_plain_view(statement: CreatePlainView, catalog: Catalog, facts: Facts) -> Command:
+    name, identifier = statement.name, command_id("view", statement.name, "create")
+    sources = ViewSources(catalog, facts)
+    query = sources.pin(statement.query)
+    if _COLUMNS not in facts.recorded:
+        found = result_columns(sources.expand(statement.query), sources.find, facts.functions.with_settings(facts.dialect.settings))
+        facts.recorded[_COLUMNS] = [[one.name, str(one.type), one.label] for one in found]
+    columns = tuple(Column(column, parse_type(text), label=label) for column, text, label in facts.recorded[_COLUMNS])
+    view = PlainView(name, query, columns, tuple(sorted(sources.topics)), facts.dialect)
+    if (old := catalog.plain_views.get(name)) is not None:
+        if (old.query, old.dialect) == (view.query, view.dialect):
+            message = f"View {backquoted(name)} is unchanged."
+            return Command(catalog, identifier, message, message)
+        if not statement.or_replace:
+            raise SqlError(f"The view {name} already exists.", statement.position, "Use CREATE OR REPLACE VIEW.")
+        catalog.check_acyclic(name, sources.names)
+        _check_dependents(old, view, catalog)
+    parents = {**catalog.parents, name: tuple(sorted(sources.names))}
+    return Command(replace(catalog, plain_views={**catalog.plain_views, name: view}, parents=parents), identifier, f"Created view {name}")
+
+
+def _check_dependents(old: PlainView, new: PlainView, catalog: Catalog) -> None:
+    dependents = catalog.downstream(old.name)
+    hint = "Create it under another name, and replace the views that read it. Or use DROP VIEW ... CASCADE."
+    if materialized := [name for name in dependents if name not in catalog.plain_views]:
+        message = f"Cannot replace the view {old.name}: the state of {', '.join(materialized)} was computed with its current query."
+        raise SqlError(message, hint=hint)
+    if dependents and new.columns[: len(old.columns)] != old.columns:
+        raise SqlError(f"The view {old.name} can only gain columns at its end, because {', '.join(dependents)} reads it.", hint=hint)
