@@ -20,6 +20,7 @@ from odradek.config.setting import Setting
 from odradek.config.settings import Settings
 from odradek.config.validators import OneOfAnyCase
 from odradek.config.value_text import given_text
+from odradek.sql.dialect import DIALECT_SETTING, TIME_ZONE_SETTING, Dialect, zone_named
 from odradek.sql.errors import SqlError
 from odradek.streams.settings import StreamsSettings
 
@@ -104,8 +105,17 @@ ARITHMETIC = string(
     "With `ksqldb`, integers wrap around and STDDEV_SAMP is the variance.",
     validator=OneOfAnyCase(("exact", "ksqldb")),
 )
+DIALECT = string(
+    DIALECT_SETTING,
+    "ksqldb",
+    "With `standard`, a query gives PostgreSQL's result or an error.",
+    validator=OneOfAnyCase(("ksqldb", "standard")),
+)
+TIME_ZONE = string(TIME_ZONE_SETTING, "UTC", "The time zone of the standard dialect.")
 # The planner reads these. A command records their values, so that it is planned in the same way on every server.
 PLANNING: Final[tuple[Setting[object], ...]] = (
+    DIALECT,
+    TIME_ZONE,
     ARITHMETIC,
     string("ksql.output.topic.name.prefix", "", "The prefix of the topics that CREATE ... AS names itself."),
     string("ksql.persistence.default.format.key", "KAFKA", "The default KEY_FORMAT."),
@@ -208,6 +218,7 @@ class SqlSettings:
                     raise SettingError(f"there is no setting {name!r}" + (f"; did you mean {meant}?" if meant in SQL_SETTINGS else ""))
                 self.streams[name] = text
         self._check()
+        self.dialect = Dialect(True, self[TIME_ZONE]) if self[DIALECT].lower() == "standard" else Dialect()
 
     def _check(self) -> None:
         self.streams["auto.offset.reset"] = self.streams["auto.offset.reset"].lower()
@@ -227,6 +238,10 @@ class SqlSettings:
                 compile_pattern("|".join(self[setting]))
             except re.error as error:
                 raise SettingError(f"{setting.name} has an invalid regular expression: {error}") from error
+        try:
+            zone_named(self[TIME_ZONE])
+        except ValueError as error:
+            raise SettingError(f"{TIME_ZONE.name} is invalid: {error}") from error
         self.validated_streams = StreamsSettings("sql", self.streams)
 
     def __getitem__(self, setting: Setting[T]) -> T:
@@ -241,8 +256,9 @@ class SqlSettings:
 
     @property
     def planning(self) -> dict[str, str]:
-        """The settings that influence a plan."""
-        return {one.name: given_text(one.name, value) for one in (SERVICE_ID, *PLANNING) if (value := self[one]) is not None}
+        """The settings that influence a plan. Commands in ksqlDB's dialect stay equal to those of earlier releases."""
+        recorded = [one for one in (SERVICE_ID, *PLANNING) if self.dialect.is_standard or one not in (DIALECT, TIME_ZONE)]
+        return {one.name: given_text(one.name, value) for one in recorded if (value := self[one]) is not None}
 
     @property
     def topic_prefix(self) -> str:
