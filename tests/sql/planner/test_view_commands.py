@@ -10,6 +10,7 @@ from odradek.sql.errors import SqlError
 from odradek.sql.testing.engine import MemoryEngine
 from odradek.sql.testing.scripts import run_file
 
+REPLACE = "CREATE OR REPLACE MATERIALIZED VIEW"
 SCRIPT = """
 CREATE TABLE t (id INT PRIMARY KEY, g STRING) WITH (KAFKA_TOPIC='t', FORMAT='JSON');
 CREATE MATERIALIZED VIEW v AS SELECT * FROM t;
@@ -55,7 +56,17 @@ def engine():
         ("CREATE MATERIALIZED VIEW x WITH (KAFKA_TOPIC='t') AS SELECT * FROM v", "needs its own topic"),
         ("CREATE MATERIALIZED VIEW x WITH (FORMAT='PROTOBUF') AS SELECT * FROM t", "one of JSON, AVRO"),
         ("CREATE MATERIALIZED VIEW x WITH (RETENTION_MS=5) AS SELECT * FROM t", "Did you mean `RETENTION`"),
-        ("CREATE OR REPLACE MATERIALIZED VIEW w AS SELECT g FROM t", "DROP MATERIALIZED VIEW W first"),
+        ("CREATE MATERIALIZED VIEW w AS SELECT g FROM t", "Use CREATE OR REPLACE"),
+        (f"{REPLACE} w AS SELECT g FROM t", "key of W from (NAME STRING) to none"),
+        (f"{REPLACE} w AS SELECT g AS name, MIN(g) AS n FROM t GROUP BY g", "type of N from BIGINT to STRING"),
+        (f"{REPLACE} v AS SELECT id, g AS h FROM t", "materialized view W uses the column G of V"),
+        (f"CREATE INDEX i ON w (n); {REPLACE} w AS SELECT g AS name, MIN(id) m FROM t GROUP BY g", "index I uses the column N"),
+        (f"{REPLACE} v AS SELECT * FROM t WHERE g IN (SELECT name FROM w)", "depend on itself"),
+        (f"{REPLACE} v AS SELECT * FROM v", "depend on itself"),
+        (f"{REPLACE} x WITH (FORMAT='AVRO') AS SELECT id FROM t; {REPLACE} x AS SELECT id::BIGINT id FROM t", "from INTEGER to BIGINT"),
+        (f"{REPLACE} v WITH (FORMAT='AVRO') AS SELECT * FROM t", "cannot change FORMAT"),
+        (f"{REPLACE} v WITH (KAFKA_TOPIC='x') AS SELECT * FROM t", "cannot change KAFKA_TOPIC"),
+        (f"{REPLACE} v WITH (PARTITIONS=2) AS SELECT * FROM t", "topic has 1"),
         ("CREATE OR REPLACE TABLE v AS SELECT * FROM t", "A materialized view with the same name"),
         ("CREATE TABLE x WITH (KAFKA_TOPIC='V') AS SELECT * FROM t", "Only the materialized view V"),
         ("CREATE TABLE x AS SELECT COUNT(*) FROM t", "CREATE MATERIALIZED VIEW can keep"),
@@ -154,3 +165,29 @@ def test_cascade_drops_all_dependents_and_only_the_topics_of_views(engine):
     """)
 
     assert (engine.catalog, engine.queries, engine.topics.keys() & set("tVWXC")) == (Catalog(), {}, {"t", "C"})
+
+
+@pytest.mark.parametrize(("name", "wide"), [("JSON", 5_000_000_000), ("AVRO", 5)])
+def test_a_dependent_continues_when_a_replacement_changes_other_columns(engine, name, wide):
+    engine.run(f"""
+        INSERT INTO t VALUES (1, 'a'), (2, 'b');
+        CREATE MATERIALIZED VIEW x WITH (FORMAT='{name}') AS SELECT id, 0 AS gone, g, 1 AS wide FROM t;
+        CREATE MATERIALIZED VIEW y AS SELECT g FROM x;
+        {REPLACE} x AS SELECT 'new' AS added, id, {wide} AS wide, UCASE(g) AS g FROM t WHERE id > 1;
+        CREATE MATERIALIZED VIEW z AS SELECT * FROM x;
+    """)
+
+    assert (engine.rows("Y"), engine.rows("Z"), engine.failures) == ([("B",)], [("new", 2, wide, "B")], [])
+
+
+@pytest.mark.parametrize("old", ["SELECT id + 0 AS id, g, 1 AS n FROM t", "SELECT id + 0 AS id, g, 1 AS n FROM t GROUP BY 1, 2"])
+def test_a_replacement_keeps_the_key_although_it_has_a_shorter_one(engine, old):
+    engine.run(f"""
+        INSERT INTO t VALUES (1, 'a');
+        CREATE MATERIALIZED VIEW x AS {old};
+        {REPLACE} x AS SELECT id, g, 1 AS n FROM t;
+    """)
+    assert len(engine.topics["X"].records) == 1
+
+    engine.run("INSERT INTO t VALUES (1, 'b')")
+    assert engine.rows("X") == [(1, "b", 1)]

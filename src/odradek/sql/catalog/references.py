@@ -67,9 +67,9 @@ def expand_views(query: Query, catalog: Catalog, dialect: Dialect, is_topic: Cal
         if (count := count + 1) > EXPANSIONS_MAX:
             raise LimitExceeded(f"The query reads views more than {EXPANSIONS_MAX} times.", hint="Materialize one of them.")
         view = catalog.plain_views[name]
-        if view.dialect != dialect:
+        if view.dialect.is_standard != dialect.is_standard:
             statements = " ".join(f"SET '{setting}' = '{value}';" for setting, value in view.dialect.settings.items())
-            message = f"The view {name} was created in another dialect or time zone."
+            message = f"The view {name} was created in another dialect."
             raise SqlError(message, reference.position, f"Run {statements} first.")
         return Subquery(map_references(view.query, expand), reference.alias or reference.name, position=reference.position)
 

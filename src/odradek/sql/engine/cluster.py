@@ -20,7 +20,7 @@ from odradek.serde.registry_client import RegistryClient, registry_path
 from odradek.sql.engine.errors import KafkaDenied, Unavailable
 from odradek.sql.engine.settings import COMMAND_REPLICAS, COMMAND_TIMEOUT_MS, REGISTRY_URL, SERVICE_ID, SqlSettings
 from odradek.sql.errors import SqlError, nearest
-from odradek.sql.planner.environment import TopicInfo
+from odradek.sql.planner.environment import TopicHistory, TopicInfo
 from odradek.streams.settings import StreamsSettings
 
 log = logging.getLogger("odradek.sql")
@@ -115,6 +115,15 @@ class Cluster:
         """The ids of those topics that exist. Brokers before Kafka 2.8 have none."""
         found = (await self.admin.describe_topics(sorted(set(topics)))).topics
         return {name: topic.topic_id.hex() for name, topic in found.items() if topic.topic_id != ZERO_UUID}
+
+    async def topic_histories(self, topics: Collection[str]) -> dict[str, TopicHistory]:
+        ids, starts = await self.topic_ids(topics), await self.start_offsets(await self.partitions(topics))
+        found = {}
+        for topic in topics:
+            policy = (await self.retention_settings(topic, ["cleanup.policy"])).get("cleanup.policy") or ""
+            deleted = sum(offset for partition, offset in starts.items() if partition.topic == topic)
+            found[topic] = TopicHistory(ids.get(topic), deleted, "compact" in policy)
+        return found
 
     async def existing_partitions(self, topics: Collection[str], is_visible: Callable[[str], bool]) -> list[TopicPartition]:
         """Raises SqlError if a topic is missing."""

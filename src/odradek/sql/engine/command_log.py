@@ -15,9 +15,10 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import AsyncExitStack, asynccontextmanager
 from typing import Final, final
 
+from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import StartRefused
 from odradek.base.identifiers import LATEST_TIMESTAMP
-from odradek.client import ClientError, ConsumerRecord, NewTopic, Producer, TopicPartition
+from odradek.client import BrokerError, ClientError, ConsumerRecord, Fenced, NewTopic, Producer, TopicPartition, TransactionAborted
 from odradek.client.history.core.divergence import LogDiverged
 from odradek.client.services.state_topics import StateTopics
 from odradek.sql.engine.cluster import Cluster
@@ -27,6 +28,12 @@ log = logging.getLogger("odradek.sql")
 
 _KEEPS_EVERYTHING: Final = {"cleanup.policy": "delete", "retention.ms": "-1", "retention.bytes": "-1"}
 _CHECK_S: Final = 0.5
+_FENCING: Final = (ErrorCode.PRODUCER_FENCED, ErrorCode.INVALID_PRODUCER_EPOCH, ErrorCode.INVALID_TXN_STATE)
+
+
+def is_fenced(error: Exception) -> bool:
+    """Whether another writer has ended the transaction."""
+    return isinstance(error, Fenced | TransactionAborted) or (isinstance(error, BrokerError) and error.code in _FENCING)
 
 
 @final
@@ -35,16 +42,22 @@ class Append:
 
     def __init__(self, producer: Producer, topic: str, number: int) -> None:
         self.number = number
-        self._producer = producer
+        self.producer = producer
         self._topic = topic
+        self._has_begun = False
+
+    def begin(self) -> None:
+        if not self._has_begun:
+            self.producer.begin_transaction()
+            self._has_begun = True
 
     async def send(self, command_id: str, value: bytes) -> None:
         """Once this returns, no other command can get the same number, even if this one is aborted."""
-        self._producer.begin_transaction()
-        await self._producer.send(self._topic, value, key=json.dumps(command_id).encode(), partition=0)
+        self.begin()
+        await self.producer.send(self._topic, value, key=json.dumps(command_id).encode(), partition=0)
 
     async def commit(self) -> None:
-        await self._producer.commit_transaction()
+        await self.producer.commit_transaction()
 
 
 @final
@@ -53,6 +66,8 @@ class CommandLog:
 
     def __init__(self, cluster: Cluster, on_record: Callable[[ConsumerRecord], None]) -> None:
         self.topic = f"{cluster.settings.topic_prefix}_command_topic"
+        # Keeps the writers of one engine from fencing each other.
+        self.lock = asyncio.Lock()
         self._partition = TopicPartition(self.topic, 0)
         self._cluster = cluster
         self._on_record = on_record
@@ -171,14 +186,14 @@ class CommandLog:
                 await self.wait_until_current()
 
     @asynccontextmanager
-    async def appending(self) -> AsyncIterator[Append]:
+    async def appending(self, settings: dict[str, object] | None = None) -> AsyncIterator[Append]:
         """Become the only writer, and catch up. Leaving the block without a commit aborts the record."""
         await self.wait_until_current()
         await self.open(create=True)
         reader = self._reader
         assert reader is not None
         writing = {"transactional.id": self._cluster.settings[SERVICE_ID], "acks": "all", "enable.idempotence": True}
-        async with self._cluster.new_producer(writing) as producer:
+        async with self._cluster.new_producer(writing | (settings or {})) as producer:
             await reader.reached({})
             end = (await reader.consumer.offsets_at(LATEST_TIMESTAMP))[self._partition]
             await reader.reached({self._partition: end})

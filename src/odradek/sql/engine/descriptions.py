@@ -26,7 +26,7 @@ from odradek.sql.engine.view_progress import ViewProgress
 from odradek.sql.errors import SqlError, nearest
 from odradek.sql.json_values import field_json, type_json
 from odradek.sql.planner.commands import plan_command
-from odradek.sql.planner.view_commands import ViewQueryPlan
+from odradek.sql.planner.view_query import ViewQueryPlan
 from odradek.sql.syntax.formatting import format_statement
 from odradek.sql.syntax.statements import CreateAsSelect, CreateView, Describe, Explain, InsertSelect, QueryStatement, Show
 from odradek.streams.assignment.task_id import HostInfo
@@ -315,10 +315,14 @@ class Descriptions:
         progress = (runner and runner.view) or ViewProgress(cluster, group, plan)
         topics = [one for one in plan.topics if query.id in self._state.deployments or self._permissions.sees_topic(one)]
         lag, percent = await progress.measure()
-        if state == "RUNNING" and runner is None and not await cluster.member_client_ids(group):
+        is_switching = self._services.state.phase_of(query.sink) == "SWITCHING"
+        if state == "RUNNING" and runner is None and not is_switching and not await cluster.member_client_ids(group):
             state = "STOPPED"
         elif state == "RUNNING" and runner is not None and progress.is_backfilling:
             state, percent = "BACKFILLING", min(percent, 99)
+        if deployment.phase != "LIVE":
+            is_failed = state != "PAUSED" and self._queries.replacement_problem(deployment)
+            state = f"REPLACEMENT {'ERROR' if is_failed else 'SWITCHING' if state == 'RUNNING' else state}"
         names = {"name": query.sink, "topic": plan.sink.topic, "queryId": query.id, "sourceTopics": topics}
         return names | {
             "state": state,

@@ -182,6 +182,8 @@ class Engine:
                 state, environment = services.state, session.permissions.environment(change.settings)
                 with as_sql_errors():
                     _, outcome = await asyncio.to_thread(plan_change, state, change, len(state.deployments), environment)
+                    if outcome.state.replacements:
+                        raise SqlError("A queries file can define a materialized view only once.", statement.position)
                     await perform(services, state, outcome, change)
                 services.adopt(outcome)
         except (OSError, UnicodeError, SqlError) as error:

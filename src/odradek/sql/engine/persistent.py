@@ -15,6 +15,7 @@ from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import OdradekError
 from odradek.sql.engine.cluster import ignoring
 from odradek.sql.engine.permissions import Permissions
+from odradek.sql.engine.replacement import Replacement
 from odradek.sql.engine.runner import QueryRunner
 from odradek.sql.engine.services import Services
 from odradek.sql.engine.state import Deployment
@@ -48,6 +49,7 @@ class PersistentQueries:
         self._services = services
         self._endpoint = endpoint
         self._runs_all = runs_all
+        self._replacements: dict[str, tuple[Replacement, asyncio.Task[None]]] = {}
         self._demanded: set[str] = set()
         self._is_open = False
         self._cleaned: set[str] = set()
@@ -74,6 +76,7 @@ class PersistentQueries:
                 task.cancel()
         for runner in self.runners.values():
             runner.stop()
+        self._reconcile_replacements(())
         await asyncio.gather(*self._tasks.values(), return_exceptions=True)
         self.runners.clear()
 
@@ -83,6 +86,8 @@ class PersistentQueries:
         state = self._services.state
         is_healthy = self._services.failure is None
         wanted = {name: one for name, one in state.deployments.items() if is_healthy and (self._runs_all or name in self._demanded)}
+        self._reconcile_replacements([name for name, one in wanted.items() if one.phase != "LIVE"])
+        wanted = {name: one for name, one in wanted.items() if state.phase_of(one.query.sink) != "SWITCHING"}
         for name, runner in list(self.runners.items()):
             old, new = runner.deployment, wanted.get(name)
             if new is None or new.record is not old.record or new.is_repartitioned != old.is_repartitioned:
@@ -96,6 +101,36 @@ class PersistentQueries:
         for application_id in state.retired.keys() - self._cleaned:
             self._cleaned.add(application_id)
             self._spawn(application_id, self._clean_up(application_id))
+
+    def _reconcile_replacements(self, query_ids: Collection[str]) -> None:
+        for query_id in self._replacements.keys() - query_ids:
+            self._replacements.pop(query_id)[1].cancel()
+        for query_id in query_ids - self._replacements.keys():
+            replacement, task_name = Replacement(self._services, self, query_id), f"replacement {query_id}"
+            self._spawn(task_name, replacement.run())
+            self._replacements[query_id] = replacement, self._tasks[task_name]
+
+    def replacement_problem(self, replacement: Deployment) -> str | None:
+        """Why a replacement makes no progress."""
+        query_id = replacement.query.id
+        if (runner := self.runners.get(query_id)) is not None and not runner.is_active:
+            return str(runner.errors[-1]["errorMessage"]) if runner.status == "ERROR" else "it is paused."
+        return self._replacements[query_id][0].failure if query_id in self._replacements else None
+
+    async def _await_replacements(self, view: str, permissions: Permissions) -> None:
+        """Wait for the replacements of a view and of those that feed it. Only a failure of its own is an error."""
+        while True:
+            pending = self._services.state.replacements
+            if (own := pending.get(view)) is not None and (problem := self.replacement_problem(own)):
+                if not await permissions.may_read(own.query.plan.topics):
+                    problem = "its owner sees the reason in SHOW VIEWS."
+                hint = f"The view keeps its previous query. TERMINATE {own.query.id} cancels the replacement."
+                raise SqlError(f"The replacement of {view} cannot finish: {problem}", hint=hint)
+            feeding = [pending[one.query.sink] for one in self.upstream([view]) if one.query.sink in pending]
+            if all(map(self.replacement_problem, feeding)):
+                return
+            self.demand([view])
+            await asyncio.sleep(_POLL_S)
 
     async def check_owners(self) -> None:
         for runner in list(self.runners.values()):
@@ -161,7 +196,10 @@ class PersistentQueries:
     def demand(self, sources: Iterable[str]) -> None:
         """Start the queries that feed these sources."""
         if not self._runs_all:
-            self._demanded.update(one.query.id for one in self.upstream(sources))
+            feeding, pending = self.upstream(sources), self._services.state.replacements
+            for replacement in [pending[one.query.sink] for one in feeding if one.query.sink in pending]:
+                feeding += [replacement, *self.upstream(replacement.query.sources)]
+            self._demanded.update(one.query.id for one in feeding)
             self.reconcile()
 
     async def catch_up(self, sources: Iterable[str]) -> None:
@@ -174,6 +212,7 @@ class PersistentQueries:
     async def refresh(self, view: str, permissions: Permissions) -> None:
         """Like `catch_up`, but raise SqlError if a query cannot catch up. A failed one is retried, as its cause may be gone."""
         self.demand([view])
+        await self._await_replacements(view, permissions)
         started_s = asyncio.get_running_loop().time()
         for query in (one.query for one in self.upstream([view])):
             runner = self.runners.get(query.id)

@@ -63,6 +63,17 @@ class QueryWarnings:
         return found
 
     def _known(self, query_id: str) -> list[str]:
+        state = self._services.state
+        deployment = state.deployments.get(query_id)
+        if deployment is None or (replacement := state.replacements.get(deployment.query.sink)) is None:
+            return self._of_runner(query_id)
+        problem = self._queries.replacement_problem(replacement)
+        if deployment is replacement:
+            return [f"the replacement cannot finish: {problem}"] if problem else []
+        progress = "cannot finish. SHOW VIEWS has the reason" if problem else "has not caught up yet"
+        return [f"these are the rows of the view's previous query, because its replacement {progress}.", *self._of_runner(query_id)]
+
+    def _of_runner(self, query_id: str) -> list[str]:
         runner = self._queries.runners.get(query_id)
         if runner is not None and runner.denial is not None:
             return [runner.denial]

@@ -14,12 +14,21 @@ from functools import partial
 from typing import Any, Final, TypeVar, final
 
 from odradek.base.backoff import Backoff, RestartDelays
-from odradek.client import ClientError
+from odradek.client import ClientError, NewTopic
 from odradek.client.history.table_watch import stored_warnings
 from odradek.security.sentences import who
+from odradek.sql.engine.cluster import Cluster
 from odradek.sql.engine.repartitioning import carry_over_progress, find_realignments
 from odradek.sql.engine.services import Services
-from odradek.sql.engine.settings import ERRORS_KEPT, RETRY_INITIAL_MS, RETRY_MAX_MS, SHUTDOWN_TIMEOUT_MS, VIEW_SETTINGS, SqlSettings
+from odradek.sql.engine.settings import (
+    ERRORS_KEPT,
+    QUERIES_FILE,
+    RETRY_INITIAL_MS,
+    RETRY_MAX_MS,
+    SHUTDOWN_TIMEOUT_MS,
+    VIEW_SETTINGS,
+    SqlSettings,
+)
 from odradek.sql.engine.state import Deployment
 from odradek.sql.engine.view_limits import look_up_limits
 from odradek.sql.engine.view_progress import ViewProgress
@@ -27,7 +36,7 @@ from odradek.sql.engine.visibility import allows
 from odradek.sql.errors import IncompleteChange, SqlError
 from odradek.sql.planner.realignment import Realignment
 from odradek.sql.planner.topology import RunnableQuery, build
-from odradek.sql.planner.view_commands import ViewQueryPlan
+from odradek.sql.planner.view_query import ViewQueryPlan, view_plan_of
 from odradek.sql.views.problems import total_counts
 from odradek.sql.views.topology import RunnableView
 from odradek.streams.assignment.partitions import PartitionCountChanged
@@ -90,7 +99,8 @@ def build_query(
     record_failure = services.processing_log.record_from_thread if needs_thread(deployment) else services.processing_log.record
     on_failure = partial(record_failure, deployment.query.id)
     if isinstance(plan, ViewQueryPlan):
-        return plan.build(deployment.application_id, streams, environment, log=on_failure)
+        staging_topic = None if deployment.phase == "LIVE" else deployment.staging_topic
+        return plan.build(deployment.application_id, streams, environment, log=on_failure, staging_topic=staging_topic)
     return build(plan, deployment.application_id, streams, environment, log=on_failure, realignments=realignments)
 
 
@@ -160,6 +170,8 @@ class QueryRunner:
         """Streams calls this before each batch. Another thread must not change the runner."""
         if not self.has_thread:
             self.check_owner()
+        if self.deployment.phase == "LIVE" and self._services.state.phase_of(self.deployment.query.sink) == "CATCHING_UP":
+            return True
         return self.denial is not None or self._is_paused() or (self.has_thread and bool(self._missing_permissions()))
 
     async def call_unless_busy(self, function: Callable[[Worker], T]) -> list[T]:
@@ -259,6 +271,10 @@ class QueryRunner:
         topology = query.app.topology()
         self.check_owner()
         environment = Environment(is_paused=self._is_held, isolates_workers=self.has_thread)
+        if self.view is not None and not services.settings[QUERIES_FILE]:
+            environment = replace(environment, confirm_assignment=partial(self._is_still_wanted, asyncio.get_running_loop()))
+        if deployment.is_replacement:
+            await _prepare_staging_topic(services.cluster, deployment)
         # More threads would give one user a larger share of the interpreter.
         settings = {**query.app.settings, "num.stream.threads": 1} if self.has_thread else query.app.settings
         instance = Instance(topology, StreamsSettings(deployment.application_id, settings), environment)
@@ -277,6 +293,11 @@ class QueryRunner:
             await asyncio.gather(*waits, return_exceptions=True)
             # Offsets from before a restore must not be committed.
             await instance.close(timeout_s=0 if services.commands.is_outdated else services.settings[SHUTDOWN_TIMEOUT_MS] / 1_000)
+
+    async def _is_still_wanted(self, loop: asyncio.AbstractEventLoop) -> bool:
+        """A replacement switches when the groups are empty. A server that joins one later must learn of that before it writes."""
+        check = self._unless_stopped(self._services.commands.catch_up())
+        return await asyncio.wrap_future(asyncio.run_coroutine_threadsafe(check, loop))
 
     async def _watch(self, instance: Instance) -> None:
         """Clear the error status once the query makes progress. In an embedded engine, return when another member joins the group."""
@@ -299,6 +320,17 @@ class QueryRunner:
         self.errors.append({"timestamp": time.time_ns() // 1_000_000, "errorMessage": message, "type": kind})
         log.error("a persistent query failed and will be restarted", extra={"query": query_id, "reason": message})
         self._services.processing_log.record_crash(query_id, message)
+
+
+async def _prepare_staging_topic(cluster: Cluster, deployment: Deployment) -> None:
+    """It is created only before the first commit, because a new one would lack rows."""
+    if deployment.phase == "LIVE":
+        await cluster.delete_topics([deployment.staging_topic])
+    elif not await cluster.committed_offsets(deployment.application_id):
+        plan = view_plan_of(deployment.query)
+        limit = await cluster.retention_settings(plan.sink.topic, ["max.message.bytes"])
+        settings = {"cleanup.policy": "compact"} | {name: value for name, value in limit.items() if value}
+        await cluster.create_topic(deployment.staging_topic, NewTopic(plan.partitions, await cluster.internal_replicas(), settings))
 
 
 async def _is_working(instance: Instance) -> bool:

@@ -5,9 +5,9 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections import deque
-from collections.abc import Awaitable, Callable, Collection
+from collections.abc import Awaitable, Callable, Coroutine
 from functools import lru_cache
-from typing import Any, Final, final
+from typing import Any, Final, TypeVar, final
 
 from odradek.base.errors import SettingError
 from odradek.client import ConsumerRecord
@@ -23,11 +23,13 @@ from odradek.sql.errors import SqlError
 from odradek.sql.formats.codecs import Formats
 from odradek.sql.formats.registry import HttpRegistry
 from odradek.sql.functions.registry import Functions
-from odradek.sql.planner.environment import Environment, TopicInfo
+from odradek.sql.planner.environment import Environment
 from odradek.web.access.access import Access
 from odradek.web.access.caller import Caller
 
 log = logging.getLogger("odradek.sql")
+
+T = TypeVar("T")
 
 # A writer looks for its own command among this many, after a commit whose result it did not learn. /status lists as many.
 _RECENT_MAX: Final = 1_000
@@ -85,15 +87,17 @@ class Services:
 
     def environment(self, settings: SqlSettings) -> Environment:
         """The environment for replays, with the server's own permissions. A statement uses `Permissions.environment`."""
-        return Environment(self.formats, self.functions, self._topic, settings.planning, topic_ids=self._topic_ids)
+        return Environment(
+            self.formats,
+            self.functions,
+            lambda name: self._blocking(self.cluster.topic(name)),
+            settings.planning,
+            topic_ids=lambda names: self._blocking(self.cluster.topic_ids([*names, self.commands.topic])),
+            topic_histories=lambda names: self._blocking(self.cluster.topic_histories(names)),
+        )
 
-    def _topic(self, name: str) -> TopicInfo | None:
+    def _blocking(self, lookup: Coroutine[Any, Any, T]) -> T:
         with as_sql_errors():
-            return asyncio.run_coroutine_threadsafe(self.cluster.topic(name), self._loop).result(self.cluster.timeout_s)
-
-    def _topic_ids(self, names: Collection[str]) -> dict[str, str]:
-        with as_sql_errors():
-            lookup = self.cluster.topic_ids([*names, self.commands.topic])
             return asyncio.run_coroutine_threadsafe(lookup, self._loop).result(self.cluster.timeout_s)
 
     def check_health(self) -> None:

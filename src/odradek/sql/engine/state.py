@@ -9,7 +9,8 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
-from typing import Any, Final
+from functools import cached_property
+from typing import Any, Final, Literal, TypeAlias
 
 import msgspec
 
@@ -20,6 +21,7 @@ from odradek.sql.errors import SqlError, nearest
 from odradek.sql.planner.command import Command
 from odradek.sql.planner.commands import plan_command
 from odradek.sql.planner.environment import Environment
+from odradek.sql.planner.replacing import switched
 from odradek.sql.planner.upgrades import outgrown_sources
 from odradek.sql.syntax.parser import parse_statement
 from odradek.sql.syntax.statements import ControlQuery, Statement
@@ -44,6 +46,9 @@ _CONTROL_MESSAGES: Final = {
 # This leaves space for the suffixes of internal topics, whose names can have 249 characters.
 _APPLICATION_ID_LENGTH_MAX: Final = 170
 
+# `engine.replacement` describes the phases of a view's replacement. Any other query is LIVE.
+Phase: TypeAlias = Literal["BACKFILLING", "CATCHING_UP", "SWITCHING", "LIVE"]
+
 
 class CommandRecord(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     """`sequence` counts the earlier commands, which reveals lost ones. `number` is the n of a query id, and `id` identifies the write."""
@@ -59,6 +64,8 @@ class CommandRecord(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     # With Kafka's ACLs: the statement's `Caller.owner`, and the queries that ALL stands for.
     owner: str | None = None
     query_ids: list[str] | None = None
+    # In place of a statement: the query id of a replacement, and its next phase.
+    transition: tuple[str, Phase] | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -74,9 +81,16 @@ class Deployment:
     is_paused: bool = False
     # Whether the rows of its sources pass a repartition topic that has the partition count of its state.
     is_repartitioned: bool = False
+    phase: Phase = "LIVE"
+    is_replacement: bool = False
+
+    @property
+    def staging_topic(self) -> str:
+        """What a replacement writes until it is LIVE."""
+        return f"{self.application_id}-staging-changelog"
 
 
-@dataclass(frozen=True, slots=True, kw_only=True)
+@dataclass(frozen=True, kw_only=True)
 class State:
     """`retired` has the application ids of terminated queries, and whether they may have registry subjects. They are never reused."""
 
@@ -89,6 +103,17 @@ class State:
     origins: Mapping[str, frozenset[str]] = field(default_factory=dict)
     command_count: int = 0
     is_terminated: bool = False
+
+    @cached_property
+    def replacements(self) -> dict[str | None, Deployment]:
+        """The pending replacements, by the name of their view."""
+        return {one.query.sink: one for one in self.deployments.values() if one.phase != "LIVE"}
+
+    def phase_of(self, view: str | None) -> Phase:
+        return self.replacements[view].phase if view in self.replacements else "LIVE"
+
+    def replaced_by(self, replacement: Deployment) -> Deployment:
+        return next(one for one in self.deployments.values() if one.query.sink == replacement.query.sink and one.phase == "LIVE")
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -117,6 +142,8 @@ def replay(state: State, record: CommandRecord, environment: Environment, prefix
     """Apply a record. `prefix` starts the application ids. Raises SqlError."""
     if record.sequence != state.command_count:
         raise SqlError(f"it is command {record.sequence}, but {state.command_count} commands precede it, so the topic has lost records")
+    if record.transition is not None:
+        return _transition(replace(state, command_count=state.command_count + 1), *record.transition)
     if record.statement == TERMINATE_CLUSTER:
         ended = replace(_without(state, list(state.deployments)), is_terminated=True, command_count=state.command_count + 1)
         return Outcome(state=ended, command_id=TERMINATE_CLUSTER_ID, message="The KSQL server is being terminated.")
@@ -143,6 +170,18 @@ def decide(
         state = replace(state, deployments={**state.deployments, query.id: _deployed(state, query, record, prefix)})
     query_id = None if query is None else query.id
     return Outcome(state=state, command_id=command.command_id, message=command.message, query_id=query_id, command=command)
+
+
+def _transition(state: State, query_id: str, phase: Phase) -> Outcome:
+    new = replace(state.deployments[query_id], phase=phase)
+    if phase == "LIVE" and new.query.sink is not None:
+        old = state.replaced_by(new)
+        state = _without(state, [old.query.id])
+        owners = {**state.source_owners, new.query.sink: new.record.owner}
+        state = replace(state, catalog=switched(state.catalog, new.query), source_owners=owners)
+        new = replace(new, query=state.catalog.queries[query_id], is_paused=old.is_paused)
+    state = replace(state, deployments={**state.deployments, query_id: new})
+    return Outcome(state=state, command_id=f"replace/{query_id}/execute", message=f"The replacement is {phase}.")
 
 
 def _with_provenance(state: State, command: Command, owner: str | None) -> State:
@@ -178,7 +217,8 @@ def _deployed(state: State, query: PersistentQuery, record: CommandRecord, prefi
     taken = {one.application_id for one in state.deployments.values()}
     while application_id in taken or application_id in state.retired:
         application_id += f"_{record.number}"
-    return Deployment(query=query, application_id=application_id, record=record, uses_registry=uses_registry, needs=needs)
+    deployment = Deployment(query=query, application_id=application_id, record=record, uses_registry=uses_registry, needs=needs)
+    return replace(deployment, phase="BACKFILLING", is_replacement=True) if query.kind == "REPLACEMENT" else deployment
 
 
 def _definition(query: PersistentQuery, record: CommandRecord) -> object:
@@ -193,7 +233,7 @@ def check_readers(state: State) -> None:
             # This is one user's view of the state.
             continue
         names = outgrown_sources(deployment.query.plan, state.catalog.sources)
-        if names and deployment.query.kind == "VIEW":
+        if names and deployment.query.kind in ("VIEW", "REPLACEMENT"):
             message = f"The materialized view {deployment.query.sink} depends on the column types of {', '.join(names)}."
             raise SqlError(message, hint="Drop the view, widen the columns, and create it again.")
         if names and not deployment.is_paused:
@@ -218,7 +258,8 @@ def _control(state: State, statement: ControlQuery, scope: list[str] | None) -> 
         if deployment.query.kind == "SOURCE_TABLE" and action != "REPARTITION":
             raise SqlError(f"Cannot {action.lower()} query '{deployment.query.id}' because it is linked to a source table.")
         query_ids = [deployment.query.id]
-    message, views = _CONTROL_MESSAGES[action], [name for name in query_ids if state.deployments[name].query.kind == "VIEW"]
+    kinds = ("VIEW",) if action == "TERMINATE" else ("VIEW", "REPLACEMENT")
+    message, views = _CONTROL_MESSAGES[action], [name for name in query_ids if state.deployments[name].query.kind in kinds]
     if views and action in ("TERMINATE", "REPARTITION"):
         if statement.query_id is not None:
             hint = "Use PAUSE or DROP MATERIALIZED VIEW." if action == "TERMINATE" else "A view reads new partitions automatically."

@@ -36,6 +36,8 @@ _KEYS_PER_TURN: Final = 20
 _RETRIES_S: Final = Backoff(0.05, 0.5)
 # The first pull query after a query has started waits this long for it, so that it does not see a table that is merely still empty.
 _FIRST_CATCH_UP_MS: Final = 5_000
+# A read waits this long for a view to switch to its replacement, and then reads the view's topic instead.
+_SWITCH_WAIT_S: Final = 5.0
 
 
 @final
@@ -50,6 +52,11 @@ class Tables:
     async def prepare(self, sources: Collection[str], settings: SqlSettings, warnings: list[str]) -> None:
         """Start the queries that feed these sources if necessary, and let them catch up."""
         self._queries.demand(sources)
+        if self._services.state.replacements:
+            with suppress(TimeoutError):
+                async with asyncio.timeout(_SWITCH_WAIT_S):
+                    while any(self._services.state.phase_of(name) == "SWITCHING" for name in sources):
+                        await asyncio.sleep(_RETRIES_S.after(0))
         cold = [runner for name in sources if (runner := self._runner(name)) is not None and not runner.is_warm]
         if not (wait_ms := settings[CATCH_UP_MS] or (_FIRST_CATCH_UP_MS if cold else 0)):
             return
@@ -115,18 +122,22 @@ class Tables:
     async def scan(self, source: Source, settings: SqlSettings, keys: KeyRange | None = None) -> AsyncIterator[list[Row]]:
         """Yield at least the rows with these keys. The pages are read at different times, so the result is not a snapshot."""
         table = source.name
-        runner = self._runner(table)
+        # The runner that has returned the earlier pages.
+        runner: QueryRunner | None = None
 
         async def byte_ranges(running: Running) -> list[ByteRange]:
             return [ALL_KEYS] if keys is None or running.codec is None else keys.byte_ranges(running.codec.encode_key)
 
         async def next_page(part: ByteRange, cursor: bytes | None, running: Running) -> tuple[list[Row], bytes | None]:
-            if self._runner(table) is not runner:
+            nonlocal runner
+            current = self._runner(table)
+            if runner not in (None, current):
                 raise Unavailable(f"The table {table} was replaced during the query, so the result is incomplete.")
             assert running.query.table is not None
             query = Query(store=running.query.table.store, after=cursor, limit=_PAGE_ENTRIES, allows_stale=settings[STANDBY_READS])
             query = replace(query, key_from=part[0], key_before=part[1])
             page = await self._read(query, await running.router.partitions(query), running)
+            runner = current
             return _rows(running, page.entries), page.cursor
 
         for part in await self._retrying(source, settings, byte_ranges):
@@ -151,10 +162,14 @@ class Tables:
         deadline_s, delay_s = clock() + settings[PULL_TIMEOUT_MS] / 1_000, 0.0
         while True:
             runner = self._runner(table)
+            if self._services.state.phase_of(table) == "SWITCHING" and clock() < deadline_s:
+                await asyncio.sleep(delay_s := _RETRIES_S.after(delay_s))
+                continue
             if runner is None:
                 raise Unavailable("Materializing query has been stopped")
             # The read was authorized for the topic, and another user may have taken the name since.
-            if self._services.state.catalog.sources[table].topic != source.topic:
+            current = self._services.state.catalog.sources[table]
+            if current is not source and (current.topic != source.topic or (source.view and current.schema != source.schema)):
                 raise Unavailable(f"The table {table} was replaced during the query, so the result is incomplete.")
             reason = f"its query failed: {runner.errors[-1]['errorMessage']}" if runner.has_failed else "its query is starting"
             if runner.running is not None:

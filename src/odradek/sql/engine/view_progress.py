@@ -11,7 +11,7 @@ from typing import Final, final
 
 from odradek.client import ClientError, TopicPartition
 from odradek.sql.engine.cluster import Cluster
-from odradek.sql.planner.view_commands import ViewQueryPlan
+from odradek.sql.planner.view_query import ViewQueryPlan
 from odradek.sql.views.exchange import TOPIC
 from odradek.sql.views.problems import FAILED, LATE, UNREADABLE, UNWRITABLE, committed_clock_ms, has_stored_work, total_counts, warnings_of
 from odradek.streams.runtime.offset_metadata import SKIPPED

@@ -15,12 +15,12 @@ from typing import TYPE_CHECKING, Final, final
 
 import msgspec
 
-from odradek.base.error_codes import ErrorCode
-from odradek.client import BrokerError, ClientError, Fenced, NewTopic, TransactionAborted
+from odradek.client import ClientError, NewTopic
 from odradek.client.history.core.divergence import LogDiverged
 from odradek.sql.catalog.model import Source
 from odradek.sql.engine.change_rules import audit_change, authorized_outcome
 from odradek.sql.engine.cluster import Cluster, as_sql_errors
+from odradek.sql.engine.command_log import is_fenced
 from odradek.sql.engine.errors import Unavailable
 from odradek.sql.engine.permissions import Permissions
 from odradek.sql.engine.settings import (
@@ -57,7 +57,6 @@ if TYPE_CHECKING:
 
 _ATTEMPTS_MAX: Final = 20
 _BACKOFF_S: Final = 0.05
-_FENCING: Final = (ErrorCode.PRODUCER_FENCED, ErrorCode.INVALID_PRODUCER_EPOCH, ErrorCode.INVALID_TXN_STATE)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -158,7 +157,7 @@ class Writer:
 
     def __init__(self, services: Services) -> None:
         self._services = services
-        self._lock = asyncio.Lock()
+        self._lock = services.commands.lock
 
     async def write(self, change: Change) -> Written:
         """Return once this engine has applied the command. Raises SqlError."""
@@ -191,8 +190,7 @@ class Writer:
                 async with asyncio.timeout(self._services.cluster.timeout_s):
                     return await self._attempt(change, attempts)
             except (ClientError, TimeoutError) as error:
-                is_fenced = isinstance(error, BrokerError) and error.code in _FENCING
-                if is_fenced or isinstance(error, Fenced | TransactionAborted | LogDiverged):
+                if is_fenced(error) or isinstance(error, LogDiverged):
                     await asyncio.sleep(random.uniform(0, _BACKOFF_S * (attempt + 1)))
                 elif attempts:
                     hint = "It may still take effect: check with SHOW STREAMS or SHOW QUERIES before you repeat it."
@@ -225,8 +223,8 @@ async def perform(services: Services, before: State, outcome: Outcome, change: C
     command, cluster, settings = outcome.command, services.cluster, change.settings
     if command is None:
         return []
-    is_view = command.start is not None and command.start.kind == "VIEW"
-    if is_view and command.start and command.created:
+    is_view = command.start is not None and command.start.kind in ("VIEW", "REPLACEMENT")
+    if command.start and command.start.kind == "VIEW" and command.created:
         await _check_view_topic(cluster, command.created.topic, outcome.state.deployments[command.start.id])
     await asyncio.to_thread(command.register_schemas, change.permissions.formats, dry_run=True)
     if (topic := command.create_topic) is not None:

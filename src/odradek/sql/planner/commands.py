@@ -22,6 +22,7 @@ from odradek.sql.planner.properties import CREATE_AS_PROPERTIES, CREATE_PROPERTI
 from odradek.sql.planner.queries import plan_persistent, plan_source_table
 from odradek.sql.planner.renaming import rename_view
 from odradek.sql.planner.repeats import repeated
+from odradek.sql.planner.replacing import check_used_columns
 from odradek.sql.planner.sinks import fitted_to, new_sink, persistent_plan
 from odradek.sql.planner.topics import topic_to_create
 from odradek.sql.planner.upgrades import check_plan_upgrade, check_source_upgrade
@@ -65,12 +66,14 @@ def plan_command(
     if facts is None and (message := repeated(statement, catalog)):
         return Command(catalog, "", message, message)
     command = _name_clash(statement, catalog) or _plan(statement, text, catalog, known, number)
-    if command.start is None:
-        return replace(command, facts=known.recorded)
-    if command.start.sink is not None:
-        command.catalog.check_topic_owner(command.start.sink)
-    query = replace(command.start, settings=env.settings, is_exact=EXACT_PLAN in known.recorded)
-    return replace(command, catalog=command.catalog.with_query(query), start=query, facts=known.recorded)
+    if command.start is not None:
+        if command.start.sink is not None:
+            command.catalog.check_topic_owner(command.start.sink)
+        query = replace(command.start, settings=env.settings, is_exact=EXACT_PLAN in known.recorded)
+        command = replace(command, catalog=command.catalog.with_query(query), start=query)
+    if not known.is_replay:
+        check_used_columns(command.catalog)
+    return replace(command, facts=known.recorded)
 
 
 def _plan(statement: Statement, text: str, catalog: Catalog, facts: Facts, number: int) -> Command:

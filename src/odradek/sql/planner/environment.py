@@ -26,6 +26,14 @@ class TopicInfo(NamedTuple):
     retention_ms: int | None = None
 
 
+class TopicHistory(NamedTuple):
+    """`deleted_offsets` is the sum of the start offsets."""
+
+    id: str | None
+    deleted_offsets: int
+    is_compacted: bool
+
+
 @dataclass(frozen=True)
 class Environment:
     """`topic` returns None for a topic that does not exist. `settings` are the server's, with the request's overrides applied."""
@@ -38,6 +46,7 @@ class Environment:
     infer_stream: Callable[[str], Source | None] = lambda name: None
     # Returns the ids of these topics and of the command topic, as far as they exist and have one.
     topic_ids: Callable[[Collection[str]], dict[str, str]] = lambda names: {}
+    topic_histories: Callable[[Collection[str]], dict[str, TopicHistory]] = lambda names: {}
 
 
 def is_true(value: object) -> bool:
@@ -86,6 +95,10 @@ class Facts:
     def topic_ids(self, names: Collection[str]) -> dict[str, str]:
         found: dict[str, str] = self._answer("topic-ids", lambda: {} if self.is_replay or not names else self._env.topic_ids(names))
         return found
+
+    def topic_histories(self, names: Collection[str]) -> dict[str, TopicHistory]:
+        found = self._answer("topic-histories", lambda: {} if self.is_replay else self._env.topic_histories(names))
+        return {name: TopicHistory(*history) for name, history in found.items()}
 
     def existing_topic(self, name: str) -> TopicInfo:
         if (info := self.topic(name)) is None:

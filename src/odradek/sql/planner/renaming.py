@@ -9,7 +9,7 @@ from odradek.sql.catalog.catalog import Catalog, PersistentQuery
 from odradek.sql.catalog.references import map_references, pinned
 from odradek.sql.errors import SqlError
 from odradek.sql.planner.command import Command, command_id
-from odradek.sql.planner.view_commands import ViewQueryPlan
+from odradek.sql.planner.view_query import ViewQueryPlan
 from odradek.sql.syntax.formatting import format_query, format_statement
 from odradek.sql.syntax.queries import Query, SourceRef
 from odradek.sql.syntax.statements import RenameView

@@ -7,7 +7,7 @@ from dataclasses import replace
 from odradek.sql.catalog.catalog import Catalog
 from odradek.sql.errors import SqlError
 from odradek.sql.syntax.parser import parse_statement, split_statements
-from odradek.sql.syntax.statements import AlterSource, CreateAsSelect, CreateSource, CreateType, CreateView, InsertSelect, Statement
+from odradek.sql.syntax.statements import AlterSource, CreateAsSelect, CreateSource, CreateType, InsertSelect, Statement
 from odradek.sql.types.sql_types import backquoted
 
 
@@ -18,8 +18,6 @@ def repeated(statement: Statement, catalog: Catalog) -> str | None:
     match statement:
         case CreateType() if catalog.types.get(statement.name) == statement.type:
             return f"Type {backquoted(statement.name)} is unchanged."
-        case CreateView() if (view := catalog.sources.get(statement.name)) and _plain(statement) in _parsed(view.statement, catalog):
-            return f"Materialized view {backquoted(view.name)} is unchanged."
         case InsertSelect():
             for query in catalog.writers(statement.name):
                 if statement in _parsed(query.statement, catalog):
@@ -45,8 +43,4 @@ def _parsed(text: str, catalog: Catalog) -> list[Statement]:
 
 
 def _plain(statement: Statement) -> Statement:
-    return (
-        replace(statement, or_replace=False, if_not_exists=False)
-        if isinstance(statement, CreateSource | CreateAsSelect | CreateView)
-        else statement
-    )
+    return replace(statement, or_replace=False, if_not_exists=False) if isinstance(statement, CreateSource | CreateAsSelect) else statement

@@ -2,23 +2,25 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, replace
 from typing import Any
 
 from odradek.sql.catalog.catalog import Catalog, PersistentQuery
 from odradek.sql.catalog.model import PSEUDO_NAMES, Source, ViewInfo
-from odradek.sql.catalog.plan import QueryPlan, Shape, Step
+from odradek.sql.catalog.plan import Shape, Step
+from odradek.sql.dialect import Dialect
 from odradek.sql.errors import SqlError
 from odradek.sql.formats.spec import FormatSpec
-from odradek.sql.planner.command import Command, command_id, id_part
+from odradek.sql.planner.command import Command, NewTopic, command_id, id_part
 from odradek.sql.planner.declarations import check_column_names
-from odradek.sql.planner.environment import VIEW_PLAN, Environment, Facts, TopicInfo
-from odradek.sql.planner.processing_log import ProcessingFailure
+from odradek.sql.planner.environment import VIEW_PLAN, Facts, TopicInfo
 from odradek.sql.planner.properties import VIEW_PROPERTIES, WithClause, part_name
 from odradek.sql.planner.queries import plan_source_table
+from odradek.sql.planner.replacing import check_input, inherited_sink
 from odradek.sql.planner.topics import topic_to_create
+from odradek.sql.planner.view_query import ViewQueryPlan, view_plan_of
 from odradek.sql.planner.view_sources import ViewSources
 from odradek.sql.syntax.formatting import format_query
 from odradek.sql.syntax.queries import Query
@@ -28,7 +30,6 @@ from odradek.sql.types.sql_types import backquoted
 from odradek.sql.views.plan import ViewPlan
 from odradek.sql.views.planning import plan_view
 from odradek.sql.views.stored_plan import dump_plan, load_plan
-from odradek.sql.views.topology import RunnableView, build_view
 
 
 @dataclass(frozen=True, eq=False)
@@ -42,45 +43,62 @@ class _Maintain(Step):
         return self.reads
 
 
-@dataclass(frozen=True, kw_only=True)
-class ViewQueryPlan(QueryPlan):
-    """A view as a persistent query. `partitions` divides its state, and so never changes."""
-
-    view: ViewPlan
-    sink: Source
-    partitions: int
-    # These two follow renames, unlike the names in `view`. The statement's names are pinned.
-    statement: CreateView
-    source_names: tuple[str, ...]
-    # The ids that its tables' topics and the command topic had at its creation.
-    topic_ids: Mapping[str, str] = field(default_factory=dict, compare=False)
-
-    @property
-    def sources(self) -> tuple[str, ...]:
-        return self.source_names
-
-    @property
-    def topics(self) -> tuple[str, ...]:
-        return tuple(self.view.topics)
-
-    def explain(self, counts: Mapping[str, int] | None = None) -> str:
-        return self.view.explain(counts)
-
-    def build(
-        self, application_id: str, settings: Mapping[str, Any], env: Environment, *, log: Callable[[ProcessingFailure], None]
-    ) -> RunnableView:
-        return build_view(self.view, self.sink, self.partitions, application_id, settings, env, log=log)
-
-
 def create_view(statement: CreateView, text: str, catalog: Catalog, facts: Facts, number: int) -> Command:
-    clause, name = WithClause(statement.properties, VIEW_PROPERTIES), statement.name
-    identifier = command_id("table", name, "create")
+    name, identifier = statement.name, command_id("table", statement.name, "create")
     if (existing := catalog.sources.get(name)) is not None:
         message = f"Cannot add materialized view {backquoted(name)}: A {existing.noun} with the same name already exists."
         if statement.if_not_exists:
             return Command(catalog, identifier, message, message)
-        hint = f"Its state belongs to its query, so it cannot be replaced. Run DROP MATERIALIZED VIEW {name} first, or use a new name."
-        raise SqlError(message, statement.position, hint if existing.view else None)
+        if existing.view and statement.or_replace:
+            return _replace_view(statement, text, catalog, facts, number)
+        if existing.view and _is_same(statement, catalog.materializing(name), catalog, facts):
+            return _unchanged(name, catalog)
+        raise SqlError(message, statement.position, "Use CREATE OR REPLACE to change it." if existing.view else None)
+    query, topic = _view_query(statement, text, catalog, facts, number)
+    plan = view_plan_of(query)
+    catalog, message = catalog.with_source(plan.sink, query.parents), f"Created materialized view {name}"
+    return Command(catalog, identifier, message, create_topic=topic, start=query, created=plan.sink, notices=plan.view.notices)
+
+
+def _replace_view(statement: CreateView, text: str, catalog: Catalog, facts: Facts, number: int) -> Command:
+    """Start a replacement, in place of a pending one. The catalog keeps the old view until the engine switches."""
+    name, identifier, pending = statement.name, command_id("table", statement.name, "create"), catalog.replacement(statement.name)
+    # A replay must not depend on this release's comparison.
+    is_new = VIEW_PLAN in facts.recorded
+    if not is_new and _is_same(statement, pending or catalog.materializing(name), catalog, facts):
+        return _unchanged(name, catalog)
+    stop = () if pending is None else (pending.id,)
+    catalog = catalog if pending is None else catalog.without_query(pending.id)
+    if not is_new and (facts.is_replay or _is_same(statement, catalog.materializing(name), catalog, facts)):
+        return Command(catalog, identifier, f"Cancelled the replacement of materialized view {name}", stop=stop)
+    query, topic = _view_query(statement, text, catalog, facts, number)
+    plan = view_plan_of(query)
+    if topic is not None:
+        raise SqlError(f"The view's topic {topic.name} was deleted.", hint="Drop the view and create it again.")
+    if not facts.is_replay:
+        catalog.check_acyclic(name, query.parents)
+        check_input(query, catalog, plan.histories)
+    message = f"Replacing materialized view {name}. REFRESH MATERIALIZED VIEW {name} waits for the switch; TERMINATE {query.id} cancels it."
+    start = replace(query, kind="REPLACEMENT")
+    return Command(catalog, identifier, message, start=start, stop=stop, created=plan.sink, notices=plan.view.notices)
+
+
+def _is_same(statement: CreateView, query: PersistentQuery | None, catalog: Catalog, facts: Facts) -> bool:
+    """Spacing and the case of keywords do not count, but the dialect, the time zone and what each name means do."""
+    if query is None or Dialect.of(query.settings) != facts.dialect:
+        return False
+    known = view_plan_of(query).statement
+    return known.properties == statement.properties and known.query == ViewSources(catalog, facts).pin(statement.query)
+
+
+def _unchanged(name: str, catalog: Catalog) -> Command:
+    message = f"Materialized view {backquoted(name)} is unchanged."
+    return Command(catalog, "", message, message)
+
+
+def _view_query(statement: CreateView, text: str, catalog: Catalog, facts: Facts, number: int) -> tuple[PersistentQuery, NewTopic | None]:
+    """Return the query that maintains the view, and its topic if that does not exist."""
+    clause, name = WithClause(statement.properties, VIEW_PROPERTIES), statement.name
     if VIEW_PLAN not in facts.recorded:
         facts.recorded[VIEW_PLAN] = _new_plan(statement, clause, catalog, facts)
     view = load_plan(facts.recorded[VIEW_PLAN])
@@ -89,13 +107,7 @@ def create_view(statement: CreateView, text: str, catalog: Catalog, facts: Facts
     pinned = replace(statement, query=named.pin(statement.query), or_replace=False, if_not_exists=False)
     # An earlier release could drop a source that only an unused CTE names.
     parents = tuple(sorted(named.names & {*catalog.plain_views, *(one.name for one in sources)}))
-    sink = _sink(statement, view, clause, text, facts)
-    if "KAFKA_TOPIC" not in clause and any(
-        one.topic == sink.topic and one.view and one.view.is_renamed for one in catalog.sources.values()
-    ):
-        sink = replace(sink, topic=f"{sink.topic}_{number}")
-    if sink.topic in view.topics or any(one.topic == sink.topic for one in catalog.sources.values()):
-        raise SqlError(f"A view needs its own topic, but {sink.topic} is in use.", hint="Choose another name, or set KAFKA_TOPIC.")
+    sink = _placed(_sink(statement, view, clause, text, facts), view, clause, catalog, number)
     layout = facts.topic(sink.topic) or TopicInfo(1, max((facts.existing_topic(one).replicas for one in view.topics), default=-1))
     topic = topic_to_create(sink, clause, facts, layout)
     shape = Shape(sink.schema.values, sink.schema.keys, sink.key_format, None, True)
@@ -108,24 +120,35 @@ def create_view(statement: CreateView, text: str, catalog: Catalog, facts: Facts
         sink=sink,
         partitions=(topic or layout).partitions,
         topic_ids=topic_ids,
+        histories=facts.topic_histories(view.topics),
+        is_forced=clause.choice("FORCE", ("TRUE", "FALSE")) == "TRUE",
         statement=pinned,
         source_names=tuple(one.name for one in sources),
     )
-    return Command(
-        catalog.with_source(sink, parents),
-        identifier,
-        f"Created materialized view {name}",
-        create_topic=topic,
-        start=PersistentQuery(f"VIEW_{id_part(name)}_{number}", "VIEW", text, plan.sources, name, plan, parents=parents),
-        created=sink,
-        notices=tuple(view.notices),
-    )
+    return PersistentQuery(f"VIEW_{id_part(name)}_{number}", "VIEW", text, plan.sources, name, plan, parents=parents), topic
+
+
+def _placed(sink: Source, view: ViewPlan, clause: WithClause, catalog: Catalog, number: int) -> Source:
+    """Decide the view's topic. A renamed view keeps its topic, so the next view with its former name needs another."""
+    renamed_topics = {one.topic for one in catalog.sources.values() if one.view and one.view.is_renamed}
+    if (old := catalog.sources.get(sink.name)) is not None:
+        sink = inherited_sink(old, sink, clause)
+    elif "KAFKA_TOPIC" not in clause and sink.topic in renamed_topics:
+        sink = replace(sink, topic=f"{sink.topic}_{number}")
+    if old is not None and sink.topic in view.topics:
+        raise SqlError(f"The view {sink.name} cannot read its own topic, because it would depend on itself.")
+    if old is None and (sink.topic in view.topics or any(one.topic == sink.topic for one in catalog.sources.values())):
+        raise SqlError(f"A view needs its own topic, but {sink.topic} is in use.", hint="Choose another name, or set KAFKA_TOPIC.")
+    return sink
 
 
 def _new_plan(statement: CreateView, clause: WithClause, catalog: Catalog, facts: Facts) -> dict[str, Any]:
     """Return the stored plan, with the names of the declared sources. A replay does not call this."""
     sources = ViewSources(catalog, facts)
-    view = plan_view(sources.expand(statement.query), sources.find, facts.functions, retention_ms=clause.duration_ms("RETENTION"))
+    kept_key = [one.name for one in old.schema.keys] if (old := catalog.sources.get(statement.name)) else []
+    view = plan_view(
+        sources.expand(statement.query), sources.find, facts.functions, retention_ms=clause.duration_ms("RETENTION"), kept_key=kept_key
+    )
     return dump_plan(view) | {"sources": list(sources.declared)}
 
 

@@ -19,9 +19,10 @@ from odradek.sql.planner.commands import COMMAND_STATEMENTS, plan_command
 from odradek.sql.planner.environment import Environment, TopicInfo
 from odradek.sql.planner.insert_values import insert_records
 from odradek.sql.planner.processing_log import ProcessingFailure
+from odradek.sql.planner.replacing import switched
 from odradek.sql.planner.source_rows import key_reader, record_reader, source_columns
 from odradek.sql.planner.topology import RunnableQuery, build
-from odradek.sql.planner.view_commands import ViewQueryPlan
+from odradek.sql.planner.view_query import ViewQueryPlan, view_plan_of
 from odradek.sql.syntax.parser import StatementText, parse_statement, split_statements
 from odradek.sql.syntax.statements import ControlQuery, CreateSource, Define, InsertValues, RefreshView, SetProperty, Statement
 from odradek.sql.types.sql_types import Row
@@ -127,7 +128,23 @@ class MemoryEngine:
             self.queries.pop(query_id).driver.close()
         if command.start is not None:
             self._query_count += command.start.id not in command.stop
-            self._start(command.start)
+            (self._replace_view if command.start.kind == "REPLACEMENT" else self._start)(command.start)
+
+    def _replace_view(self, query: PersistentQuery) -> None:
+        """Backfill into an empty topic, and then write the difference to the real one."""
+        sink = view_plan_of(query).sink
+        topic, self.topics[sink.topic] = self.topics[sink.topic], MemoryTopic()
+        try:
+            self._start(query)
+        finally:
+            staged, self.topics[sink.topic] = self.topics[sink.topic], topic
+        (previous,) = self.catalog.writers(sink.name)
+        self.queries.pop(previous.id).driver.close()
+        self.catalog = switched(self.catalog.without_query(previous.id), query)
+        old, new = ({record.key: record.value for record in one.records} for one in (topic, staged))
+        for key in old | new:
+            if old.get(key) != new.get(key):
+                self.produce(sink.topic, key, new.get(key), self.now_ms)
 
     def _start(self, query: PersistentQuery) -> None:
         application_id = f"_confluent-ksql-{self.settings.get('ksql.service.id', 'default_')}query_{query.id}"

@@ -52,15 +52,23 @@ def result_columns(query: ast.Query, sources: Callable[[ast.SourceRef], ViewSour
 
 
 def plan_view(
-    query: ast.Query, sources: Callable[[ast.SourceRef], ViewSource], functions: Functions, *, retention_ms: int | None = None
+    query: ast.Query,
+    sources: Callable[[ast.SourceRef], ViewSource],
+    functions: Functions,
+    *,
+    retention_ms: int | None = None,
+    kept_key: Sequence[str] = (),
 ) -> ViewPlan:
-    """Raises SqlError. `retention_ms` applies to each GROUP BY that has a window or a time bucket."""
+    """Raises SqlError. `retention_ms` applies to each GROUP BY that has a window or a time bucket.
+
+    `kept_key` is the key of the view to replace, which the plan has too if it can.
+    """
     for node in nodes_of(query):
         _check_supported(node)
     find, shared = cache(sources), Shared(Algebra(functions), Program(functions, Run()), retention_ms)
     try:
         translate_query(query, lambda name: _CheckedSource(find(name)), shared.program)
-        plan = _plan(query, Translator(find, shared), shared.algebra)
+        plan = _plan(query, Translator(find, shared), shared.algebra, kept_key)
     except RecursionError:
         raise too_many_steps() from None
     if not plan.sources:
@@ -71,7 +79,7 @@ def plan_view(
     return plan
 
 
-def _plan(query: ast.Query, translator: Translator, algebra: Algebra) -> ViewPlan:
+def _plan(query: ast.Query, translator: Translator, algebra: Algebra, kept_key: Sequence[str]) -> ViewPlan:
     rows = translator.query({}, query, None)
     if rows.correlation:
         raise unsupported_correlation("that is not in GROUP BY", rows.correlation[0].position)
@@ -79,15 +87,21 @@ def _plan(query: ast.Query, translator: Translator, algebra: Algebra) -> ViewPla
         raise SqlError(f"The column name {ROW_ID} is reserved.", query.position, "Give the column an alias.")
     outputs = [replace(one, name=name) for one, name in zip(rows.compute(rows.outputs), rows.names, strict=True)]
     relation, lowering = Pushdown(algebra).push(rows.relation), Lowering(algebra)
-    key = _record_key(algebra.unique_keys(relation), outputs)
+    key = _record_key(algebra.unique_keys(relation), outputs, kept_key)
     columns = tuple(Column(one.name, one.type, "key" if index in (key or ()) else "value") for index, one in enumerate(outputs))
     values = [one for one, column in zip(outputs, columns, strict=True) if column.part == "value"]
     lowering.finish(relation, None if key is None else [outputs[index] for index in key], values)
     return ViewPlan(lowering.steps, columns, (_UNORDERED,) * bool(query.order_by))
 
 
-def _record_key(unique_keys: Sequence[frozenset[Variable]], outputs: Sequence[Variable]) -> list[int] | None:
+def _record_key(unique_keys: Sequence[frozenset[Variable]], outputs: Sequence[Variable], kept: Sequence[str]) -> list[int] | None:
     """Return the indexes of the key columns. One column must remain, because a table needs a value column."""
+    indexes = [index for index, one in enumerate(outputs) if one.name in kept]
+    is_unique = any(key <= {outputs[index] for index in indexes} for key in unique_keys)
+    if ROW_ID in kept:
+        return [] if is_unique else None
+    if is_unique and 0 < len(indexes) < len(outputs):
+        return indexes
     usable = {one for one in outputs if one.type != DOUBLE and not is_container(one.type)}
     return min((sorted(map(outputs.index, key)) for key in unique_keys if key <= usable and len(key) < len(outputs)), key=len, default=None)
 

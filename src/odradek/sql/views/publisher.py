@@ -21,9 +21,9 @@ ROWS: Final = "rows"
 
 @final
 class Publisher:
-    def __init__(self, view: View, sink: Source, node: NodeContext, state: ViewState) -> None:
+    def __init__(self, view: View, sink: Source, topic: str, node: NodeContext, state: ViewState) -> None:
         plan, formats = view.plan, view.env.formats
-        self._view, self._topic, self._context, self._store = view, sink.topic, node.context, node.store(ROWS)
+        self._view, self._topic, self._context, self._store = view, topic, node.context, node.store(ROWS)
         self._step_id = plan.steps[-1].id
         self._problems = Problems(node.context, view.log, self._step_id)
         self._oversized = OversizedRows(state.section(0, TaskSection.OVERSIZED_ROWS), self._problems, view.limits.result)

@@ -68,8 +68,12 @@ def build_view(
     env: Environment,
     *,
     log: Callable[[ProcessingFailure], None],
+    staging_topic: str | None = None,
 ) -> RunnableView:
-    """`sink` has the plan's schema. `partitions` is the number of compute tasks, which can never change."""
+    """`sink` has the plan's schema. `partitions` is the number of compute tasks, which can never change.
+
+    With `staging_topic`, that topic gets the records that `sink` would get.
+    """
     view = View(plan, partitions, replace(env, functions=env.functions.with_settings(env.settings)), log)
     key_types = [column.type for column in sink.schema.keys]
     keys = Serde.of(pack if are_plain(key_types) else lambda key: pack(tuple(map(normalized, key_types, key))), row_decoder(key_types))
@@ -95,7 +99,8 @@ def build_view(
 
     for number, topic in enumerate(plan.topics):
         add(f"Read-{number}", topic, partial(_reading, view, topic), [], [TOPIC])
-    add("Compute", TOPIC, partial(_computing, view, sink), [_STATE, ROWS], [TOPIC, sink.topic])
+    output = staging_topic or sink.topic
+    add("Compute", TOPIC, partial(_computing, view, sink, output), [_STATE, ROWS], [TOPIC, output])
     table = TableAccess(ROWS, None, keys, (*sink.schema.keys, *sink.schema.values), ())
     return RunnableView(_Application(topology, {**DEFAULT_SETTINGS, **streams_settings, **_HANDLERS}), table, view)
 
@@ -117,8 +122,8 @@ def _reading(view: View, topic: str, node: NodeContext) -> Process:
     return process
 
 
-def _computing(view: View, sink: Source, node: NodeContext) -> Process:
+def _computing(view: View, sink: Source, topic: str, node: NodeContext) -> Process:
     state = node.store(_STATE)
-    circuit = Circuit(view, node, state, Publisher(view, sink, node, state).publish)
+    circuit = Circuit(view, node, state, Publisher(view, sink, topic, node, state).publish)
     node.on_flush = circuit.flush
     return circuit.process

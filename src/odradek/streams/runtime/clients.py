@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import random
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import final
 from uuid import UUID
@@ -25,6 +25,8 @@ class Environment:
     uses_threads: bool = True
     # While this returns True, the workers keep their tasks and answer queries, but process no records.
     is_paused: Callable[[], bool] = field(default=lambda: False)
+    # Awaited after each assignment, before its tasks start. If it returns False, the worker stops.
+    confirm_assignment: Callable[[], Awaitable[bool]] | None = None
     # Whether each worker has its own thread, which then also calls `is_paused`.
     isolates_workers: bool = False
 

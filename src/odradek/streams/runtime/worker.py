@@ -112,6 +112,7 @@ class Worker:
         self._background: list[asyncio.Task[None]] = []
         self._state = State.CREATED
         self._records_per_turn = 1
+        self._confirmed_rebalances = 0
         self._commit_due_s = self._slow_until_s = 0.0
         self._processing: RunningTask | None = None
         self._is_stopping = self._is_busy = False
@@ -295,6 +296,9 @@ class Worker:
             if outdated := self._tasks.outdated():
                 await self._commit_and_stop(outdated)
                 return
+            if not await self._is_assignment_confirmed():
+                self.stop()
+                return
             self._tasks.reconcile()
             self._set_state(State.REBALANCING if self._membership.is_rebalancing or self._tasks.restoring else State.RUNNING)
             await self._process()
@@ -305,6 +309,14 @@ class Worker:
         except (ClientError, PartitionCountUnknown) as error:
             self._recover(error)
             await asyncio.sleep(_RETRY_S)
+
+    async def _is_assignment_confirmed(self) -> bool:
+        confirm = self._clients.environment.confirm_assignment
+        while confirm is not None and self._confirmed_rebalances != (rebalances := self.counters.rebalances):
+            if not await confirm():
+                return False
+            self._confirmed_rebalances = rebalances
+        return True
 
     async def _poll(self) -> None:
         tasks, start_s = self._tasks, self._clock()

@@ -1,0 +1,60 @@
+"""A materialized view as a persistent query."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
+from typing import Any
+
+from odradek.sql.catalog.catalog import PersistentQuery
+from odradek.sql.catalog.model import Source
+from odradek.sql.catalog.plan import QueryPlan
+from odradek.sql.planner.environment import Environment, TopicHistory
+from odradek.sql.planner.processing_log import ProcessingFailure
+from odradek.sql.syntax.statements import CreateView
+from odradek.sql.views.plan import ViewPlan
+from odradek.sql.views.topology import RunnableView, build_view
+
+
+@dataclass(frozen=True, kw_only=True)
+class ViewQueryPlan(QueryPlan):
+    """`partitions` divides its state, and so never changes."""
+
+    view: ViewPlan
+    sink: Source
+    partitions: int
+    # These two follow renames, unlike the names in `view`. The statement's names are pinned.
+    statement: CreateView
+    source_names: tuple[str, ...]
+    # The ids that its tables' topics and the command topic had at its creation.
+    topic_ids: Mapping[str, str] = field(default_factory=dict, compare=False)
+    # Its topics at its creation, and whether it may replace a view although they have lost records.
+    histories: Mapping[str, TopicHistory] = field(default_factory=dict, compare=False)
+    is_forced: bool = False
+
+    @property
+    def sources(self) -> tuple[str, ...]:
+        return self.source_names
+
+    @property
+    def topics(self) -> tuple[str, ...]:
+        return tuple(self.view.topics)
+
+    def explain(self, counts: Mapping[str, int] | None = None) -> str:
+        return self.view.explain(counts)
+
+    def build(
+        self,
+        application_id: str,
+        settings: Mapping[str, Any],
+        env: Environment,
+        *,
+        log: Callable[[ProcessingFailure], None],
+        staging_topic: str | None = None,
+    ) -> RunnableView:
+        return build_view(self.view, self.sink, self.partitions, application_id, settings, env, log=log, staging_topic=staging_topic)
+
+
+def view_plan_of(query: PersistentQuery) -> ViewQueryPlan:
+    assert isinstance(query.plan, ViewQueryPlan)
+    return query.plan

@@ -1,0 +1,125 @@
+"""CREATE OR REPLACE MATERIALIZED VIEW on servers. The comparison with DuckDB also kills their processes in each phase."""
+
+# ruff: noqa: F811
+import asyncio
+import threading
+
+import pytest
+
+from odradek.client import TopicPartition
+from odradek.client.blocking import Admin
+from odradek.sql import SqlError, connect
+from odradek.sql.engine.replacement import Replacement
+from odradek.sql.engine.topic_difference import TopicDifference
+from tests.sql.engine.test_materialized_views import TOTALS, refreshed, server, sql, topic, warnings  # noqa: F401
+from tests.support.polling import eventually
+from tests.support.sql_server import sql_server
+
+LARGEST = "CREATE OR REPLACE MATERIALIZED VIEW totals AS SELECT MAX(n)::BIGINT AS total, g FROM t WHERE n < 9 GROUP BY g"
+SUMS, MAXIMA = {(3, "a"): 1, (4, None): 1}, {(2, "a"): 1, (4, None): 1}
+
+
+def states(sql):
+    return [row[2] for row in sql.execute("SHOW VIEWS")]
+
+
+def record_count(sql, service):
+    return next(iter(sql.execute(f"SELECT COUNT(*) FROM {service['ksql.service.id']}TOTALS")))[0]
+
+
+def stall_in(phase, monkeypatch):
+    """Return the event that is set when a server has reached a phase, or has written the difference without committing it."""
+    reached, step, write = threading.Event(), Replacement._step, TopicDifference.write
+
+    async def stall_if(name):
+        if name == phase:
+            reached.set()
+            await asyncio.Future()
+
+    async def stalling_step(self, deployment, difference):
+        await stall_if(deployment.phase)
+        await step(self, deployment, difference)
+
+    async def stalling_write(self, producer):
+        await write(self, producer)
+        await stall_if("WRITTEN")
+
+    monkeypatch.setattr(Replacement, "_step", stalling_step)
+    monkeypatch.setattr(TopicDifference, "write", stalling_write)
+    return reached
+
+
+def test_only_the_difference_reaches_the_topic_and_dependents_continue_on_two_servers(broker, service, sql, tmp_path):
+    with sql_server(broker.bootstrap, tmp_path / "second", service) as second, connect(second.url) as other:
+        sql.execute(f"INSERT INTO t VALUES (4, 'b', 9); {TOTALS}; CREATE MATERIALIZED VIEW grand AS SELECT SUM(total) FROM totals")
+        assert refreshed(sql, "grand") == {(16,): 1}
+        before = record_count(sql, service)
+
+        sql.execute(LARGEST)
+
+        assert refreshed(other, "grand") == {(6,): 1}
+        assert record_count(sql, service) == before + 2
+        sql.execute("INSERT INTO t VALUES (5, 'a', 8)")
+        assert (refreshed(sql, "grand"), warnings(sql, "grand")) == ({(12,): 1}, "")
+        assert "unchanged" in sql.execute(LARGEST).message
+        prefix = f"{service['ksql.service.id']}query_VIEW_TOTALS"
+        eventually(lambda: sum(prefix in row[0] for row in sql.execute("SHOW ALL TOPICS")), 3)
+
+
+@pytest.mark.parametrize("phase", ["CATCHING_UP", "WRITTEN"])
+def test_another_server_finishes_a_replacement(broker, service, topic, tmp_path, phase):
+    with pytest.MonkeyPatch.context() as patch, sql_server(broker.bootstrap, tmp_path / "a", service) as first, connect(first.url) as sql:
+        reached = stall_in(phase, patch)
+        sql.execute(f"CREATE TABLE t (id INT PRIMARY KEY, g STRING, n INT) WITH (KAFKA_TOPIC='{topic}', FORMAT='JSON', PARTITIONS=1)")
+        sql.execute(f"INSERT INTO t VALUES (1, 'a', 1), (2, 'a', 2), (3, NULL, 4); {TOTALS}; REFRESH MATERIALIZED VIEW totals")
+        before = record_count(sql, service)
+        sql.execute(LARGEST)
+        eventually(reached.is_set, True)
+
+    with sql_server(broker.bootstrap, tmp_path / "b", service) as second, connect(second.url) as sql:
+        assert (refreshed(sql, "totals"), record_count(sql, service)) == (MAXIMA, before + 1)
+
+
+def test_a_replacement_can_be_cancelled_after_both_queries_have_stopped(sql, monkeypatch):
+    reached = stall_in("SWITCHING", monkeypatch)
+    sql.execute(f"{TOTALS}; {LARGEST}")
+    eventually(reached.is_set, True)
+    assert states(sql) == ["RUNNING", "REPLACEMENT SWITCHING"]
+    assert "Cancelled" in sql.execute(TOTALS.replace("CREATE", "CREATE OR REPLACE")).message
+
+    sql.execute("INSERT INTO t VALUES (4, 'b', 9)")
+    assert refreshed(sql, "totals") == SUMS | {(9, "b"): 1}
+
+
+def test_a_failing_switch_leaves_the_old_view_running(sql, monkeypatch):
+    async def fail(self, producer):
+        raise OSError("the disk is full")
+
+    monkeypatch.setattr(TopicDifference, "write", fail)
+    query_id = sql.execute(f"{TOTALS}; {LARGEST}").message.split()[-3]
+    with pytest.raises(SqlError, match="cannot finish: the disk is full"):
+        refreshed(sql, "totals")
+    sql.execute("INSERT INTO t VALUES (4, 'b', 9)")
+    eventually(lambda: set(sql.execute("SELECT * FROM totals")), {*SUMS, (9, "b")})
+    assert "previous query" in warnings(sql, "totals")
+
+    sql.execute(f"TERMINATE {query_id}; REFRESH MATERIALIZED VIEW totals")
+    assert (states(sql), warnings(sql, "totals")) == (["RUNNING"], "")
+
+
+def test_a_replacement_needs_force_only_for_records_that_the_view_has_read(broker, sql, topic):
+    def expire(offset):
+        with Admin(broker.bootstrap) as admin:
+            admin.delete_records({TopicPartition(f"{topic}2", 0): offset}).single()
+
+    statement = "CREATE OR REPLACE MATERIALIZED VIEW v {} AS SELECT SUM(n) * {} AS total FROM s"
+    sql.execute(f"CREATE STREAM s (n INT) WITH (KAFKA_TOPIC='{topic}2', FORMAT='JSON', PARTITIONS=1); INSERT INTO s VALUES (1), (2), (4)")
+    expire(1)
+    sql.execute(f"{statement.format('', 1)}; {statement.format('', 10)}")
+    assert refreshed(sql, "v") == {(60,): 1}
+    expire(2)
+
+    with pytest.raises(SqlError, match="no longer has 1 offsets"):
+        sql.execute(statement.format("", 100))
+    sql.execute(statement.format("WITH (FORCE = TRUE)", 100))
+    assert refreshed(sql, "v") == {(400,): 1}
