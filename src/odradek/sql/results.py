@@ -2,17 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping, Sequence
+from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, Final, Protocol, Self, final
+from typing import Any, Final, Self, final
 
 from odradek.sql.errors import SqlError
 from odradek.sql.types.schema import Column
-from odradek.sql.types.sql_types import Row, SqlType
-
-if TYPE_CHECKING:
-    from odradek.sql.catalog.catalog import Catalog
-    from odradek.sql.syntax.statements import Statement
+from odradek.sql.types.sql_types import Row
 
 # Odradek's library lists in this header what it accepts from /query, in addition to what earlier releases do.
 FEATURES_HEADER: Final = "x-odradek-features"
@@ -168,28 +164,3 @@ class Answer:
     columns: tuple[Column, ...] = ()
     rows: list[Row] = field(default_factory=list)
     warnings: list[str] = field(default_factory=list)
-
-
-class Session(Protocol):
-    """One client's view of the engine, with the state of its SET and DEFINE statements. The methods raise SqlError."""
-
-    variables: dict[str, str]
-    properties: dict[str, str]
-
-    @property
-    def catalog(self) -> Catalog: ...
-
-    @property
-    def types(self) -> Mapping[str, SqlType]: ...
-
-    async def execute(self, statement: Statement) -> Rows | Answer:
-        """Run a statement. A statement whose tree was changed after parsing must have an empty `text`."""
-        ...
-
-    async def columns_of(self, statement: Statement) -> tuple[Column, ...] | None:
-        """Return the columns of a statement's result without changing anything, or None if it has no rows."""
-        ...
-
-    async def topics(self) -> list[str]:
-        """Return the names of the topics that are not hidden."""
-        ...

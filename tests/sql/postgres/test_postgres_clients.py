@@ -34,7 +34,7 @@ def psql(port, *commands):
         (r"\dt", "public|orders|table|ada\npublic|page-visits|table|ada\npublic|prices|table|ada\n"),
         (r"\d orders", "customer|text|||\nitem|text|||\namount|double precision|||\nquantity|integer|||\n"),
         (r"\d page-visits", "id|bigint|||\ncountry|text|||\n"),
-        (r"\d+ prices", "item|text||||plain|||KEY\nprice|numeric(6,2)||||plain|||\n"),
+        (r"\d+ prices", "item|text||not null||plain|||KEY\nprice|numeric(6,2)||||plain|||\n"),
         (r"\dt+ orders", "public|orders|table|ada|permanent|||stream on topic orders\n"),
         (r"\dn", "public|ada\n"),
         (r"\l", "ada|ada|UTF8|C|C||libc|\n"),

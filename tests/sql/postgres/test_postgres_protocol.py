@@ -10,16 +10,21 @@ import socket
 import struct
 import threading
 from contextlib import AsyncExitStack, contextmanager, suppress
+from types import SimpleNamespace
 
 import psycopg
 import pytest
 
 from odradek.security.self_signed import issued, new_authority
 from odradek.sql.catalog.catalog import Catalog
+from odradek.sql.engine.permissions import Permissions
+from odradek.sql.engine.settings import SqlSettings
+from odradek.sql.engine.transaction import Transaction
 from odradek.sql.errors import SqlError
 from odradek.sql.postgres.messages import message, sized, string
 from odradek.sql.postgres.server import serving_postgres
 from odradek.sql.results import Rows
+from odradek.sql.syntax.parser import parse_statement
 from odradek.sql.syntax.statements import QueryStatement
 from odradek.sql.types.schema import Column
 from odradek.sql.types.sql_types import BIGINT, BOOLEAN, STRING
@@ -40,7 +45,8 @@ class EndlessSession:
     """Every query returns rows without end, or none after `is_idle` is set."""
 
     catalog = Catalog()
-    types = catalog.types
+    settings = SqlSettings({"bootstrap.servers": "127.0.0.1:1"})
+    parse = staticmethod(parse_statement)
 
     def __init__(self):
         self.variables, self.properties, self.may_write = {}, {}, []
@@ -48,7 +54,11 @@ class EndlessSession:
 
     def open(self, caller):
         self.may_write.append(caller.meets(Need.WRITE))
+        self.permissions = Permissions(None, caller)
         return self
+
+    def new_transaction(self):
+        return Transaction(SimpleNamespace(cluster=None, settings=self.settings), None, self.permissions)
 
     async def execute(self, statement):
         if not isinstance(statement, QueryStatement):

@@ -47,7 +47,7 @@ def test_asyncpg_pool_with_array_parameters(port):
         ("SELECT * FROM pg_policies WHERE tablename = 'orders'", []),
         ("SELECT timestamp 'epoch' + 1767225600 * interval '1 second' = timestamp with time zone '2026-01-01 02:00+02:00'", [(True,)]),
         ("SELECT EXTRACT(MINUTE FROM DATE '2026-01-01' - INTERVAL '5 minutes' * FLOOR(3.5))", [(45,)]),
-        ("SELECT count(*) FROM pg_index", [(0,)]),
+        ("SELECT count(*) FROM pg_trigger", [(0,)]),
         ("SELECT TO_CHAR(TO_TIMESTAMP('2026-01-05 01:02:03.004000', 'YYYY-MM-DD HH24:MI:SS.US'), 'DD.MM. MS')", [("05.01. 004",)]),
     ],
 )

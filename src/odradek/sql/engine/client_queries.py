@@ -12,6 +12,7 @@ from typing import Final, final
 
 from odradek.sql.adhoc.names import matching
 from odradek.sql.adhoc.running import QueryContext, explain_query, run_query
+from odradek.sql.analysis.null_rule import null_rule_warnings
 from odradek.sql.catalog.catalog import Catalog
 from odradek.sql.catalog.model import Source
 from odradek.sql.catalog.plan import QueryPlan
@@ -48,9 +49,10 @@ from odradek.sql.planner.preloading import awaited_tables
 from odradek.sql.planner.queries import plan_push
 from odradek.sql.planner.view_commands import suggesting_view
 from odradek.sql.results import Rows
+from odradek.sql.syntax.expressions import ColumnRef
 from odradek.sql.syntax.formatting import format_query
 from odradek.sql.syntax.parameters import nodes_of
-from odradek.sql.syntax.queries import Query, Select, SourceRef
+from odradek.sql.syntax.queries import Query, Select, SelectExpression, SourceRef
 from odradek.sql.syntax.statements import Print
 from odradek.sql.types.schema import Column
 from odradek.sql.types.sql_types import Row
@@ -120,6 +122,10 @@ class ClientQueries:
         with self.open.slot(PULL_MAX, reads, text) as keep:
             names = [source.name] if source else await thread.run(_source_names, query, permissions.visible().catalog)
             await self._tables.prepare(names, settings, warnings)
+            is_three_valued = settings.dialect.is_standard or (source and source.is_standard and self._tables.is_readable(source.name))
+            if names and not is_three_valued and (is_costly or _computes_values(query)):
+                check = partial(null_rule_warnings, query, permissions.visible().catalog, self._services.functions)
+                warnings += await thread.run_if(is_costly, check)
             await self.warnings.refresh(names, force=settings[CATCH_UP_MS] > 0)
             if source is not None and isinstance(query, Select) and (source.kind == "STREAM" or self._tables.is_readable(source.name)):
                 if source.kind == "TABLE":
@@ -136,6 +142,15 @@ class ClientQueries:
             rows.query_id = query_id
             await keep(rows).settle()
             return self._with_warnings(rows, warnings, names, caller)
+
+    async def backfilling_views(self, query: Query, permissions: Permissions) -> list[str]:
+        """The views in a query that have yet to catch up for the first time."""
+        runners = self._queries.runners
+        if not (waiting := {query_id for query_id, one in runners.items() if one.view is not None and one.view.is_backfilling}):
+            return []
+        catalog = permissions.visible().catalog
+        names = await permissions.thread.run(_source_names, query, catalog)
+        return [name for name in names if any(one.id in waiting for one in self._services.state.catalog.writers(name))]
 
     def _with_warnings(self, rows: Rows, warnings: list[str], sources: Sequence[str], caller: Caller) -> Rows:
         """Add the warnings of the persistent queries that feed a result. Reading a table can reveal more, such as an overflow."""
@@ -220,3 +235,9 @@ def _source_names(query: Query, catalog: Catalog) -> list[str]:
     """The declared sources in all FROM clauses, including those of subqueries."""
     written = {node.name for node in nodes_of(query) if isinstance(node, SourceRef)}
     return catalog.underlying(name for one in written for name in matching(one, [*catalog.sources, *catalog.plain_views]))
+
+
+def _computes_values(query: Query) -> bool:
+    return not isinstance(query, Select) or any(
+        isinstance(one, SelectExpression) and type(one.expression) is not ColumnRef for one in query.items
+    )

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Collection
+from collections.abc import Awaitable, Callable, Collection
 from dataclasses import replace
 from typing import Final, final
 
@@ -48,6 +48,8 @@ class Permissions(TopicGuard):
     def __init__(self, services: Services, caller: Caller) -> None:
         self.caller = caller
         self.thread = thread_of(caller.principal)
+        # A transaction sets this while one of its queries starts.
+        self.before_read: Callable[[str], Awaitable[None]] | None = None
         self._services = services
 
     def visible(self, state: State | None = None) -> State:
@@ -138,6 +140,8 @@ class Reads(TopicGuard):
     async def read(self, topic: str) -> None:
         if topic not in self._topics:
             await self.permissions.read(topic)
+            if self.permissions.before_read is not None:
+                await self.permissions.before_read(topic)
             self._topics.add(topic)
 
     def check(self) -> None:

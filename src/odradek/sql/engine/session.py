@@ -12,8 +12,10 @@ from typing import final
 
 from odradek.client import BufferFull, Delivery
 from odradek.security.acl import AclOperation
+from odradek.sql.adhoc.names import matching
 from odradek.sql.answers import Entity, answer_of
 from odradek.sql.catalog.catalog import Catalog
+from odradek.sql.catalog.model import Source
 from odradek.sql.engine.assertions import assert_schema, assert_topic
 from odradek.sql.engine.client_queries import ClientQueries
 from odradek.sql.engine.cluster import as_sql_errors
@@ -27,12 +29,13 @@ from odradek.sql.engine.persistent import PersistentQueries
 from odradek.sql.engine.services import Services
 from odradek.sql.engine.settings import HIDDEN_TOPICS, INSERTS_ENABLED, SUBSTITUTION, SqlSettings, normalized
 from odradek.sql.engine.state import Outcome, State, find_deployment
+from odradek.sql.engine.transaction import Transaction
 from odradek.sql.engine.visibility import visible_types
 from odradek.sql.engine.writer import Change, Writer, check_writable, plan_change
 from odradek.sql.errors import SqlError
 from odradek.sql.planner.commands import COMMAND_STATEMENTS
 from odradek.sql.planner.environment import TopicInfo
-from odradek.sql.planner.insert_values import InsertRecord, insert_records
+from odradek.sql.planner.insert_values import InsertRecord, insert_records, writable_source
 from odradek.sql.results import Answer, Rows
 from odradek.sql.syntax import statements as s
 from odradek.sql.syntax.formatting import format_statement
@@ -88,10 +91,12 @@ class StatementFailed(SqlError):
 
 @final
 class EngineSession:
-    """Implements `Session`. `on_progress` receives status lines of long ad hoc queries."""
+    """The methods raise SqlError. `on_progress` receives status lines of long ad hoc queries."""
 
     def __init__(self, parts: Parts, caller: Caller, *, shows_tombstones: bool = True) -> None:
         self.shows_tombstones = shows_tombstones
+        # Whether a query waits for the backfill of its views, as it always does in the standard dialect.
+        self.needs_complete_views = False
         self.variables: dict[str, str] = {}
         self.properties: dict[str, str] = {}
         self.on_progress: Callable[[str], None] | None = None
@@ -109,7 +114,7 @@ class EngineSession:
 
     def parse(self, text: str | StatementText, state: State | None = None) -> s.Statement:
         variables = {name.upper(): value for name, value in self.variables.items()} if self.settings[SUBSTITUTION] else None
-        return parse_statement(text, variables, self._types(state or self._services.state))
+        return parse_statement(text, variables, self._types(state or self._services.state), dialect=self.settings.dialect)
 
     async def parsed(self, piece: StatementText, state: State | None = None) -> s.Statement:
         """Like `parse`, but a long statement does not block the event loop."""
@@ -139,6 +144,7 @@ class EngineSession:
         return result.columns
 
     async def execute(self, statement: s.Statement) -> Rows | Answer:
+        """A statement whose tree was changed after parsing must have an empty `text`."""
         self._admit(statement)
         try:
             return await self._execute(statement)
@@ -163,6 +169,9 @@ class EngineSession:
             if self._services.commands.is_outdated:
                 await asyncio.wait_for(self._services.commands.wait_until_current(), self._services.cluster.timeout_s)
             if isinstance(statement, s.QueryStatement):
+                if (self.needs_complete_views or settings.dialect.is_standard) and not statement.query.emit:
+                    for name in await self._parts.clients.backfilling_views(statement.query, self.permissions):
+                        await self._refresh(s.RefreshView(name))
                 return await self._parts.clients.select(
                     self._query(statement), statement.text, settings, self.permissions, self.on_progress
                 )
@@ -246,12 +255,58 @@ class EngineSession:
             if statement.value is not None:
                 self.variables[statement.name] = statement.value
             return
-        (name,) = normalized({statement.name: ""})
+        self.set_property(statement.name, statement.value)
+
+    def set_property(self, name: str, value: str | None) -> None:
+        (name,) = normalized({name: ""})
         properties = {key: value for key, value in normalized(self.properties).items() if key != name}
-        if statement.value is not None:
-            properties[name] = statement.value
+        if value is not None:
+            properties[name] = value
         self._services.overridden(tuple(properties.items()))
         self.properties = properties
+
+    def new_transaction(self) -> Transaction:
+        return Transaction(self._services, self._parts.queries, self.permissions)
+
+    async def has_topic(self, topic: str) -> bool:
+        with as_sql_errors():
+            return self.permissions.sees_topic(topic) and bool(await self._services.cluster.partitions([topic]))
+
+    async def await_backfill(self, view: str) -> None:
+        """Like REFRESH, but without a timeout."""
+        with as_sql_errors():
+            await self._parts.queries.refresh(view, self.permissions)
+
+    async def insert_target(self, name: str) -> Source:
+        """Authorize and audit an insert."""
+        statement = s.InsertValues(name, (), ())
+        self._admit(statement)
+        self.check_insert(name)
+        try:
+            return writable_source(name, self.catalog)
+        except SqlError as error:
+            if self.catalog.noun(name) is None and matching(name, await self.topics()):
+                error.hint = "Declare the topic's columns and format with CREATE STREAM first, or use `odradek produce`."
+            self.permissions.note_hidden(statement, error)
+            raise
+
+    async def insert_records(self, statement: s.InsertValues) -> list[InsertRecord]:
+        await self.insert_target(statement.name)
+        with as_sql_errors():
+            return await self.permissions.thread.run(insert_records, statement, self.catalog, self.permissions.environment(self.settings))
+
+    async def truncate(self, source: Source) -> None:
+        """Delete the records of a stream's topic, unless a persistent query has read them."""
+        await self.insert_target(source.name)
+        self.permissions.require(AclOperation.DELETE, source.topic)
+        cluster = self._services.cluster
+        with as_sql_errors():
+            await self._services.commands.catch_up()
+            if any(source.topic in query.plan.topics for query in self._services.state.catalog.queries.values()):
+                message = f"Cannot truncate {source.name}: a materialized view or a persistent query would keep its rows."
+                raise SqlError(message, hint="Drop the table with CASCADE instead. In dbt, set full_refresh to true for the seed.")
+            self.permissions.caller.audit("DELETE", "TOPIC", source.topic)
+            (await cluster.admin.delete_records(await cluster.end_offsets(await cluster.partitions([source.topic])))).all()
 
     def check_insert(self, name: str) -> None:
         self._services.check_health()

@@ -1,22 +1,23 @@
-"""The state of one authenticated client, and the execution of its statements. `connection` moves the bytes.
-
-Transactions are accepted, because drivers start one by default, but every statement takes effect immediately. A ROLLBACK that follows a
-change therefore warns that the change remains.
-"""
+"""The state of one authenticated client, and the execution of its statements. `connection` moves the bytes."""
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Sequence
-from contextlib import suppress
+from contextlib import AsyncExitStack, suppress
 from dataclasses import replace
 from typing import Final, final
 
+from odradek.sql.engine.session import EngineSession
 from odradek.sql.errors import SqlError
 from odradek.sql.postgres import commands, messages
-from odradek.sql.postgres.catalog import query_catalog, source_columns
+from odradek.sql.postgres.catalog import query_catalog
 from odradek.sql.postgres.catalog_functions import Identity
+from odradek.sql.postgres.catalog_relations import source_columns
 from odradek.sql.postgres.commands import (
+    SNAPSHOT_HINT,
     CatalogQuery,
+    CopyIn,
     CopyOut,
     Declare,
     EngineCommand,
@@ -24,21 +25,34 @@ from odradek.sql.postgres.commands import (
     Release,
     SetSetting,
     ShowSetting,
-    Transaction,
+    TransactionCommand,
 )
+from odradek.sql.postgres.copy_in import CopyLoader
 from odradek.sql.postgres.messages import PostgresError
-from odradek.sql.postgres.parameter_values import BIGINT_OID, TEXT_OID, UNSPECIFIED, cast_oids, inferred_oids, placeholder, widened
+from odradek.sql.postgres.parameter_values import (
+    BIGINT_OID,
+    TEXT_OID,
+    UNSPECIFIED,
+    cast_oids,
+    decode_parameter,
+    inferred_oids,
+    placeholder,
+    standard_parameter,
+    widened,
+)
 from odradek.sql.postgres.portal import Portal, Prepared
-from odradek.sql.postgres.settings import REPORTED, Settings
-from odradek.sql.results import Answer, Rows, Session
+from odradek.sql.postgres.settings import REPORTED, Settings, searched_schemas
+from odradek.sql.postgres.tables import PlainTables
+from odradek.sql.postgres.temporary_views import TemporaryViews
+from odradek.sql.postgres.transactions import Transactions
+from odradek.sql.results import Answer, Rows
 from odradek.sql.syntax import statements
 from odradek.sql.syntax.expressions import Expression, Literal
 from odradek.sql.syntax.parameters import bind, nodes_of
-from odradek.sql.syntax.parser import StatementText, parse_statement
-from odradek.sql.syntax.queries import SourceRef
+from odradek.sql.syntax.parser import StatementText
+from odradek.sql.syntax.queries import CommonTable, SourceRef
 from odradek.sql.types.schema import Column
-from odradek.sql.types.sql_types import BIGINT, INTEGER, STRING, SqlType
-from odradek.sql.user_threads import UserThread
+from odradek.sql.types.sql_types import BIGINT, INTEGER, STRING, SqlType, unfolded
 
 STATEMENTS_MAX: Final = 1000
 PORTALS_MAX: Final = 32
@@ -55,6 +69,8 @@ _READ_ONLY: Final = (
     statements.AssertSchema,
     statements.RefreshView,
 )
+# Some statements with these first words are not in the engine's grammar, so they are parsed only when they run.
+_DEFINITION_WORDS: Final = ("CREATE", "DROP", "TRUNCATE")
 _PSEUDO_COLUMNS: Final = {"ROWTIME": BIGINT, "ROWOFFSET": BIGINT, "ROWPARTITION": INTEGER, "WINDOWSTART": BIGINT, "WINDOWEND": BIGINT}
 
 
@@ -62,17 +78,30 @@ _PSEUDO_COLUMNS: Final = {"ROWTIME": BIGINT, "ROWOFFSET": BIGINT, "ROWPARTITION"
 class Backend:
     """`send` queues a message for the client. The methods raise PostgresError and SqlError."""
 
-    def __init__(self, session: Session, identity: Identity, send: Callable[[bytes], None], thread: UserThread) -> None:
-        self.thread = thread
-        self.settings = Settings()
+    def __init__(self, session: EngineSession, identity: Identity, send: Callable[[bytes], None]) -> None:
+        self.thread = session.permissions.thread
+        self.settings = Settings(session, self.warn)
+        self.transactions = Transactions(session.new_transaction(), self.settings, self.warn)
         self.statements: dict[str, Prepared] = {}
         self.portals: dict[str, Portal] = {}
-        self.is_in_transaction = False
         self._session = session
         self._identity = identity
         self._send = send
-        self._is_read_only: bool | None = None
-        self._has_changed = False
+        self._tables = PlainTables(session, self.transactions)
+        self._temporary = TemporaryViews(session)
+        self._reported: dict[str, str] = {}
+
+    def report_settings(self) -> None:
+        """Send the settings that clients track, if they have changed."""
+        for name in REPORTED:
+            if (value := self.settings.get(name)) != self._reported.get(name):
+                self._reported[name] = value
+                self._send(messages.parameter_status(name, value))
+
+    async def classify(self, piece: StatementText) -> commands.Command:
+        command = await self.thread.parse(piece.text, commands.classify, piece, self._identity.database)
+        self.transactions.admit(command)
+        return command
 
     # Prepared statements and portals
 
@@ -118,14 +147,14 @@ class Backend:
 
     async def prepare(self, text: str, piece: StatementText | None, given: Sequence[int]) -> Prepared:
         """Check a statement's syntax, and choose a type for each parameter that the client left open."""
-        command = None if piece is None else await self.thread.parse(text, commands.classify, piece)
+        command = None if piece is None else await self.classify(piece)
         oids = [*given, *[0] * (await self.thread.parse(text, commands.parameter_count, text) - len(given))]
         if len(oids) > 0xFFFF:
             raise PostgresError(messages.LIMIT_EXCEEDED, "a statement may have 65,535 parameters")
         unspecified = frozenset(number for number, oid in enumerate(oids, 1) if oid in UNSPECIFIED)
         inferred = {number: BIGINT_OID for number, _, _ in await self.thread.parse(text, commands.count_parameters, text)}
         query = command.query if isinstance(command, Declare | CopyOut) else command
-        if isinstance(query, EngineCommand):
+        if isinstance(query, EngineCommand) and query.first_word not in _DEFINITION_WORDS:
             statement = await self._parsed(query, None)
             if unspecified:
                 inferred |= inferred_oids(statement, await self._column_types(statement))
@@ -133,6 +162,19 @@ class Backend:
             inferred |= cast_oids(query.text)
         oids = [inferred.get(number, TEXT_OID) if number in unspecified else oid for number, oid in enumerate(oids, 1)]
         return Prepared(text, command, oids, unspecified)
+
+    def parameter(self, prepared: Prepared, number: int, data: bytes | None, *, is_binary: bool) -> Expression:
+        oid, is_typed, dialect = prepared.oids[number - 1], number not in prepared.inferred, self.settings.dialect
+        query = prepared.command.query if isinstance(prepared.command, Declare | CopyOut) else prepared.command
+        if dialect.is_standard and isinstance(query, EngineCommand):
+            return standard_parameter(data, oid, dialect, is_binary=is_binary, is_typed=is_typed, number=number)
+        try:
+            return decode_parameter(data, oid, is_binary=is_binary, number=number)
+        except PostgresError:
+            if is_binary or is_typed:
+                raise
+            # The inferred type was a guess. ROWTIME, for example, also compares with an ISO timestamp in a string.
+            return decode_parameter(data, TEXT_OID, is_binary=False, number=number)
 
     async def _column_types(self, statement: statements.Statement) -> dict[str, SqlType]:
         sources = {node.name: node for node in nodes_of(statement) if isinstance(node, SourceRef)}
@@ -150,14 +192,27 @@ class Backend:
 
     def _parse(self, command: EngineCommand, values: Sequence[Expression] | None, oids: Sequence[int] = ()) -> statements.Statement:
         """Parse a statement, and bind its parameters unless `values` is None."""
-        text = command.text.text
+        text = self._text_of(command).text
         for number, start, end in reversed(commands.count_parameters(text)):
-            count = Literal(0, INTEGER) if values is None or not 1 <= number <= len(values) else values[number - 1]
-            if not isinstance(count, Literal) or type(count.value) is not int or (values is not None and not 1 <= number <= len(values)):
-                raise PostgresError(messages.INVALID_VALUE, f"LIMIT and OFFSET need an integer, but parameter ${number} is not one")
-            text = f"{text[:start]} {count.value:<{max(0, end - start - 1)}}{text[end:]}"
-        statement = parse_statement(command.text._replace(text=text), self._session.variables, self._session.types)
-        return statement if values is None else bind(statement, widened(statement, values, oids))
+            count = 0 if values is None else _count(values[number - 1] if 1 <= number <= len(values) else None, number)
+            text = f"{text[:start]} {count:<{max(0, end - start - 1)}}{text[end:]}"
+        statement = self._session.parse(command.text._replace(text=text))
+        self._check_search_path(statement, command)
+        statement = self._temporary.expanded(statement)
+        if values is None:
+            return statement
+        return bind(statement, values if self.settings.dialect.is_standard else widened(statement, values, oids))
+
+    def _check_search_path(self, statement: statements.Statement, command: EngineCommand) -> None:
+        if "public" in searched_schemas(self.settings.get("search_path")):
+            return
+        nodes = list(nodes_of(statement))
+        known = {*command.qualified, *self._temporary.views, *(one.name.upper() for one in nodes if isinstance(one, CommonTable))}
+        for name in (one.name for one in nodes if isinstance(one, SourceRef | statements.InsertValues) and one.name.upper() not in known):
+            raise PostgresError(messages.UNKNOWN_TABLE, f'relation "{unfolded(name)}" does not exist', hint="The search_path lacks public.")
+
+    def _text_of(self, command: EngineCommand) -> StatementText:
+        return command.text if self.settings.dialect.is_standard else command.ksqldb_text
 
     # Execution
 
@@ -165,13 +220,22 @@ class Backend:
         """Return the columns of a statement whose parameters have no values yet."""
         portal = Portal(prepared, [placeholder(oid) for oid in prepared.oids])
         if isinstance(prepared.command, EngineCommand):
+            if not self.is_query(portal):
+                return None
+            if self.settings.dialect.is_standard:
+                counts = {number for number, _, _ in commands.count_parameters(prepared.text)}
+                numbers = range(1, len(prepared.oids) + 1)
+                portal.values = [self.parameter(prepared, one, b"0" if one in counts else None, is_binary=False) for one in numbers]
             statement = await self._parsed(prepared.command, portal.values, prepared.oids)
             return await self._session.columns_of(statement) if isinstance(statement, _WITH_ROWS) else None
         if isinstance(prepared.command, CatalogQuery):
             # Unlike an empty string, this text also compares with a number or a boolean.
             values = [Literal("0", STRING) if one == Literal("", STRING) else one for one in portal.values]
-            return (await query_catalog(prepared.command.text, values, self._session, self._identity, self.settings.values))[0].columns
+            return (await self._query_catalog(prepared.command, values))[0].columns
         return await self.columns(portal)
+
+    async def _query_catalog(self, query: CatalogQuery, values: Sequence[Expression]) -> tuple[Answer, list[SetSetting]]:
+        return await query_catalog(query.text, values, self._session, self._identity, self.settings.values, self._temporary.views)
 
     async def columns(self, portal: Portal) -> Sequence[Column] | None:
         """Return the columns of a portal. This starts it if it only reads, so that the columns are those of the actual result."""
@@ -188,7 +252,7 @@ class Backend:
         if isinstance(command, CopyOut):
             command = command.query
         if isinstance(command, EngineCommand):
-            return commands.first_word(command) in ("SELECT", "WITH", "(", "PRINT", "SHOW", "LIST", "DESCRIBE", "EXPLAIN", "REFRESH")
+            return command.first_word in ("SELECT", "WITH", "(", "PRINT", "SHOW", "LIST", "DESCRIBE", "EXPLAIN", "REFRESH")
         return isinstance(command, CatalogQuery | ShowSetting | Fetch | Declare)
 
     async def start(self, portal: Portal) -> None:
@@ -209,6 +273,9 @@ class Backend:
             self.notify(result.message, is_warning=False)
         portal.tag = None if result.tag == "SELECT" else result.tag
 
+    def warn(self, text: str) -> None:
+        self.notify(text, is_warning=True)
+
     def notify(self, text: str, *, is_warning: bool) -> None:
         if self.settings.get("client_min_messages") not in (("error",) if is_warning else ("error", "warning")):
             self._send(messages.notice(text, is_warning=is_warning))
@@ -216,21 +283,27 @@ class Backend:
     async def _result(self, command: commands.Command | None, portal: Portal) -> Rows | Answer:
         match command:
             case EngineCommand():
-                return await self._execute(await self._parsed(command, portal.values, portal.prepared.oids))
-            case CatalogQuery(text):
-                answer, assignments = await query_catalog(text, portal.values, self._session, self._identity, self.settings.values)
-                for assignment in assignments:
-                    await self.set(*assignment)
+                return await self._run_in_engine(command, portal)
+            case CatalogQuery():
+                answer, assignments = await self._query_catalog(command, portal.values)
+                for one in assignments:
+                    self.settings.set(one.name, one.value, is_local=one.is_local)
                 return answer
             case ShowSetting("all"):
                 return Answer(tag="SHOW", columns=(Column("name", STRING), Column("setting", STRING)), rows=[*self.settings.values.items()])
             case ShowSetting(name):
                 return Answer(tag="SHOW", columns=(Column(name, STRING),), rows=[(self.settings.get(name),)])
-            case SetSetting(name, value):
-                await self.set(name, value)
+            case SetSetting("all", None):
+                self.settings.reset(with_properties=self.settings.dialect.is_standard)
                 return Answer(tag="SET")
-            case Transaction():
-                return await self._transaction(command)
+            case SetSetting(name, value, is_local):
+                self.settings.set(name, value, is_local=is_local)
+                is_lost = is_local and not self.transactions.is_in_block
+                return Answer(tag="SET", warnings=["SET LOCAL can only be used in transaction blocks"] * is_lost)
+            case TransactionCommand():
+                if command.tag in ("COMMIT", "ROLLBACK") and command.savepoint is None:
+                    await self.close_portals(keep_held=True)
+                return Answer(tag=await self.transactions.run(command))
             case Release():
                 return await self._release(command)
             case Declare(name, query, is_binary, is_held):
@@ -242,24 +315,75 @@ class Backend:
                 )
         return Answer(tag="")
 
-    async def _execute(self, statement: statements.Statement) -> Rows | Answer:
+    async def _run_in_engine(self, command: EngineCommand, portal: Portal) -> Rows | Answer:
+        transactions = self.transactions
+        if command.first_word != "INSERT" and not transactions.is_in_block:
+            await transactions.write_rows()
+        if command.first_word in _DEFINITION_WORDS:
+            if answer := await self._temporary.run(self._text_of(command)):
+                return answer
+            transactions.check_writable()
+            if not command.qualified and "public" not in searched_schemas(self.settings.get("search_path")):
+                raise PostgresError(messages.INVALID_STATEMENT, "no schema has been selected", hint="The search_path lacks public.")
+            if answer := await self._tables.run(self._text_of(command)):
+                return answer
+        statement = await self._parsed(command, portal.values, portal.prepared.oids)
+        if isinstance(statement, statements.SetProperty) and "." in statement.name:
+            self.settings.set(statement.name, statement.value)
+            return Answer(tag="SET")
         if isinstance(statement, _READ_ONLY):
-            result = await self._session.execute(statement)
-            return result if isinstance(statement, _WITH_ROWS) or isinstance(result, Rows) else replace(result, columns=(), rows=[])
-        if self._is_read_only or (self._is_read_only is None and self.settings.get("default_transaction_read_only") == "on"):
-            raise PostgresError(messages.READ_ONLY_TRANSACTION, "cannot change anything in a read-only transaction")
-        self._has_changed = self.is_in_transaction
+            return await self._read(statement)
+        answer = await self._change(statement)
+        if isinstance(statement, statements.CreateView) and self._needs_complete_views:
+            portal.finish = lambda: self._session.await_backfill(statement.name)
+        return answer
+
+    @property
+    def _needs_complete_views(self) -> bool:
+        """dbt hides warnings, so in either dialect its tests would pass on a view that is still empty."""
+        return self.settings.dialect.is_standard or self.settings.get("application_name") == "dbt"
+
+    async def _read(self, statement: statements.Statement) -> Rows | Answer:
+        self._session.needs_complete_views = self._needs_complete_views
+        is_repeatable = self.settings.get("transaction_isolation") == "repeatable read"
+        async with AsyncExitStack() as on_failure:
+            async with self.transactions.rows.reading(is_repeatable=is_repeatable):
+                if isinstance(result := await self._session.execute(statement), Rows):
+                    on_failure.push_async_callback(result.close)
+            on_failure.pop_all()
+        return result if isinstance(statement, _WITH_ROWS) or isinstance(result, Rows) else replace(result, columns=(), rows=[])
+
+    async def _change(self, statement: statements.Statement) -> Answer:
+        self.transactions.check_writable()
+        if isinstance(statement, statements.InsertValues):
+            if self.settings.dialect.is_standard or self.transactions.rows.records:
+                await self.transactions.rows.stage(await self._session.insert_records(statement))
+            else:
+                await self._session.execute(statement)
+                self.transactions.note_change("INSERT")
+            return Answer(tag=f"INSERT 0 {len(statement.rows)}")
+        if self._needs_complete_views and _is_snapshot(statement):
+            hint = f"{SNAPSHOT_HINT} For a query that keeps running, add EMIT CHANGES."
+            raise PostgresError(messages.NOT_SUPPORTED, "a table cannot be filled once from a query", hint=hint)
         answer = await self._session.execute(statement)
         assert isinstance(answer, Answer)
-        if isinstance(statement, statements.InsertValues):
-            return Answer(tag=f"INSERT 0 {len(statement.rows)}", warnings=answer.warnings)
+        if (answer.entity or {}).get("@type") != "warning_entity":
+            self.transactions.note_change(f"{answer.tag} {unfolded(getattr(statement, 'name', ''))}".strip())
         return replace(answer, tag="INSERT 0 0" if answer.tag.startswith("INSERT") else answer.tag, columns=(), rows=[])
+
+    async def copy_loader(self, command: CopyIn) -> CopyLoader:
+        self.transactions.check_writable()
+        source = await self._session.insert_target(command.name)
+        environment = self._session.permissions.environment(self._session.settings)
+        return await self.thread.run(CopyLoader, command, source, environment, self.settings.dialect)
 
     async def _declare(self, name: str, cursor: Portal) -> Answer:
         if not self.is_query(cursor):
             raise PostgresError(messages.SYNTAX_ERROR, "a cursor needs a query")
-        if not (self.is_in_transaction or cursor.is_held):
-            raise PostgresError("25P01", "DECLARE CURSOR can only be used in transaction blocks", hint="Run BEGIN first, or add WITH HOLD.")
+        if not (self.transactions.is_in_block or cursor.is_held):
+            raise PostgresError(
+                messages.NO_TRANSACTION, "DECLARE CURSOR can only be used in transaction blocks", hint="Run BEGIN first, or add WITH HOLD."
+            )
         await self.add_portal(name, cursor)
         try:
             await self.start(cursor)
@@ -268,37 +392,6 @@ class Backend:
             raise
         return Answer(tag="DECLARE CURSOR")
 
-    async def set(self, name: str, value: str | None) -> None:
-        """Change a PostgreSQL setting, or a property of the engine if the name has a dot."""
-        if "." in name:
-            await self._session.execute(statements.SetProperty(name, value))
-            return
-        before = dict(self.settings.values)
-        if name == "all" and value is None:
-            self.settings = Settings()
-        else:
-            self.settings.set(name, value)
-        for reported in REPORTED:
-            if self.settings.get(reported) != before[reported.lower()]:
-                self._send(messages.parameter_status(reported, self.settings.get(reported)))
-
-    async def _transaction(self, command: Transaction) -> Answer:
-        warnings = []
-        if command.tag == "SET SESSION":
-            if command.is_read_only is not None:
-                await self.set("default_transaction_read_only", "on" if command.is_read_only else "off")
-            return Answer(tag="SET")
-        self.is_in_transaction |= command.tag == "BEGIN"
-        if command.is_read_only is not None and self.is_in_transaction:
-            self._is_read_only = command.is_read_only
-        if command.tag == "ROLLBACK" and self._has_changed:
-            warnings.append("ROLLBACK did not undo the changes of this transaction: each statement takes effect when it runs.")
-        if command.tag in ("COMMIT", "ROLLBACK") and not command.is_to_savepoint:
-            self.is_in_transaction = self._has_changed = False
-            self._is_read_only = None
-            await self.close_portals(keep_held=True)
-        return Answer(tag=command.tag, warnings=warnings)
-
     async def _release(self, command: Release) -> Answer:
         if command.name is None:
             if command.tag != "CLOSE CURSOR":
@@ -306,9 +399,9 @@ class Backend:
             if command.tag != "DEALLOCATE":
                 await self.close_portals(keep_held=False)
             if command.tag == "DISCARD ALL":
-                await self.set("all", None)
+                self.settings.reset(with_properties=True)
                 self._session.variables.clear()
-                self._session.properties.clear()
+                self._temporary.views.clear()
                 return Answer(tag=command.tag)
             return Answer(tag=f"{command.tag} ALL")
         if command.tag == "DEALLOCATE":
@@ -322,3 +415,20 @@ class Backend:
 
 def _size(prepared: Prepared) -> int:
     return len(prepared.text) + 8 * len(prepared.oids)
+
+
+def _count(value: Expression | None, number: int) -> int:
+    if (
+        not isinstance(value, Literal)
+        or value.type not in (INTEGER, BIGINT, STRING)
+        or not re.fullmatch(r"-?[0-9]{1,19}", str(value.value))
+    ):
+        raise PostgresError(messages.INVALID_VALUE, f"LIMIT and OFFSET need an integer, but parameter ${number} is not one")
+    return int(str(value.value))
+
+
+def _is_snapshot(statement: statements.Statement) -> bool:
+    """Whether PostgreSQL would run a statement's query once, whereas the engine would keep it running."""
+    if isinstance(statement, statements.InsertSelect) or (isinstance(statement, statements.CreateAsSelect) and statement.kind == "TABLE"):
+        return not statement.query.emit and not statement.properties
+    return False

@@ -8,7 +8,7 @@ from sqlglot import ErrorLevel, exp
 
 from odradek.sql.postgres.catalog_functions import CatalogFunctions
 from odradek.sql.postgres.catalog_parsing import function_name, is_always_empty, table_name, uncast, unsupported
-from odradek.sql.postgres.catalog_tables import TABLE_NAMES, stored_name
+from odradek.sql.postgres.catalog_tables import TABLE_NAMES, VECTOR_COLUMNS, stored_name
 from odradek.sql.postgres.parameter_values import text_items
 
 _ALIAS_TYPES: Final = ("regclass", "regtype", "regnamespace")
@@ -25,14 +25,14 @@ def _call(name: str, *arguments: Any) -> exp.Anonymous:
 class CatalogTranslation:
     """`text` is the query in DuckDB's syntax, and `tables` has the catalog tables that it reads. Raises PostgresError."""
 
-    def __init__(self, tree: exp.Query, functions: CatalogFunctions) -> None:
+    def __init__(self, tree: exp.Query, functions: CatalogFunctions, empty_tables: set[str]) -> None:
         self.tables: set[str] = set()
         self._functions = functions
         self._ctes = {cte.alias for cte in tree.find_all(exp.CTE)}
         root = exp.Paren(this=tree)
-        # Queries about indexes and constraints use many functions that DuckDB lacks, but they have no rows to apply them to.
+        # Queries about triggers and foreign keys use many functions that DuckDB lacks, but they have no rows to apply them to.
         for select in list(root.find_all(exp.Select)):
-            if is_always_empty(select, self._ctes):
+            if is_always_empty(select, empty_tables - self._ctes):
                 select.replace(_without_rows(select))
         for cast in root.find_all(exp.Cast):
             cast.meta["type"], cast.meta["is_from_name"] = _type_name(cast.to), _is_name(cast.this)
@@ -52,6 +52,11 @@ class CatalogTranslation:
             case exp.CurrentTimestamp() | exp.CurrentDate():
                 now = _call("make_timestamp", _call("epoch_us", _call("now")))
                 return exp.cast(now, "DATE") if isinstance(node, exp.CurrentDate) else now
+            case exp.Bracket() if _is_vector(node.this):
+                return _call("list_extract", node.this, _written_subscript(node) + 1)
+            case exp.EQ() | exp.NEQ() if node.left.name in ("typreceive", "typsend") and node.right.is_int:
+                # A function compares with an OID as well as with a name.
+                node.set("expression", exp.Literal.string(node.right.name))
             case exp.CTE():
                 node.args["alias"].set("this", exp.to_identifier(f"cte {node.alias}"))
             case exp.Column():
@@ -96,11 +101,16 @@ class CatalogTranslation:
         match name, arguments:
             case "generate_series", _:
                 return _call("unnest", _call(name, *arguments))
+            case "generate_subscripts", [array, _] if _is_vector(array):
+                return exp.paren(_call(name, *arguments) - 1)
+            case "_pg_expandarray", [array]:
+                fields = {"x": _call("unnest", array.copy()), "n": _call("generate_subscripts", array, exp.convert(1))}
+                return exp.Struct(expressions=[exp.PropertyEQ(this=exp.to_identifier(key), expression=one) for key, one in fields.items()])
             case "all", [array]:
                 return exp.All(this=exp.select(_call("unnest", _array(array))).subquery(copy=False))
             case "array_upper" | "array_lower", [array, dimension] if dimension.name == "1":
                 upper = _call("nullif", _call("len", array), exp.convert(0))
-                return upper if name == "array_upper" else _call("sign", upper)
+                return exp.paren((upper if name == "array_upper" else _call("sign", upper)) - int(_is_vector(array)))
             case "pg_get_keywords", []:
                 return _call("unnest", self._functions.call(name, []))
         return _call(name, *arguments) if name in _SAME_IN_DUCKDB else self._functions.call(name, arguments)
@@ -113,6 +123,16 @@ def _without_rows(select: exp.Select) -> exp.Select:
     for part in ("with_", "from_", "joins") if select.is_star else ():
         result.set(part, select.args.get(part))
     return result
+
+
+def _is_vector(node: Any) -> bool:
+    """The JDBC driver renames `indoption` to `i_indoption`."""
+    return isinstance(node, exp.Column) and node.name.endswith(VECTOR_COLUMNS)
+
+
+def _written_subscript(node: exp.Bracket) -> Any:
+    """sqlglot lowers the subscripts that it knows to be integers by one, and restores them when it writes the query."""
+    return exp.apply_index_offset(node.this, node.expressions, 1)[0]
 
 
 def _is_relation(call: exp.Anonymous) -> bool:

@@ -13,9 +13,9 @@ from sqlglot import exp
 from odradek.sql.duck.jobs import Callback
 from odradek.sql.duck.storage import rows_of, storage_of
 from odradek.sql.postgres.catalog_parsing import unsupported
-from odradek.sql.postgres.catalog_tables import SYSTEM_RELATIONS, TYPES
+from odradek.sql.postgres.catalog_tables import SYSTEM_RELATIONS, TEMPORARY_SCHEMA_OID, TYPES, Relation, quoted
 from odradek.sql.postgres.commands import name_of
-from odradek.sql.postgres.settings import SERVER_VERSION
+from odradek.sql.postgres.settings import SERVER_VERSION, searched_schemas
 from odradek.sql.syntax.formatting import string_literal
 from odradek.sql.syntax.tokens import RESERVED, scan
 from odradek.sql.types.sql_types import BIGINT, STRING, ArrayType, Row, SqlType
@@ -28,7 +28,7 @@ _ALWAYS_TRUE: Final = (
 )
 # These describe objects or properties that do not exist here.
 _ALWAYS_NULL: Final = (
-    *("pg_get_expr", "pg_get_constraintdef", "pg_get_indexdef", "pg_get_serial_sequence", "pg_get_partkeydef"),
+    *("pg_get_expr", "pg_get_serial_sequence", "pg_get_partkeydef"),
     *("pg_table_size", "pg_relation_size", "pg_total_relation_size", "pg_size_pretty", "shobj_description", "pg_advisory_unlock_all"),
     "pg_database_size",
 )
@@ -47,39 +47,57 @@ class Identity:
 
 @final
 class CatalogFunctions:
-    def __init__(self, rows: Mapping[str, Sequence[Row]], identity: Identity) -> None:
+    def __init__(self, rows: Mapping[str, Sequence[Row]], relations: Sequence[Relation], identity: Identity) -> None:
+        settings = {row[0]: row[1] for row in rows["pg_settings"]}
+        schemas = searched_schemas(settings["search_path"])
         self.callbacks: list[Callback] = []
         self._constants: dict[str, object] = {
             **dict.fromkeys(_ALWAYS_TRUE, True),
             **dict.fromkeys(_ALWAYS_NULL),
             **dict.fromkeys(("current_user", "session_user", "current_role", "user", "pg_get_userbyid"), identity.user),
             **dict.fromkeys(("current_database", "current_catalog"), identity.database),
-            "current_schema": "public",
+            "current_schema": next(iter(schemas), None),
             "version": f"PostgreSQL {SERVER_VERSION} (Odradek SQL)",
             "pg_backend_pid": identity.process_id,
             "pg_encoding_to_char": "UTF8",
             "pg_get_keywords": sorted(word.lower() for word in RESERVED),
             "pg_is_in_recovery": False,
+            "pg_is_other_temp_schema": False,
+            "pg_my_temp_schema": TEMPORARY_SCHEMA_OID if any(one.schema == "pg_temp" for one in relations) else 0,
         }
-        settings = {row[0]: row[1] for row in rows["pg_settings"]}
         comments = {(str(oid), str(number)): text for oid, number, text in rows["pg_description"]}
-        views = {row[1]: row[3] for row in rows["pg_matviews"]}
-        views |= {str(row[0]): views.get(row[1]) for row in rows["pg_class"]}
+        views = {key: one.definition for one in relations for key in (one.name, str(one.oid))}
+        self._indexes = {str(index.oid): index for one in relations for index in one.indexes}
+        self._index_statements = {row[2]: row[3] for row in rows["pg_indexes"]}
         # Each takes its arguments as text. A NULL first argument gives NULL.
         self._computed: dict[str, tuple[SqlType, Callable[..., Any]]] = {
             "current_setting": (STRING, lambda name, *_: settings.get(name.lower())),
-            "current_schemas": (ArrayType(STRING), lambda with_implicit: ["pg_catalog"] * (with_implicit == "true") + ["public"]),
+            "current_schemas": (
+                ArrayType(STRING),
+                lambda with_implicit: ["pg_catalog"] * (with_implicit == "true" and "pg_catalog" not in schemas) + schemas,
+            ),
             "format": (STRING, _format),
             "format_type": (STRING, _format_type),
             "obj_description": (STRING, lambda oid, *_: comments.get((oid, "0"))),
             "col_description": (STRING, lambda oid, number: comments.get((oid, number))),
             "pg_get_viewdef": (STRING, lambda view, *_: views.get(view)),
-            "quote_ident": (STRING, _quoted),
+            "pg_get_indexdef": (STRING, self._index_definition),
+            "pg_get_constraintdef": (STRING, self._constraint_definition),
+            "quote_ident": (STRING, quoted),
             "parse_ident": (ArrayType(STRING), lambda text: [name_of(one) for one in scan(text) if one.kind in ("word", "quoted")]),
         }
         self._add_alias_type("regclass", SYSTEM_RELATIONS | {row[0]: row[1] for row in rows["pg_class"]}, {})
         self._add_alias_type("regtype", _TYPE_NAMES, {one.name: one.oid for one in TYPES})
         self._add_alias_type("regnamespace", {row[0]: row[1] for row in rows["pg_namespace"]}, {})
+
+    def _index_definition(self, oid: str, position: str = "0", *_: str) -> str | None:
+        if (index := self._indexes.get(oid)) is None:
+            return None
+        return dict(enumerate([self._index_statements[index.name], *map(quoted, index.columns)])).get(int(position))
+
+    def _constraint_definition(self, oid: str, *_: str) -> str | None:
+        index = self._indexes.get(oid)
+        return None if index is None else f"PRIMARY KEY ({', '.join(map(quoted, index.columns))})"
 
     def _add_alias_type(self, kind: str, names: Mapping[int, str], aliases: dict[str, int]) -> None:
         oids = {name: oid for oid, name in names.items()} | aliases
@@ -112,15 +130,11 @@ class CatalogFunctions:
         return exp.Anonymous(this=self.callbacks[-1].name, expressions=[exp.cast(one, "TEXT", copy=False) for one in arguments])
 
 
-def _quoted(name: str) -> str:
-    return name if re.fullmatch(r"[a-z_][a-z0-9_]*", name) else '"' + name.replace('"', '""') + '"'
-
-
 def _format(template: str, *values: str | None) -> str:
     remaining = list(values)
     styles: dict[str, Callable[[Any], str]] = {
         "%s": lambda value: value or "",
-        "%I": _quoted,
+        "%I": quoted,
         "%L": lambda value: "NULL" if value is None else string_literal(value),
     }
     return re.sub("%.", lambda found: "%" if found[0] == "%%" else styles[found[0]](remaining.pop(0)), template)

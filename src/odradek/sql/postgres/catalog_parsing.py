@@ -9,7 +9,6 @@ import sqlglot
 from sqlglot import exp
 from sqlglot.optimizer.normalize_identifiers import normalize_identifiers
 
-from odradek.sql.postgres.catalog_tables import EMPTY_TABLES
 from odradek.sql.postgres.commands import name_of, unescaped
 from odradek.sql.postgres.messages import LIMIT_EXCEEDED, NOT_SUPPORTED, SYNTAX_ERROR, PostgresError
 from odradek.sql.syntax import expressions as ast
@@ -55,6 +54,9 @@ def _simplified(text: str) -> str:
     """Remove the qualifier `pg_catalog`, OPERATOR() and COLLATE, and decode E'' strings."""
     tokens = [token for token in scan(text) if token.kind != "comment" and token.key != ";"]
     qualifiers = {n for n, one in enumerate(tokens[:-1]) if name_of(one) == "pg_catalog" and tokens[n + 1].key == "."}
+    qualifiers |= {
+        n - 2 for n, one in enumerate(tokens) if name_of(one) in ("_pg_expandarray", "information_schema") and tokens[n - 1].key == "."
+    }
     tokens = [one for n, one in enumerate(tokens) if n not in qualifiers and n - 1 not in qualifiers]
     pieces, index, depth, brackets = [], 0, 0, 0
     while index < len(tokens) - 1:
@@ -108,21 +110,24 @@ def table_name(table: exp.Table) -> str:
     return ".".join(part.name for part in table.parts)
 
 
-def is_always_empty(node: Any, cte_names: set[str]) -> bool:
-    """Return whether a relation has no rows because it needs a row of a table that is always empty here."""
+def is_always_empty(node: Any, empty_tables: set[str]) -> bool:
+    """Return whether a relation has no rows because it needs a row of an empty table, or a constraint that cannot exist here."""
     if isinstance(node, exp.Table):
-        return table_name(node) in EMPTY_TABLES and node.name not in cte_names and not node.args.get("joins")
+        return table_name(node) in empty_tables and not node.args.get("joins")
     if isinstance(node, exp.Subquery):
-        return is_always_empty(node.this, cte_names)
+        return is_always_empty(node.this, empty_tables)
     if isinstance(node, exp.SetOperation):
-        return is_always_empty(node.left, cte_names) and is_always_empty(node.right, cte_names)
+        return is_always_empty(node.left, empty_tables) and is_always_empty(node.right, empty_tables)
     if not isinstance(node, exp.Select) or not node.args.get("from_"):
         return False
     joins = node.args.get("joins") or []
     aggregates = not node.args.get("group") and any(one.parent_select is node for one in node.find_all(exp.AggFunc, exp.Having))
     if aggregates or node.find(exp.Rollup, exp.Cube, exp.GroupingSets) or any(join.side in ("RIGHT", "FULL") for join in joins):
         return False
-    return any(is_always_empty(one.this, cte_names) for one in (node.args["from_"], *(join for join in joins if not join.side)))
+    kinds = set(_required(node.args["where"].this, ("contype",))) if node.args.get("where") else set()
+    if kinds and "p" not in kinds:
+        return True
+    return any(is_always_empty(one.this, empty_tables) for one in (node.args["from_"], *(join for join in joins if not join.side)))
 
 
 def required_relations(tree: exp.Query) -> set[str]:
@@ -130,14 +135,14 @@ def required_relations(tree: exp.Query) -> set[str]:
     uses = [table for table in tree.find_all(exp.Table) if table.name in ("pg_attribute", "columns")]
     if len(uses) != 1 or (select := uses[0].parent_select) is None or not select.args.get("where"):
         return set()
-    return set(_required(select.args["where"].this))
+    return set(_required(select.args["where"].this, _NAME_COLUMNS))
 
 
-def _required(condition: Any) -> Iterator[str]:
+def _required(condition: Any, columns: Sequence[str]) -> Iterator[str]:
     condition = uncast(condition)
     if isinstance(condition, exp.And):
-        yield from (*_required(condition.left), *_required(condition.right))
-    elif isinstance(condition, exp.EQ | exp.In) and isinstance(condition.this, exp.Column) and condition.this.name in _NAME_COLUMNS:
+        yield from (*_required(condition.left, columns), *_required(condition.right, columns))
+    elif isinstance(condition, exp.EQ | exp.In) and isinstance(condition.this, exp.Column) and condition.this.name in columns:
         values = list(map(uncast, condition.expressions or [condition.expression]))
         if all(isinstance(one, exp.Literal) for one in values):
             yield from (one.name for one in values)

@@ -1,23 +1,49 @@
 """The tables of `pg_catalog` and `information_schema`, filled from the engine's streams, tables and topics.
 
-Each is a table or a materialized view in `public`. The tables about objects that cannot exist here, such as indexes, are empty.
+Each is a table or a view in `public`. The tables about objects that cannot exist here, such as triggers, are empty.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+import re
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Final, NamedTuple
 
 from odradek.sql.duck.storage import literal
-from odradek.sql.postgres.result_values import JSON, SCALAR_TYPES, postgres_type, shown_name, type_modifier
+from odradek.sql.functions.standard.text_forms import is_document
+from odradek.sql.postgres.result_values import SCALAR_TYPES, postgres_type, type_modifier
 from odradek.sql.types.schema import Column
 from odradek.sql.types.sql_types import STRING, DecimalType, Row
 
 OWNER_OID: Final = 10
 PG_CLASS_OID: Final = 1259
-SYSTEM_RELATIONS: Final = {PG_CLASS_OID: "pg_class", 1247: "pg_type", 1255: "pg_proc", 2606: "pg_constraint", 2615: "pg_namespace"}
+TEMPORARY_SCHEMA_OID: Final = 13_001
+_PG_REWRITE_OID: Final = 2618
+SYSTEM_RELATIONS: Final = {
+    PG_CLASS_OID: "pg_class",
+    1247: "pg_type",
+    1255: "pg_proc",
+    2606: "pg_constraint",
+    2615: "pg_namespace",
+    _PG_REWRITE_OID: "pg_rewrite",
+}
+# These columns are arrays whose first subscript is 0, and whose text has spaces between the items.
+VECTOR_COLUMNS: Final = ("indkey", "indoption", "indclass", "indcollation")
 _CATALOG_OID: Final = 11
-_PUBLIC_OID: Final = 2200
+_BTREE_OID: Final = 403
+_SCHEMA_OIDS: Final = {"pg_catalog": _CATALOG_OID, "public": 2200, "information_schema": 13_000, "pg_temp": TEMPORARY_SCHEMA_OID}
+# The names of these types' input and output functions have no underscore.
+_JOINED_NAMES: Final = ("bool", "int2", "int4", "int8", "float4", "float8", "text", "varchar", "bytea", "name")
+
+
+class Index(NamedTuple):
+    """A primary key's constraint has the OID and the name of its index."""
+
+    oid: int
+    name: str
+    columns: Sequence[str]
+    is_primary: bool
+    is_unique: bool
 
 
 class Relation(NamedTuple):
@@ -26,25 +52,32 @@ class Relation(NamedTuple):
     oid: int
     name: str
     comment: str
-    columns: Sequence[Column]
-    # The query of a materialized view.
+    # As in `pg_class.relkind`: r is a table, v a view, and m a materialized view.
+    kind: str = "r"
+    columns: Sequence[Column] = ()
+    # The query of a view, and the names of the relations in it.
     definition: str | None = None
+    parents: Sequence[str] = ()
+    indexes: Sequence[Index] = ()
+    schema: str = "public"
 
 
+_CONSTRAINT: Final = "constraint_catalog constraint_schema constraint_name"
+_TABLE: Final = "table_catalog table_schema table_name"
 # A column is `name` for text that is NULL by default, or `name=default`, whose type follows from the default. `#` is a NULL number,
 # `?` a NULL boolean and `[]` a NULL array.
 _FILLED: Final = {
     "pg_namespace": f"oid=# nspname nspowner={OWNER_OID} nspacl=[]",
-    "pg_class": f"oid=# relname relkind relnamespace={_PUBLIC_OID} reltype=0 reloftype=0 relowner={OWNER_OID} relam=0 relfilenode=0 "
-    "reltablespace=0 relpages=0 reltuples=-1 reltoastrelid=0 relhasindex=false relisshared=false relpersistence='p' "
+    "pg_class": f"oid=# relname relkind relnamespace=# relhasindex=? relam=# reltype=0 reloftype=0 relowner={OWNER_OID} relfilenode=0 "
+    "reltablespace=0 relpages=0 reltuples=-1 reltoastrelid=0 relisshared=false relpersistence='p' "
     "relnatts=0 relchecks=0 relhasrules=false relhastriggers=false relhassubclass=false relrowsecurity=false relforcerowsecurity=false "
     "relispopulated=true relreplident='d' relispartition=false relacl=[] reloptions=[] relpartbound",
-    "pg_attribute": "attrelid=# attname atttypid=# attlen=# attnum=# atttypmod=# attndims=0 attstattarget=-1 attstorage='p' "
-    "attcompression='' attnotnull=false atthasdef=false attidentity='' attgenerated='' attisdropped=false attislocal=true attinhcount=0 "
+    "pg_attribute": "attrelid=# attname atttypid=# attlen=# attnum=# atttypmod=# attnotnull=? attndims=0 attstattarget=-1 attstorage='p' "
+    "attcompression='' atthasdef=false attidentity='' attgenerated='' attisdropped=false attislocal=true attinhcount=0 "
     "attcollation=0 attacl=[] attoptions=[] attfdwoptions=[]",
-    "pg_type": f"oid=# typname typlen=# typcategory typelem=# typarray=# typinput typnamespace={_CATALOG_OID} typowner={OWNER_OID} "
+    "pg_type": f"oid=# typname typlen=# typcategory typelem=# typarray=# typinput typoutput typreceive typsend typnamespace={_CATALOG_OID} "
     "typtype='b' typdelim=',' typrelid=0 typnotnull=false typbasetype=0 typtypmod=-1 typndims=0 typcollation=0 typisdefined=true "
-    "typdefault typreceive typacl=[]",
+    f"typowner={OWNER_OID} typdefault typacl=[]",
     "pg_description": f"objoid=# objsubid=# description classoid={PG_CLASS_OID}",
     "pg_database": f"datname oid=1 datdba={OWNER_OID} encoding=6 datlocprovider='c' datcollate='C' datctype='C' datistemplate=false "
     "datallowconn=true datconnlimit=-1 dattablespace=0 daticulocale datacl=[]",
@@ -56,21 +89,28 @@ _FILLED: Final = {
     "information_schema.schemata": "catalog_name schema_name schema_owner",
     "information_schema.tables": "table_catalog table_schema table_name table_type",
     "information_schema.columns": "table_catalog table_schema table_name column_name ordinal_position=# data_type udt_name "
-    "numeric_precision=# numeric_scale=# column_default is_nullable='YES' character_maximum_length=# datetime_precision=# "
+    "numeric_precision=# numeric_scale=# is_nullable column_default character_maximum_length=# datetime_precision=# "
     "udt_schema='pg_catalog' is_identity='NO' is_generated='NEVER'",
+    "pg_views": "schemaname viewname viewowner definition",
+    "information_schema.views": f"{_TABLE} view_definition",
+    "pg_depend": f"objid=# refobjid=# deptype classid={_PG_REWRITE_OID} objsubid=0 refclassid={PG_CLASS_OID} refobjsubid=0",
+    "pg_am": "oid=# amname amtype='i' amhandler",
+    "pg_index": "indexrelid=# indrelid=# indnatts=# indnkeyatts=# indisunique=? indisprimary=? indkey=#[] indcollation=#[] indclass=#[] "
+    "indoption=#[] indnullsnotdistinct=false indisclustered=false indisvalid=true indisreplident=false indisexclusion=false "
+    "indimmediate=true indisready=true indislive=true indcheckxmin=false indexprs indpred",
+    "pg_indexes": "schemaname tablename indexname indexdef tablespace",
+    "pg_constraint": "oid=# conname connamespace=# conrelid=# conindid=# conkey=#[] contype='p' condeferrable=false condeferred=false "
+    "convalidated=true contypid=0 conparentid=0 confrelid=0 confupdtype confdeltype confmatchtype conislocal=true coninhcount=0 "
+    "connoinherit=true confkey=#[] conexclop=#[] conbin",
+    "information_schema.table_constraints": f"{_CONSTRAINT} {_TABLE} constraint_type is_deferrable='NO' initially_deferred='NO'",
+    "information_schema.key_column_usage": f"{_CONSTRAINT} {_TABLE} column_name ordinal_position=# position_in_unique_constraint=#",
+    "information_schema.constraint_column_usage": f"{_CONSTRAINT} {_TABLE} column_name",
 }
-EMPTY_TABLES: Final = {
-    "pg_am": "oid=# amname amtype",
+_EMPTY: Final = {
     "pg_attrdef": "oid=# adrelid=# adnum=# adbin",
     "pg_collation": "oid=# collname collnamespace=#",
-    "pg_constraint": "oid=# conname connamespace=# contype condeferrable=? condeferred=? convalidated=? conrelid=# contypid=# "
-    "conindid=# conparentid=# confrelid=# confupdtype confdeltype conkey=#[] confkey=#[]",
-    "pg_depend": "classid=# objid=# objsubid=# refclassid=# refobjid=# refobjsubid=# deptype",
     "pg_enum": "oid=# enumtypid=# enumsortorder=# enumlabel",
     "pg_extension": "oid=# extname extnamespace=# extversion",
-    "pg_index": "indexrelid=# indrelid=# indnatts=# indnkeyatts=# indisunique=? indnullsnotdistinct=? indisprimary=? indisclustered=? "
-    "indisvalid=? indisreplident=? indkey=#[] indcollation=#[] indclass=#[] indoption=#[] indexprs indpred",
-    "pg_indexes": "schemaname tablename indexname indexdef",
     "pg_inherits": "inhrelid=# inhparent=# inhseqno=# inhdetachpending=?",
     "pg_opclass": "oid=# opcname opcdefault=? opcmethod=#",
     "pg_proc": "oid=# proname pronamespace=# prokind prorettype=# proargtypes=#[]",
@@ -79,7 +119,6 @@ EMPTY_TABLES: Final = {
     "pg_shdescription": "objoid=# classoid=# description",
     "pg_stat_user_tables": "relid=# schemaname relname n_live_tup=#",
     "pg_tablespace": "oid=# spcname",
-    "pg_views": "schemaname viewname viewowner definition",
     "pg_auth_members": "oid=#",
     "pg_policy": "oid=#",
     "pg_publication": "oid=#",
@@ -93,52 +132,91 @@ EMPTY_TABLES: Final = {
     **dict.fromkeys(("pg_conversion", "pg_default_acl", "pg_event_trigger", "pg_foreign_server", "pg_language"), "oid=#"),
     "information_schema.routine_privileges": "grantor grantee routine_catalog routine_schema routine_name privilege_type",
     "information_schema.table_privileges": "grantor grantee table_catalog table_schema table_name privilege_type",
-    "information_schema.key_column_usage": "constraint_catalog constraint_schema constraint_name table_catalog table_schema table_name "
-    "column_name ordinal_position=#",
-    "information_schema.table_constraints": "constraint_catalog constraint_schema constraint_name table_catalog table_schema "
-    "table_name constraint_type",
-    "information_schema.views": "table_catalog table_schema table_name view_definition",
+    "information_schema.referential_constraints": f"{_CONSTRAINT} unique_constraint_schema unique_constraint_name update_rule delete_rule",
 }
 _NULL_TYPES: Final = {"": "TEXT", "#": "BIGINT", "?": "BOOLEAN", "[]": "TEXT[]", "#[]": "BIGINT[]"}
-TABLE_NAMES: Final = frozenset([*_FILLED, *EMPTY_TABLES])
-TYPES: Final = (*SCALAR_TYPES.values(), JSON)
+TABLE_NAMES: Final = frozenset([*_FILLED, *_EMPTY])
+TYPES: Final = tuple(dict.fromkeys(SCALAR_TYPES.values()))
 
 
-def catalog_rows(relations: Sequence[Relation], user: str, name: str, settings: Mapping[str, str]) -> dict[str, list[Row]]:
-    """Return the rows of each table, with values for its first columns. `name` is the database to which the client connected."""
+def catalog_rows(relations: Sequence[Relation], user: str, database: str, settings: Mapping[str, str]) -> dict[str, list[Row]]:
+    """Return the rows of each table, with values for its first columns."""
     tables: dict[str, list[Row]] = {table: [] for table in TABLE_NAMES}
-
-    def fill(table: str, rows: Iterable[Row]) -> None:
-        tables[table] += rows
-
-    namespaces = ((_CATALOG_OID, "pg_catalog"), (_PUBLIC_OID, "public"), (13_000, "information_schema"))
-    fill("pg_namespace", namespaces)
-    fill("information_schema.schemata", ((name, schema, user) for _, schema in namespaces))
-    fill("pg_database", [(name,)])
-    fill("pg_roles", [(user,)])
-    fill("pg_settings", settings.items())
-    fill("pg_type", ((one.oid, one.name, one.size, one.category, 0, one.array_oid, f"{one.name}in") for one in TYPES))
-    fill("pg_type", ((one.array_oid, f"_{one.name}", -1, "A", one.oid, 0, "array_in") for one in TYPES))
+    schemas = [name for name in _SCHEMA_OIDS if name != "pg_temp" or any(one.schema == name for one in relations)]
+    tables["pg_namespace"] += ((_SCHEMA_OIDS[name], name) for name in schemas)
+    tables["information_schema.schemata"] += ((database, name, user) for name in schemas)
+    tables["pg_database"].append((database,))
+    tables["pg_roles"].append((user,))
+    tables["pg_am"].append((_BTREE_OID, "btree"))
+    tables["pg_settings"] += settings.items()
+    tables["pg_type"] += ((one.oid, one.name, one.size, one.category, 0, one.array_oid, *_type_functions(one.name)) for one in TYPES)
+    tables["pg_type"] += ((one.array_oid, f"_{one.name}", -1, "A", one.oid, 0, *_type_functions("array")) for one in TYPES)
     # The JDBC driver reads the maximum length of a name from this type.
-    fill("pg_type", [(19, "name", 256, "S", 0, 0, "namein")])
-    fill("pg_class", ((one.oid, one.name, "m" if one.definition is not None else "r") for one in relations))
-    fill("pg_tables", ((one.name, user) for one in relations if one.definition is None))
-    fill("pg_matviews", (("public", one.name, user, one.definition) for one in relations if one.definition is not None))
-    fill("pg_description", ((one.oid, 0, one.comment) for one in relations))
-    fill(
-        "information_schema.tables",
-        ((name, "public", one.name, "VIEW" if one.definition is not None else "BASE TABLE") for one in relations),
-    )
+    tables["pg_type"].append((19, "name", 256, "S", 0, 0, *_type_functions("name")))
+    oids = {one.name: one.oid for one in relations if one.schema == "public"}
     for relation in relations:
-        for number, column in enumerate(relation.columns, 1):
-            shown, mapped = shown_name(column.name), postgres_type(column.type)
-            fill("pg_attribute", [(relation.oid, shown, mapped.oid, mapped.size, number, type_modifier(column.type))])
-            digits = (column.type.precision, column.type.scale) if isinstance(column.type, DecimalType) else (None, None)
-            data_type = "ARRAY" if mapped.category == "A" else mapped.sql_name
-            fill("information_schema.columns", [(name, "public", relation.name, shown, number, data_type, mapped.name, *digits)])
-            if comment := " ".join([*[str(column.type)] * (mapped == JSON), *["KEY"] * (column.part == "key")]):
-                fill("pg_description", [(relation.oid, number, comment)])
+        for table, row in (
+            *_relation_rows(relation, user, database, oids),
+            *_column_rows(relation, database),
+            *_index_rows(relation, database),
+        ):
+            tables[table].append(row)
     return tables
+
+
+def _type_functions(name: str) -> list[str]:
+    """ADBC chooses a type's decoder by these names."""
+    return [f"{name}{'' if name in _JOINED_NAMES else '_'}{suffix}" for suffix in ("in", "out", "recv", "send")]
+
+
+def _relation_rows(relation: Relation, user: str, database: str, oids: Mapping[str, int]) -> Iterator[tuple[str, Row]]:
+    oid, schema, name = relation.oid, relation.schema, relation.name
+    yield "pg_class", (oid, name, relation.kind, _SCHEMA_OIDS[schema], bool(relation.indexes), 0)
+    yield "pg_description", (oid, 0, relation.comment)
+    yield "information_schema.tables", (database, schema, name, "BASE TABLE" if relation.kind == "r" else "VIEW")
+    if relation.kind == "r":
+        yield "pg_tables", (name, user)
+        return
+    yield "pg_views" if relation.kind == "v" else "pg_matviews", (schema, name, user, relation.definition)
+    if relation.kind == "v":
+        yield "information_schema.views", (database, schema, name, relation.definition)
+    # In PostgreSQL, a view depends on other relations through its rewrite rule. dbt reads these rows to predict CASCADE.
+    yield "pg_depend", (oid, oid, "i")
+    yield from (("pg_depend", (oid, oids[parent], "n")) for parent in relation.parents if parent in oids)
+
+
+def _column_rows(relation: Relation, database: str) -> Iterator[tuple[str, Row]]:
+    table = (database, relation.schema, relation.name)
+    for number, column in enumerate(relation.columns, 1):
+        mapped = postgres_type(column.type)
+        is_primary = any(index.is_primary and column.name in index.columns for index in relation.indexes)
+        yield "pg_attribute", (relation.oid, column.name, mapped.oid, mapped.size, number, type_modifier(column.type), is_primary)
+        digits = (column.type.precision, column.type.scale) if isinstance(column.type, DecimalType) else (None, None)
+        data_type = "ARRAY" if mapped.category == "A" else mapped.sql_name
+        yield "information_schema.columns", (*table, column.name, number, data_type, mapped.name, *digits, "NO" if is_primary else "YES")
+        if comment := " ".join([*[str(column.type)] * is_document(column.type), *["KEY"] * (column.part == "key")]):
+            yield "pg_description", (relation.oid, number, comment)
+
+
+def _index_rows(relation: Relation, database: str) -> Iterator[tuple[str, Row]]:
+    names, schema_oid = [column.name for column in relation.columns], _SCHEMA_OIDS[relation.schema]
+    for oid, name, columns, is_primary, is_unique in relation.indexes:
+        numbers, zeros = [names.index(column) + 1 for column in columns], [0] * len(columns)
+        yield "pg_class", (oid, name, "i", schema_oid, False, _BTREE_OID)
+        yield "pg_index", (oid, relation.oid, len(columns), len(columns), is_unique, is_primary, numbers, zeros, zeros, zeros)
+        target = f"public.{quoted(relation.name)} USING btree ({', '.join(map(quoted, columns))})"
+        yield "pg_indexes", (relation.schema, relation.name, name, f"CREATE {'UNIQUE ' * is_unique}INDEX {quoted(name)} ON {target}")
+        if is_primary:
+            constraint = (database, relation.schema, name, database, relation.schema, relation.name)
+            yield "pg_constraint", (oid, name, schema_oid, relation.oid, oid, numbers)
+            yield "information_schema.table_constraints", (*constraint, "PRIMARY KEY")
+            for position, column in enumerate(columns, 1):
+                yield "information_schema.key_column_usage", (*constraint, column, position)
+                yield "information_schema.constraint_column_usage", (*constraint, column)
+
+
+def quoted(name: str) -> str:
+    return name if re.fullmatch(r"[a-z_][a-z0-9_]*", name) else '"' + name.replace('"', '""') + '"'
 
 
 def stored_name(table: str) -> str:
@@ -149,7 +227,7 @@ def table_statement(table: str, rows: Sequence[Row]) -> str:
     """Return the statement that creates a table in DuckDB."""
     width = len(rows[0]) if rows else 0
     items = []
-    for index, column in enumerate((_FILLED | EMPTY_TABLES)[table].split()):
+    for index, column in enumerate((_FILLED | _EMPTY)[table].split()):
         name, _, default = column.partition("=")
         kind = _NULL_TYPES.get(default) or ("BOOLEAN" if default in ("true", "false") else "TEXT" if default[0] == "'" else "BIGINT")
         items.append(f'CAST({f"col{index}" if index < width else "NULL" if default in _NULL_TYPES else default} AS {kind}) AS "{name}"')

@@ -45,6 +45,7 @@ class Channel:
         self._reader = reader
         self._writer = writer
         self._output = bytearray()
+        self._header = b""
         protocol.on_end = self._end
 
     def _end(self) -> None:
@@ -59,15 +60,18 @@ class Channel:
             raise violation("invalid length of startup packet")
         return start[4:] + await self._reader.readexactly(size - 8)
 
-    async def receive(self, size_max: int) -> tuple[bytes, bytes]:
-        """Return the type and the body of the next message."""
-        header = await self._reader.readexactly(5)
+    async def receive(self, size_max: int, copy_size_max: int = 0) -> tuple[bytes, bytes]:
+        """Return the type and the body of the next message. A cancelled call loses no input."""
+        self._header = header = self._header or await self._reader.readexactly(5)
+        size_max = max(size_max, copy_size_max) if header.startswith(b"d") else size_max
         size = int.from_bytes(header[1:]) - 4
         if size < 0:
             raise violation("invalid message length")
         if size > size_max:
             raise PostgresError(LIMIT_EXCEEDED, f"the message has {size:,} bytes, and the limit is {size_max:,}", is_fatal=True)
-        return header[:1], await self._reader.readexactly(size)
+        body = await self._reader.readexactly(size)
+        self._header = b""
+        return header[:1], body
 
     def send(self, data: bytes) -> None:
         """Buffer a message until `flush`."""

@@ -8,11 +8,15 @@ from __future__ import annotations
 import re
 from collections.abc import Sequence
 from dataclasses import dataclass
+from functools import cached_property
 from itertools import pairwise
 from typing import Final, Literal, TypeAlias
 
 from odradek.sql.postgres.catalog_tables import TABLE_NAMES
+from odradek.sql.postgres.copy_formats import CopyOptions
+from odradek.sql.postgres.copy_options import copy_options
 from odradek.sql.postgres.messages import NOT_SUPPORTED, SYNTAX_ERROR, PostgresError
+from odradek.sql.syntax.cursor import Cursor
 from odradek.sql.syntax.formatting import string_literal
 from odradek.sql.syntax.tokens import StatementText, Token, scan, tokenize
 from odradek.sql.types.sql_types import backquoted
@@ -20,7 +24,7 @@ from odradek.sql.types.sql_types import backquoted
 # What SHOW lists in the engine's dialect. Any other word names a PostgreSQL setting.
 _LISTINGS: Final = frozenset(
     ["STREAMS", "TABLES", "TOPICS", "QUERIES", "FUNCTIONS", "CONNECTORS", "CONNECTOR", "TYPES", "VARIABLES", "PROPERTIES", "SOURCE", "SINK"]
-) | {"VIEWS", "MATERIALIZED"}
+) | {"VIEWS", "MATERIALIZED", "INDEXES"}
 _SYSTEM_WORDS: Final = frozenset(["CURRENT_SCHEMA", "CURRENT_USER", "SESSION_USER", "CURRENT_CATALOG", "CURRENT_ROLE"])
 _SYSTEM_FUNCTIONS: Final = frozenset(
     ["VERSION", "CURRENT_DATABASE", "CURRENT_SCHEMAS", "CURRENT_SETTING", "TO_REGCLASS", "TO_REGTYPE", "SET_CONFIG"]
@@ -35,14 +39,39 @@ _TRANSACTION_WORDS: Final = {
     "SAVEPOINT": "SAVEPOINT",
     "RELEASE": "RELEASE",
 }
-_SETTING_BY_PHRASE: Final = {"time zone": "timezone", "transaction isolation level": "transaction_isolation", "names": "client_encoding"}
+_SETTING_BY_PHRASE: Final = {
+    "time zone": "timezone",
+    "transaction isolation level": "transaction_isolation",
+    "names": "client_encoding",
+    "schema": "search_path",
+}
+SNAPSHOT_HINT: Final = "Use a view or a materialized view. In dbt, set materialized to view or materialized_view."
+# PostgreSQL's statements that tools often send, by their first words.
+_UNSUPPORTED: Final = {
+    "CREATE SCHEMA": "The only schema is public. In dbt, set schema to public and use no custom schemas.",
+    **dict.fromkeys(("CREATE TEMP TABLE", "CREATE TEMPORARY TABLE", "CREATE UNLOGGED TABLE"), SNAPSHOT_HINT),
+    **dict.fromkeys(("UPDATE", "DELETE", "MERGE"), "Topics are append-only. In a table with a primary key, INSERT replaces a row."),
+    **dict.fromkeys(("GRANT", "REVOKE"), "Permissions are Kafka ACLs. Use `odradek acl`."),
+    "COMMENT ON": "In dbt, turn persist_docs off.",
+}
 _ESCAPE: Final = re.compile(r"\\(u[0-9a-fA-F]{4}|U[0-9a-fA-F]{8}|x[0-9a-fA-F]{1,2}|[0-7]{1,3}|.)", re.DOTALL)
 _ESCAPED: Final = {"b": "\b", "f": "\f", "n": "\n", "r": "\r", "t": "\t"}
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class EngineCommand:
+    """`text` has no database or schema in its names. `qualified` has the names that had one."""
+
     text: StatementText
+    qualified: frozenset[str]
+
+    @cached_property
+    def ksqldb_text(self) -> StatementText:
+        return self.text._replace(text=_for_ksqldb(self.text.text))
+
+    @cached_property
+    def first_word(self) -> str:
+        return next(token.key for token in scan(self.text.text) if token.kind != "comment")
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,12 +80,12 @@ class CatalogQuery:
 
 
 @dataclass(frozen=True, slots=True)
-class Transaction:
-    """`tag` is BEGIN, COMMIT, ROLLBACK, SAVEPOINT, RELEASE or SET. `is_read_only` is None if the statement does not specify it."""
+class TransactionCommand:
+    """`modes` has the settings that the statement assigns, such as `transaction_read_only`."""
 
     tag: str
-    is_read_only: bool | None = None
-    is_to_savepoint: bool = False
+    modes: tuple[tuple[str, str], ...] = ()
+    savepoint: str | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,6 +94,7 @@ class SetSetting:
 
     name: str
     value: str | None
+    is_local: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -99,38 +129,51 @@ class Fetch:
 @dataclass(frozen=True, slots=True)
 class CopyOut:
     query: EngineCommand | CatalogQuery
-    is_csv: bool
-    has_header: bool
+    options: CopyOptions
 
 
-Command: TypeAlias = EngineCommand | CatalogQuery | Transaction | SetSetting | ShowSetting | Release | Declare | Fetch | CopyOut
+@dataclass(frozen=True, slots=True)
+class CopyIn:
+    name: str
+    columns: tuple[str, ...]
+    options: CopyOptions
 
 
-def classify(piece: StatementText) -> Command:
+Command: TypeAlias = (
+    EngineCommand | CatalogQuery | TransactionCommand | SetSetting | ShowSetting | Release | Declare | Fetch | CopyOut | CopyIn
+)
+
+
+def classify(piece: StatementText, database: str) -> Command:
     """Raises PostgresError or SqlError if the statement is one of PostgreSQL's but invalid or not supported."""
     tokens = [token for token in tokenize(piece) if token.kind != "end" and token.key != ";"]
     _reject_escaped_quotes(tokens)
     first, second = [*(token.key for token in tokens[:2]), "", ""][:2]
     keys = [token.key for token in tokens]
+    if keys[:5] == ["CREATE", "SCHEMA", "IF", "NOT", "EXISTS"] and list(map(name_of, tokens[5:])) == ["public"]:
+        return TransactionCommand("CREATE SCHEMA")
+    for words in (" ".join(keys[:count]) for count in (1, 2, 3)):
+        if words in _UNSUPPORTED:
+            raise PostgresError(NOT_SUPPORTED, f"{words} is not supported", hint=_UNSUPPORTED[words])
     if first in _TRANSACTION_WORDS or keys[:2] == ["SET", "TRANSACTION"] or keys[:3] == ["SET", "SESSION", "CHARACTERISTICS"]:
-        return _transaction(keys)
+        return _transaction(tokens)
     if first in ("SET", "RESET") and len(tokens) > 1 and tokens[1].kind != "string":
         return _set(tokens)
     if first == "SHOW" and len(tokens) > 1 and second not in _LISTINGS and keys[1:3] != ["ALL", "TOPICS"]:
-        name = " ".join(name_of(token) for token in tokens[1:]).lower()
+        name = " ".join(name_of(token) for token in tokens[1:]).lower().replace(" . ", ".")
         return ShowSetting(_SETTING_BY_PHRASE.get(name, name))
     if first in ("DEALLOCATE", "CLOSE", "DISCARD") and len(tokens) > 1:
         if first == "DISCARD":
-            return Release("DISCARD ALL", None) if second == "ALL" else Transaction("DISCARD")
+            return Release("DISCARD ALL", None) if second == "ALL" else TransactionCommand("DISCARD")
         return Release("DEALLOCATE" if first == "DEALLOCATE" else "CLOSE CURSOR", None if keys[-1] == "ALL" else name_of(tokens[-1]))
     if first == "UNLISTEN":
         # LISTEN is not supported, so there is nothing to undo.
-        return Transaction("UNLISTEN")
+        return TransactionCommand("UNLISTEN")
     if first == "DECLARE":
-        return _declare(piece, tokens)
+        return _declare(piece, tokens, database)
     if first == "FETCH":
         return _fetch(tokens)
-    return _copy(piece, tokens) if first == "COPY" else _query(piece, tokens)
+    return _copy(piece, tokens, database) if first == "COPY" else _query(piece, tokens, database)
 
 
 def _reject_escaped_quotes(tokens: Sequence[Token]) -> None:
@@ -147,10 +190,31 @@ def name_of(token: Token) -> str:
     return token.text.lower()
 
 
-def _query(piece: StatementText, tokens: Sequence[Token]) -> EngineCommand | CatalogQuery:
+def stored_name(token: Token) -> str:
+    """Return the name under which the engine's catalog has an identifier."""
+    name = name_of(token)
+    return name.upper() if name == name.lower() and not token.text.startswith("`") else name
+
+
+def _query(piece: StatementText, tokens: Sequence[Token], database: str) -> EngineCommand | CatalogQuery:
     if tokens and tokens[0].key in ("SELECT", "WITH", "(") and _reads_catalog(tokens):
         return CatalogQuery(piece.text)
-    return EngineCommand(piece._replace(text=_for_engine(piece.text)))
+    return _unqualified(piece, database)
+
+
+def _unqualified(piece: StatementText, database: str) -> EngineCommand:
+    """Replace `database.public.` and `public.` with spaces, so that positions stay."""
+    tokens = list(scan(piece.text)) if "public" in piece.text.lower() else []
+    characters, qualified = list(piece.text), set()
+    for index, token in enumerate(tokens[:-2]):
+        if token.kind in ("word", "quoted") and name_of(token) == "public" and tokens[index + 1].key == ".":
+            first, name = tokens[index - 2] if tokens[index - 1].key == "." else token, tokens[index + 2]
+            if first is not token and name_of(first) != database:
+                hint = f'This connection\'s database is "{database}". Quote the whole name of a topic that has dots.'
+                raise PostgresError(NOT_SUPPORTED, f"cross-database references are not implemented: {name_of(first)}", hint=hint)
+            characters[first.start : name.start] = re.sub(".", " ", piece.text[first.start : name.start])
+            qualified.add(name_of(name).upper())
+    return EngineCommand(piece._replace(text="".join(characters)), frozenset(qualified))
 
 
 def _reads_catalog(tokens: Sequence[Token]) -> bool:
@@ -166,8 +230,8 @@ def _reads_catalog(tokens: Sequence[Token]) -> bool:
     return False
 
 
-def _for_engine(text: str) -> str:
-    """Drop the schema from names, read "lower case" as the unquoted name, and decode E'' strings. Positions stay where possible."""
+def _for_ksqldb(text: str) -> str:
+    """Drop `pg_catalog.`, read "lower case" as the unquoted name, and decode E'' strings. Positions stay where possible."""
     tokens = list(scan(text))
     pieces: list[str] = []
     copied = 0
@@ -175,7 +239,7 @@ def _for_engine(text: str) -> str:
         if token.start < copied:
             continue
         end = token.start + len(token.text)
-        if following.key == "." and token.kind in ("word", "quoted") and name_of(token) in ("public", "pg_catalog"):
+        if following.key == "." and token.kind in ("word", "quoted") and name_of(token) == "pg_catalog":
             end = following.start + 1
             replacement = " " * (end - token.start)
         elif token.text.startswith('"') and token.kind == "quoted" and token.text == token.text.lower():
@@ -206,14 +270,16 @@ def _escaped_character(match: re.Match[str]) -> str:
     return chr(code)
 
 
-def _transaction(keys: Sequence[str]) -> Transaction:
-    pairs = set(pairwise(keys))
-    if "SERIALIZABLE" in keys or "REPEATABLE" in keys or "PREPARED" in keys:
-        raise PostgresError(NOT_SUPPORTED, "only the READ COMMITTED isolation level is supported, without two-phase commit")
-    is_read_only = True if ("READ", "ONLY") in pairs else False if ("READ", "WRITE") in pairs else None
-    if "CHARACTERISTICS" in keys:
-        return Transaction("SET SESSION", is_read_only)
-    return Transaction(_TRANSACTION_WORDS.get(keys[0], "SET"), is_read_only, "TO" in keys)
+def _transaction(tokens: Sequence[Token]) -> TransactionCommand:
+    tag, words = _TRANSACTION_WORDS.get(tokens[0].key, "SET"), " ".join(token.key.lower() for token in tokens)
+    if tag in ("SAVEPOINT", "RELEASE") or " to " in words:
+        return TransactionCommand(tag, savepoint=name_of(tokens[-1]))
+    if found := re.search("serializable|prepared|snapshot|and chain", words):
+        raise PostgresError(NOT_SUPPORTED, f"{found[0].upper()} is not supported in a transaction")
+    prefix = "default_transaction" if "characteristics" in words else "transaction"
+    modes = [(f"{prefix}_isolation", level) for level in re.findall(r"isolation level (\w+ \w+)", words)]
+    modes += [(f"{prefix}_read_only", "on" if mode == "only" else "off") for mode in re.findall("read (only|write)", words)]
+    return TransactionCommand(tag, tuple(modes))
 
 
 def _set(tokens: Sequence[Token]) -> SetSetting:
@@ -222,21 +288,26 @@ def _set(tokens: Sequence[Token]) -> SetSetting:
     split = next((index for index, token in enumerate(rest) if token.key in ("=", "TO")), None)
     if is_reset:
         name_tokens, value_tokens = rest, rest[:0]
+    elif split != 2 and [token.key for token in rest[:2]] == ["TIME", "ZONE"]:
+        name_tokens, value_tokens = rest[:2], rest[2:]
     else:
         name_tokens, value_tokens = (rest[:-1], rest[-1:]) if split is None else (rest[:split], rest[split + 1 :])
     name = " ".join(map(name_of, name_tokens)).lower().replace(" . ", ".")
     if not name or not (is_reset or value_tokens):
         raise PostgresError(SYNTAX_ERROR, "expected SET name = value")
-    is_default = is_reset or [token.key for token in value_tokens] == ["DEFAULT"]
-    return SetSetting(_SETTING_BY_PHRASE.get(name, name), None if is_default else "".join(map(name_of, value_tokens)).replace(",", ", "))
+    is_default = is_reset or [token.key for token in value_tokens] in (["DEFAULT"], ["LOCAL"])
+    value = None if is_default else "".join(", " if token.key == "," else name_of(token) for token in value_tokens)
+    return SetSetting(_SETTING_BY_PHRASE.get(name, name), value, tokens[1].key == "LOCAL")
 
 
-def _part(piece: StatementText, tokens: Sequence[Token]) -> EngineCommand | CatalogQuery:
+def _part(piece: StatementText, tokens: Sequence[Token], database: str) -> EngineCommand | CatalogQuery:
     first, last = tokens[0], tokens[-1]
-    return _query(StatementText(piece.text[first.start : last.start + len(last.text)], first.position.line, first.position.column), tokens)
+    return _query(
+        StatementText(piece.text[first.start : last.start + len(last.text)], first.position.line, first.position.column), tokens, database
+    )
 
 
-def _declare(piece: StatementText, tokens: Sequence[Token]) -> Declare:
+def _declare(piece: StatementText, tokens: Sequence[Token], database: str) -> Declare:
     keys = [token.key for token in tokens]
     if "FOR" not in keys[2:-1] or "CURSOR" not in keys[: keys.index("FOR", 2)]:
         raise PostgresError(SYNTAX_ERROR, "expected DECLARE name CURSOR FOR SELECT ...")
@@ -244,7 +315,7 @@ def _declare(piece: StatementText, tokens: Sequence[Token]) -> Declare:
     options = keys[2:start]
     if "SCROLL" in options and "NO" not in options:
         raise PostgresError(NOT_SUPPORTED, "cursors can only move forward")
-    return Declare(name_of(tokens[1]), _part(piece, tokens[start + 1 :]), "BINARY" in options, "WITH" in options)
+    return Declare(name_of(tokens[1]), _part(piece, tokens[start + 1 :], database), "BINARY" in options, "WITH" in options)
 
 
 def _fetch(tokens: Sequence[Token]) -> Fetch:
@@ -256,13 +327,24 @@ def _fetch(tokens: Sequence[Token]) -> Fetch:
     raise PostgresError(NOT_SUPPORTED, "cursors can only move forward", hint="Use FETCH count FROM name.")
 
 
-def _copy(piece: StatementText, tokens: Sequence[Token]) -> CopyOut:
+def _copy(piece: StatementText, tokens: Sequence[Token], database: str) -> CopyOut | CopyIn:
     keys = [token.key for token in tokens]
-    ends = [index for index in range(2, len(keys)) if keys[index : index + 2] == ["TO", "STDOUT"]]
-    options = {name_of(token).upper() for token in tokens[ends[-1] + 2 :]} - {"WITH", "(", ")", ",", "FORMAT", "TRUE"} if ends else set()
-    if not ends or ends[-1] < 4 or keys[1] != "(" or keys[ends[-1] - 1] != ")" or not options <= {"CSV", "TEXT", "HEADER"}:
-        raise PostgresError(NOT_SUPPORTED, "only COPY (SELECT ...) TO STDOUT [CSV] [HEADER] is supported")
-    return CopyOut(_part(piece, tokens[2 : ends[-1] - 1]), "CSV" in options, "HEADER" in options)
+    end = max((index for index in range(2, len(keys)) if keys[index : index + 2] in (["TO", "STDOUT"], ["FROM", "STDIN"])), default=None)
+    if end is None:
+        raise PostgresError(NOT_SUPPORTED, "COPY works only with FROM STDIN and TO STDOUT", hint="For a file, use psql's \\copy.")
+    options_text = _for_ksqldb(piece.text[tokens[end + 1].start + len(keys[end + 1]) :])
+    options = copy_options(Cursor(tokenize(StatementText(options_text)), {}))
+    if keys[1] == "(" and keys[end - 1 : end + 1] == [")", "TO"] and end > 3:
+        return CopyOut(_part(piece, tokens[2 : end - 1], database), options)
+    target = _unqualified(piece, database)
+    cursor = Cursor(tokenize(target.text)[1:], {})
+    table, columns = cursor.take(), cursor.enclosed(cursor.take) if cursor.at("(") else ()
+    if cursor.peek().start != tokens[end].start or any(one.kind not in ("word", "quoted") for one in (table, *columns)):
+        raise PostgresError(SYNTAX_ERROR, "expected COPY table [(columns)] or COPY (query)")
+    if keys[end] == "FROM":
+        return CopyIn(stored_name(table), tuple(map(stored_name, columns)), options)
+    query = f"SELECT {', '.join(one.text for one in columns) or '*'} FROM {table.text}"
+    return CopyOut(EngineCommand(StatementText(query), target.qualified), options)
 
 
 def parameter_count(text: str) -> int:
@@ -280,7 +362,3 @@ def count_parameters(text: str) -> list[tuple[int, int, int]]:
             last = tokens[index + 2] if tokens[index + 1].key == "::" else token
             found.append((int(token.text[1:]), token.start, last.start + len(last.text)))
     return found
-
-
-def first_word(command: EngineCommand) -> str:
-    return next(token.key for token in scan(command.text.text) if token.kind != "comment")

@@ -8,8 +8,8 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import asynccontextmanager, suppress
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
+from contextlib import asynccontextmanager, contextmanager, suppress
 from typing import Final, final
 
 from odradek.base.errors import OdradekError
@@ -17,17 +17,17 @@ from odradek.sql.adhoc.names import UnknownColumn
 from odradek.sql.adhoc.sources import UnknownSource
 from odradek.sql.engine.errors import Forbidden, Unauthenticated, Unavailable
 from odradek.sql.engine.permissions import check_login
+from odradek.sql.engine.transaction import NotRepeatable
 from odradek.sql.errors import LimitExceeded, SqlError, SqlSyntaxError
-from odradek.sql.postgres import commands, messages
+from odradek.sql.postgres import messages
 from odradek.sql.postgres.backend import Backend
 from odradek.sql.postgres.channel import Channel
-from odradek.sql.postgres.commands import CopyOut, Fetch
+from odradek.sql.postgres.commands import CopyIn, CopyOut, Fetch
+from odradek.sql.postgres.copy_formats import BINARY_HEADER, BINARY_TRAILER, CopyOptions, CopyWriter
 from odradek.sql.postgres.messages import Body, PostgresError, message, violation
-from odradek.sql.postgres.parameter_values import TEXT_OID, decode_parameter
-from odradek.sql.postgres.portal import Portal, Prepared, check_as_described, copy_line, each_format, row_description, values_encoder
-from odradek.sql.postgres.result_values import shown_name
+from odradek.sql.postgres.portal import Portal, Prepared, check_as_described, each_format, row_description, values_encoder
+from odradek.sql.postgres.result_values import column_name
 from odradek.sql.results import Tombstone
-from odradek.sql.syntax.expressions import Expression
 from odradek.sql.syntax.parser import split_statements
 from odradek.sql.types.sql_types import Row
 from odradek.web.access.caller import Caller
@@ -35,7 +35,11 @@ from odradek.web.access.caller import Caller
 log = logging.getLogger(__name__)
 
 MESSAGE_BYTES_MAX: Final = 4 << 20
+# ADBC sends the data of COPY in messages of 16 MiB.
+COPY_MESSAGE_BYTES_MAX: Final = 32 << 20
+_COPY_BATCH_BYTES: Final = 64 << 10
 _CODE_BY_ERROR: Final = {
+    NotRepeatable: messages.SERIALIZATION_FAILURE,
     SqlSyntaxError: messages.SYNTAX_ERROR,
     Forbidden: messages.INSUFFICIENT_PRIVILEGE,
     Unauthenticated: messages.INVALID_AUTHORIZATION,
@@ -96,31 +100,36 @@ class Connection:
             raise PostgresError(messages.INVALID_AUTHORIZATION, "terminating connection because its credentials were revoked") from None
         finally:
             self._login = None
+            self._backend.transactions.rows.discard()
             await self._backend.close_portals(keep_held=False)
 
     async def _serve_messages(self) -> None:
         is_skipping = False
         await self._ready()
         while True:
-            kind, data = await self._channel.receive(MESSAGE_BYTES_MAX)
+            kind, data = await self._channel.receive(MESSAGE_BYTES_MAX, COPY_MESSAGE_BYTES_MAX)
             if kind == b"X":
                 return
-            if kind not in self._handlers and kind not in (b"S", b"H"):
+            # The data of a COPY that has failed is discarded.
+            if kind not in self._handlers and kind not in (b"S", b"H", b"d", b"c", b"f"):
                 raise violation(f"invalid frontend message type {kind[0]}")
             if kind in self._handlers and not is_skipping:
                 # After an error in the extended protocol, everything up to the next Sync is discarded.
-                is_skipping = not await self._handle(kind, data) and kind != b"Q"
+                is_skipping = not await self._succeeds(self._handle(kind, data)) and kind != b"Q"
             if kind == b"S" or (kind == b"Q" and not is_skipping):
                 is_skipping = False
                 await self._ready()
             elif kind == b"H" or self._channel.is_full:
                 await self._channel.flush()
 
-    async def _handle(self, kind: bytes, data: bytes) -> bool:
-        """Handle a message, and return whether it succeeded."""
+    async def _handle(self, kind: bytes, data: bytes) -> None:
+        check_login(self.caller)
+        await self._handlers[kind](Body(data))
+
+    async def _succeeds(self, work: Awaitable[None]) -> bool:
+        """Send the error if the work fails."""
         try:
-            check_login(self.caller)
-            await self._handlers[kind](Body(data))
+            await work
         except PostgresError as error:
             if error.is_fatal:
                 raise
@@ -137,15 +146,29 @@ class Connection:
             failure = PostgresError(messages.INTERNAL_ERROR, "internal error; the server's log has the details")
         else:
             return True
+        self._backend.transactions.fail(failure)
         self._channel.send(failure.encoded())
         await self._channel.flush()
         return False
 
     async def _ready(self) -> None:
-        if not self._backend.is_in_transaction:
+        transactions = self._backend.transactions
+        with self._changing():
+            if not await self._succeeds(transactions.end_implicit()):
+                await transactions.end_implicit()
+        if not transactions.is_in_block:
             await self._backend.close_portals(keep_held=True)
-        self._channel.send(message(b"Z", b"T" if self._backend.is_in_transaction else b"I"))
+        self._backend.report_settings()
+        self._channel.send(message(b"Z", transactions.status))
         await self._channel.flush()
+
+    @contextmanager
+    def _changing(self) -> Iterator[None]:
+        self._is_changing = True
+        try:
+            yield
+        finally:
+            self._is_changing = False
 
     @asynccontextmanager
     async def _interruptible(self) -> AsyncIterator[None]:
@@ -177,15 +200,15 @@ class Connection:
         for piece in pieces:
             if piece is not pieces[0]:
                 await asyncio.sleep(0)
-            portal = Portal(Prepared(self._text, await self._backend.thread.parse(piece.text, commands.classify, piece)))
+            portal = Portal(Prepared(self._text, await self._backend.classify(piece)))
             await self._backend.add_portal("", portal)
             if isinstance(fetch := portal.prepared.command, Fetch):
                 portal.formats = self._backend.portal(fetch.name).formats
             async with self._interruptible():
                 columns = await self._backend.columns(portal)
             if columns:
-                self._channel.send(row_description(columns, portal.formats))
-            await self._run(portal, None)
+                self._channel.send(row_description(columns, self._backend.settings.dialect, portal.formats))
+            await self._run(portal, None, ends_request=piece is pieces[-1])
             if self._channel.is_full:
                 await self._channel.flush()
 
@@ -207,11 +230,12 @@ class Connection:
         result_formats = body.formats()
         body.end()
         prepared = self._backend.statement(statement_name)
+        self._backend.transactions.admit(prepared.command)
         if len(encoded) != len(prepared.oids):
             detail = f"the bind message supplies {len(encoded)} parameters, but the statement requires {len(prepared.oids)}"
             raise PostgresError(messages.PROTOCOL_VIOLATION, detail)
         numbered = enumerate(zip(encoded, each_format(formats, len(encoded)), strict=True), 1)
-        values = [_decoded(prepared, number, data, is_binary=is_binary) for number, (data, is_binary) in numbered]
+        values = [self._backend.parameter(prepared, number, data, is_binary=is_binary) for number, (data, is_binary) in numbered]
         await self._backend.add_portal(name, Portal(prepared, values, result_formats, sum(len(data or b"") + 64 for data in encoded)))
         self._channel.send(message(b"2"))
 
@@ -222,13 +246,13 @@ class Connection:
                 prepared = self._backend.statement(name)
                 self._text = prepared.text
                 prepared.described[:] = await self._backend.describe(prepared) or ()
-                description = row_description(prepared.described)
+                description = row_description(prepared.described, self._backend.settings.dialect)
                 self._channel.send(messages.parameter_description(prepared.oids) + description)
             else:
                 portal = self._backend.portal(name)
                 self._text = portal.prepared.text
                 portal.prepared.described[:] = await self._backend.columns(portal) or ()
-                self._channel.send(row_description(portal.prepared.described, portal.formats))
+                self._channel.send(row_description(portal.prepared.described, self._backend.settings.dialect, portal.formats))
 
     async def _execute(self, body: Body) -> None:
         name, count_max = body.string(), body.int32()
@@ -247,21 +271,15 @@ class Connection:
 
     # Results
 
-    async def _run(self, portal: Portal, count_max: int | None) -> None:
+    async def _run(self, portal: Portal, count_max: int | None, *, ends_request: bool = False) -> None:
         """Run a portal, or continue it, and send at most `count_max` rows."""
         command = portal.prepared.command
         if command is None:
             self._channel.send(message(b"I"))
             return
+        self._backend.transactions.admit(command)
         if not self._backend.is_query(portal):
-            if isinstance(command, CopyOut):
-                raise PostgresError(messages.SYNTAX_ERROR, "COPY needs a query")
-            self._is_changing = True
-            try:
-                await self._backend.start(portal)
-            finally:
-                self._is_changing = False
-            self._channel.send(messages.command_complete(portal.tag or ""))
+            await self._change(portal, ends_request=ends_request)
             return
         source = self._backend.portal(command.name) if isinstance(command, Fetch) else portal
         try:
@@ -275,6 +293,62 @@ class Connection:
             raise
         self._channel.send(message(b"s") if tag is None else messages.command_complete(tag))
 
+    async def _change(self, portal: Portal, *, ends_request: bool) -> None:
+        command, transactions = portal.prepared.command, self._backend.transactions
+        if isinstance(command, CopyOut):
+            raise PostgresError(messages.SYNTAX_ERROR, "COPY needs a query")
+        if isinstance(command, CopyIn) and not portal.is_started:
+            portal.tag, portal.is_started = f"COPY {await self._receive_copy(command)}", True
+        with self._changing():
+            await self._backend.start(portal)
+            # The client must not see a row count before the error of the commit.
+            if (ends_request and not transactions.is_in_block) or (
+                isinstance(command, CopyIn) and not self._backend.settings.dialect.is_standard
+            ):
+                await transactions.write_rows()
+        if portal.finish is not None:
+            await self._channel.flush()
+            async with self._interruptible():
+                await portal.finish()
+        self._channel.send(messages.command_complete(portal.tag or ""))
+
+    async def _receive_copy(self, command: CopyIn) -> int:
+        """Stage the client's rows, and return their number."""
+        loader, rows = await self._backend.copy_loader(command), self._backend.transactions.rows
+        self._channel.send(messages.copy_response(b"G", len(loader.columns), is_binary=command.options.is_binary))
+        await self._channel.flush()
+        earlier_count, pending, kind = rows.records, bytearray(), b""
+        async with self._interruptible():
+            while kind != b"c":
+                kind, data = await self._channel.receive(MESSAGE_BYTES_MAX, COPY_MESSAGE_BYTES_MAX)
+                if kind == b"f":
+                    raise PostgresError(messages.QUERY_CANCELLED, f"COPY from stdin failed and wrote no rows: {Body(data).string()}")
+                if kind not in (b"d", b"c", b"S", b"H"):
+                    raise violation(f"unexpected message type {kind[0]} during COPY from stdin")
+                pending += data
+                while len(pending) >= _COPY_BATCH_BYTES:
+                    await rows.stage(await self._backend.thread.run(loader.records, bytes(pending[:_COPY_BATCH_BYTES]), is_last=False))
+                    del pending[:_COPY_BATCH_BYTES]
+            await rows.stage(await self._backend.thread.run(loader.records, bytes(pending), is_last=True))
+        return rows.records - earlier_count
+
+    async def _send_copy(self, source: Portal, options: CopyOptions) -> int:
+        assert source.rows is not None
+        columns, dialect, writer = source.rows.columns, self._backend.settings.dialect, CopyWriter(options)
+        values_of = values_encoder(columns, dialect, [options.is_binary])
+        # Clients expect the binary header in the same message as the first row.
+        header = [BINARY_HEADER] * options.is_binary
+
+        def copy_data(data: bytes) -> bytes:
+            return message(b"d", header.pop() + data if header else data)
+
+        self._channel.send(messages.copy_response(b"H", len(columns), is_binary=options.is_binary))
+        if options.has_header:
+            self._channel.send(copy_data(writer.row([column_name(one, dialect).encode() for one in columns], is_header=True)))
+        count = await self._send_rows(source, None, lambda row: copy_data(writer.row(values_of(row))))
+        self._channel.send((copy_data(BINARY_TRAILER) if options.is_binary else b"") + message(b"c"))
+        return count
+
     async def _send_result(self, portal: Portal, source: Portal, count_max: int | None) -> str | None:
         """Send the rows of `source` in the format of `portal`. Return the command's tag, or None if the portal is suspended."""
         command = portal.prepared.command
@@ -282,15 +356,9 @@ class Connection:
             return source.tag or ""
         columns = source.rows.columns
         if isinstance(command, CopyOut):
-            is_csv, values_of = command.is_csv, values_encoder(columns, ())
-            self._channel.send(message(b"H", b"\0" + len(columns).to_bytes(2) + b"\0\0" * len(columns)))
-            if command.has_header:
-                self._channel.send(copy_line([shown_name(column.name).encode() for column in columns], is_csv=is_csv))
-            count = await self._send_rows(source, None, lambda row: copy_line(values_of(row), is_csv=is_csv))
-            self._channel.send(message(b"c"))
-            return f"COPY {count}"
+            return f"COPY {await self._send_copy(source, command.options)}"
         check_as_described(portal, columns)
-        values_of = values_encoder(columns, portal.formats)
+        values_of = values_encoder(columns, self._backend.settings.dialect, portal.formats)
         if isinstance(command, Fetch):
             return f"FETCH {await self._send_rows(source, command.count, lambda row: messages.data_row(values_of(row)))}"
         count = await self._send_rows(source, count_max, lambda row: messages.data_row(values_of(row)))
@@ -327,16 +395,6 @@ def _target(body: Body) -> tuple[bytes, str]:
     if kind not in (b"S", b"P"):
         raise violation(f"invalid message subtype {kind[0]}")
     return kind, name
-
-
-def _decoded(prepared: Prepared, number: int, data: bytes | None, *, is_binary: bool) -> Expression:
-    try:
-        return decode_parameter(data, prepared.oids[number - 1], is_binary=is_binary, number=number)
-    except PostgresError:
-        if is_binary or number not in prepared.inferred:
-            raise
-        # The inferred type was a guess. ROWTIME, for example, also compares with an ISO timestamp in a string.
-        return decode_parameter(data, TEXT_OID, is_binary=False, number=number)
 
 
 def _offset(text: str, error: SqlError) -> int | None:

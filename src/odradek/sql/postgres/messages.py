@@ -16,11 +16,17 @@ DATA_EXCEPTION: Final = "22000"
 INVALID_ENCODING: Final = "22021"
 INVALID_VALUE: Final = "22023"
 INVALID_TEXT: Final = "22P02"
+BAD_COPY_FORMAT: Final = "22P04"
+NOT_NULL_VIOLATION: Final = "23502"
 READ_ONLY_TRANSACTION: Final = "25006"
+NO_TRANSACTION: Final = "25P01"
+FAILED_TRANSACTION: Final = "25P02"
 UNKNOWN_STATEMENT: Final = "26000"
 INVALID_AUTHORIZATION: Final = "28000"
 INVALID_PASSWORD: Final = "28P01"
 UNKNOWN_CURSOR: Final = "34000"
+UNKNOWN_SAVEPOINT: Final = "3B001"
+SERIALIZATION_FAILURE: Final = "40001"
 INVALID_STATEMENT: Final = "42000"
 INSUFFICIENT_PRIVILEGE: Final = "42501"
 SYNTAX_ERROR: Final = "42601"
@@ -29,6 +35,7 @@ UNKNOWN_OBJECT: Final = "42704"
 UNKNOWN_TABLE: Final = "42P01"
 DUPLICATE_CURSOR: Final = "42P03"
 DUPLICATE_STATEMENT: Final = "42P05"
+DUPLICATE_TABLE: Final = "42P07"
 TOO_MANY_CONNECTIONS: Final = "53300"
 LIMIT_EXCEEDED: Final = "54000"
 QUERY_CANCELLED: Final = "57014"
@@ -47,12 +54,15 @@ class PostgresError(OdradekError):
         super().__init__(message)
         self.code = code
         self.hint = hint
+        self.detail: str | None = None
         self.offset = offset
         self.is_fatal = is_fatal
 
     def encoded(self) -> bytes:
         severity = "FATAL" if self.is_fatal else "ERROR"
-        return _fields(b"E", S=severity, V=severity, C=self.code, M=str(self), H=self.hint, P=str(self.offset) if self.offset else None)
+        return _fields(
+            b"E", S=severity, V=severity, C=self.code, M=str(self), D=self.detail, H=self.hint, P=str(self.offset) if self.offset else None
+        )
 
 
 def violation(detail: str) -> PostgresError:
@@ -151,3 +161,7 @@ def sized(values: Iterable[bytes | None]) -> bytes:
 def data_row(values: Sequence[bytes | None]) -> bytes:
     body = sized(values)
     return _ROW_HEADER.pack(b"D", len(body) + 6, len(values)) + body
+
+
+def copy_response(kind: bytes, column_count: int, *, is_binary: bool) -> bytes:
+    return message(kind, bytes([is_binary]) + column_count.to_bytes(2) + is_binary.to_bytes(2) * column_count)

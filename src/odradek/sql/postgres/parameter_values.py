@@ -3,14 +3,18 @@
 from __future__ import annotations
 
 import datetime
+import json
 import re
 import struct
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from decimal import Decimal
 from typing import Any, Final
 
+from odradek.sql import json_values
+from odradek.sql.dialect import Dialect
+from odradek.sql.functions.standard import intervals, text_forms, timestamps
 from odradek.sql.postgres.messages import INVALID_TEXT, NOT_SUPPORTED, Body, PostgresError
-from odradek.sql.postgres.result_values import DAY_MS, EPOCH, EPOCH_DAYS, SCALAR_TYPES, postgres_type
+from odradek.sql.postgres.result_values import DAY_MS, EPOCH, EPOCH_DAYS, EPOCH_MICROS, SCALAR_TYPES, postgres_type
 from odradek.sql.syntax import expressions as ast
 from odradek.sql.syntax.parameters import nodes_of
 from odradek.sql.syntax.queries import SelectExpression
@@ -21,9 +25,10 @@ from odradek.sql.types.sql_types import ArrayType, DecimalType, SqlType
 UNSPECIFIED: Final = (0, 705)
 TEXT_OID: Final = SCALAR_TYPES["STRING"].oid
 BIGINT_OID: Final = SCALAR_TYPES["BIGINT"].oid
+_INT2_OID: Final = 21
 _FLOAT4_OID: Final = 700
 # Besides our own types: char, name, int2, oid, json, float4, bpchar, varchar, timestamptz and uuid, and the arrays of some.
-_BASE_BY_OID: Final = {one.oid: base for base, one in SCALAR_TYPES.items()} | {
+_BASE_BY_OID: Final = {one.oid: base for base, one in SCALAR_TYPES.items() if base not in sql_types.STANDARD_TYPES} | {
     **dict.fromkeys((0, 705, 18, 19, 114, 1042, 1043), "STRING"),
     21: "INTEGER",
     26: "BIGINT",
@@ -37,8 +42,13 @@ _ITEM_OID_BY_OID: Final = {one.array_oid: one.oid for one in SCALAR_TYPES.values
     1005: 21,
     1015: 1043,
     1021: 700,
-    1185: 1184,
+    2951: 2950,
 }
+_STANDARD_TYPE_BY_OID: Final[dict[int, SqlType]] = {
+    **{oid: sql_types.PRIMITIVES.get(base, sql_types.STRING) for oid, base in _BASE_BY_OID.items()},
+    **{SCALAR_TYPES[base].oid: one for base, one in sql_types.STANDARD_TYPES.items()},
+}
+INVALID_VALUE_ERRORS: Final = (ValueError, TypeError, KeyError, ArithmeticError, RecursionError, struct.error, PostgresError)
 _ARRAY_ITEM: Final = re.compile(r'\s*+(?:"((?:[^"\\]|\\.)*+)"|([^",{}]++))\s*+(?:,|\Z)', re.DOTALL)
 _TRUTH: Final = dict.fromkeys(("t", "true", "y", "yes", "on", "1"), True) | dict.fromkeys(("f", "false", "n", "no", "off", "0"), False)
 _MILLISECOND: Final = datetime.timedelta(milliseconds=1)
@@ -46,17 +56,76 @@ _MILLISECOND: Final = datetime.timedelta(milliseconds=1)
 
 def decode_parameter(data: bytes | None, oid: int, *, is_binary: bool, number: int) -> ast.Expression:
     """Raises PostgresError if the type is not supported or the value is invalid."""
-    if oid not in _BASE_BY_OID and oid not in _ITEM_OID_BY_OID:
-        raise PostgresError(NOT_SUPPORTED, f"parameter ${number} has the type with OID {oid}, which is not supported")
+    if _ITEM_OID_BY_OID.get(oid, oid) not in _BASE_BY_OID:
+        hint = "The database standard has that type." if oid in _STANDARD_TYPE_BY_OID else None
+        raise PostgresError(NOT_SUPPORTED, f"parameter ${number} has the type with OID {oid}, which is not supported", hint=hint)
     try:
         if data is None or oid not in _ITEM_OID_BY_OID:
             return _scalar(data, oid, is_binary=is_binary)
         items = _binary_items(data) if is_binary else text_items(data.decode())
         decoded = tuple(_scalar(item, _ITEM_OID_BY_OID[oid], is_binary=is_binary) for item in items)
         return ast.ArrayConstructor(decoded) if decoded else _empty_array(_ITEM_OID_BY_OID[oid])
-    except (ValueError, KeyError, ArithmeticError, struct.error, PostgresError):
+    except INVALID_VALUE_ERRORS:
         base = _BASE_BY_OID.get(oid, "ARRAY")
         raise PostgresError(INVALID_TEXT, f"parameter ${number} is not a valid {base} value") from None
+
+
+def standard_parameter(data: bytes | None, oid: int, dialect: Dialect, *, is_binary: bool, is_typed: bool, number: int) -> ast.Expression:
+    """Return the literal that a client could have written instead, with a cast if the client chose the type. Raises PostgresError."""
+    sql_type = _standard_type(oid)
+    # An inferred type is a guess, which only the client's binary encoding makes binding.
+    is_unknown = not is_typed and (oid == TEXT_OID or (data is not None and not is_binary))
+    if data is None:
+        return ast.Literal(None, None) if is_unknown else ast.Cast(ast.Literal(None, None), sql_type)
+    try:
+        text = text_forms.formatter(sql_type, datetime.UTC)(_standard_binary(data, oid)) if is_binary else data.decode()
+        if is_unknown:
+            return ast.Literal(text, sql_types.STRING)
+        if isinstance(sql_type, ArrayType) or sql_type == sql_types.STRING:
+            return ast.Cast(ast.Literal(text, sql_types.STRING), sql_type)
+        return ast.Literal(text_forms.parser(sql_type, dialect.zone)(text), sql_type)
+    except INVALID_VALUE_ERRORS as error:
+        raise PostgresError(INVALID_TEXT, f"parameter ${number} is not a valid {text_forms.type_name(sql_type)} value: {error}") from None
+
+
+def _standard_binary(data: bytes, oid: int) -> Any:
+    if oid in _ITEM_OID_BY_OID:
+        return [None if item is None else _standard_binary(item, _ITEM_OID_BY_OID[oid]) for item in _binary_items(data)]
+    match _STANDARD_TYPE_BY_OID[oid].base:
+        case "TIME_US":
+            return struct.unpack("!q", data)[0]
+        case "TIMESTAMP_US" | "TIMESTAMP_TZ":
+            micros = max(struct.unpack("!q", data)[0], -timestamps.INFINITY)
+            return micros if abs(micros) == timestamps.INFINITY else micros + EPOCH_MICROS
+        case "INTERVAL":
+            return intervals.interval(*reversed(struct.unpack("!qii", data)))
+        case "JSONB":
+            return data.removeprefix(b"\1").decode()
+    return _from_binary(data, _BASE_BY_OID[oid], oid)
+
+
+def column_decoder(sql_type: SqlType, dialect: Dialect, *, is_binary: bool) -> Callable[[bytes], Any]:
+    """Return the function that reads a value of COPY. It raises one of INVALID_VALUE_ERRORS."""
+    if text_forms.is_document(sql_type):
+        from_json = json_values.value_from_json(sql_type)
+        return lambda data: from_json(json.loads(data, parse_float=Decimal))
+    parse, oid = text_forms.parser(sql_type, dialect.zone), postgres_type(sql_type).oid
+    if is_binary:
+        # The text form applies the column's scale and range.
+        as_text = text_forms.formatter(_standard_type(oid), datetime.UTC)
+        return lambda data: parse(as_text(_standard_binary(data, _INT2_OID if sql_type == sql_types.INTEGER and len(data) == 2 else oid)))
+    if sql_type == sql_types.TIMESTAMP and not dialect.is_standard:
+        # As in this dialect's literals, an offset converts the time to UTC.
+        return lambda data: text_forms.whole_milliseconds(timestamps.parse_timestamp(data.decode(), datetime.UTC))
+    return lambda data: parse(data.decode())
+
+
+def _standard_type(oid: int) -> SqlType:
+    if oid in _ITEM_OID_BY_OID:
+        return ArrayType(_standard_type(_ITEM_OID_BY_OID[oid]))
+    if oid not in _STANDARD_TYPE_BY_OID:
+        raise PostgresError(NOT_SUPPORTED, f"a parameter has the type with OID {oid}, which is not supported")
+    return _STANDARD_TYPE_BY_OID[oid]
 
 
 def placeholder(oid: int) -> ast.Expression:

@@ -4,14 +4,15 @@ from __future__ import annotations
 
 import struct
 from collections import deque
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
 from typing import Final, final
 
+from odradek.sql.dialect import Dialect
 from odradek.sql.postgres import messages
 from odradek.sql.postgres.commands import Command
 from odradek.sql.postgres.messages import DATA_EXCEPTION, LIMIT_EXCEEDED, NOT_SUPPORTED, PROTOCOL_VIOLATION, PostgresError
-from odradek.sql.postgres.result_values import encoder, postgres_type, shown_name, type_modifier
+from odradek.sql.postgres.result_values import column_name, encoder, postgres_type, type_modifier
 from odradek.sql.results import Rows
 from odradek.sql.syntax.expressions import Expression, Literal
 from odradek.sql.types.schema import Column
@@ -50,6 +51,8 @@ class Portal:
     is_started: bool = False
     rows: Rows | None = None
     tag: str | None = None
+    # The wait that follows a change. Unlike the change itself, it can be interrupted.
+    finish: Callable[[], Awaitable[None]] | None = None
     unread: deque[Row] = field(default_factory=deque)
 
     async def close(self) -> None:
@@ -65,7 +68,7 @@ def each_format(formats: Sequence[bool], count: int) -> Sequence[bool]:
     return formats if len(formats) > 1 else [any(formats)] * count
 
 
-def row_description(columns: Sequence[Column] | None, formats: Sequence[bool] = ()) -> bytes:
+def row_description(columns: Sequence[Column] | None, dialect: Dialect, formats: Sequence[bool] = ()) -> bytes:
     """Describe a result, or report that the statement has none."""
     if not columns:
         return messages.message(b"n")
@@ -74,7 +77,7 @@ def row_description(columns: Sequence[Column] | None, formats: Sequence[bool] = 
     fields = []
     for column, is_binary in zip(columns, each_format(formats, len(columns)), strict=True):
         mapped = postgres_type(column.type)
-        fields.append((shown_name(column.name), mapped.oid, mapped.size, type_modifier(column.type), is_binary))
+        fields.append((column_name(column, dialect), mapped.oid, mapped.size, type_modifier(column.type), is_binary))
     return messages.row_description(fields)
 
 
@@ -95,8 +98,10 @@ def check_as_described(portal: Portal, columns: Sequence[Column]) -> None:
         raise PostgresError(NOT_SUPPORTED, "cached plan must not change result type", hint="Prepare the statement again.")
 
 
-def values_encoder(columns: Sequence[Column], formats: Sequence[bool]) -> Callable[[Row], list[bytes | None]]:
-    encoders = [encoder(one.type, is_binary=is_binary) for one, is_binary in zip(columns, each_format(formats, len(columns)), strict=True)]
+def values_encoder(columns: Sequence[Column], dialect: Dialect, formats: Sequence[bool]) -> Callable[[Row], list[bytes | None]]:
+    encoders = [
+        encoder(one.type, dialect, is_binary=is_binary) for one, is_binary in zip(columns, each_format(formats, len(columns)), strict=True)
+    ]
 
     def encode(row: Row) -> list[bytes | None]:
         try:
@@ -105,19 +110,3 @@ def values_encoder(columns: Sequence[Column], formats: Sequence[bool]) -> Callab
             raise PostgresError(DATA_EXCEPTION, "a value is out of range for its PostgreSQL type", hint="Cast it to STRING.") from None
 
     return encode
-
-
-def copy_line(values: Sequence[bytes | None], *, is_csv: bool) -> bytes:
-    """Format one row of COPY TO as a message."""
-    if is_csv:
-        return messages.message(b"d", b",".join(b"" if value is None else _csv_field(value) for value in values) + b"\n")
-    return messages.message(b"d", b"\t".join(b"\\N" if value is None else _text_field(value) for value in values) + b"\n")
-
-
-def _csv_field(value: bytes) -> bytes:
-    is_plain = value not in (b"", b"\\.") and len(value.translate(None, b',"\r\n')) == len(value)
-    return value if is_plain else b'"' + value.replace(b'"', b'""') + b'"'
-
-
-def _text_field(value: bytes) -> bytes:
-    return value.replace(b"\\", b"\\\\").replace(b"\t", b"\\t").replace(b"\n", b"\\n").replace(b"\r", b"\\r")

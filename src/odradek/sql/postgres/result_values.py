@@ -14,14 +14,19 @@ from collections.abc import Callable
 from decimal import Decimal
 from typing import Any, Final, NamedTuple
 
+from odradek.sql.dialect import Dialect
+from odradek.sql.functions.standard import intervals, text_forms
+from odradek.sql.functions.standard.timestamps import INFINITY
 from odradek.sql.postgres.messages import sized
-from odradek.sql.types.sql_types import ArrayType, DecimalType, MapType, SqlType, StructType
+from odradek.sql.types.schema import Column
+from odradek.sql.types.sql_types import ArrayType, DecimalType, MapType, SqlType, StructType, is_standard_only, unfolded
 
 Encoder = Callable[[Any], bytes]
 
 DAY_MS: Final = 86_400_000
 # PostgreSQL counts binary dates and timestamps from 2000-01-01.
 EPOCH_DAYS: Final = 10_957
+EPOCH_MICROS: Final = EPOCH_DAYS * DAY_MS * 1000
 EPOCH: Final = datetime.datetime(1970, 1, 1)
 
 
@@ -46,7 +51,12 @@ SCALAR_TYPES: Final = {
     "DATE": PostgresType("date", "date", 1082, 1182, 4, "D"),
     "TIME": PostgresType("time", "time without time zone", 1083, 1183, 8, "D"),
     "TIMESTAMP": PostgresType("timestamp", "timestamp without time zone", 1114, 1115, 8, "D"),
+    "TIMESTAMP_TZ": PostgresType("timestamptz", "timestamp with time zone", 1184, 1185, 8, "D"),
+    "INTERVAL": PostgresType("interval", "interval", 1186, 1187, 16, "T"),
+    "JSON": JSON,
+    "JSONB": PostgresType("jsonb", "jsonb", 3802, 3807, -1, "U"),
 }
+SCALAR_TYPES.update(DECFLOAT=SCALAR_TYPES["DECIMAL"], TIME_US=SCALAR_TYPES["TIME"], TIMESTAMP_US=SCALAR_TYPES["TIMESTAMP"])
 
 
 def postgres_type(sql_type: SqlType) -> PostgresType:
@@ -59,18 +69,21 @@ def type_modifier(sql_type: SqlType) -> int:
     return (sql_type.precision << 16 | sql_type.scale) + 4 if isinstance(sql_type, DecimalType) else -1
 
 
-def shown_name(name: str) -> str:
-    """Return a name as PostgreSQL clients see it. They fold unquoted names to lower case, and this dialect folds them to upper case."""
-    return name.lower() if name == name.upper() else name
+def column_name(column: Column, dialect: Dialect) -> str:
+    return column.standard_name if dialect.is_standard else unfolded(column.name)
 
 
-def encoder(sql_type: SqlType, *, is_binary: bool) -> Encoder:
+def encoder(sql_type: SqlType, dialect: Dialect, *, is_binary: bool) -> Encoder:
     """Return the encoder for values that are not NULL. It raises OverflowError or struct.error for a time that is out of range."""
-    if postgres_type(sql_type) == JSON:
+    is_json = postgres_type(sql_type) == JSON
+    if (dialect.is_standard or is_standard_only(sql_type)) and (is_json or not is_binary) and sql_type.base not in _SAME_TEXT:
+        as_text = text_forms.formatter(sql_type, dialect.zone)
+        return lambda value: as_text(value).encode(errors="replace")
+    if is_json:
         return lambda value: _utf8(json.dumps(_as_json(value, sql_type), ensure_ascii=False))
     if not isinstance(sql_type, ArrayType):
         return (_BINARY if is_binary else _TEXT)[sql_type.base]
-    item, item_oid = encoder(sql_type.item, is_binary=is_binary), postgres_type(sql_type.item).oid
+    item, item_oid = encoder(sql_type.item, dialect, is_binary=is_binary), postgres_type(sql_type.item).oid
 
     def binary_array(values: list[Any]) -> bytes:
         header = struct.pack("!iiIii", 1, None in values, item_oid, len(values), 1) if values else struct.pack("!iiI", 0, 0, item_oid)
@@ -96,7 +109,7 @@ def _as_json(value: Any, sql_type: SqlType) -> Any:
     if isinstance(sql_type, MapType):
         return {_as_json(key, sql_type.key): _as_json(item, sql_type.value) for key, item in value.items()}
     if isinstance(sql_type, StructType):
-        return {shown_name(field.name): _as_json(value[field.name], field.type) for field in sql_type.fields}
+        return {unfolded(field.name): _as_json(value[field.name], field.type) for field in sql_type.fields}
     if isinstance(value, bytes):
         return base64.b64encode(value).decode()
     if isinstance(value, Decimal):
@@ -131,6 +144,11 @@ def _numeric(value: Decimal) -> bytes:
     return struct.pack(f"!HhHH{len(digits)}H", len(digits), len(whole) // 4 - 1, 0x4000 if value < 0 else 0, len(fraction), *digits)
 
 
+def _binary_timestamp(micros: int) -> bytes:
+    return _INT64.pack(INFINITY if micros == INFINITY else -INFINITY - 1 if micros == -INFINITY else micros - EPOCH_MICROS)
+
+
+_SAME_TEXT: Final = ("BOOLEAN", "INTEGER", "BIGINT", "STRING")
 _INT64: Final = struct.Struct("!q")
 _TEXT: Final[dict[str, Encoder]] = {
     "BOOLEAN": lambda value: b"t" if value else b"f",
@@ -150,6 +168,13 @@ _BINARY: Final[dict[str, Encoder]] = {
     "BIGINT": _INT64.pack,
     "DOUBLE": struct.Struct("!d").pack,
     "DECIMAL": _numeric,
+    "DECFLOAT": _numeric,
+    "TIME_US": _INT64.pack,
+    "TIMESTAMP_US": _binary_timestamp,
+    "TIMESTAMP_TZ": _binary_timestamp,
+    "INTERVAL": lambda text: struct.pack("!qii", *reversed(intervals.parts(text))),
+    "JSON": _utf8,
+    "JSONB": lambda text: b"\1" + _utf8(text),
     "STRING": _utf8,
     "BYTES": bytes,
     "DATE": lambda days: struct.pack("!i", days - EPOCH_DAYS),

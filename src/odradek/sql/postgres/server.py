@@ -14,6 +14,7 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from typing import Final, final
 
+from odradek.sql.engine.session import EngineSession
 from odradek.sql.errors import SqlError
 from odradek.sql.postgres import messages
 from odradek.sql.postgres.authentication import Authenticator
@@ -22,9 +23,6 @@ from odradek.sql.postgres.catalog_functions import Identity
 from odradek.sql.postgres.channel import STARTUP_BYTES_MAX, Channel, open_channel
 from odradek.sql.postgres.connection import Connection
 from odradek.sql.postgres.messages import INT32, Body, PostgresError, violation
-from odradek.sql.postgres.settings import REPORTED
-from odradek.sql.results import Session
-from odradek.sql.user_threads import thread_of
 from odradek.web.access.access import Access
 from odradek.web.access.caller import Caller
 from odradek.web.periodic import repeating
@@ -44,7 +42,7 @@ _CANCEL_REQUEST: Final = 80_877_102
 
 @asynccontextmanager
 async def serving_postgres(
-    new_session: Callable[[Caller], Session],
+    new_session: Callable[[Caller], EngineSession],
     address: ServerAddress,
     access: Access,
     tls: TlsFiles | None = None,
@@ -77,7 +75,7 @@ async def serving_postgres(
 class _Server:
     def __init__(
         self,
-        new_session: Callable[[Caller], Session],
+        new_session: Callable[[Caller], EngineSession],
         access: Access,
         tls: ssl.SSLContext | None,
         connections_max: int,
@@ -170,11 +168,10 @@ class _Server:
         caller = await self._authenticate(channel, user, host)
         user = caller.principal.removeprefix("User:") if caller.has_acls else user
         identity = Identity(user, parameters.pop("database", "") or user, process_id)
-        backend = Backend(self._new_session(caller), identity, channel.send, thread_of(caller.principal))
+        backend = Backend(self._new_session(caller), identity, channel.send)
         channel.send(messages.authentication(0))
         try:
-            for name, value in (_options(parameters.pop("options", "")) | parameters).items():
-                await backend.set(name, value)
+            backend.settings.start(identity.database, _options(parameters.pop("options", "")) | parameters)
         except SqlError as error:
             raise PostgresError(messages.INVALID_VALUE, error.message, hint=error.hint) from None
         if len(self._connections) >= self._connections_max:
@@ -183,8 +180,7 @@ class _Server:
         if count >= self._user_connections_max and not caller.is_admin:
             message = f'too many connections for user "{user}": the limit is {self._user_connections_max}'
             raise PostgresError(messages.TOO_MANY_CONNECTIONS, message, hint="Close one, or increase ksql.query.user.max.percent.")
-        for name in REPORTED:
-            channel.send(messages.parameter_status(name, backend.settings.get(name)))
+        backend.report_settings()
         secret, connection = self._connections[process_id] = secrets.token_bytes(4), Connection(channel, backend, caller)
         channel.send(messages.message(b"K", INT32.pack(process_id) + secret))
         return connection

@@ -1,14 +1,23 @@
-"""The PostgreSQL settings of one connection. A value that the server would not honor is rejected."""
+"""The PostgreSQL settings of one connection. A value that the server would not honor is rejected.
+
+A name with a dot is a property of the engine. ksqlDB's dialect has always accepted any time zone and interval style, so it warns instead.
+"""
 
 from __future__ import annotations
 
 import re
-from typing import Final, final
+from collections.abc import Callable
+from typing import Final, NamedTuple, final
 
+from odradek.sql.dialect import DIALECT_SETTING, TIME_ZONE_SETTING, Dialect, zone_named
+from odradek.sql.engine.session import EngineSession
+from odradek.sql.engine.settings import TIME_ZONE
+from odradek.sql.functions.standard import intervals, timestamps
 from odradek.sql.postgres.messages import INVALID_VALUE, UNKNOWN_OBJECT, PostgresError
 
 # The release whose catalog and protocol the server imitates. Clients choose their catalog queries by it.
 SERVER_VERSION: Final = "15.0"
+STANDARD_DATABASE: Final = "standard"
 
 # The settings that the server announces, with PostgreSQL's spelling.
 REPORTED: Final = (
@@ -25,6 +34,7 @@ _DEFAULTS: Final = {
     "default_transaction_isolation": "read committed",
     "default_transaction_read_only": "off",
     "extra_float_digits": "1",
+    "idle_in_transaction_session_timeout": "0",
     "in_hot_standby": "off",
     "integer_datetimes": "on",
     "intervalstyle": "postgres",
@@ -40,47 +50,155 @@ _DEFAULTS: Final = {
     "standard_conforming_strings": "on",
     "statement_timeout": "0",
     "timezone": "UTC",
-    "transaction_isolation": "read committed",
-    "transaction_read_only": "off",
 }
 _DURATION: Final = re.compile(r"([0-9]{1,9}) ?(ms|s|min|h|)")
 _UNIT_S: Final = {"": 0.001, "ms": 0.001, "s": 1, "min": 60, "h": 3600}
-# The values that each setting accepts. The others accept only their default. No type has a time zone, and no statement takes a lock.
+# The values that each setting accepts. The others accept only their default. No statement takes a lock, and dates start with the year.
 _ACCEPTED: Final = {
-    **dict.fromkeys(("application_name", "timezone", "intervalstyle", "lock_timeout"), ".{0,255}"),
+    **dict.fromkeys(("application_name", "timezone", "intervalstyle", "lock_timeout", "search_path"), ".{0,255}"),
     "client_encoding": "utf-?8|unicode|sql_ascii",
     "client_min_messages": "debug[1-5]?|log|notice|warning|error",
     "datestyle": "iso(, *[dmy]{3})?",
+    "default_transaction_isolation": "read (un)?committed|repeatable read",
     "default_transaction_read_only": "on|off",
     "extra_float_digits": "[1-3]",
-    "search_path": ".{0,99}public.{0,99}",
     "statement_timeout": _DURATION.pattern,
 }
+# These last for one transaction, and start with the value of the setting that has the prefix `default_`.
+_MODES: Final = ("transaction_isolation", "transaction_read_only")
+_SWITCHES: Final = {"true": "on", "yes": "on", "1": "on", "false": "off", "no": "off", "0": "off"}
+
+
+class SavedSettings(NamedTuple):
+    values: dict[str, str]
+    properties: dict[str, str]
+    overridden: dict[str, str | None]
+
+
+def searched_schemas(search_path: str) -> list[str]:
+    return [name for one in search_path.split(",") if (name := one.strip(' "').lower()) in ("public", "pg_catalog")]
 
 
 @final
 class Settings:
-    def __init__(self) -> None:
-        self.values = dict(_DEFAULTS)
+    """The methods raise PostgresError and SqlError."""
+
+    def __init__(self, session: EngineSession, warn: Callable[[str], None]) -> None:
+        self._session = session
+        self._warn = warn
+        self._values = _DEFAULTS | {"timezone": session.settings[TIME_ZONE]}
+        # The values that SET LOCAL has replaced until the end of the transaction.
+        self._overridden: dict[str, str | None] = {}
+        self._initial = self.saved()
+
+    def start(self, database: str, parameters: dict[str, str]) -> None:
+        """Apply the startup message. RESET returns to its values."""
+        if database.lower() == STANDARD_DATABASE and not self.dialect.is_standard:
+            self.set(DIALECT_SETTING, "standard")
+        for name in sorted(parameters, key=lambda name: name != DIALECT_SETTING):
+            self.set(name, parameters[name])
+        self._initial = self.saved()
+
+    @property
+    def dialect(self) -> Dialect:
+        return self._session.settings.dialect
+
+    @property
+    def values(self) -> dict[str, str]:
+        return self._values | {name: self.get(name) for name in _MODES} | self.dialect.settings
 
     def get(self, name: str) -> str:
-        """Raises PostgresError for an unknown setting."""
-        if name.lower() not in self.values:
-            raise PostgresError(UNKNOWN_OBJECT, f'unrecognized configuration parameter "{name}"')
-        return self.values[name.lower()]
-
-    def set(self, name: str, value: str | None) -> None:
-        """Set a value, or restore the default. Raises PostgresError if the setting or the value is not supported."""
-        self.get(name)
         name = name.lower()
-        value = _DEFAULTS[name] if value is None else value.strip("'")
-        if not re.fullmatch(_ACCEPTED.get(name, re.escape(_DEFAULTS[name])), value, re.IGNORECASE):
-            hint = f'The default is "{_DEFAULTS[name]}".'
+        value = (self.dialect.settings if "." in name else self._values).get(name)
+        if value is None and name not in _MODES:
+            raise PostgresError(UNKNOWN_OBJECT, f'unrecognized configuration parameter "{name}"')
+        return self._values[f"default_{name}"] if value is None else value
+
+    def set(self, name: str, value: str | None, *, is_local: bool = False) -> None:
+        """None restores the initial value."""
+        name = "timezone" if name == TIME_ZONE_SETTING else name if "." in name else name.lower()
+        if "." not in name:
+            self.get(name)
+        before = self.saved()
+        if value is None:
+            value = (self._initial.values | self._initial.properties).get(name)
+        elif "." not in name:
+            value = self._checked(name, value.strip("'"))
+        try:
+            self._assign(name, value)
+        except BaseException:
+            self.restore(before)
+            raise
+        if is_local or name in _MODES:
+            self._overridden.setdefault(name, (before.values | before.properties).get(name))
+        else:
+            self._overridden.pop(name, None)
+
+    def _checked(self, name: str, value: str) -> str:
+        rule = f"default_{name}" if name in _MODES else name
+        if _DEFAULTS[rule] in ("on", "off"):
+            value = _SWITCHES.get(value.lower(), value)
+        if not re.fullmatch(_ACCEPTED.get(rule, re.escape(_DEFAULTS[rule])), value, re.IGNORECASE):
+            hint = f'The default is "{_DEFAULTS[rule]}".'
             raise PostgresError(INVALID_VALUE, f'this server does not support "{value[:80]}" for the parameter "{name}"', hint=hint)
-        if name not in ("client_encoding", "datestyle"):
-            self.values[name] = value if name in ("application_name", "timezone", "search_path") else value.lower()
+        if name == "datestyle":
+            return f"ISO, {(value if ',' in value else self._values[name])[-3:].upper()}"
+        return "UTF8" if name == "client_encoding" else value if name in ("application_name", "timezone", "search_path") else value.lower()
+
+    def _assign(self, name: str, value: str | None) -> None:
+        if "." in name:
+            self._session.set_property(name, value)
+        elif value is None:
+            self._values.pop(name, None)
+        else:
+            self._values[name] = value
+        if name in ("timezone", DIALECT_SETTING):
+            self._apply_zone()
+        if name in ("intervalstyle", DIALECT_SETTING) and self._values["intervalstyle"] != "postgres":
+            message = 'intervals are always written in the IntervalStyle "postgres"'
+            if self.dialect.is_standard:
+                raise PostgresError(INVALID_VALUE, message)
+            self._warn(message)
+
+    def _apply_zone(self) -> None:
+        given = self._values["timezone"]
+        if self.dialect.is_standard:
+            self._values["timezone"] = name = _zone_name(given)
+            if name != self.dialect.zone_name:
+                self._session.set_property(TIME_ZONE_SETTING, name)
+        elif given.upper().removeprefix("ETC/") not in ("UTC", "GMT"):
+            self._warn(f"The time zone {given} has no effect: ksqlDB's dialect uses UTC. Connect to the database {STANDARD_DATABASE}.")
+
+    def saved(self) -> SavedSettings:
+        return SavedSettings(dict(self._values), dict(self._session.properties), dict(self._overridden))
+
+    def restore(self, saved: SavedSettings) -> None:
+        self._values, self._session.properties, self._overridden = dict(saved.values), dict(saved.properties), dict(saved.overridden)
+
+    def reset(self, *, with_properties: bool) -> None:
+        modes = {name: self._values[name] for name in _MODES if name in self._values}
+        properties = self._initial.properties if with_properties else self._session.properties
+        self.restore(SavedSettings(self._initial.values | modes, properties, dict.fromkeys(modes)))
+
+    def end_transaction(self) -> None:
+        while self._overridden:
+            self._assign(*self._overridden.popitem())
 
     @property
     def statement_timeout_s(self) -> float | None:
-        match = _DURATION.fullmatch(self.values["statement_timeout"])
+        match = _DURATION.fullmatch(self._values["statement_timeout"])
         return int(match[1]) * _UNIT_S[match[2]] or None if match else None
+
+
+def _zone_name(given: str) -> str:
+    """Return PostgreSQL's spelling. A number of hours or an interval is east of Greenwich, unlike the offset in a POSIX name."""
+    try:
+        if found := re.fullmatch(r"([+-]?[0-9]{1,2}(?:\.[0-9]+)?)|interval ?'?([^']+?)'?(?:hourtominute)?", given.lower()):
+            east = intervals.span(found[2] or f"{found[1]} hours")
+            offset = timestamps.offset_text(east)
+            given = f"<{offset}>{'+' if east < 0 else '-'}{offset[1:]}"
+        return str(zone_named(given))
+    except (ValueError, ArithmeticError):
+        raise PostgresError(
+            INVALID_VALUE, f'invalid value for parameter "TimeZone": "{given}"', hint="Use a name such as Europe/Berlin."
+        ) from None

@@ -1,0 +1,202 @@
+"""A client's transaction: the records that wait for its commit, and the checks of its reads.
+
+Records wait in a temporary file, so an idle client never holds a Kafka transaction open, which would block every `read_committed` consumer.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import tempfile
+import uuid
+from collections.abc import AsyncIterator, Iterator, Sequence
+from contextlib import asynccontextmanager, suppress
+from typing import Final, NamedTuple, final
+
+import msgspec
+
+from odradek.base.identifiers import LATEST_TIMESTAMP
+from odradek.client import BufferFull, ClientError, Delivery, Producer, TopicPartition
+from odradek.security.acl import AclOperation
+from odradek.sql.engine.cluster import as_sql_errors
+from odradek.sql.engine.permissions import Permissions, check_login
+from odradek.sql.engine.persistent import PersistentQueries
+from odradek.sql.engine.services import Services
+from odradek.sql.errors import LimitExceeded, SqlError
+from odradek.sql.planner.insert_values import InsertRecord
+
+STAGED_BYTES_MAX: Final = 1 << 30
+_MEMORY_BYTES: Final = 1 << 20
+# If the server dies during a commit, consumers wait for the transaction's timeout. It therefore grows with the size.
+_TIMEOUT_MS_MIN: Final = 60_000
+_BYTES_PER_TIMEOUT_MS: Final = 2_000
+_PENDING_MAX: Final = 5_000
+_VISIBLE_S_MAX: Final = 5
+_POLL_S: Final = 0.005
+
+
+class NotRepeatable(SqlError):
+    """A topic changed between two reads of a REPEATABLE READ transaction."""
+
+
+class Savepoint(NamedTuple):
+    size_bytes: int
+    records: int
+    topic_ids: dict[str, str | None]
+
+
+async def send_record(producer: Producer, record: InsertRecord) -> Delivery:
+    while True:
+        with suppress(BufferFull):
+            return producer.send(record.topic, record.value, key=record.key, timestamp_ms=record.timestamp)
+        await producer.wait_for_buffer_space()
+
+
+@final
+class Transaction:
+    """It can be used again after `commit` or `discard`. The methods raise SqlError."""
+
+    def __init__(self, services: Services, queries: PersistentQueries, permissions: Permissions) -> None:
+        self.records = 0
+        self._services, self._queries, self._permissions = services, queries, permissions
+        self._cluster = services.cluster
+        self._transactional_id = f"{services.settings.topic_prefix}insert_{uuid.uuid4().hex}"
+        self._file: tempfile.SpooledTemporaryFile[bytes] | None = None
+        self._size_bytes = 0
+        self._topic_ids: dict[str, str | None] = {}
+        self._read_ends: dict[str, dict[TopicPartition, int]] = {}
+
+    async def stage(self, records: Sequence[InsertRecord]) -> None:
+        """Keep records of one topic for the commit."""
+        if not records:
+            return
+        if (topic := records[0].topic) not in self._topic_ids:
+            with as_sql_errors():
+                self._topic_ids[topic] = (await self._cluster.topic_ids([topic])).get(topic)
+        data = msgspec.msgpack.encode(records)
+        if self._size_bytes + len(data) > STAGED_BYTES_MAX:
+            raise LimitExceeded(f"A transaction may write {STAGED_BYTES_MAX >> 30} GiB.", hint="Split it, or use `odradek produce`.")
+        self._file = self._file or tempfile.SpooledTemporaryFile(_MEMORY_BYTES)  # noqa: SIM115
+        try:
+            self._file.seek(self._size_bytes)
+            self._size_bytes += self._file.write(len(data).to_bytes(4) + data)
+            self._file.flush()
+        except OSError as error:
+            raise SqlError(f"The rows cannot be stored until the commit: {error}.", hint="Free space in the server's TMPDIR.") from None
+        self.records += len(records)
+
+    def savepoint(self) -> Savepoint:
+        return Savepoint(self._size_bytes, self.records, dict(self._topic_ids))
+
+    def roll_back_to(self, savepoint: Savepoint) -> None:
+        self._size_bytes, self.records, self._topic_ids = savepoint.size_bytes, savepoint.records, dict(savepoint.topic_ids)
+
+    def discard(self) -> None:
+        if self._file is not None:
+            with suppress(OSError):
+                self._file.close()
+        self._file, self._size_bytes, self.records, self._topic_ids = None, 0, 0, {}
+
+    def forget_reads(self) -> None:
+        self._read_ends.clear()
+
+    async def commit(self) -> list[str]:
+        """Write all records or none, and return warnings. An error states whether they may have been written."""
+        outcome = "No rows were written."
+        try:
+            if not self.records:
+                return []
+            unknown = "The rows may have been written, either all or none. Check before you retry."
+            with as_sql_errors():
+                await self._check_topics()
+                if self.records == 1:
+                    delivery = await send_record(self._cluster.producer, next(self._batches())[0])
+                    outcome = unknown
+                    await asyncio.wait_for(delivery, self._cluster.timeout_s)
+                    return []
+                async with self._new_producer() as producer, producer.transaction():
+                    ends = await self._send_all(producer)
+                    outcome = unknown
+            return await self._await_visible(ends)
+        except SqlError as error:
+            error.message = f"{error.message.removesuffix('.')}. {outcome}"
+            raise
+        finally:
+            self.discard()
+
+    async def _check_topics(self) -> None:
+        check_login(self._permissions.caller)
+        current = await self._cluster.topic_ids(self._topic_ids)
+        for topic, topic_id in self._topic_ids.items():
+            self._permissions.require(AclOperation.WRITE, topic)
+            if current.get(topic) != topic_id:
+                raise SqlError(f"The topic {topic} was deleted or replaced during the transaction.")
+
+    def _new_producer(self) -> Producer:
+        timeout_ms = _TIMEOUT_MS_MIN + self._size_bytes // _BYTES_PER_TIMEOUT_MS
+        return self._cluster.new_producer(
+            {"transactional.id": self._transactional_id, "transaction.timeout.ms": timeout_ms, "acks": "all", "enable.idempotence": True}
+        )
+
+    def _batches(self) -> Iterator[list[InsertRecord]]:
+        assert self._file is not None
+        self._file.seek(0)
+        while self._file.tell() < self._size_bytes:
+            yield msgspec.msgpack.decode(self._file.read(int.from_bytes(self._file.read(4))), type=list[InsertRecord])
+
+    async def _send_all(self, producer: Producer) -> dict[TopicPartition, int]:
+        """Return the end offsets, once every record is acknowledged."""
+        pending: list[Delivery] = []
+        for batch in self._batches():
+            pending += [await send_record(producer, record) for record in batch]
+            if len(pending) >= _PENDING_MAX:
+                while pending:
+                    await pending.pop()
+        while pending:
+            await pending.pop()
+        return await self._cluster.end_offsets(await self._cluster.partitions(self._topic_ids))
+
+    async def _await_visible(self, ends: dict[TopicPartition, int]) -> list[str]:
+        """Kafka acknowledges a commit before it has written the markers, so the client's next query could miss the rows."""
+        try:
+            async with asyncio.timeout(_VISIBLE_S_MAX), self._cluster.new_consumer(extra={"isolation.level": "read_committed"}) as consumer:
+                while any(stable < ends[one] for one, stable in (await consumer.offsets_at(LATEST_TIMESTAMP, ends)).items()):
+                    await asyncio.sleep(_POLL_S)
+        except (TimeoutError, ClientError):
+            return ["The rows are committed, but queries may not see them until the other open transactions on their topic end."]
+        return []
+
+    def check_unwritten(self, topic: str) -> None:
+        """Fail if a topic, or the view that it stores, lacks the staged records."""
+        if not self.records:
+            return
+        names = [name for name, source in self._services.state.catalog.sources.items() if source.topic == topic]
+        inputs = {topic, *(name for one in self._queries.upstream(names) for name in one.query.plan.topics)}
+        if written := inputs & self._topic_ids.keys():
+            message = f"This statement would miss the rows that its transaction has inserted into {min(written)}."
+            raise SqlError(message, hint="Rows are written at COMMIT. Commit before this statement, or use autocommit.")
+
+    @asynccontextmanager
+    async def reading(self, *, is_repeatable: bool) -> AsyncIterator[None]:
+        """Check the query that starts in the block. Old versions of rows are not kept, so a read that could differ fails."""
+        repeated: list[str] = []
+
+        async def before_read(topic: str) -> None:
+            self.check_unwritten(topic)
+            if topic in self._read_ends:
+                repeated.append(topic)
+            elif is_repeatable:
+                self._read_ends[topic] = await self._ends(topic)
+
+        self._permissions.before_read = before_read
+        try:
+            yield
+        finally:
+            self._permissions.before_read = None
+        for topic in repeated:
+            if await self._ends(topic) != self._read_ends[topic]:
+                message = f"could not serialize access: {topic} has changed since this transaction first read it"
+                raise NotRepeatable(message, hint="Read it once per transaction, or use READ COMMITTED.")
+
+    async def _ends(self, topic: str) -> dict[TopicPartition, int]:
+        with as_sql_errors():
+            return await self._cluster.end_offsets(await self._cluster.partitions([topic]))
