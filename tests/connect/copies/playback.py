@@ -17,6 +17,7 @@ from tests.support.polling import Deadline
 
 REPAIR = {"topic.repair": "true", "topic.repair.partitions.delay.ms": "0", "topic.repair.check.interval.ms": "3000"}
 RARE_POLLS = {"poll.ms": 500, "commit.interval.ms": 300, "fetch.max.wait.ms": 1_000}
+REPAIRING = "is being repaired"
 CATCH_UP_S = 90
 # A status is published shortly after the rows that it describes.
 STATUS_S = 8
@@ -146,12 +147,15 @@ class Playback:
         services, name, record_format = self._services, self._name, self._history.format
         sql = self._stack.enter_context(odradek.sql.connect(services.url("sql"), settings=RARE_POLLS))
         copies = self._sql_copies(sql)
-        self._recorder.catch_up()
-        keys = [{name for name, _ in one.key} for one in self._recorder.events if one.row]
-        self._facts |= {"key not published"} if keys and keys[-1] != set(self._table.key) else set()
+        self._facts |= set() if self._has_published_key() else {"key not published"}
         copies += [Iceberg(services, self._topic), JdbcSink(services, name, self._topic, record_format)]
         self._copies, self._declared = [self._stack.enter_context(closing(one)) for one in copies], dict(self._table.columns)
         self._await_copies()
+
+    def _has_published_key(self):
+        self._recorder.catch_up()
+        keys = [{name for name, _ in one.key} for one in self._recorder.events if one.row]
+        return not keys or keys[-1] == set(self._table.key)
 
     def _sql_copies(self, sql):
         """SQL rejects a key that the registry does not have yet, which a repair has to change."""
@@ -272,13 +276,20 @@ class Playback:
         def judge_topic():
             return oracle.judge("topic", Reading(recorder.remaining_rows(), []))
 
+        def is_repaired():
+            # After a key change, the topic has the right rows before its repair starts, and lacks them halfway through it.
+            has_key = self._has_published_key() or not self._table.rows()
+            return has_key and judge_topic().outcome == "equal" and REPAIRING not in str(self._source.tasks())
+
         if self._history.has_repair and not failure:
-            _within(CATCH_UP_S, lambda: judge_topic().outcome == "equal" or self._source.failure())
+            _within(CATCH_UP_S, lambda: is_repaired() or self._source.failure())
             with suppress(SourceFailed):
                 self._await_source()
             failure = self._source.failure()
         oracle.source_failure = failure
         if self._history.has_repair:
+            # A repair for a new key type can start just after the wait above.
+            _within(CATCH_UP_S, lambda: failure or is_repaired())
             verdicts.append(judge_topic())
         oracle.event_rows, oracle.remaining_rows = recorder.rows(), recorder.remaining_rows()
         stalled = self._await_copies()
@@ -291,5 +302,8 @@ class Playback:
         verdict, deadline = judge(), Deadline(STATUS_S)
         while not verdict.is_accepted and deadline.is_ahead:
             time.sleep(STATUS_S / 2)
+            verdict = judge()
+        if REPAIRING in str(verdict.messages):
+            _within(CATCH_UP_S, lambda: REPAIRING not in str(copy.read().messages))
             verdict = judge()
         return verdict

@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import threading
 from contextlib import closing, suppress
 
 import psycopg
@@ -12,6 +13,8 @@ import odradek.sql
 from odradek.client import Admin, TopicPartition
 from odradek.client.consumer.partition_reader import PartitionReader
 from odradek.client.history import table_watch
+from odradek.connect.repair import reader_warnings
+from odradek.connect.repair.job import TableJob
 from odradek.iceberg.topic_writer import TopicKeeping
 from odradek.tables.catalog import catalog_properties
 from odradek.tables.iceberg_table import IcebergTable
@@ -21,7 +24,7 @@ from tests.connect.connectors.test_cdc_recovery import servers as servers
 from tests.connect.connectors.test_cdc_recovery import shop as shop
 from tests.connect.repair.test_topic_repair import copies as copies
 from tests.connect.repair.test_topic_repair import worker as worker
-from tests.support.polling import eventually
+from tests.support.polling import eventually, until
 from tests.support.sql_server import FAST
 
 
@@ -30,6 +33,18 @@ async def iceberg_properties(bootstrap, topic, directory):
     async with Admin(bootstrap) as admin:
         await TopicKeeping(topic, admin, PartitionReader(admin.requester, 60), table, None).catch_up([TopicPartition(topic, 0)])
     return table.table.refresh().properties
+
+
+def hold_repairs(monkeypatch):
+    released, repair = threading.Event(), TableJob.repair
+
+    async def held_repair(job):
+        await until(released.is_set)
+        await repair(job)
+
+    monkeypatch.setattr(TableJob, "repair", held_repair)
+    monkeypatch.setattr(reader_warnings, "LONG_REPAIR_S", 0.0)
+    return released.set
 
 
 def start_sink(worker, server, topic, name):
@@ -86,6 +101,12 @@ def test_copies_warn_of_a_blocked_repair_and_of_a_failed_source(copies, server, 
 
         copies.sql("ALTER TABLE t ADD PRIMARY KEY (id)")
         copies.assert_equal("t")
+        expect("may differ from its source table", is_shown=False)
+
+        release = hold_repairs(monkeypatch)
+        copies.sql("TRUNCATE t", "INSERT INTO t VALUES (1, 1)")
+        expect("because it is being repaired", is_shown=True)
+        release()
         expect("may differ from its source table", is_shown=False)
 
         copies.sql("ALTER TABLE u ADD secret int", "UPDATE u SET n = 0")

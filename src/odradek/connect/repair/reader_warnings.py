@@ -1,4 +1,4 @@
-"""Warns the copies of a table while its repair is blocked, and after the task has failed."""
+"""Warns the copies of a table while its repair is blocked or takes long, and after the task has failed."""
 
 from __future__ import annotations
 
@@ -21,6 +21,8 @@ from odradek.security.acl import AclOperation
 log = logging.getLogger("odradek.connect")
 
 REFRESH_S: Final = 3_600.0
+# Readers look for warnings twice a minute, so that of a shorter repair would mostly be shown after it.
+LONG_REPAIR_S: Final = 10.0
 RETRY_S: Final = 30.0
 TIMEOUT_S: Final = 15.0
 
@@ -37,18 +39,25 @@ class ReaderWarnings:
         self._attempted: dict[str, str] = {}
         self._warned: set[str] = set()
         self._due_s = 0.0
+        self._pending_since_s: dict[str, float] = {}
 
     async def update(self, states: Mapping[str, TableState]) -> None:
         """A warning lasts until its repair is complete."""
-        pending = {one.topic: one.problem for one in states.values() if one.is_pending}
-        if self._relevant(pending) == self._attempted and time.monotonic() < self._due_s:
+        now_s, problems = time.monotonic(), {one.topic: one.problem for one in states.values() if one.is_pending}
+        self._pending_since_s = {topic: self._pending_since_s.get(topic, now_s) for topic in problems}
+        reasons = {topic: self._reason(problem, now_s - self._pending_since_s[topic]) for topic, problem in problems.items()}
+        if self._relevant(reasons) == self._attempted and now_s < self._due_s:
             return
-        reasons = {topic: problem and f"its repair is blocked: {self._redacted(problem)}" for topic, problem in pending.items()}
         await self._publish({one.topic for one in states.values()}, reasons)
-        self._attempted, self._due_s = self._relevant(pending), time.monotonic() + (RETRY_S if self.problem else REFRESH_S)
+        self._attempted, self._due_s = self._relevant(reasons), time.monotonic() + (RETRY_S if self.problem else REFRESH_S)
 
-    def _relevant(self, pending: Mapping[str, str]) -> dict[str, str]:
-        return {topic: problem for topic, problem in pending.items() if problem or topic in self._warned}
+    def _reason(self, problem: str, pending_s: float) -> str:
+        if problem:
+            return f"its repair is blocked: {self._redacted(problem)}"
+        return "it is being repaired" if pending_s >= LONG_REPAIR_S else ""
+
+    def _relevant(self, reasons: Mapping[str, str]) -> dict[str, str]:
+        return {topic: reason for topic, reason in reasons.items() if reason or topic in self._warned}
 
     async def on_failed(self, offsets: Iterable[tuple[Fields, Fields]]) -> None:
         """The error can quote another table's data, so only the connector's status has it."""
