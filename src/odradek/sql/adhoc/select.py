@@ -61,7 +61,9 @@ class SelectTranslator:
         if select.distinct and (only_ordered := [one for one in needed if one not in selected]):
             raise SqlError("With SELECT DISTINCT, an ORDER BY expression must be selected too.", only_ordered[0].position)
 
-        if select.window is not None:
+        if select.window is not None and select.window.kind == "SESSION":
+            self._check_sessions(select.window, [*where, *keys, *binder.calls([*needed, *having, *qualify], "aggregate")])
+        elif select.window is not None:
             self._add_time_window(select.window)
         self._where(where, [*needed, *qualify, *(one for leaf in sources.leaves.values() for one in leaf.conditions)])
         sources.restrict(where, is_never_true=any(map(self._is_never_true, where)))
@@ -159,9 +161,24 @@ class SelectTranslator:
         is_constant = all(isinstance(node, Literal | Comparison) for node in walk(condition))
         return is_constant and not compile_predicate(condition, self._scalars("WHERE").scope()[0])(())
 
+    def _check_sessions(self, window: Window, before_grouping: Sequence[Expression]) -> None:
+        if self._select.grouping_sets:
+            raise SqlError("A SESSION window cannot have grouping sets.", window.position, "Combine several queries with UNION ALL.")
+        if any(columns_in(one) & self._binder.added_columns.keys() for one in before_grouping):
+            raise SqlError("The bounds of a session are known only after GROUP BY.", window.position, "Use them in SELECT or HAVING.")
+
+    def _add_sessions(self, window: Window, keys: Sequence[str]) -> None:
+        """As in ksqlDB, a session lasts from its first record to its last one, and a longer gap than the window's size ends it."""
+        time = self._scalars("WINDOW").value(self._binder.bind(ColumnRef("ROWTIME", position=window.position))).text
+        (start, end), gap = (one.text for one in self._binder.added_columns.values()), self._program.name()
+        over = f"OVER ({'PARTITION BY ' * bool(keys)}{', '.join(keys)} ORDER BY {time})"
+        self._steps += [
+            (f"*, {time} - lag({time}) {over} AS {gap}", f"WHERE {time} >= 0"),
+            (f"*, max(CASE WHEN {gap} IS NULL OR {gap} > {window.size.ms} THEN {time} END) {over} AS {start}", ""),
+            (f"*, max({time}) OVER (PARTITION BY {', '.join([*keys, start])}) AS {end}", ""),
+        ]
+
     def _add_time_window(self, window: Window) -> None:
-        if window.kind == "SESSION":
-            raise SqlError("Session windows need a push or persistent query.", window.position, "Add EMIT CHANGES.")
         size, advance = window.size.ms, (window.advance or window.size).ms
         if not 0 < advance <= size:
             raise SqlError("A window's ADVANCE BY must be positive and at most its SIZE.", window.position)
@@ -186,6 +203,8 @@ class SelectTranslator:
         values |= named
         times = self._add_time_keys(values, scalars)
         grouped = values | times
+        if (window := self._select.window) is not None and window.kind == "SESSION":
+            self._add_sessions(window, [grouped[one].text for one in keys])
         self._add_subqueries(calls, self._scalars("the arguments of an aggregate function", is_standard=True))
         results, listed = self._named({one: self._aggregate(call, grouped) for one, call in calls.items()})
         sets = [[*(keys[index] for index in one), *bounds] for one in self._select.grouping_sets or [tuple(range(len(keys)))]]
@@ -211,7 +230,8 @@ class SelectTranslator:
         scalars = self._scalars("the arguments of an aggregate function", is_standard=True)
         writer = AggregateWriter(call, scalars, lambda: self._sources.input_order({one.source for one in columns_in(call)}))
         has_subquery = any(isinstance(node, ScalarSubquery | InSubquery | Exists) for node in nodes_of(self._select))
-        return writer.write(None if self._program.has_joins or has_subquery or self._select.grouping_sets else list(keys.values()))
+        is_reordered = self._program.has_joins or has_subquery or (self._select.window and self._select.window.kind == "SESSION")
+        return writer.write(None if is_reordered or self._select.grouping_sets else list(keys.values()))
 
     # Expressions
 

@@ -14,7 +14,7 @@ from odradek.sql.errors import SqlError, nearest
 from odradek.sql.expressions.coercion import common_type
 from odradek.sql.syntax.expressions import Cast, Interval
 from odradek.sql.syntax.queries import AnalyticCall, FrameBound, Over
-from odradek.sql.types.sql_types import BIGINT, DATE, DOUBLE, INTEGER, STRING, TIME, TIMESTAMP, SqlType, is_number
+from odradek.sql.types.sql_types import BIGINT, DATE, DOUBLE, INTEGER, STRING, TIME, TIMESTAMP, SqlType, is_number, units_per_ms
 
 # The types of the parameters and then of the result. None is any type, and the result then has the type of the first argument.
 _FUNCTIONS: Final[Mapping[str, tuple[SqlType | None, ...]]] = {
@@ -75,7 +75,7 @@ def _bound(bound: FrameBound, over: Over, key: SqlType | None, scalars: Scalars)
         return bound.side if bound.side == "CURRENT ROW" else f"UNBOUNDED {bound.side}"
     if isinstance(bound.distance, Interval):
         is_valid = over.unit == "RANGE" and key in (BIGINT, TIME, TIMESTAMP) and not bound.distance.months
-        text = literal(bound.distance.ms, BIGINT)
+        text = literal(bound.distance.ms * units_per_ms(key), BIGINT)
     else:
         text, kind = scalars.value(bound.distance)
         are_numbers = all(is_number(one) and storage_of(one).is_plain for one in (key, kind))

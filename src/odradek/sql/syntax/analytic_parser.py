@@ -47,7 +47,8 @@ class AnalyticParser:
             cursor.expect("WHERE")
             condition = self._expression()
             cursor.expect(")")
-        ignores_nulls = ignores_nulls or cursor.accept("IGNORE", "NULLS")
+        # Before a parenthesis, the words belong to the enclosing call.
+        ignores_nulls = ignores_nulls or (not cursor.at("IGNORE", "NULLS", ")") and cursor.accept("IGNORE", "NULLS"))
         # OVER is not reserved, so it can also be an alias.
         if cursor.at("OVER", "(") or (cursor.at("OVER") and cursor.at_name(1) and cursor.peek(1).key not in ("UNION", "ORDER", "OFFSET")):
             cursor.take()

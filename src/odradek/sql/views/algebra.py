@@ -13,7 +13,20 @@ from odradek.sql.functions.registry import Functions
 from odradek.sql.syntax.expressions import Case, Cast, Comparison, Expression, FunctionCall, Literal, When
 from odradek.sql.syntax.formatting import format_expression
 from odradek.sql.types.sql_types import BIGINT, BOOLEAN, INTEGER, STRING, SqlType
-from odradek.sql.views.relations import Aggregate, Compute, Filter, Join, OneRow, Rank, Ranks, Relation, Scan, Variable, variables_in
+from odradek.sql.views.relations import (
+    Aggregate,
+    Compute,
+    Filter,
+    Join,
+    OneRow,
+    Rank,
+    Ranks,
+    Relation,
+    Scan,
+    Variable,
+    Windowed,
+    variables_in,
+)
 
 TRUE: Final = Literal(True, BOOLEAN)
 FALSE: Final = Literal(False, BOOLEAN)
@@ -40,6 +53,7 @@ class Algebra:
         self.scope = Scope(lambda node: (0, node.type) if isinstance(node, Variable) else None, functions, standard=True)
         # The rows of the queries around the subquery that is being translated.
         self.enclosing: list[Relation] = []
+        self.notices: dict[str, None] = {}
         self._numbers = count()
 
     def variable(self, name: str, sql_type: SqlType | None) -> Variable:
@@ -97,7 +111,7 @@ class Algebra:
                 return [frozenset()]
             case Scan() if relation.source.key is not None:
                 return [frozenset(relation.key)]
-            case Filter() | Compute() | Ranks():
+            case Filter() | Compute() | Ranks() | Windowed():
                 return self.unique_keys(relation.input)
             case Aggregate():
                 return [frozenset(relation.keys), frozenset(relation.spellings.get(key, key) for key in relation.keys)]

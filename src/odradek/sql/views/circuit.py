@@ -15,12 +15,26 @@ from odradek.sql.views.exchange import Exchange, View, assembled
 from odradek.sql.views.operators.aggregate import Aggregate, ExpiringAggregate
 from odradek.sql.views.operators.base import OneRow, Operator, Resources
 from odradek.sql.views.operators.change_table import ChangeTable
+from odradek.sql.views.operators.clock import ClockTest
+from odradek.sql.views.operators.deferred import Deferred
 from odradek.sql.views.operators.explode import Explode
 from odradek.sql.views.operators.join import Join
 from odradek.sql.views.operators.result import KeyedResult, KeylessResult, Publish
 from odradek.sql.views.operators.table import Table
 from odradek.sql.views.operators.top import TopPeers, TopRows
-from odradek.sql.views.plan import AggregateStep, ExplodeStep, JoinStep, ReadStep, ResultStep, Step, TableStep, TopStep
+from odradek.sql.views.operators.window import Window
+from odradek.sql.views.plan import (
+    AggregateStep,
+    ClockStep,
+    ExplodeStep,
+    JoinStep,
+    ReadStep,
+    ResultStep,
+    Step,
+    TableStep,
+    TopStep,
+    WindowStep,
+)
 from odradek.sql.views.problems import PENDING, Problems, note_clocks
 from odradek.sql.views.scheduling import Scheduler
 from odradek.sql.views.source_starts import note_starts
@@ -148,7 +162,12 @@ def _operator(step: Step, resources: Resources, publish: Publish) -> Operator:
         case ExplodeStep():
             return Explode(step, resources)
         case AggregateStep():
-            return Aggregate(step, resources) if step.retention is None else ExpiringAggregate(step, resources)
+            aggregate = Aggregate(step, resources) if step.retention is None else ExpiringAggregate(step, resources)
+            return Deferred(step, resources, aggregate) if step.collections else aggregate
+        case WindowStep():
+            return Window(step, resources)
+        case ClockStep():
+            return ClockTest(step, resources)
         case JoinStep():
             return Join(step, resources)
         case TopStep():

@@ -7,13 +7,15 @@ from collections.abc import Mapping, Sequence
 from typing import Final
 
 from odradek.sql.adhoc.native import is_container
+from odradek.sql.codegen.compiler import constant_value
 from odradek.sql.errors import LimitExceeded
 from odradek.sql.expressions.checker import Checker
-from odradek.sql.syntax.expressions import Arithmetic, Comparison, Expression, FunctionCall, Literal
-from odradek.sql.syntax.queries import AnalyticCall, Window
-from odradek.sql.types.sql_types import BIGINT, DOUBLE
+from odradek.sql.syntax.expressions import Arithmetic, ArrayConstructor, Cast, Comparison, Expression, FunctionCall, Literal
+from odradek.sql.syntax.queries import AnalyticCall, OrderItem, Window
+from odradek.sql.types.sql_types import BIGINT, DOUBLE, ArrayType
 from odradek.sql.views.algebra import NULL, TRUE, bigint, when
 from odradek.sql.views.operators.accumulators import OF_DOUBLES
+from odradek.sql.views.plan import COLLECTED_VALUES_MAX
 from odradek.sql.views.relations import (
     Call,
     Compute,
@@ -30,7 +32,11 @@ from odradek.sql.views.rows import Rows
 WINDOWS_PER_RECORD_MAX: Final = 10_000
 _SMALLEST: Final = ("MIN", "BOOL_AND", "ARG_MIN", "MIN_BY")
 _LARGEST: Final = ("MAX", "BOOL_OR", "ARG_MAX", "MAX_BY")
-_SUPPORTED: Final = frozenset({"COUNT", "COUNT_IF", "COUNT_DISTINCT", "ANY_VALUE", *_SMALLEST, *_LARGEST, *OF_DOUBLES})
+_COLLECTIONS: Final = ("ARRAY_AGG", "COLLECT_LIST", "COLLECT_SET", "STRING_AGG")
+_PERCENTILES: Final = ("MEDIAN", "PERCENTILE_CONT", "PERCENTILE_DISC", "QUANTILE_CONT", "QUANTILE_DISC")
+_SUPPORTED: Final = frozenset(
+    {*_COLLECTIONS, *_PERCENTILES, "COUNT", "COUNT_IF", "COUNT_DISTINCT", "ANY_VALUE", *_SMALLEST, *_LARGEST, *OF_DOUBLES}
+)
 _ALTERNATIVES: Final = {
     "LATEST_BY_OFFSET": "Use ARG_MAX(x, ROWTIME).",
     "EARLIEST_BY_OFFSET": "Use ARG_MIN(x, ROWTIME).",
@@ -40,6 +46,10 @@ _ALTERNATIVES: Final = {
 _OF_NO_ROWS: Final = {"COUNT": bigint(0), **dict.fromkeys(("CORR", "CORRELATION"), Literal(math.nan, DOUBLE))}
 
 
+def depends_on_order(call: AnalyticCall) -> bool:
+    return call.name in _COLLECTIONS or call.name in _PERCENTILES
+
+
 def aggregate_call(rows: Rows, call: AnalyticCall) -> tuple[Variable, Call]:
     """Compute the arguments of a call. Return the column of its result, and its simplest form."""
     algebra, name, arguments = rows.algebra, call.name, list(call.arguments)
@@ -47,6 +57,8 @@ def aggregate_call(rows: Rows, call: AnalyticCall) -> tuple[Variable, Call]:
     if name not in _SUPPORTED or (is_registered and algebra.functions.get(name).path != "internal"):
         hint = _ALTERNATIVES.get(name, f"Keep the rows in the view, and apply {name} in the query that reads it.")
         raise unsupported(f"the aggregate function {name}", hint, call.position)
+    if depends_on_order(call):
+        return _collection(rows, call) if name in _COLLECTIONS else _percentile(rows, call)
     if is_registered:
         accumulator, checked = Checker(algebra.scope).aggregate(FunctionCall(name, call.arguments), in_memory=True)
         result = algebra.variable_for(call, accumulator.result_type)
@@ -72,8 +84,36 @@ def aggregate_call(rows: Rows, call: AnalyticCall) -> tuple[Variable, Call]:
     return result, Call("COUNT" if name.startswith("COUNT") else name, values, distinct=call.distinct or name == "COUNT_DISTINCT")
 
 
+def _collection(rows: Rows, call: AnalyticCall) -> tuple[Variable, Call]:
+    algebra, (value, *literals), is_distinct = rows.algebra, call.arguments, call.distinct or call.name == "COLLECT_SET"
+    accumulator, (checked,) = Checker(algebra.scope).aggregate(FunctionCall(call.name, call.arguments), in_memory=True)
+    value, condition = rows.compute([algebra.converted(value, checked.type), when(call.filter, TRUE) if call.filter else TRUE])
+    order = rows.sort_keys(call.order_by)
+    if not order and call.over is None:
+        algebra.notices[f"Without ORDER BY, {call.name} does not keep the order of the records in a view."] = None
+        order = [] if is_container(value.type) else [SortKey(value)]
+    folded = FunctionCall(call.name, (value, *literals), call.distinct)
+    result = algebra.variable_for(call, accumulator.result_type)
+    return result, Call("FOLD", (value, condition), tuple(order), is_distinct, COLLECTED_VALUES_MAX, folded)
+
+
+def _percentile(rows: Rows, call: AnalyticCall) -> tuple[Variable, Call]:
+    key = call.order_by[0] if call.name.startswith("PERCENTILE") else OrderItem(call.arguments[0])
+    fraction = 0.5 if call.name == "MEDIAN" else float(constant_value(call.arguments[-1], rows.algebra.functions))
+    is_discrete = call.name.endswith("DISC")
+    value = key.expression if is_discrete else rows.algebra.converted(key.expression, DOUBLE)
+    (value,) = rows.compute([when(call.filter, value) if call.filter else value])
+    if is_container(value.type):
+        raise unsupported(f"{call.name} of a value of type {value.type}", "Use one of its fields or elements.", call.position)
+    function, order = "PERCENTILE_DISC" if is_discrete else "PERCENTILE_CONT", rows.sort_keys([OrderItem(value, key.descending)])
+    return rows.algebra.variable_for(call, value.type), Call(function, (value,), tuple(order), call.distinct, fraction)
+
+
 def after_outer_join(result: Variable, call: Call) -> Expression:
     """Return the value of a correlated aggregate, whose group may not exist."""
+    if call.function == "FOLD" and isinstance(result.type, ArrayType):
+        null = Cast(NULL, result.type.item)
+        return FunctionCall("COALESCE", (result, FunctionCall("ARRAY_REMOVE", (ArrayConstructor((null,)), null))))
     return FunctionCall("COALESCE", (result, _OF_NO_ROWS[call.function])) if call.function in _OF_NO_ROWS else result
 
 

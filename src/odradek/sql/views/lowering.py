@@ -9,10 +9,14 @@ from typing import final
 from odradek.sql.errors import LimitExceeded
 from odradek.sql.syntax.expressions import Comparison, Expression, FunctionCall, walk
 from odradek.sql.views.algebra import EQUALITIES, Algebra
+from odradek.sql.views.clock_tests import without_clock
 from odradek.sql.views.plan import (
+    COLLECTED_ROWS_MAX,
     RANK_MAX,
     STEPS_MAX,
+    WINDOW_ROWS_MAX,
     AggregateStep,
+    ClockStep,
     ExplodeStep,
     Flow,
     Input,
@@ -23,10 +27,12 @@ from odradek.sql.views.plan import (
     Step,
     TableStep,
     TopStep,
+    WindowStep,
     too_many_steps,
 )
 from odradek.sql.views.relations import (
     Aggregate,
+    ClockTest,
     Compute,
     Concatenation,
     Explode,
@@ -38,6 +44,7 @@ from odradek.sql.views.relations import (
     Repeat,
     Scan,
     Variable,
+    Windowed,
     in_order,
     unsupported,
     unsupported_correlation,
@@ -97,13 +104,16 @@ class Lowering:
     def _lower(self, relation: Relation, needed: frozenset[Variable]) -> _Changes:
         if missing := in_order(needed - relation.columns):
             raise unsupported_correlation(f"in this position ({missing[0].name})", missing[0].position)
+        if isinstance(relation, Compute):
+            relation = replace(relation, values={target: value for target, value in relation.values.items() if target in needed})
+        relation = without_clock(relation, self._algebra)
         match relation:
             case Scan():
                 return self._scan(relation, needed)
             case Filter():
                 return self._staged(relation.input, needed, [Stage("filter", one) for one in relation.conditions])
             case Compute():
-                stages = [Stage("compute", value, target) for target, value in relation.values.items() if target in needed]
+                stages = [Stage("compute", value, target) for target, value in relation.values.items()]
                 return self._staged(relation.input, needed.difference(relation.values), stages)
             case Repeat():
                 return self._staged(relation.input, needed, [Stage("repeat", relation.count)])
@@ -120,6 +130,10 @@ class Lowering:
                 return self._aggregate(relation, needed)
             case Rank():
                 return self._rank(relation, needed)
+            case Windowed():
+                return self._window(relation, needed)
+            case ClockTest():
+                return self._clock_test(relation, needed)
             case Join():
                 return self._join(relation, needed)
         return _Changes(self._add(Step([], [])), [()], is_append_only=True)
@@ -168,16 +182,14 @@ class Lowering:
         changes = self._lower(aggregate.input, arguments.union(keys))
         if aggregate.retention is not None and not changes.is_append_only:
             hint = "Aggregate the stream in a subquery with its own retention and join afterwards, or remove the retention."
-            raise unsupported("a retention for rows that can change, such as those of a table", hint)
+            raise unsupported("a retention for rows that can change, such as those of a table or of a condition on NOW()", hint)
         step = AggregateStep(
             [changes.grouped(keys, arguments)], [*keys, *calls], list(calls.values()), aggregate.is_total, aggregate.retention
         )
         return _Changes(self._add(step), changes.placements_within(keys) or [tuple(keys)])
 
     def _rank(self, rank: Rank, needed: frozenset[Variable]) -> _Changes:
-        if rank.last is None:
-            hint = f"Keep the top rows, as in QUALIFY {rank.function}() OVER (...) <= 10, or rank in the query that reads the view."
-            raise unsupported(f"{rank.function} without a constant upper limit", hint)
+        assert rank.last is not None
         if rank.last > RANK_MAX:
             raise LimitExceeded(f"A view can keep at most the top {RANK_MAX:,} rows.", hint="Apply the limit in the query that reads it.")
         keys, last = rank.partition, max(rank.last, 0)
@@ -192,6 +204,27 @@ class Lowering:
             flows = self._add(replace(step, inputs=[replace(rows, is_local=True)], first=1, shows_rank=False))
             step.inputs = [replace(rows, flows=flows, is_append_only=False)]
         return _Changes(self._add(step), changes.placements if rows.is_local else [tuple(keys)])
+
+    def _window(self, window: Windowed, needed: frozenset[Variable]) -> _Changes:
+        if not (calls := {result: call for result, call in window.calls.items() if result in needed}):
+            return self._lower(window.input, needed)
+        keys, name = window.partition, next(iter(window.calls))
+        columns = needed.difference(calls).union(keys, (key.variable for key in window.order), *(one.call.inputs for one in calls.values()))
+        columns = self._ranked_columns[name] = columns.union(self._ranked_columns.get(name, ()))
+        changes = self._lower(window.input, columns)
+        rows, collects = changes.grouped(keys, columns), any(one.call.function == "FOLD" for one in calls.values())
+        limit = COLLECTED_ROWS_MAX if collects else WINDOW_ROWS_MAX
+        step = WindowStep([rows], [*rows.columns, *calls], window.order, list(calls.values()), limit)
+        return _Changes(self._add(step), changes.placements if rows.is_local else [tuple(keys)])
+
+    def _clock_test(self, test: ClockTest, needed: frozenset[Variable]) -> _Changes:
+        columns = in_order(needed.difference([test.mark]) | {test.value})
+        changes = self._lower(test.input, frozenset(columns))
+        self._check_repeatable([test.bound], is_append_only=False)
+        rows = Input(changes.flows, columns, len(columns), not changes.is_from_reader, changes.is_append_only)
+        outputs = [*columns, test.mark] if test.mark else columns
+        step = ClockStep([rows], outputs, test.value, test.operator, test.bound, test.slack_ms, is_filter=test.mark is None)
+        return _Changes(self._add(step), changes.placements)
 
     def _join(self, join: Join, needed: frozenset[Variable]) -> _Changes:
         algebra = self._algebra

@@ -13,12 +13,20 @@ from odradek.sql.syntax.expressions import Expression, FunctionCall
 from odradek.sql.syntax.formatting import format_expression
 from odradek.sql.types.schema import Column, Schema
 from odradek.sql.types.sql_types import STRING, SqlType
-from odradek.sql.views.relations import Call, Retention, SortKey, Variable
+from odradek.sql.views.relations import Call, Retention, SortKey, Variable, WindowCall
 from odradek.sql.views.sources import ViewSource
 
 FORMAT_VERSION: Final = 1
 STEPS_MAX: Final = 200
 RANK_MAX: Final = 10_000
+# The most rows that a window function reads for one result, and the most if that result is a collection.
+WINDOW_ROWS_MAX: Final = 100_000
+COLLECTED_ROWS_MAX: Final = 1_000
+# The most values in the collection of a group.
+COLLECTED_VALUES_MAX: Final = 20_000
+# A row or a value counts once more for each time that it has this size.
+ROW_BYTES: Final = 512
+VALUE_BYTES: Final = 48
 ROW_ID: Final = "_ROW_ID"
 
 
@@ -147,10 +155,14 @@ class AggregateStep(Step):
     retention: Retention | None
 
     def sort_keys(self) -> Sequence[SortKey]:
-        return [call.order[0] for call in self.calls if call.order]
+        return [call.order[0] for call in self.calls if call.order and call.function != "FOLD"]
 
     def stores_values(self, call: Call) -> bool:
-        return call.distinct or (call.function == "FIRST" and not self.inputs[0].is_append_only)
+        return call.distinct or call.is_ordered or (call.function == "FIRST" and not self.inputs[0].is_append_only)
+
+    @property
+    def collections(self) -> list[Call]:
+        return [call for call in self.calls if call.function == "FOLD"]
 
     @property
     def is_preaggregated(self) -> bool:
@@ -164,6 +176,8 @@ class AggregateStep(Step):
         yield from (self.is_total, self.is_preaggregated, self.retention and self.retention.span_ms)
         for call in self.calls:
             yield from (call.function, call.distinct, *map(self.inputs[0].columns.index, call.inputs), *call.order)
+            if call.is_ordered:
+                yield from (call.constant, call.folded and format_expression(call.folded))
 
     def describe(self) -> str:
         keys = self.inputs[0].keys
@@ -174,6 +188,8 @@ class AggregateStep(Step):
         if not has_values and not self.inputs[0].keys:
             return "one entry"
         growth = "bounded by the retention" if self.retention else self._growth("value" if has_values else "group")
+        if self.collections:
+            growth += f" | a change recomputes its group; limit: {self.collections[0].constant:,} values"
         return f"one entry per group{' and per distinct value' * has_values}; {growth}"
 
 
@@ -235,6 +251,67 @@ class TopStep(Step):
         if not self.stores_only_top:
             return f"one entry per distinct row; {self._growth()}"
         return f"at most {self.last} rows" + f" per group; {self._growth('group')}" * (not self.is_bounded)
+
+
+@dataclass(eq=False)
+class WindowStep(Step):
+    """Returns the input columns, and then the results of the calls."""
+
+    kind = "WINDOW"
+    order: Sequence[SortKey]
+    calls: Sequence[WindowCall]
+    rows_max: int
+
+    def sort_keys(self) -> Sequence[SortKey]:
+        return self.order
+
+    def parameters(self) -> Iterable[object]:
+        yield from (self.rows_max, *self.order)
+        for call, frame, ignores_nulls in self.calls:
+            yield from (call.function, call.distinct, *map(self.inputs[0].columns.index, call.inputs), *call.order, call.constant)
+            yield from (call.folded and format_expression(call.folded), *frame, ignores_nulls)
+
+    def describe(self) -> str:
+        keys, order = _listed(self.inputs[0].keys), ", ".join(map(str, self.order))
+        names = ", ".join(one.name.partition(" OVER ")[0] for one in self.columns[-len(self.calls) :])
+        return f"{names}{keys and f' per {keys}'}{order and f' by {order}'}"
+
+    def state(self) -> str:
+        if any(None in (one.frame.start, one.frame.end) and not one.is_running for one in self.calls):
+            work, unit = "its partition", "per partition"
+        else:
+            is_running = any(one.is_running for one in self.calls)
+            work, unit = "the later rows that it affects" if is_running else "the nearby rows", "per moving frame or group of ties"
+        return f"one entry per row; {self._growth()} | a change recomputes {work}; limit: {self.rows_max:,} rows {unit}"
+
+
+@dataclass(eq=False)
+class ClockStep(Step):
+    """Compares a column with an expression of the clock. Unless it is a filter, it returns the input columns and the result."""
+
+    kind = "CLOCK"
+    uses_clock = True
+    value: Variable
+    operator: str
+    bound: Expression
+    # The bound never falls below the value that it had this long ago. None if it can return to any value.
+    slack_ms: int | None
+    is_filter: bool
+
+    @property
+    def is_bounded(self) -> bool:
+        return self.is_filter and self.slack_ms is not None and self.operator in (">", ">=", "=")
+
+    def parameters(self) -> Iterable[object]:
+        return self.describe(), self.slack_ms, self.is_filter
+
+    def describe(self) -> str:
+        return f"{self.value.name} {self.operator} {format_expression(self.bound)}"
+
+    def state(self) -> str:
+        if self.slack_ms is None:
+            return f"one entry per distinct row, because the bound can fall; {self._growth()}"
+        return "one entry per distinct row until the bound has passed it"
 
 
 @dataclass(eq=False)

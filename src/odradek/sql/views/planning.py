@@ -91,7 +91,7 @@ def _plan(query: ast.Query, translator: Translator, algebra: Algebra, kept_key: 
     columns = tuple(Column(one.name, one.type, "key" if index in (key or ()) else "value") for index, one in enumerate(outputs))
     values = [one for one, column in zip(outputs, columns, strict=True) if column.part == "value"]
     lowering.finish(relation, None if key is None else [outputs[index] for index in key], values)
-    return ViewPlan(lowering.steps, columns, (_UNORDERED,) * bool(query.order_by))
+    return ViewPlan(lowering.steps, columns, (_UNORDERED,) * bool(query.order_by) + tuple(algebra.notices))
 
 
 def _record_key(unique_keys: Sequence[frozenset[Variable]], outputs: Sequence[Variable], kept: Sequence[str]) -> list[int] | None:
@@ -114,8 +114,6 @@ def _check_supported(node: Node) -> None:
             raise unsupported("ASOF JOIN", "Join on the inequality, and keep the latest match with ROW_NUMBER.", node.position)
         case ast.Within():
             raise unsupported("WITHIN", "Compare the ROWTIME columns in ON, or use CREATE STREAM AS SELECT.", node.position)
-        case ast.Window("SESSION"):
-            raise unsupported("SESSION windows", "Use CREATE TABLE AS SELECT.", node.position)
         case ast.Select() if node.partition_by:
             raise unsupported("PARTITION BY", "Remove it, or use CREATE STREAM AS SELECT.", node.position)
         case ast.Select() | ast.Union() if node.emit:

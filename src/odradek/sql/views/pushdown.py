@@ -13,7 +13,8 @@ from odradek.sql.syntax.expressions import Comparison, Expression, Literal, Logi
 from odradek.sql.types.sql_types import DOUBLE, STRING
 from odradek.sql.views.algebra import MIRRORED, Algebra
 from odradek.sql.views.early_aggregation import aggregate_early
-from odradek.sql.views.plan import too_many_steps
+from odradek.sql.views.encoding import are_plain
+from odradek.sql.views.plan import RANK_MAX, too_many_steps
 from odradek.sql.views.relations import (
     Aggregate,
     Call,
@@ -27,9 +28,10 @@ from odradek.sql.views.relations import (
     Relation,
     Unary,
     Variable,
+    WindowCall,
+    Windowed,
     filtered,
     in_order,
-    unsupported,
     variables_in,
 )
 
@@ -57,7 +59,13 @@ class Pushdown:
             case Join():
                 return self._outer_join(relation, conditions)
             case Rank():
+                if relation.last is None and not _is_top([relation], conditions):
+                    return self.push(_windowed(relation.input, [relation]), conditions)
                 relation, conditions = _bounded(replace(relation, input=self.push(relation.input)), conditions)
+            case Windowed():
+                # Equal doubles and containers can still differ for a condition.
+                below, conditions = _split(conditions, {one for one in relation.partition if are_plain([one.type])})
+                relation = replace(relation, input=self.push(relation.input, below))
             case Ranks():
                 relation = self._ranks(relation, conditions)
             case Aggregate():
@@ -72,14 +80,15 @@ class Pushdown:
     def _ranks(self, ranks: Ranks, conditions: Sequence[Expression]) -> Relation:
         """The top rows of the first window look up their ranks in the top rows of each other window."""
         rows = self.push(ranks.input)
+        unique = [one for one in self._algebra.unique_keys(rows) if one <= ranks.input.columns]
+        needs_key = any(window[0].function == "ROW_NUMBER" for window in ranks.windows[1:])
+        if (needs_key and not unique) or not all(_is_top(window, conditions) for window in ranks.windows):
+            return reduce(_windowed, ranks.windows, rows)
         result = _stacked(rows, ranks.windows[0], conditions)
         for window in ranks.windows[1:]:
             # These columns determine a row's ranks in the window.
             columns = [*window[0].partition, *(key.variable for key in window[0].order)]
             if window[0].function == "ROW_NUMBER":
-                if not (unique := [one for one in self._algebra.unique_keys(rows) if one <= ranks.input.columns]):
-                    hint = "Use RANK for all but one, with sort keys that leave no ties, such as ROWPARTITION and ROWOFFSET."
-                    raise unsupported("several ROW_NUMBER functions over rows without a key", hint)
                 columns = in_order(unique[0])
             keys = {self._algebra.variable(one.name, STRING if one.type == DOUBLE else one.type): _identity(one) for one in columns}
             top = Compute(_stacked(Recomputed(rows), window, conditions), keys)
@@ -184,6 +193,16 @@ def _becomes_null(node: Expression, columns: Set[Variable]) -> bool:
 def _identity(column: Variable) -> Expression:
     """NaN matches nothing in a join, so a double is joined as text. Adding zero turns -0.0 into 0.0."""
     return ast.Cast(ast.Arithmetic("+", column, Literal(0.0, DOUBLE)), STRING) if column.type == DOUBLE else column
+
+
+def _is_top(window: Sequence[Rank], conditions: Sequence[Expression]) -> bool:
+    last = _bounded(window[0], conditions)[0].last
+    return last is not None and last <= RANK_MAX
+
+
+def _windowed(relation: Relation, window: Sequence[Rank]) -> Relation:
+    """Rank all rows."""
+    return Windowed(relation, window[0].partition, window[0].order, {one.rank: WindowCall(Call(one.function)) for one in window})
 
 
 def _stacked(relation: Relation, window: Sequence[Rank], conditions: Sequence[Expression]) -> Relation:

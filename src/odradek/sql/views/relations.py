@@ -4,13 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
+from decimal import Decimal
 from functools import cached_property
-from typing import NamedTuple
+from typing import NamedTuple, TypeAlias
 
 from odradek.sql.errors import Position, SqlError
 from odradek.sql.syntax.expressions import ColumnRef, Expression, FunctionCall, walk
 from odradek.sql.types.sql_types import SqlType
 from odradek.sql.views.sources import ViewSource
+
+Number: TypeAlias = int | float | Decimal
 
 
 @dataclass(frozen=True, eq=False, kw_only=True)
@@ -44,16 +47,48 @@ class Call(NamedTuple):
     """An aggregate call, which skips the rows in which an input is NULL.
 
     FIRST returns the first value in `order`. PARTIAL_SUM may exceed its type, and SUM_OF_COUNTS is 0 for no rows.
+    FOLD applies the call `folded` to the values in `order`. It skips only the rows in which its last argument is NULL.
     """
 
     function: str
     arguments: tuple[Variable, ...] = ()
     order: tuple[SortKey, ...] = ()
     distinct: bool = False
+    # The fraction of a percentile, the most values of a FOLD, the offset of LAG, or the gap of a session.
+    constant: Number | None = None
+    folded: FunctionCall | None = None
+
+    @property
+    def is_ordered(self) -> bool:
+        return self.function in ("FOLD", "PERCENTILE_CONT", "PERCENTILE_DISC")
 
     @property
     def inputs(self) -> tuple[Variable, ...]:
         return tuple(dict.fromkeys((*self.arguments, *(key.variable for key in self.order))))
+
+
+class Frame(NamedTuple):
+    """The bounds are distances from the current row in `unit`: ROWS, RANGE or GROUPS. None is unbounded."""
+
+    unit: str = "ROWS"
+    start: Number | None = 0
+    end: Number | None = 0
+    exclusion: str | None = None
+
+
+class WindowCall(NamedTuple):
+    call: Call
+    frame: Frame = Frame()
+    ignores_nulls: bool = False
+
+    @property
+    def is_running(self) -> bool:
+        """Whether a result follows from a small summary of all earlier rows."""
+        call, (unit, start, end, exclusion) = self.call, self.frame
+        if call.function in ("ROW_NUMBER", "RANK", "DENSE_RANK", "SESSION"):
+            return True
+        is_prefix = start is None and end is not None and end >= (-1 if unit == "ROWS" else 0) and exclusion is None
+        return is_prefix and not (call.distinct or call.is_ordered or call.function == "NTH_VALUE")
 
 
 class Retention(NamedTuple):
@@ -76,6 +111,10 @@ class Relation:
                 return frozenset((*self.keys, *self.calls))
             case Rank():
                 return self.input.columns | {self.rank}
+            case Windowed():
+                return self.input.columns.union(self.calls)
+            case ClockTest() if self.mark:
+                return self.input.columns | {self.mark}
             case Ranks():
                 return self.input.columns.union(one.rank for window in self.windows for one in window)
             case Join():
@@ -159,6 +198,26 @@ class Ranks(Unary):
     """Several ranks of the same input, by window. ROW_NUMBER comes first, and DENSE_RANK last. `pushdown` replaces this relation."""
 
     windows: Sequence[Sequence[Rank]]
+
+
+@dataclass(frozen=True, eq=False)
+class Windowed(Unary):
+    """Adds the results of window functions."""
+
+    partition: Sequence[Variable]
+    order: Sequence[SortKey]
+    calls: Mapping[Variable, WindowCall]
+
+
+@dataclass(frozen=True, eq=False)
+class ClockTest(Unary):
+    """Compares `value` with an expression of the clock. It adds the result as `mark`, or else keeps the rows for which it is true."""
+
+    value: Variable
+    operator: str
+    bound: Expression
+    slack_ms: int | None
+    mark: Variable | None
 
 
 @dataclass(frozen=True, eq=False)

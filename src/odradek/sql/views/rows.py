@@ -98,10 +98,16 @@ class Rows:
         self, function: str, partition: Iterable[Expression], order: Sequence[OrderItem], first: int = 1, last: int | None = None
     ) -> Rank:
         """Compute the keys, and return the ranked rows without replacing `relation`."""
-        keys = list(dict.fromkeys([*self._correlation_keys(), *self.compute(map(self.comparable, partition))]))
-        values = self.compute(self.comparable(item.expression) for item in order)
-        sort_keys = [SortKey(value, item.descending, bool(item.nulls_first)) for value, item in zip(values, order, strict=True)]
+        keys, sort_keys = self.window_keys(partition, order)
         return Rank(self.relation, function, keys, sort_keys, self.algebra.variable(function, BIGINT), first, last)
+
+    def window_keys(self, partition: Iterable[Expression], order: Sequence[OrderItem]) -> tuple[list[Variable], list[SortKey]]:
+        keys = list(dict.fromkeys([*self._correlation_keys(), *self.compute(map(self.comparable, partition))]))
+        return keys, self.sort_keys(order)
+
+    def sort_keys(self, order: Sequence[OrderItem]) -> list[SortKey]:
+        values = self.compute(self.comparable(item.expression) for item in order)
+        return [SortKey(value, item.descending, bool(item.nulls_first)) for value, item in zip(values, order, strict=True)]
 
     def limit(self, query: Query, order: Sequence[OrderItem]) -> None:
         offset = query.offset or 0

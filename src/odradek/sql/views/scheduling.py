@@ -61,9 +61,9 @@ class Scheduler:
                 queue.writes[key] = None
                 operator.accept(key[-1], items := operator.decoders[key[-1]](data))
                 self._budget -= len(items)
-            elif self._sequence:
-                self._sequence = 0
-                operator.settle()
+                if int.from_bytes(key[-9:-1]) == self._sequence:
+                    self._sequence = 0
+                    operator.settle()
             else:
                 return
 

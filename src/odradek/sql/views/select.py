@@ -16,8 +16,8 @@ from odradek.sql.syntax import queries as ast
 from odradek.sql.syntax.expressions import ColumnRef, Expression, FunctionCall, Literal, rewrite, walk
 from odradek.sql.types.schema import Column
 from odradek.sql.types.sql_types import BIGINT, DATE, TIMESTAMP
-from odradek.sql.views import grouping, subqueries
-from odradek.sql.views.algebra import NULL, Algebra
+from odradek.sql.views import grouping, subqueries, windowing
+from odradek.sql.views.algebra import NULL, Algebra, bigint
 from odradek.sql.views.domains import copy_columns, equated_columns, substituted
 from odradek.sql.views.relations import (
     Call,
@@ -27,6 +27,7 @@ from odradek.sql.views.relations import (
     Rank,
     Ranks,
     Retention,
+    SortKey,
     Variable,
     unsupported,
     unsupported_correlation,
@@ -34,9 +35,8 @@ from odradek.sql.views.relations import (
 )
 from odradek.sql.views.rows import Rows
 
-_RANKS: Final = ("ROW_NUMBER", "RANK", "DENSE_RANK")
 _SUBQUERIES: Final = (ast.ScalarSubquery, ast.InSubquery, ast.Exists)
-_VOLATILE: Final = ("RANDOM", "UUID", "NOW", "CURRENT_TIMESTAMP", "CURRENT_DATE", "CURRENT_TIME", "UNIX_TIMESTAMP", "UNIX_DATE")
+_VOLATILE: Final = ("RANDOM", "UUID")
 
 
 @dataclass
@@ -61,6 +61,7 @@ class SelectTranslator:
     def __init__(self, select: ast.Select, shared: Shared, outer: Outer, subquery: Callable[[ast.Query, Outer], Rows]) -> None:
         self.rows = Rows(shared.algebra, OneRow(), is_declared=False)
         self._select = select
+        self._session = select.window if select.window and select.window.kind == "SESSION" else None
         self._shared = shared
         self._algebra = shared.algebra
         self._translate_subquery = subquery
@@ -75,7 +76,10 @@ class SelectTranslator:
 
     def outer_column(self, reference: ColumnRef) -> Sql:
         """Implements `Outer`."""
-        return self._shared.named(self._value(self._binder.bind(reference)))
+        bound = self._binder.bind(reference)
+        if self._session and bound in self._binder.added_columns and not self._is_grouped:
+            raise unsupported("the bounds of a session before GROUP BY", "Use them in SELECT or HAVING.", reference.position)
+        return self._shared.named(self._value(bound))
 
     def add_source(self, rows: Rows, alias: str, hidden: frozenset[str], join: ast.Join | None, *, is_lateral: bool) -> None:
         variables = rows.compute(rows.outputs)
@@ -91,7 +95,10 @@ class SelectTranslator:
         select, binder, rows = self._select, self._binder, self.rows
         for leaf, right in self._joined:
             self._join(leaf, right)
-        if select.window is not None:
+        if self._session is not None:
+            # Only the clauses after GROUP BY can use these, and those find them in `_computed`.
+            binder.add_window_bounds([self._shared.named(bigint(0))] * 2)
+        elif select.window is not None:
             start = grouping.add_windows(rows, select.window, self._value(binder.bind(ColumnRef("ROWTIME"))))
             binder.add_window_bounds([self._shared.named(one) for one in (start, grouping.window_end(rows, select.window, start))])
         binder.bind_outputs(select, lambda base: self._algebra.type(self._value(base)))
@@ -104,7 +111,7 @@ class SelectTranslator:
         if (calls := binder.calls([*needed, *having, *qualify], "aggregate")) or select.group_by or having or select.grouping_sets:
             self._group(list(map(binder.group_key, select.group_by)), calls)
         self._filter(having)
-        self._rank(binder.calls([*needed, *qualify], "window"))
+        self._window_functions(binder.calls([*needed, *qualify], "window"))
         self._filter(qualify)
         self._explode(binder.calls(needed, "table"))
 
@@ -155,20 +162,22 @@ class SelectTranslator:
         rows, select, bounds = self.rows, self._select, list(self._binder.added_columns)
         # The end of a window follows from its start, so it is not a key.
         sets = [[*one, *[len(keys)] * bool(bounds)] for one in select.grouping_sets or [tuple(range(len(keys)))]]
-        keys += bounds[:1]
-        values = rows.compute(list(map(self._value, keys)))
         results: dict[Expression, Variable] = {}
         calls: dict[Variable, Call] = {}
+        values = rows.compute(list(map(self._value, keys if self._session else [*keys, *bounds[:1]])))
+        keys += bounds[:1]
+        if self._session is not None:
+            (time,) = rows.compute([self._value(self._binder.bind(ColumnRef("ROWTIME")))])
+            values.append(windowing.add_sessions(rows, self._session, values, time))
+            results[bounds[1]] = end = self._algebra.variable("WINDOWEND", BIGINT)
+            calls[end] = Call("FIRST", (time,), (SortKey(time, descending=True),))
         groupings: dict[Variable, list[int]] = {}
         for node, call in written.items():
             if call.name == "GROUPING" and self._algebra.functions.kind(call.name) is None:
                 results[node] = self._algebra.variable_for(call, BIGINT)
                 groupings[results[node]] = [keys.index(bounds[0] if one in bounds else one) for one in call.arguments]
             else:
-                condition = call.filter and self._argument(call.filter)
-                result, simplified = grouping.aggregate_call(
-                    rows, replace(call, arguments=tuple(map(self._argument, call.arguments)), filter=condition)
-                )
+                result, simplified = grouping.aggregate_call(rows, self._with_arguments(call))
                 results[node], calls[result] = result, simplified
         if select.grouping_sets or groupings:
             shown = grouping.group_by_sets(rows, values, sets, calls, groupings, self._retention(values))
@@ -177,12 +186,14 @@ class SelectTranslator:
         self._computed, self._is_grouped = {**dict(zip(keys, shown, strict=True)), **results}, True
         if rows.total_conditions is not None:
             self._computed = {node: grouping.after_outer_join(result, calls[result]) for node, result in results.items()}
-        if select.window is not None:
+        if select.window is not None and self._session is None:
             self._computed[bounds[1]] = grouping.window_end(rows, select.window, shown[-1])
 
     def _retention(self, keys: Sequence[Variable]) -> Retention | None:
         window, retention_ms = self._select.window, self._shared.retention_ms
         times = keys[-1:] if window else [key for key in keys if key.type in (TIMESTAMP, DATE)]
+        if self._session is not None:
+            return None
         if window is not None and window.retention is not None:
             retention_ms = window.retention.ms
         elif retention_ms is None or not times:
@@ -193,22 +204,37 @@ class SelectTranslator:
             raise unsupported("a retention for a GROUP BY with several times", "Group by one TIMESTAMP or DATE.", self._select.position)
         return Retention(times[0], retention_ms + (window.size.ms - 1 if window else 0))
 
-    def _rank(self, calls: Mapping[Expression, ast.AnalyticCall]) -> None:
+    def _with_arguments(self, call: ast.AnalyticCall) -> ast.AnalyticCall:
+        """Translate the expressions within a call."""
+
+        def ordered(items: Sequence[ast.OrderItem]) -> tuple[ast.OrderItem, ...]:
+            return tuple(replace(item, expression=self._argument(item.expression)) for item in items)
+
+        call = replace(call, filter=call.filter and self._argument(call.filter), arguments=tuple(map(self._argument, call.arguments)))
+        if (over := call.over) is not None:
+            bounds = tuple(replace(one, distance=one.distance and self._argument(one.distance)) for one in over.bounds)
+            over = replace(over, order_by=ordered(over.order_by), partition_by=tuple(map(self._argument, over.partition_by)), bounds=bounds)
+        return replace(call, over=over, order_by=ordered(call.order_by) if grouping.depends_on_order(call) else call.order_by)
+
+    def _window_functions(self, written: Mapping[Expression, ast.AnalyticCall]) -> None:
         # All arguments come first, because a subquery in one of them can add keys to the correlation.
-        rows, arguments = self.rows, {}
-        for node, call in calls.items():
-            assert call.over is not None
-            if call.name not in _RANKS:
-                hint = "Join with a GROUP BY subquery, or apply the function in the query that reads the view."
-                raise unsupported(f"the window function {call.name}", hint, call.position)
-            order = [replace(item, expression=self._argument(item.expression)) for item in call.over.order_by]
-            arguments[node] = list(map(self._argument, call.over.partition_by)), order
+        calls = {node: self._with_arguments(call) for node, call in written.items()}
+        if all(call.name in windowing.RANKS for call in calls.values()):
+            self._rank(written, calls)
+        else:
+            self._computed |= windowing.add_calls(self.rows, calls)
+
+    def _rank(self, calls: Mapping[Expression, ast.AnalyticCall], translated: Mapping[Expression, ast.AnalyticCall]) -> None:
+        """`pushdown` decides whether only the top rows need their ranks."""
+        rows = self.rows
         windows: dict[ast.Over | None, list[Rank]] = {}
-        for node, call in sorted(calls.items(), key=lambda item: _RANKS.index(item[1].name)):
+        for node, call in sorted(calls.items(), key=lambda item: windowing.RANKS.index(item[1].name)):
             if window := windows.setdefault(call.over, []):
                 rank = replace(window[0], function=call.name, rank=self._algebra.variable(call.name, BIGINT))
             else:
-                rank = rows.ranked(call.name, *arguments[node])
+                over = translated[node].over
+                assert over is not None
+                rank = rows.ranked(call.name, over.partition_by, over.order_by)
             window.append(rank)
             self._computed[node] = rank.rank
         if calls:

@@ -83,6 +83,10 @@ CLASSES: Final[Mapping[str, type]] = {
     "AggregateStep": plan.AggregateStep,
     "JoinStep": plan.JoinStep,
     "TopStep": plan.TopStep,
+    "Frame": relations.Frame,
+    "WindowCall": relations.WindowCall,
+    "WindowStep": plan.WindowStep,
+    "ClockStep": plan.ClockStep,
     "ResultStep": plan.ResultStep,
     "ViewPlan": ViewPlan,
 }

@@ -8,6 +8,8 @@ from typing import NamedTuple
 
 import msgspec
 
+from tests.sql.views.comparison.clocks import END, with_time
+
 EPOCH = datetime(1970, 1, 1)
 _encode = msgspec.json.Encoder(decimal_format="number").encode
 
@@ -62,7 +64,7 @@ class View(NamedTuple):
 
     @property
     def batch_query(self):
-        return _in_dialect(self.text, 2)
+        return with_time(_in_dialect(self.text, 2), f"TIMESTAMP '{END}'")
 
     def reads(self, name):
         return re.search(rf"\b{name}\b", self.text) is not None

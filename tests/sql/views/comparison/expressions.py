@@ -85,7 +85,25 @@ class Expressions:
             lambda: f"{self.value(scope, 'integer')} {negation}IN (1, 3{self.maybe(0.15, ', NULL')})",
             lambda: f"{self.value(scope, 'integer')} {negation}BETWEEN 1 AND 2",
             lambda: f"{self.column(scope, 'text')} {negation}LIKE 'x%'",
-            weights=(2, 3, 2),
+            lambda: self.clock_test(scope),
+            weights=(2, 3, 2, 1, 1, 1, 1.2 * ("time" in scope.values())),
+        )
+
+    def clock(self):
+        now = self.pick("NOW()", "CURRENT_TIMESTAMP", "CURRENT_DATE", lambda: self.bucket("NOW()"), weights=(4,))
+        shifts = "- INTERVAL '1 hour'", "+ INTERVAL '21 hours'", "- INTERVAL '217 days'", "- INTERVAL '7 months'"
+        return f"{now} {self.pick('', *shifts)}"
+
+    def clock_test(self, scope):
+        time, operator = self.value(scope, "time"), self.pick(">", "<=", ">=", "<", "=", "<>", "IS DISTINCT FROM", weights=(3, 3, 3, 3))
+        return self.pick(
+            lambda: f"{time} {operator} {self.clock()}",
+            lambda: f"{self.clock()} {operator} {time}",
+            lambda: f"{time} {self.maybe(0.3, 'NOT ')}BETWEEN {self.clock()} - INTERVAL '2 hours' AND {self.clock()}",
+            f"NOW() BETWEEN {time} AND {time} + INTERVAL '1 day'",
+            f"CAST({time} AS DATE) {self.pick(f'{operator} CURRENT_DATE', 'IN (CURRENT_DATE, CURRENT_DATE + 7)')}",
+            f"{self.column(scope, 'integer')} {operator} EXTRACT(SECOND FROM NOW()) % 4",
+            weights=(3, 2),
         )
 
     def condition(self, scope):
@@ -96,10 +114,15 @@ class Expressions:
             weights=(5, 2),
         )
 
-    def aggregate(self, scope, kind):
+    def aggregate(self, scope, kind, over=""):
         """A "statistic" is rounded, so it can only be a column of the result."""
         if kind == "array":
-            return f"ARRAY[CAST({self.pick('COUNT(*)', 'COUNT(*) % 2')} AS INT)]"
+            # As in ad hoc queries, the ARRAY_AGG of no rows is empty.
+            element = f"CAST({self.column(scope, 'integer')} % 9 AS INT)"
+            collected = f"ARRAY_AGG({self._sorted(scope, element)}){self._filter(scope)}{over}"
+            return self.pick(
+                f"ARRAY[CAST(COUNT(*){over}{self.maybe(0.5, ' % 2')} AS INT)]", either(collected, f"coalesce({collected}, [])")
+            )
 
         def call(argument_kind, *names):
             return lambda: f"{self.pick(*names)}({self.maybe(0.25, 'DISTINCT ')}{self.value(scope, argument_kind)})"
@@ -110,8 +133,36 @@ class Expressions:
             "boolean": [call(kind, "BOOL_AND", "BOOL_OR"), *exact],
             "statistic": [call(self.kind(scope, among=NUMBERS), "AVG", "AVG", "VAR_POP", "STDDEV_SAMP")],
         }
-        text = self.pick(*forms.get(kind, exact)) + self.maybe(0.2, lambda: f" FILTER (WHERE {self.condition(scope)})")
+        text = self.pick(lambda: self.pick(*forms.get(kind, exact)), lambda: self._ordered_aggregate(scope, kind, over), weights=(5,))
+        text += self._filter(scope) + over
         return text + either("", SUM_CASTS.get(kind, "")) * text.startswith("SUM")
+
+    def _filter(self, scope):
+        return self.maybe(0.2, lambda: f" FILTER (WHERE {self.condition(scope)})")
+
+    def _sorted(self, scope, value, separator=""):
+        # DuckDB does not sort by a literal.
+        value = f"COALESCE({value}, NULL)"
+        return self.pick(
+            lambda: f"{value}{separator} ORDER BY {self.order([self.column(scope, self.kind(scope)), value])}",
+            lambda: f"DISTINCT {value}{separator} ORDER BY {self.order([value])}",
+        )
+
+    def _ordered_aggregate(self, scope, kind, over):
+        is_continuous = kind in ("double", "statistic")
+        value = f"CAST({self.value(scope, 'integer')} AS DOUBLE)" if kind == "statistic" else self.value(scope, kind)
+        # These fractions interpolate doubles exactly.
+        fraction = self.pick("0.5", "0.25", "0.75", "0", "1", *("0.9", "0.33") * (kind != "double"))
+        method, separator = "CONT" if is_continuous else "DISC", ", '-'"
+        # DuckDB ignores DESC for the fraction 0.
+        direction = self.maybe(0.3 * (fraction != "0"), " DESC")
+        return self.pick(
+            f"QUANTILE_{method}({self.maybe(0.2, 'DISTINCT ')}{value}, {fraction})",
+            f"PERCENTILE_{method}({fraction}) WITHIN GROUP (ORDER BY COALESCE({value}, NULL){direction})",
+            f"MEDIAN({value})",
+            lambda: f"STRING_AGG({self._sorted(scope, value, separator)})",
+            weights=(1, not over, is_continuous, 6 * (kind == "text")),
+        )
 
     def order(self, keys):
         """Sort by all keys, so that only equal rows tie."""

@@ -10,6 +10,7 @@ from odradek.client.blocking import Producer
 from odradek.sql import connect
 from odradek.sql.errors import SqlError
 from odradek.testing import Kafka
+from tests.sql.views.comparison import clocks
 from tests.sql.views.comparison.planning import check_warnings
 from tests.support.sql_server import BROKER_SETTINGS, ServerProcess
 
@@ -42,6 +43,8 @@ def run(case, counts):
         servers = [start(number) for number in range(1 + case.seed % 3)]
         with connect(servers[0].url) as sql:
             sql.execute(";".join(one.declaration for one in case.sources.values() if one.kind != "TOPIC"))
+        stop_s = int(time.time()) + 10
+        case = clocks.stopping_at(case, stop_s * 1_000)
         for_each_view(servers[0], lambda sql, view: sql.execute(view.statement))
         for_each_view(servers[0], _refresh)
         write(case.changes[third : 2 * third])
@@ -51,6 +54,7 @@ def run(case, counts):
         write(case.changes[2 * third :])
         if not servers or rng.random() < 0.5:
             servers.append(start(rng.choice((0, "empty"))))
+        time.sleep(max(0, stop_s - time.time()))
         for_each_view(rng.choice(servers), _rows)
     return results
 

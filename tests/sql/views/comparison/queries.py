@@ -5,14 +5,16 @@ from itertools import count
 
 from tests.sql.views.comparison.cases import Case, View
 from tests.sql.views.comparison.choices import Choices
-from tests.sql.views.comparison.expressions import LITERALS, NUMBERS, ORDERED, Expressions, comparison, either
-from tests.sql.views.comparison.histories import KINDS, generate_history
+from tests.sql.views.comparison.clocks import END_MS
+from tests.sql.views.comparison.expressions import LITERALS, NUMBERS, ORDERED, comparison, either
+from tests.sql.views.comparison.histories import KINDS, SAMPLE, generate_history
+from tests.sql.views.comparison.windows import Windows
 
 VIEWS_PER_CASE = 13
 SMALL_MAX = 8
 SET_OPERATORS = ("UNION ALL", "UNION", "EXCEPT", "EXCEPT ALL", "INTERSECT", "INTERSECT ALL")
 RANKS = ("ROW_NUMBER", "RANK", "DENSE_RANK")
-BOUNDS = ("= 1", "<= 2", "< 4", "= 2", "BETWEEN 2 AND 4")
+BOUNDS = ("= 1", "<= 2", "< 4", "= 2", "BETWEEN 2 AND 4", "> 2")
 
 
 def generate(seed, simplified=frozenset()):
@@ -36,11 +38,16 @@ def _exact(scope):
     return {name: kind for name, kind in scope.items() if kind not in ("double", "real", "array")}
 
 
+def _timeless(scope):
+    """A retention needs rows that never change, so a view rejects it after a condition on NOW()."""
+    return {name: kind for name, kind in scope.items() if kind != "time"}
+
+
 def _clause(words, parts, separator=" AND "):
     return f" {words} {separator.join(filter(None, parts))}" if any(parts) else ""
 
 
-class Queries(Expressions):
+class Queries(Windows):
     """`depth` is how many more levels of subqueries a part may have."""
 
     def __init__(self, choices):
@@ -52,15 +59,16 @@ class Queries(Expressions):
         text, kinds, retention = self.pick(
             lambda: (self.query(kinds, depth), kinds, ""),
             lambda: (self.grouped([*kinds, "statistic"], depth), kinds, ""),
+            lambda: (self.analytic([*kinds, "statistic"], depth), kinds, ""),
             lambda: (self.windowed(kinds, 0, retention_s=self.pick(7, 12)), kinds, ""),
             self._retained_buckets,
-            weights=(45, 4),
+            weights=(45, 4, 2),
         )
         self._views[name] = _named(kinds)
         return View(name, text, f"PARTITIONS={self.pick(1, 2, 3, weights=(1, 2, 2))}{retention}")
 
     def _retained_buckets(self):
-        scope, days = KINDS["events"], self.pick(1, 7, 210)
+        scope, days = _timeless(KINDS["events"]), self.pick(1, 7, 210)
         text = f"SELECT {self.aggregate(scope, 'integer')} AS c0, {self.bucket('t')} AS c1 FROM events GROUP BY 2"
         kept = f" QUALIFY c1 IS NULL OR c1 + INTERVAL {days} DAYS >= max(c1) OVER ()"
         return text + either("", kept), ["integer", "time"], f", RETENTION='{days} DAYS'"
@@ -72,6 +80,7 @@ class Queries(Expressions):
         is_ordered = "array" not in kinds
         return self.pick(
             lambda: self.select(kinds, depth),
+            lambda: self.analytic(kinds, depth),
             lambda: self.set_operation(kinds, depth),
             lambda: self.select(kinds, depth) + self.limit(kinds),
             lambda: self.ranked(kinds, depth),
@@ -80,8 +89,42 @@ class Queries(Expressions):
             lambda: self.first_rows(kinds, depth),
             lambda: f"SELECT * FROM ({self.query(kinds, depth - 1)}) r{next(self._numbers)} WHERE {self.condition(_named(kinds))}",
             lambda: self.several_ranks(kinds, depth),
-            weights=(9, 2, 1.5 * is_ordered, 2 * is_ordered, depth > 0, 0.5, 0.7 * is_ordered, 0.5 * (depth > 0), is_ordered),
+            weights=(9, 5, 2, 1.5 * is_ordered, 2 * is_ordered, depth > 0, 0.5, 0.7 * is_ordered, 0.5 * (depth > 0), is_ordered),
         )
+
+    def analytic(self, kinds, depth):
+        """Only one window depends on the order of ties, because two could pair the results of equal rows in any way."""
+        alias, inner = f"r{next(self._numbers)}", [one for one in (*kinds, *self.kinds()) if one in ORDERED]
+        rows, scope = self.select(inner, depth - 1), self._scope(alias, _named(inner))
+        window = f"{self.partition(scope)}ORDER BY {self.order(list(scope))}"
+
+        def item(kind):
+            forms = (
+                lambda: self.call_over_peers(scope, kind),
+                lambda: self.call_over_rows(scope, kind, window),
+                lambda: self.value(scope, kind),
+            )
+            return self.pick(*forms, weights=(1, 0, 0) if kind == "statistic" else (2, 3, 1))
+
+        return f"SELECT {_listed(map(item, kinds))} FROM ({rows}) {alias}" + self.maybe(
+            0.2, lambda: f" QUALIFY {self.call_over_peers(scope, 'integer')} {self.pick(*BOUNDS)}"
+        )
+
+    def sessions(self, kinds, depth):
+        name, alias, gap_ms = self.pick("events", "items", "plain"), f"r{next(self._numbers)}", self.pick(1_000, 500, 3_000)
+        scope = self._scope(alias, KINDS[name])
+        where = self.maybe(0.3, lambda: f" WHERE {self.condition(scope)}")
+        items, keys = self.pick(lambda: self._groups(scope, kinds[1:], 0.3))
+        window = f"OVER ({_clause('PARTITION BY', keys, ', ')} ORDER BY rowtime)"
+        starts = f"(SELECT *, rowtime - lag(rowtime) {window} > {gap_ms} AS is_start FROM {name} {alias}{where}) {alias}"
+        numbered = f"(SELECT *, count(*) FILTER (is_start) {window} AS number FROM {starts}) {alias}"
+        rows = either(
+            f"{name} {alias} WINDOW SESSION ({gap_ms} MILLISECONDS){where}{_clause('GROUP BY', keys, ', ')}",
+            numbered + _clause("GROUP BY", [*keys, "number"], ", "),
+        )
+        start, end = either("WINDOWSTART", "min(rowtime)"), either("WINDOWEND", "max(rowtime)")
+        first = self.pick("COUNT(*)", f"{start} % 100000 + COUNT(*)", f"{end} - {start} + COUNT(*)")
+        return f"SELECT {_listed([first, *items])} FROM {rows}{self._having(scope, depth)}"
 
     def top_groups(self, kinds, depth):
         return f"{self.grouped(kinds, depth)} QUALIFY RANK() OVER (ORDER BY {self.order(['COUNT(*)'])}) <= 2"
@@ -116,7 +159,7 @@ class Queries(Expressions):
         return text + self.maybe(0.15 * ("array" not in kinds), lambda: self.limit(kinds))
 
     def select(self, kinds, depth):
-        forms = (self.projected, self.grouped, self.windowed)
+        forms = (self.projected, self.grouped, self.windowed, self.sessions)
         return self.pick(*(lambda form=form: form(kinds, depth) for form in forms), weights=(9, 6, 1))
 
     def projected(self, kinds, depth):
@@ -155,6 +198,7 @@ class Queries(Expressions):
     def windowed(self, kinds, depth, retention_s=None):
         name, alias = self.pick("events", "plain", "events" if retention_s else "items"), f"r{next(self._numbers)}"
         scope, (size, advance) = self._scope(alias, KINDS[name]), self.pick((5, 5), (1, 1), (6, 2), (7, 3))
+        scope = _timeless(scope) if retention_s else scope
         window = f"TUMBLING (SIZE {size} SECONDS" if size == advance else f"HOPPING (SIZE {size} SECONDS, ADVANCE BY {advance} SECONDS"
         window += f", RETENTION {retention_s} SECONDS)" if retention_s else ")"
         starts = f"unnest(range(rowtime - rowtime % {advance}000, rowtime - {size}000, -{advance}000))"
@@ -186,7 +230,7 @@ class Queries(Expressions):
         )
 
     def several_ranks(self, kinds, depth):
-        """The first function of each window has a bound. Only rows with a key can have ROW_NUMBER in several windows."""
+        """Only rows with a key have one correct result for ROW_NUMBER in several windows."""
         alias = f"r{next(self._numbers)}"
         keyed = f"pairs {alias}", self._scope(alias, KINDS["pairs"]), [f"{alias}.id", f"{alias}.k"]
         rows, scope, key = self.pick(lambda: (*self.rows(depth), []), keyed, weights=(3,))
@@ -229,9 +273,15 @@ class Queries(Expressions):
         def exploded():
             return f"(SELECT UNNEST(l) AS a, b, s FROM {self.pick('items', 'events')})", KINDS["plain"]
 
+        def recent():
+            name, age_ms = self.pick(*KINDS), END_MS - SAMPLE.time_ms - self.pick(5_000, 10_000)
+            bound = self.pick(f"NOW() - INTERVAL '{age_ms} milliseconds'", f"UNIX_TIMESTAMP() - {age_ms}")
+            test = f"ROWTIME {self.pick('>', '>=', '<', '<=')} {either(bound, END_MS - age_ms)}"
+            return f"(SELECT {', '.join(KINDS[name])} FROM {name} WHERE {test})", KINDS[name]
+
         named = [lambda known=known: self.pick(*known.items()) for known in (KINDS, self._views, self._ctes)]
-        weights = 10, 0.6 * bool(self._views), 25 * bool(self._ctes), 4 * (depth > 0), 0.3, 0.2
-        text, columns = self.pick(*named, subquery, merged, exploded, weights=weights)
+        weights = 10, 0.6 * bool(self._views), 25 * bool(self._ctes), 4 * (depth > 0), 0.3, 0.2, 0.7
+        text, columns = self.pick(*named, subquery, merged, exploded, recent, weights=weights)
         alias = f"r{next(self._numbers)}"
         return f"{text} {alias}", self._scope(alias, columns)
 

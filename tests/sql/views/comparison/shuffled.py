@@ -13,13 +13,14 @@ from odradek.streams.runtime.offset_metadata import encode_offset_metadata
 from odradek.streams.runtime.topology_topics import subtopology_topics
 from odradek.streams.settings import StreamsSettings
 from odradek.streams.testing.driver import TopicRecord
+from tests.sql.views.comparison import clocks
 from tests.sql.views.comparison.planning import Planned
 
 NOW_MS = 1_800_000_000_000
 TURNS_MAX = 100_000
 # With these limits, a few rows are enough to interrupt a job and to queue input behind it.
-SMALL_LIMITS = {"scheduling.ROWS_PER_RUN": 5, "operators.join._CHANGES_PER_JOB": 2}
-SMALL_LIMITS |= {f"operators.{name}.PAGE_ROWS": 2 for name in ("join", "top", "result", "aggregate")}
+SMALL_LIMITS = {"scheduling.ROWS_PER_RUN": 5, "operators.join._CHANGES_PER_JOB": 2, "operators.window.MARGIN_ROWS": 1}
+SMALL_LIMITS |= {f"operators.{name}.PAGE_ROWS": 2 for name in ("join", "top", "result", "aggregate", "clock", "window", "deferred")}
 
 
 def run(case, counts):
@@ -36,7 +37,8 @@ def _results(case, counts):
     results = dict(planned.rejected)
     for name, plan in planned.plans.items():
         try:
-            tasks = _Tasks(planned.application(name), planned.topics, logs, random.Random(f"{case.seed} {name}"))
+            rng = random.Random(f"{case.seed} {name}")
+            tasks = _Tasks(planned.application(name), planned.topics, logs, rng, clocks.readings(rng) if plan.view.uses_clock else [NOW_MS])
             tasks.run(counts)
             records = [one for index in range(plan.partitions) for one in logs[plan.sink.topic, index]]
             results[name] = planned.rows(name, records, tasks.offset_metadata())
@@ -50,7 +52,8 @@ def _append(logs, topic, partition, *rest):
 
 
 class _Tasks:
-    def __init__(self, app, topics, logs, rng):
+    def __init__(self, app, topics, logs, rng, times_ms=(NOW_MS,)):
+        self._times_ms = list(times_ms)
         self._topology, self._logs, self._rng = app.topology(), logs, rng
         self._inputs = lay_out_tasks(subtopology_topics(self._topology, StreamsSettings(app.application_id, {})), topics).inputs
         self._owners = {partition: task for task, partitions in self._inputs.items() for partition in sorted(partitions)}
@@ -60,7 +63,9 @@ class _Tasks:
 
     def _started(self, task_id, metadata):
         part = next(one for one in self._topology.sub_topologies() if one.id == task_id.subtopology)
-        environment = TaskEnvironment(now_ms=lambda: NOW_MS, partition_count=self._counts.__getitem__, cache_bytes_max=self._cache_bytes)
+        environment = TaskEnvironment(
+            now_ms=lambda: self._times_ms[0], partition_count=self._counts.__getitem__, cache_bytes_max=self._cache_bytes
+        )
         task = Task(self._topology, part, task_id.partition, environment)
         for store, topic in part.changelogs.items():
             task.restore(store, self._logs[topic, task_id.partition])
@@ -74,6 +79,8 @@ class _Tasks:
         speeds = {one: rng.choice((1, 1, 8)) * (4 if one.topic.endswith("-repartition") else 1) for one in positions}
         batch_max = rng.choice((2, 5, 12)) + sum(len(self._logs[one]) for one in positions) // 50
         for _ in range(TURNS_MAX):
+            if len(self._times_ms) > 1 and rng.random() < 0.04:
+                del self._times_ms[0]
             if waiting := [one for one, offset in positions.items() if offset < len(self._logs[one])]:
                 (partition,) = rng.choices(waiting, [speeds[one] for one in waiting])
                 task_id, start = self._owners[partition], positions[partition]
@@ -81,7 +88,7 @@ class _Tasks:
                 task.context.is_interrupted, uncommitted[task_id] = False, None
                 task.process(partition.topic, remaining := iter(batch))
                 positions[partition] += len(batch) - len(list(remaining))
-            elif not uncommitted:
+            elif not uncommitted and not (uncommitted := self._pass_time()):
                 return
             if not waiting or rng.random() < 0.7:
                 del uncommitted[task_id := rng.choice(list(uncommitted))]
@@ -90,6 +97,15 @@ class _Tasks:
                     self._tasks[task_id] = self._started(task_id, task.context.offset_metadata)
                     counts["restarts"] += 1
         raise AssertionError("the view has not caught up")
+
+    def _pass_time(self):
+        """Advance the clock of idle tasks, and return those that have to follow it. The last time has no tick unless they restart."""
+        behind = [one for one, task in self._tasks.items() if task.context.offset_metadata.get("view:clock", NOW_MS) < clocks.END_MS]
+        if len(self._times_ms) > 1:
+            del self._times_ms[0]
+        else:
+            self._tasks |= {one: self._started(one, self._tasks[one].context.offset_metadata) for one in behind}
+        return dict.fromkeys(behind)
 
     def _commit(self, task):
         task.punctuate_wall_clock()

@@ -8,11 +8,13 @@ import tempfile
 from pathlib import Path
 
 from odradek.client import NewTopic, TopicPartition
+from odradek.sql.views.problems import committed_clock_ms
 from tests.simulator.clients.programs import Machine
 from tests.simulator.cluster_simulation import ClusterPlan, cluster_scene
 from tests.simulator.machine.world import World
 from tests.simulator.record_simulation import run_scenario
 from tests.simulator.streams_simulation import NODE_SETTINGS, StreamsMachine
+from tests.sql.views.comparison import clocks
 from tests.sql.views.comparison.planning import DEFAULTS, Planned
 from tests.streams.plain_loop.runs import SETTLING_S_MAX, SINGLE_NODE
 
@@ -21,6 +23,8 @@ READING = {"isolation.level": "read_committed", "auto.offset.reset": "earliest",
 READING |= {"max.partition.fetch.bytes": 1 << 20, "fetch.max.bytes": 1 << 20}
 BATCH_COUNT = 5
 BATCH_INTERVAL_S = 0.3
+# The queries' clock stops this long after the start.
+CLOCK_MS = 9_000
 SESSION_S = int(DEFAULTS.streams["session.timeout.ms"]) / 1_000
 
 
@@ -37,7 +41,8 @@ def run(case, counts):
 class _Cluster:
     def __init__(self, case, scene, directory):
         self._case, self._scene, self._directory = case, scene, directory
-        self._planned, self._client = Planned(case), Machine(scene, "client")
+        self._stop_ms = scene.now_ms + CLOCK_MS
+        self._planned, self._client = Planned(clocks.stopping_at(case, self._stop_ms)), Machine(scene, "client")
         self.results = dict(self._planned.rejected)
         # The task that writes each topic.
         self._writers = {}
@@ -97,6 +102,9 @@ class _Cluster:
         inputs = internal + [one for topic in plan.topics for one in self._partitions(topic)]
 
         async def has_no_lag(committed):
+            times_ms = (committed_clock_ms(committed[one].metadata) if one in committed else 0 for one in internal)
+            if plan.view.uses_clock and min(times_ms) < self._stop_ms:
+                return False
             ends = await self._admin.log_end_offsets(inputs)
             return internal[0] in committed and all(ends[one] <= (committed[one].offset if one in committed else 0) for one in inputs)
 

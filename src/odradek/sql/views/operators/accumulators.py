@@ -1,12 +1,14 @@
 """The state of a group: one flat row that starts with the number of rows, followed by the slots of each call.
 
 A slot is an exact sum, so states can be added in any order. The exception is the slot of FIRST, which holds the smallest candidate.
+The slot of a percentile or a collection has the summary of `ordered_values`.
 """
 
 from __future__ import annotations
 
 import math
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import nullcontext
 from decimal import Decimal, localcontext
 from operator import itemgetter
 from typing import Any, Final, TypeAlias, final
@@ -17,6 +19,7 @@ from odradek.sql.functions.java_numbers import EXACT, rescale
 from odradek.sql.planner.flow import tuple_text
 from odradek.sql.types.sql_types import BIGINT, BYTES, DOUBLE, DecimalType, Row, SqlType
 from odradek.sql.views.encoding import Change, are_plain, key_getter, order_encoder, pack, row_decoder, tail_of, with_tail
+from odradek.sql.views.operators.ordered_values import OrderedValues
 from odradek.sql.views.plan import AggregateStep
 from odradek.sql.views.problems import Problems
 from odradek.sql.views.relations import Call
@@ -41,7 +44,7 @@ _ANY_DECIMAL: Final = DecimalType(1, 0)
 
 
 def _slot_types(call: Call) -> list[SqlType]:
-    if call.function in ("COUNT", "FIRST"):
+    if call.function in ("COUNT", "FIRST") or call.is_ordered:
         return [BIGINT if call.function == "COUNT" else BYTES]
     if call.arguments[0].type == DOUBLE:
         return [*[BIGINT] * _COUNTERS, *[_ANY_DECIMAL] * len(OF_DOUBLES[call.function][1])]
@@ -85,6 +88,15 @@ class Accumulators:
         function: Callable[[Iterable[Change]], list[Partial]] = writer.finish(name)
         return function
 
+    def adder(self, call: Call) -> Callable[[list[Any], Row, int], None]:
+        """Return the function that adds one row with a weight to a state."""
+        writer, is_exact = Writer(None), any(isinstance(one, DecimalType) for one in self.types)
+        context = f"with {writer.constant(localcontext)}({writer.constant(EXACT)}):"
+        with writer.function(["state", "row", "weight"]) as name, writer.block(context) if is_exact else nullcontext():
+            self._write_call(writer, call)
+        function: Callable[[list[Any], Row, int], None] = writer.finish(name)
+        return function
+
     def _write_call(self, writer: Writer, call: Call) -> None:
         slot, values = self.slots[call], {one: f"row[{self._input.columns.index(one)}]" for one in call.inputs}
         arguments = [values[one] for one in call.arguments]
@@ -114,17 +126,22 @@ class Accumulators:
         function: Callable[[Sequence[Any], Sequence[Any]], list[Any]] = writer.finish(name)
         return function
 
-    def finisher(self, problems: Problems) -> Callable[[Row, Sequence[Any], int], Change]:
+    def finisher(self, problems: Problems, ordered: Mapping[Call, OrderedValues]) -> Callable[[Row, Sequence[Any], int], Change]:
         """Return the function from a group's key, its state and a weight to a change of the output."""
         writer = Writer(None)
         with writer.function(["key", "state", "weight"]) as name:
             writer.line(f"{writer.constant(problems)}.weight = weight")
-            results = (f"{writer.constant(self._result(call, problems))}(state)" for call in self._step.calls)
+            results = (
+                f"{writer.constant(ordered[call].result)}(state[{self.slots[call]}])"
+                if call in ordered
+                else f"{writer.constant(self.result(call, problems.on_error))}(state)"
+                for call in self._step.calls
+            )
             writer.line(f"return key + {tuple_text(results)}, weight")
         function: Callable[[Row, Sequence[Any], int], Change] = writer.finish(name)
         return function
 
-    def _result(self, call: Call, problems: Problems) -> Callable[[Sequence[Any]], Any]:
+    def result(self, call: Call, on_error: Callable[[str, None, None], None]) -> Callable[[Sequence[Any]], Any]:
         slot = self.slots[call]
         if call.function == "COUNT":
             return itemgetter(slot)
@@ -147,7 +164,7 @@ class Accumulators:
             if -(2**63) <= (value := state[slot + 1]) < 2**63 or call.function == "PARTIAL_SUM":
                 return value if state[slot] > 0 else None
             message = f"Error computing aggregate SUM({call.arguments[0].name}): {value} is out of range for BIGINT."
-            problems.on_error(f"{message} Cast the argument to DECIMAL(38, 0).", None, None)
+            on_error(f"{message} Cast the argument to DECIMAL(38, 0).", None, None)
             return None
 
         return total

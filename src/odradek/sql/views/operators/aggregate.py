@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections import defaultdict
-from collections.abc import Callable, Sequence
+from collections import Counter, defaultdict
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final, TypeAlias, final
 
 from odradek.base.java.calendar import DAY_MS
@@ -12,6 +12,7 @@ from odradek.sql.types.sql_types import DATE, Row
 from odradek.sql.views.encoding import Change, batch_decoder, key_getter, order_encoder, pack, row_decoder, unpack
 from odradek.sql.views.operators.accumulators import Accumulators, Partial, least
 from odradek.sql.views.operators.base import PAGE_ROWS, Operator, Resources
+from odradek.sql.views.operators.ordered_values import Collection, Percentile
 from odradek.sql.views.plan import AggregateStep
 from odradek.sql.views.problems import LATE
 from odradek.sql.views.relations import Call, SortKey
@@ -29,13 +30,18 @@ class Aggregate(Operator):
         super().__init__(step)
         self._step, self._input = step, step.inputs[0]
         self._accumulators = accumulators = Accumulators(step)
-        self._merge, self._finish = accumulators.merger(), accumulators.finisher(resources.problems)
         self._decode = row_decoder(accumulators.types)
         self._key_of = key_getter(self._input.keys)
         self._encode_key: Callable[[Row], bytes] = pack
         self._groups = resources.section(0)
         # The weight of each value in each group, for the calls that need them.
         self._values = {call: resources.section(1 + slot) for call, slot in accumulators.slots.items() if step.stores_values(call)}
+        self._ordered = {
+            call: (Collection if call.function == "FOLD" else Percentile)(call, self._input.columns, self._values.pop(call), resources)
+            for call in accumulators.slots
+            if call.is_ordered
+        }
+        self._merge, self._finish = accumulators.merger(), accumulators.finisher(resources.problems, self._ordered)
         self._distinct = {call: accumulators.combiner(call) for call in self._values if call.distinct}
         self._combine = None if step.is_preaggregated else accumulators.combiner()
         if step.is_preaggregated:
@@ -50,6 +56,7 @@ class Aggregate(Operator):
         removed: _Removed = defaultdict(list)
         for call in self._values:
             partials += self._update_values(call, items, removed)
+        ordered = self._ordered_deltas(items, partials)
         prefix, writes, merge, encode_key = self._groups.prefix, self._groups.writes, self._merge, self._encode_key
         deltas: dict[bytes, Partial] = {}
         for partial in partials:
@@ -63,12 +70,42 @@ class Aggregate(Operator):
             for slot, candidate, section in removed.get(group, ()):
                 if new[slot] == candidate:
                     new[slot] = self._first_candidate(section, key)
-            if (after := None if new == empty else pack(new)) != before:
-                writes[group] = after
+            if (after := None if new == empty else pack(new)) != before or group in ordered:
                 if old[0] > 0 or is_total:
                     self.output.append(self._finish(key, old, -1))
+                writes[group] = self._update_ordered(key, new, ordered[group]) if group in ordered else after
                 if new[0] > 0 or is_total:
                     self.output.append(self._finish(key, new, 1))
+
+    def group_of(self, row: Row) -> bytes:
+        return self._encode_key(self._key_of(row))
+
+    def take_cost(self) -> int:
+        """Return the cost of the collections that were built since the last call. A value costs less than a row."""
+        total = 0
+        for values in self._ordered.values():
+            total, values.cost = total + values.cost, 0
+        return total // 2
+
+    def _ordered_deltas(self, changes: Sequence[Change], partials: list[Partial]) -> dict[bytes, dict[Call, Counter[bytes]]]:
+        """Return the weights to add to the entries of each group. Each of those groups gets a partial, even if its counts stay."""
+        found: dict[bytes, dict[Call, Counter[bytes]]] = {}
+        for call, ordered in self._ordered.items():
+            for row, weight in changes:
+                if (entry := ordered.values.entry(row)) is not None:
+                    group = self.group_of(row)
+                    if (deltas := found.get(self._groups.prefix + group)) is None:
+                        deltas = found[self._groups.prefix + group] = defaultdict(Counter)
+                        partials.append((self._key_of(row), self._accumulators.empty))
+                    deltas[call][ordered.section.prefix + group + entry] += weight
+        return found
+
+    def _update_ordered(self, key: Row, state: list[Any], deltas: Mapping[Call, Counter[bytes]]) -> bytes | None:
+        """Update the summaries in a state, and return its stored form."""
+        for call, weights in deltas.items():
+            ordered, slot = self._ordered[call], self._accumulators.slots[call]
+            state[slot] = ordered.update(state[slot], ordered.section.prefix + self._encode_key(key), weights)
+        return None if state == self._accumulators.empty else pack(state)
 
     def _update_values(self, call: Call, changes: Sequence[Change], removed: _Removed) -> list[Partial]:
         """Return the effect of the values that appear or disappear. The candidates of FIRST that disappear are added to `removed`."""
@@ -117,7 +154,7 @@ class ExpiringAggregate(Aggregate):
         self._encode_time = order_encoder([SortKey(time)], [time])
         self._encode_key = lambda key: self._encode_time((key[self._index],)) + pack(key)
         self._decode_key = row_decoder(key.type for key in self._input.keys)
-        self._expiring = [self._groups, *self._values.values()]
+        self._expiring = [self._groups, *self._values.values(), *(one.section for one in self._ordered.values())]
         self._saved = resources.section(1)
         self._horizon: int = unpack(self._saved.synced().get(self._saved.prefix) or pack(_EARLIEST))
         self.decoders.append(unpack)
@@ -149,11 +186,12 @@ class ExpiringAggregate(Aggregate):
     def work(self, job: int) -> int:
         section = self._expiring[job]
         end = section.prefix + self._encode_time((self._horizon,))
-        page = section.synced().scan(section.prefix, end, PAGE_ROWS)
-        for entry, state in page:
+        cost = 0
+        for entry, state in section.synced().scan(section.prefix, end, PAGE_ROWS):
             section.writes[entry] = None
             if section is self._groups:
                 self.output.append(self._finish(self._decode_key(entry[len(end) :]), self._decode(state), -1))
-        if len(page) == PAGE_ROWS:
-            self.jobs.appendleft(job)
-        return len(page)
+            if (cost := cost + 1 + self.take_cost()) >= PAGE_ROWS:
+                self.jobs.appendleft(job)
+                break
+        return cost

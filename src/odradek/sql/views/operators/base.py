@@ -9,7 +9,7 @@ from typing import Any, Final, TypeVar
 
 from odradek.sql.functions.registry import Functions
 from odradek.sql.views.encoding import Change, batch_decoder
-from odradek.sql.views.plan import Step
+from odradek.sql.views.plan import ROW_BYTES, Step
 from odradek.sql.views.problems import Problems
 from odradek.sql.views.state import Section
 
@@ -66,6 +66,11 @@ class Operator:
 class OneRow(Operator):
     def initialize(self) -> None:
         self.output.append(((), 1))
+
+
+def cost_of(data: bytes) -> int:
+    """A wide row counts as several, so that a limit on rows also bounds memory."""
+    return 1 + len(data) // ROW_BYTES
 
 
 def chunks(items: list[T], size: int) -> Iterator[list[T]]:

@@ -1,0 +1,162 @@
+"""Plans the comparisons with NOW(). Each becomes a step that compares a column with a *bound*, an expression of the clock alone."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from decimal import Decimal
+from functools import partial, reduce
+from typing import Final, final
+
+from odradek.base.java.calendar import DAY_MS
+from odradek.sql.adhoc.conditions import conjuncts
+from odradek.sql.adhoc.native import compared_types, is_container
+from odradek.sql.syntax import expressions as ast
+from odradek.sql.syntax.expressions import Comparison, Expression, FunctionCall, Literal, Logical, rewrite, walk
+from odradek.sql.types.sql_types import BOOLEAN, DATE, TIMESTAMP, is_number
+from odradek.sql.views.algebra import MIRRORED, TRUE, Algebra
+from odradek.sql.views.relations import ClockTest, Compute, Explode, Filter, Join, Relation, filtered, unsupported, variables_in
+
+_CLOCKS: Final = ("NOW", "CURRENT_TIMESTAMP", "CURRENT_DATE", "CURRENT_TIME", "UNIX_TIMESTAMP", "UNIX_DATE")
+_RISING: Final = (
+    *("DATE_TRUNC", "UNIX_TIMESTAMP", "UNIX_DATE", "FROM_UNIXTIME", "FROM_DAYS", "TO_TIMESTAMP", "LEAST", "GREATEST", "FLOOR", "CEIL"),
+)
+_SHIFTS: Final = ("TIMESTAMPADD", "TIMESTAMPSUB", "DATEADD", "DATESUB")
+# Local time repeats when daylight saving time ends, and a month before March 28 to 31 is the same day.
+_ZONE_SLACK_MS: Final = 3 * 3_600_000
+_MONTH_SLACK_MS: Final = 5 * DAY_MS
+
+
+def is_clock(node: Expression) -> bool:
+    return isinstance(node, FunctionCall) and node.name in _CLOCKS and not node.arguments
+
+
+def uses_clock(*expressions: Expression) -> bool:
+    return any(is_clock(node) for one in expressions for node in walk(one))
+
+
+def without_clock(relation: Relation, algebra: Algebra) -> Relation:
+    """Move the comparisons with NOW() out of a relation's own expressions, into relations below it."""
+    match relation:
+        case Filter() if uses_clock(*relation.conditions):
+            return _filter(relation, algebra)
+        case Compute() | Explode() if uses_clock(*relation.values.values()):
+            tests = _Tests(algebra, relation.input)
+            values = {target: tests.replaced(value) for target, value in relation.values.items()}
+            return replace(relation, input=tests.inputs[0], values=values)  # type: ignore[arg-type]
+        case Join("INNER") if timed := [one for one in relation.conditions if uses_clock(one)]:
+            return _filter(Filter(replace(relation, conditions=[one for one in relation.conditions if one not in timed]), timed), algebra)
+        case Join() if uses_clock(*relation.conditions):
+            tests = _Tests(algebra, relation.left, relation.right)
+            conditions = list(map(tests.replaced, relation.conditions))
+            return replace(relation, left=tests.inputs[0], right=tests.inputs[1], conditions=conditions)
+    return relation
+
+
+def _filter(relation: Filter, algebra: Algebra) -> Relation:
+    """The other conditions go first, so that fewer rows are stored."""
+    conditions = [part for one in relation.conditions for part in conjuncts(_as_comparisons(one))]
+    result = filtered(relation.input, [one for one in conditions if not uses_clock(one)])
+    for condition in filter(uses_clock, conditions):
+        tests = _Tests(algebra, result)
+        rest = tests.replaced(condition)
+        (result,) = tests.inputs
+        result = replace(result, mark=None) if isinstance(result, ClockTest) and result.mark == rest else Filter(result, [rest])
+    return result
+
+
+def _as_comparisons(node: Expression) -> Expression:
+    match node:
+        case ast.Between(operand, low, high) if uses_clock(node):
+            return Logical("AND", Comparison(">=", operand, low), Comparison("<=", operand, high))
+        case ast.InList(operand, values) if uses_clock(node):
+            equalities: list[Expression] = [Comparison("=", operand, one) for one in values]
+            return reduce(partial(Logical, "OR"), equalities)
+    return node
+
+
+def _is_bound(node: Expression) -> bool:
+    return uses_clock(node) and not variables_in(node)
+
+
+@final
+class _Tests:
+    """Adds each comparison to the input that has its columns."""
+
+    def __init__(self, algebra: Algebra, *inputs: Relation) -> None:
+        self.inputs = list(inputs)
+        self._algebra = algebra
+        self._marks: dict[Expression, Expression] = {}
+
+    def replaced(self, expression: Expression) -> Expression:
+        return rewrite(expression, self._replacement)
+
+    def _replacement(self, node: Expression) -> Expression | None:
+        if not uses_clock(node):
+            return node
+        if isinstance(node, Comparison | ast.Between | ast.InList | ast.Like | ast.IsNull) and _is_bound(node):
+            node = Comparison("=", TRUE, node)
+        match node:
+            case ast.Between() | ast.InList():
+                return self.replaced(_as_comparisons(node))
+            case Comparison(operator, left, right) if _is_bound(left):
+                return self._replacement(Comparison(MIRRORED.get(operator, operator), right, left))
+            case Comparison(operator, left, right) if _is_bound(right):
+                if node not in self._marks:
+                    self._marks[node] = self._mark(operator, self.replaced(left), right)
+                return self._marks[node]
+        if is_clock(node) or isinstance(node, ast.Lambda):
+            hint = (
+                "Put the clock on one side of a comparison and the columns on the other, as in placed > NOW() - INTERVAL '1 hour'. "
+                "Compute other values from it in the query that reads the view."
+            )
+            raise unsupported("this use of the current time, which would change every row all the time", hint, node.position)
+        return None
+
+    def _mark(self, operator: str, value: Expression, bound: Expression) -> Expression:
+        algebra = self._algebra
+        index = next((index for index, one in enumerate(self.inputs) if variables_in(value) <= one.columns), None)
+        if index is None:
+            hint = "Compare the columns of each side separately, or use an inner join."
+            raise unsupported("a comparison of NOW() with both sides of an outer join or a subquery", hint, bound.position)
+        types = compared_types(algebra.type(value) or algebra.type(bound), algebra.type(bound))
+        if types is None or is_container(types[0]):
+            raise unsupported("a comparison of NOW() within an array, a map or a struct", "Compare the time itself.", bound.position)
+        rows, (column,) = algebra.compute(self.inputs[index], [algebra.converted(value, types[0])])
+        mark, bound = algebra.variable_for(Comparison(operator, value, bound), BOOLEAN), algebra.converted(bound, types[1])
+        self.inputs[index] = ClockTest(rows, column, operator, bound, _slack_ms(bound), mark)
+        return mark
+
+
+def _slack_ms(bound: Expression) -> int | None:
+    """Return a duration such that the bound never falls below the value that it had that long ago, or None if none is known."""
+    if is_clock(bound):
+        return None if bound == FunctionCall("CURRENT_TIME", ()) else 0
+    operand, *others = filter(uses_clock, ast.children(bound))
+    inner, own = _slack_ms(operand), _own_slack_ms(bound, operand)
+    if others or inner is None or own is None or (own and any(map(_slows_time, walk(operand)))):
+        return None
+    return inner + own
+
+
+def _slows_time(node: Expression) -> bool:
+    match node:
+        case FunctionCall("LEAST" | "GREATEST") | ast.Arithmetic("*" | "/"):
+            return uses_clock(node)
+    return False
+
+
+def _own_slack_ms(node: Expression, operand: Expression) -> int | None:
+    match node:
+        case ast.Arithmetic("+" | "-" as operator, left, right) if operator == "+" or left is operand:
+            return _MONTH_SLACK_MS * any(isinstance(one, ast.Interval) and one.months for one in (left, right))
+        case ast.Arithmetic("*" | "/", _, Literal(int() | float() | Decimal() as factor)) if factor > 0:
+            return 0
+        case ast.Cast(_, target) if target in (DATE, TIMESTAMP) or is_number(target):
+            return 0
+        case FunctionCall("DATE_PART", (Literal(str() as part), _)) if part.upper() in ("EPOCH", "YEAR"):
+            return 0
+        case FunctionCall("CONVERT_TZ"):
+            return _ZONE_SLACK_MS
+        case FunctionCall(name, arguments) if name in _RISING or (name in _SHIFTS and arguments[-1] is operand):
+            return 0
+    return None
