@@ -25,6 +25,7 @@ from odradek.connect.repair.state import ANSWER, COMPARE, COMPARISON, REPAIR, Co
 from odradek.connect.repair.stored_events import ORIGIN_HEADER
 from odradek.connect.repair.topics import Topics
 from odradek.connect.repair.turns import Output, Turns
+from odradek.connect.repair.unsettled_topics import UnsettledTopics
 from odradek.connect.repair.watch import Watch
 from odradek.connect.tasks.conversion import SourceOutlet
 from odradek.connect.tasks.host import Host, TaskPlan
@@ -62,6 +63,7 @@ class Repairs:
         self._parts = Parts(capture, self._turns, self._watch, topics, outlet, output, host, unwraps(plan.config))
         self._adds_origins = self._parts.is_unwrapped and capture.settings.topic_repair
         self._warnings = ReaderWarnings(plan, host)
+        self._unsettled = UnsettledTopics(plan, self._parts) if capture.settings.provide_transaction_metadata else None
         # The warnings of an earlier configuration with the setting must end.
         self._has_old_warnings = not capture.settings.topic_repair and any(one.definition for one in self._watch.states.values())
         self._requests: dict[str, TableRequest] = {}
@@ -85,6 +87,8 @@ class Repairs:
             await self._warnings.update({name: TableState(one.topic) for name, one in self._watch.states.items()})
             self._warnings.problem = ""
         await self._watch.start()
+        if self._unsettled:
+            await self._unsettled.publish()
 
     async def close(self) -> None:
         await self._cancel()
@@ -101,7 +105,7 @@ class Repairs:
 
     def is_due(self) -> bool:
         capture = self._capture
-        has_news = bool(capture.versions or capture.reasons or capture.has_gap)
+        has_news = bool(capture.versions or capture.reasons or capture.has_gap or (self._unsettled and self._unsettled.is_due))
         return has_news or capture.is_active or self._adds_origins or time.monotonic() >= self._requests_due_s
 
     async def before_send(self, records: Sequence[ConnectRecord]) -> None:
@@ -115,6 +119,8 @@ class Repairs:
             checked.set()
         if self._adds_origins:
             _add_origins(records)
+        if self._unsettled:
+            await self._unsettled.before_send(records)
 
     async def after_send(self, *, is_idle: bool) -> bool:
         if self._job is not None:
@@ -130,6 +136,8 @@ class Repairs:
             if self._capture.settings.topic_repair:
                 await self._warnings.update(self._watch.states)
             self._report()
+        if self._unsettled:
+            await self._unsettled.after_send()
         return self._capture.is_active
 
     async def _read_requests(self) -> None:

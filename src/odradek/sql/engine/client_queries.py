@@ -42,6 +42,7 @@ from odradek.sql.engine.settings import (
     SqlSettings,
 )
 from odradek.sql.engine.tables import Tables
+from odradek.sql.engine.view_snapshots import ViewSnapshots
 from odradek.sql.engine.visibility import sees_source
 from odradek.sql.errors import SqlError
 from odradek.sql.planner.environment import Facts
@@ -138,7 +139,9 @@ class ClientQueries:
                     raise SqlError("Pull queries on streams are disabled.", hint=f"Add EMIT CHANGES, or set {STREAM_PULLS.name}=true.")
                 return keep(self._with_warnings(rows, warnings, names, caller))
         with self.open.slot(ADHOC_MAX, reads, text) as keep:
-            rows = await run_query(query, self._adhoc_context(settings, reads, on_progress))
+            snapshots = ViewSnapshots()
+            rows = await run_query(query, self._adhoc_context(settings, reads, on_progress, self._tables.within(snapshots)))
+            rows.on_close.append(snapshots.close)
             rows.query_id = query_id
             await keep(rows).settle()
             return self._with_warnings(rows, warnings, names, caller)
@@ -205,8 +208,10 @@ class ClientQueries:
         query_id = f"transient_{plan.sources[0]}_{random.getrandbits(_ID_BITS)}"
         return PushQuery(services, permissions, plan, settings, query_id, is_bounded=is_bounded)
 
-    def _adhoc_context(self, settings: SqlSettings, reads: Reads, on_progress: Callable[[str], None] | None) -> QueryContext:
-        services, tables, catalog = self._services, self._tables, reads.permissions.visible().catalog
+    def _adhoc_context(
+        self, settings: SqlSettings, reads: Reads, on_progress: Callable[[str], None] | None, reader: Tables | None = None
+    ) -> QueryContext:
+        services, tables, catalog = self._services, reader or self._tables, reads.permissions.visible().catalog
 
         async def looked_up(name: str, keys: Sequence[Row]) -> AsyncIterator[list[Row]]:
             yield await tables.lookup(catalog.sources[name], keys, settings, (None, None))

@@ -7,12 +7,14 @@ from collections.abc import Awaitable, Callable, Collection
 from dataclasses import replace
 from typing import Final, final
 
+from odradek.client import ConsumerRecord
 from odradek.security.acl import AclOperation, ResourceKind
 from odradek.security.sentences import action, who
 from odradek.sql.adhoc.running import TopicGuard, infer_stream
 from odradek.sql.catalog.model import Source
 from odradek.sql.engine.cluster import as_sql_errors
 from odradek.sql.engine.errors import Forbidden, Unauthenticated, Unavailable
+from odradek.sql.engine.newest_records import newest_records
 from odradek.sql.engine.services import Services
 from odradek.sql.engine.settings import INTERNAL_PREFIX, USER_PERCENT_MAX, SqlSettings
 from odradek.sql.engine.state import State
@@ -102,7 +104,12 @@ class Permissions(TopicGuard):
             with as_sql_errors():
                 return infer_stream(name, self._services.cluster.admin, formats, loop, self)
 
-        return replace(whole, formats=formats, topic=topic, infer_stream=inferred)
+        def newest(name: str) -> list[ConsumerRecord]:
+            with as_sql_errors():
+                asyncio.run_coroutine_threadsafe(self.read(name), loop).result()
+                return asyncio.run_coroutine_threadsafe(newest_records(self._services.cluster, name), loop).result()
+
+        return replace(whole, formats=formats, topic=topic, infer_stream=inferred, newest_records=newest)
 
     def note_hidden(self, statement: s.Statement, error: SqlError) -> None:
         """Audit a statement that failed on a name which the caller may not see. The hint does not depend on whether that exists."""

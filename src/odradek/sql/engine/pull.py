@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import threading
 from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator, Sequence
+from contextlib import closing
 from dataclasses import dataclass, replace
 from itertools import product
 from math import prod
@@ -16,6 +17,7 @@ from odradek.sql.codegen.compiler import ErrorHandler, compile_predicate, compil
 from odradek.sql.engine.key_ranges import key_range
 from odradek.sql.engine.settings import RANGE_SCANS, TABLE_SCANS, SqlSettings
 from odradek.sql.engine.tables import Tables
+from odradek.sql.engine.view_snapshots import ViewSnapshots
 from odradek.sql.errors import SqlError, nearest
 from odradek.sql.expressions.checker import type_of
 from odradek.sql.expressions.coercion import CoercionError
@@ -162,7 +164,9 @@ class TablePulls:
 
         if found is not None and where is not None:
             times = _window_starts(where) if source.window is not None else (None, None)
-            stored = await self._tables.lookup(source, found.keys, settings, times)
+            with closing(ViewSnapshots()) as snapshots:
+                tables = self._tables.within(snapshots) if len(found.keys) > 1 else self._tables
+                stored = await tables.lookup(source, found.keys, settings, times)
             rows = Rows.of(projection.columns, (await projected(stored))[: query.limit], query_id)
             rows.warnings = warnings
             return rows
@@ -171,8 +175,10 @@ class TablePulls:
                 "WHERE clause missing key column for disjunct." if where else "Missing WHERE clause.",
                 hint=f"Pull queries require a WHERE clause that includes a key equality expression, unless {TABLE_SCANS.name}=true.",
             )
-        pages = self._scan(query, source, settings, lambda stored: projected(stored, rows.check_running))
+        snapshots = ViewSnapshots()
+        pages = self._scan(self._tables.within(snapshots), query, source, settings, lambda stored: projected(stored, rows.check_running))
         rows = Rows(projection.columns, pages, query_id, warnings=warnings)
+        rows.on_close.append(snapshots.close)
         return rows
 
     def _on_error(self, message: str, cause: BaseException, row: Row) -> None:
@@ -191,11 +197,11 @@ class TablePulls:
         return rows
 
     async def _scan(
-        self, query: Select, source: Source, settings: SqlSettings, projected: Callable[[list[Row]], Awaitable[list[Row]]]
+        self, tables: Tables, query: Select, source: Source, settings: SqlSettings, projected: Callable[[list[Row]], Awaitable[list[Row]]]
     ) -> AsyncGenerator[list[Row], None]:
         # The stored keys of a view are not in the order of their values.
         limit, keys = query.limit, () if source.view else source.schema.keys
-        async for stored in self._tables.scan(source, settings, key_range(query.where, keys[0]) if len(keys) == 1 else None):
+        async for stored in tables.scan(source, settings, key_range(query.where, keys[0]) if len(keys) == 1 else None):
             rows = (await projected(stored))[:limit]
             yield rows
             await asyncio.sleep(0)

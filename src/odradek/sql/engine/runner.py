@@ -30,6 +30,7 @@ from odradek.sql.engine.settings import (
     SqlSettings,
 )
 from odradek.sql.engine.state import Deployment
+from odradek.sql.engine.view_fences import ViewFences
 from odradek.sql.engine.view_limits import look_up_limits
 from odradek.sql.engine.view_progress import ViewProgress
 from odradek.sql.engine.visibility import allows
@@ -77,6 +78,10 @@ class Running:
     instance: Instance
     router: Router
     codec: StoreCodec | None
+
+    @property
+    def has_snapshots(self) -> bool:
+        return self.codec is not None and self.codec.spec.has_snapshots
 
 
 def needs_thread(deployment: Deployment) -> bool:
@@ -281,9 +286,14 @@ class QueryRunner:
         codec = None if query.table is None else StoreCodec(topology, query.table.store)
         if isinstance(query, RunnableView) and isinstance(plan := deployment.query.plan, ViewQueryPlan):
             await look_up_limits(services.cluster, instance.settings, plan.sink.topic, query.view.limits)
+        fences = None
+        if isinstance(query, RunnableView) and (transactions := query.view.plan.transactions):
+            fences = ViewFences(services.cluster, deployment.application_id, transactions)
+            query.view.fences.request = fences.request
         await instance.start()
         self.running = Running(query, instance, Router(instance), codec)
         waits = [asyncio.ensure_future(one) for one in (instance.wait(), self._stopping.wait(), self._watch(instance))]
+        waits += [asyncio.ensure_future(fences.run())] if fences else []
         try:
             await asyncio.wait(waits, return_when=asyncio.FIRST_COMPLETED)
         finally:

@@ -22,8 +22,10 @@ from odradek.sql.engine.persistent import PersistentQueries
 from odradek.sql.engine.runner import QueryRunner, Running
 from odradek.sql.engine.services import Services
 from odradek.sql.engine.settings import CATCH_UP_MS, PULL_TIMEOUT_MS, STANDBY_READS, SqlSettings
+from odradek.sql.engine.view_snapshots import ViewSnapshots
 from odradek.sql.types.sql_types import Row
 from odradek.streams.assignment.task_id import HostInfo
+from odradek.streams.backends.snapshots import SnapshotUse
 from odradek.streams.query.model import Entry, Page, Query, StoreUnavailable
 from odradek.streams.records import Windowed
 from odradek.streams.runtime.worker import Worker
@@ -44,10 +46,15 @@ _SWITCH_WAIT_S: Final = 5.0
 class Tables:
     """The methods raise Unavailable if a partition cannot be read within `ksql.query.pull.forwarding.timeout.ms`."""
 
-    def __init__(self, services: Services, queries: PersistentQueries, peers: Peers | None) -> None:
+    def __init__(self, services: Services, queries: PersistentQueries, peers: Peers | None, snapshots: ViewSnapshots | None = None) -> None:
         self._services = services
         self._queries = queries
         self._peers = peers
+        self._snapshots = snapshots
+
+    def within(self, snapshots: ViewSnapshots) -> Tables:
+        """Return a reader for one statement. Otherwise each page or key of a view with whole transactions can be of another commit."""
+        return Tables(self._services, self._queries, self._peers, snapshots)
 
     async def prepare(self, sources: Collection[str], settings: SqlSettings, warnings: list[str]) -> None:
         """Start the queries that feed these sources if necessary, and let them catch up."""
@@ -99,12 +106,12 @@ class Tables:
         assert query.key is not None
         everywhere = await running.router.partitions(query, searches_all=True)
         (expected,) = await running.router.partitions(query)
-        if access.window is None:
+        if access.window is None and not running.has_snapshots:
             for found in await running.instance.call(_read_local, access.store, expected, key):
                 if found is not None:
                     row = access.row(key, *found)
                     return [] if row is None else [(*row, found[1])]
-        elif access.window.type != "SESSION":
+        elif access.window is not None and access.window.type != "SESSION":
             query = replace(query, time_from=times[0], time_to=times[1])
         # A table that is not repartitioned keeps the partitions of its source, whose producer may not use Java's partitioner.
         for partitions in (frozenset([expected]), everywhere - {expected}):
@@ -120,7 +127,7 @@ class Tables:
         return []
 
     async def scan(self, source: Source, settings: SqlSettings, keys: KeyRange | None = None) -> AsyncIterator[list[Row]]:
-        """Yield at least the rows with these keys. The pages are read at different times, so the result is not a snapshot."""
+        """Yield at least the rows with these keys. The pages are read at different times, except `within` snapshots."""
         table = source.name
         # The runner that has returned the earlier pages.
         runner: QueryRunner | None = None
@@ -155,7 +162,12 @@ class Tables:
             assert peers is not None
             return await peers.post(host, "read", TableRead(application_id, query, frozenset(partitions)), Page)
 
-        return await running.router.read(query, partitions, None if peers is None else remote)
+        send = partial(running.router.read, partitions=partitions, remote=None if peers is None else remote)
+        if not running.has_snapshots:
+            return await send(query)
+        if self._snapshots is None:
+            return await send(replace(query, snapshot=SnapshotUse()))
+        return await self._snapshots.read(application_id, query, send)
 
     async def _retrying(self, source: Source, settings: SqlSettings, read: Callable[[Running], Awaitable[T]]) -> T:
         table, clock = source.name, asyncio.get_running_loop().time

@@ -83,7 +83,7 @@ class ViewProgress:
             for partition, end in list(waiting.items()):
                 found = committed.get(partition)
                 has_read = max(found.offset if found else 0, starts[partition]) >= end
-                if has_read and not (found and has_stored_work(found.metadata or "")):
+                if has_read and not (found and has_stored_work(found.metadata or "", end)):
                     del waiting[partition]
             # The first commit of this partition has the rows that need no input, such as a count of 0.
             if not waiting and TopicPartition(self._changes, 0) in committed:

@@ -63,6 +63,8 @@ class ChangeRows:
 
     def __init__(self, source: Source, formats: Formats, used: Collection[str], on_unfit: Callable[[Any, FormatError], None]) -> None:
         self.events = ChangeReader(has_only_events=True)
+        # The decoded value of the last record.
+        self.event: Any = None
         self._source, self._formats, self._used, self._on_unfit = source, formats, used, on_unfit
         self._keys, self._values = source.schema.keys, source.schema.values
         self._decode_key = formats.part_reader(source.key_format, source.topic, True)
@@ -78,6 +80,7 @@ class ChangeRows:
         headers = record.headers
         key_type, written = NO_PART if record.key is None else self._decode_key(record.key, headers)
         value = NO_PART if record.value is None else self._decode_value(record.value, headers)
+        self.event = value[1]
         change = self.events.read(written, value, record.timestamp_ms, record.partition, record.offset, headers)
         if change.operation not in ROW_OPERATIONS and change.operation != DELETE:
             raise self._error_for(change.operation)

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import asdict, dataclass, field, replace
 from typing import Any, Final, NamedTuple
 
+from odradek.client import ConsumerRecord
 from odradek.sql.catalog.model import Source
 from odradek.sql.dialect import Dialect
 from odradek.sql.errors import SqlError
@@ -47,6 +48,8 @@ class Environment:
     # Returns the ids of these topics and of the command topic, as far as they exist and have one.
     topic_ids: Callable[[Collection[str]], dict[str, str]] = lambda names: {}
     topic_histories: Callable[[Collection[str]], dict[str, TopicHistory]] = lambda names: {}
+    # Returns the last records of each partition of a topic. This is None without a cluster.
+    newest_records: Callable[[str], Sequence[ConsumerRecord]] | None = None
 
 
 def is_true(value: object) -> bool:
@@ -63,6 +66,8 @@ class Facts:
         self.formats, self.functions, self._env = env.formats, env.functions, env
         self.recorded: dict[str, Any] = dict(recorded or {})
         self.dialect = Dialect.of(env.settings)
+        # The records are not recorded, so only a plan that is stored may depend on them.
+        self.newest_records = env.newest_records
         self.is_replay = recorded is not None
         # Set for the replacement of a running query, whose sources may have gained partitions since it was first planned.
         self.replaces_query = False

@@ -27,9 +27,10 @@ from odradek.sql.syntax.queries import Query
 from odradek.sql.syntax.statements import CreateView
 from odradek.sql.types.schema import Column
 from odradek.sql.types.sql_types import backquoted
-from odradek.sql.views.plan import ViewPlan
+from odradek.sql.views.plan import TransactionLog, ViewPlan
 from odradek.sql.views.planning import plan_view
 from odradek.sql.views.stored_plan import dump_plan, load_plan
+from odradek.sql.views.transactions.discovery import find_transaction_log
 
 
 @dataclass(frozen=True, eq=False)
@@ -110,6 +111,8 @@ def _view_query(statement: CreateView, text: str, catalog: Catalog, facts: Facts
     sink = _placed(_sink(statement, view, clause, text, facts), view, clause, catalog, number)
     layout = facts.topic(sink.topic) or TopicInfo(1, max((facts.existing_topic(one).replicas for one in view.topics), default=-1))
     topic = topic_to_create(sink, clause, facts, layout)
+    if view.transactions and (topic or layout).partitions > 1:
+        raise SqlError("A view with CONSISTENCY = 'TRANSACTION' must have one partition.", hint="Its sources can have any number.")
     shape = Shape(sink.schema.values, sink.schema.keys, sink.key_format, None, True)
     root = _Maintain("View", shape, tuple(plan_source_table(one).root for one in sources))
     topic_ids = facts.topic_ids([one.topic for one in sources if one.kind == "TABLE"])
@@ -149,7 +152,16 @@ def _new_plan(statement: CreateView, clause: WithClause, catalog: Catalog, facts
     view = plan_view(
         sources.expand(statement.query), sources.find, facts.functions, retention_ms=clause.duration_ms("RETENTION"), kept_key=kept_key
     )
+    view = replace(view, transactions=_transaction_log(view, clause, facts))
     return dump_plan(view) | {"sources": list(sources.declared)}
+
+
+def _transaction_log(view: ViewPlan, clause: WithClause, facts: Facts) -> TransactionLog | None:
+    if clause.choice("CONSISTENCY", ("EVENTUAL", "TRANSACTION")) == "TRANSACTION":
+        return find_transaction_log(view, clause.text("TRANSACTION_TOPIC"), facts)
+    if "TRANSACTION_TOPIC" in clause:
+        raise clause.error("TRANSACTION_TOPIC", "TRANSACTION_TOPIC applies only with CONSISTENCY = 'TRANSACTION'.")
+    return None
 
 
 def _sink(statement: CreateView, view: ViewPlan, clause: WithClause, text: str, facts: Facts) -> Source:

@@ -40,6 +40,8 @@ from odradek.sql.views.scheduling import Scheduler
 from odradek.sql.views.source_starts import note_starts
 from odradek.sql.views.state import TaskSection, ViewState
 from odradek.sql.views.time_zones import check_zone_rules
+from odradek.sql.views.transactions.gate import Gate
+from odradek.sql.views.transactions.items import SEQUENCED
 from odradek.streams.errors import FatalError
 from odradek.streams.processors.node import NodeContext
 from odradek.streams.records import RawRecord
@@ -72,6 +74,8 @@ class Circuit:
             )
         self._starts, self._pieces = state.section(0, TaskSection.SOURCE_STARTS), state.section(0, TaskSection.PIECES)
         check_zone_rules(view.plan, node.context.offset_metadata)
+        self._gate = Gate(view, view.plan.transactions, node, state, publish) if view.plan.transactions else None
+        publish = self._gate.hold if self._gate else publish
         self._schedulers: dict[Step, Scheduler] = {}
         for step in view.plan.steps:
             if not isinstance(step, ReadStep):
@@ -98,8 +102,11 @@ class Circuit:
             _check_format(fingerprint, plan.fingerprint)
             if (data := assembled(self._pieces, record.value, *piece) if piece else record.value) is None:
                 continue
-            if items := self._schedulers[plan.steps[number - 1]].operator.decoders[side](data):
+            if self._gate and side == SEQUENCED:
+                self._items += self._gate.receive(record.offset, number, data)
+            elif items := self._schedulers[plan.steps[number - 1]].operator.decoders[side](data):
                 self._exchange.inboxes[number][side] += items
+                self._items += len(items)
             else:
                 note_starts(record.headers, self._starts, self._context.offset_metadata)
                 # Stored work is waiting, and should not wait for the commit interval too.
@@ -107,7 +114,6 @@ class Circuit:
             if not self._has_progress:
                 self._progress.writes[self._progress.prefix], self._has_progress = b"1", True
             self._is_due = True
-            self._items += len(items)
             self._size_bytes += len(data)
             if self._items >= _BATCH_ITEMS or self._size_bytes >= _BATCH_BYTES:
                 self._run()
@@ -116,7 +122,10 @@ class Circuit:
                 return
 
     def flush(self) -> None:
+        gate = self._gate
         if self._is_due:
+            self._run()
+        while gate and gate.is_due and self._runs < _RUNS_PER_COMMIT_MAX:
             self._run()
         if self._runs:
             self._runs = 0
@@ -124,8 +133,10 @@ class Circuit:
                 scheduler.save()
             clocks = [one.operator.clock_ms for one in self._schedulers.values() if one.operator.clock_ms is not None]
             note_clocks(clocks, self._context)
-            self._context.offset_metadata[PENDING] = int(not self._is_idle())
-            if not self._is_idle():
+            is_held = gate is not None and gate.flush()
+            has_work = not self._is_idle() or (gate is not None and gate.is_due)
+            self._context.offset_metadata[PENDING] = int(has_work or is_held)
+            if has_work:
                 self._exchange.send(self._context.partition, self._view.plan.steps[-1], 0, [])
 
     def _is_idle(self) -> bool:
@@ -135,6 +146,10 @@ class Circuit:
         self._items, self._size_bytes, self._is_due = 0, 0, False
         self._runs += 1
         self._context.timestamp = self._context.now_ms()
+        if self._gate and self._gate.is_releasing:
+            return
+        for number, key, version in self._gate.take() if self._gate and self._is_idle() else ():
+            self._exchange.inboxes[number][0].append((key, version))
         for step, scheduler in self._schedulers.items():
             if step.uses_clock and scheduler.is_idle:
                 scheduler.operator.advance_clock(self._context.timestamp)
@@ -142,6 +157,8 @@ class Circuit:
             if changes := scheduler.operator.output:
                 scheduler.operator.output = []
                 self._exchange.emit(step, changes)
+        if self._gate and self._is_idle():
+            self._gate.on_idle()
 
 
 def _check_format(found: str, expected: str) -> None:

@@ -57,11 +57,11 @@ def _from_extension(code: int, data: memoryview) -> int | str:
     return int(bytes(data)) if code == _LARGE_INTEGER else bytes(data).decode(errors="surrogatepass")
 
 
-def _decoder(annotation: Any) -> Callable[[bytes], Any]:
+def typed_decoder(annotation: Any) -> Callable[[bytes], Any]:
     return msgspec.msgpack.Decoder(annotation, ext_hook=_from_extension).decode
 
 
-unpack: Final = _decoder(Any)
+unpack: Final = typed_decoder(Any)
 
 
 def _row_annotation(types: Iterable[SqlType]) -> Any:
@@ -69,13 +69,13 @@ def _row_annotation(types: Iterable[SqlType]) -> Any:
 
 
 def row_decoder(types: Iterable[SqlType]) -> Callable[[bytes], Row]:
-    return _decoder(_row_annotation(types))
+    return typed_decoder(_row_annotation(types))
 
 
 def batch_decoder(types: Iterable[SqlType], state_types: Iterable[SqlType] | None = None) -> Callable[[bytes], list[Any]]:
     """Decode a list of changes, or of keys with the states of aggregates."""
     pair = _row_annotation(types), int if state_types is None else _row_annotation(state_types)
-    return _decoder(GenericAlias(list, GenericAlias(tuple, pair)))
+    return typed_decoder(GenericAlias(list, GenericAlias(tuple, pair)))
 
 
 def are_plain(types: Iterable[SqlType]) -> bool:

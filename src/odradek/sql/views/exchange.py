@@ -24,6 +24,7 @@ from odradek.sql.views.problems import Problems
 from odradek.sql.views.record_limits import RecordLimits
 from odradek.sql.views.stages import compile_flow
 from odradek.sql.views.state import Section
+from odradek.sql.views.transactions.fence import FenceService
 from odradek.streams.processors.node import NodeContext
 
 TOPIC: Final = "changes-repartition"
@@ -41,6 +42,7 @@ class View:
     log: Callable[[ProcessingFailure], None]
     counts: Counter[str] = field(default_factory=Counter)
     limits: RecordLimits = field(default_factory=RecordLimits)
+    fences: FenceService = field(default_factory=FenceService)
 
 
 def packed_batches(items: list[Any]) -> Iterator[bytes]:

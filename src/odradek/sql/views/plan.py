@@ -9,6 +9,7 @@ from functools import cached_property
 from typing import ClassVar, Final, Literal, NamedTuple
 
 from odradek.sql.errors import LimitExceeded
+from odradek.sql.formats.spec import FormatSpec
 from odradek.sql.syntax.expressions import Expression, FunctionCall
 from odradek.sql.syntax.formatting import format_expression
 from odradek.sql.types.schema import Column, Schema
@@ -332,6 +333,18 @@ class ResultStep(Step):
         return f"the rows of the result; {self._growth()}"
 
 
+@dataclass(frozen=True)
+class TransactionLog:
+    """The topic with the BEGIN and END records of a view's connector."""
+
+    topic: str
+    format: FormatSpec
+    # By source topic, the table's name in END records.
+    collections: Mapping[str, str]
+    # Older events belong to the backfill, and are not counted.
+    history_ms: int
+
+
 @dataclass(frozen=True, eq=False)
 class ViewPlan:
     """Each step follows its inputs. `columns` are in the order of the SELECT, and `notices` are for the user who creates the view."""
@@ -339,6 +352,8 @@ class ViewPlan:
     steps: Sequence[Step]
     columns: tuple[Column, ...]
     notices: tuple[str, ...] = ()
+    # Set if the view shows only whole transactions.
+    transactions: TransactionLog | None = field(default=None, kw_only=True)
     stored_fingerprint: str | None = field(default=None, kw_only=True)
 
     @property
@@ -352,7 +367,8 @@ class ViewPlan:
 
     @property
     def topics(self) -> tuple[str, ...]:
-        return tuple(dict.fromkeys(step.source.topic for step in self.steps if isinstance(step, ReadStep)))
+        topics = tuple(dict.fromkeys(step.source.topic for step in self.steps if isinstance(step, ReadStep)))
+        return topics if self.transactions is None else (*topics, self.transactions.topic)
 
     @property
     def uses_clock(self) -> bool:
@@ -371,7 +387,7 @@ class ViewPlan:
     def fingerprint(self) -> str:
         if self.stored_fingerprint is not None:
             return self.stored_fingerprint
-        parts: list[object] = [FORMAT_VERSION]
+        parts: list[object] = [FORMAT_VERSION, self.transactions.topic] if self.transactions else [FORMAT_VERSION]
         for step in self.steps:
             parts += [step.id, *step.parameters()]
             for one in step.inputs:
@@ -396,7 +412,11 @@ class ViewPlan:
                     moved = "" if one.is_local else " | repartitioned" if one.key_width else " | sent to one task"
                     yield from lines(producer, depth + 1 + bool(conditions), moved)
 
-        return "".join(lines(self.steps[-1], 0, ""))
+        tree = "".join(lines(self.steps[-1], 0, ""))
+        if self.transactions is None:
+            return tree
+        stores = "unfinished transactions, and the ids of recent ones"
+        return f" > [ TRANSACTIONS ] whole and in commit order, from topic {self.transactions.topic} | stores: {stores}\n{tree}"
 
 
 def _listed(expressions: Iterable[Expression]) -> str:

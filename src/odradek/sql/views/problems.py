@@ -28,6 +28,9 @@ _CLOCK_AHEAD: Final = "view:clock-ahead"
 _CLOCK_AHEAD_MS_MAX: Final = 30_000
 # 1 if a compute task has stored work, and otherwise 0.
 PENDING: Final = "view:pending"
+# In a view with whole transactions: the repartition offset of the oldest queued record, and the start of a name that ends with a warning.
+_QUEUED_FROM: Final = "view:queued"
+_WAITING: Final = "view:waiting "
 # Starts the name of a difference from a source table. The step, the table, the cause and the column follow, each after a NUL.
 _DIFFERENCE: Final = "view:differs"
 # Brokers limit the size of the metadata. Beyond this much for all differences, a table gets one entry without names.
@@ -63,15 +66,25 @@ def warnings_of(metadata: Iterable[str]) -> list[str]:
     """Return a view's warnings, given the metadata of all its committed offsets."""
     counts = total_counts(metadata)
     found = [f"{what}: {counts[name]:,}. {hint}" for name, (what, hint) in _TEXTS.items() if counts[name] > 0]
+    found += [name.removeprefix(_WAITING) for name in counts if name.startswith(_WAITING)]
     for name in sorted(one for one in counts if one.startswith(_DIFFERENCE)):
         _, _, table, cause, column = name.split("\0", 4)
         found += copy_warnings(table or "Another table", {(Cause(cause), column): counts[name]})
     return found
 
 
-def has_stored_work(metadata: str) -> bool:
-    """Return whether some records before a committed offset have not had their full effect yet."""
-    return bool(decode_offset_metadata(metadata)[1].get(PENDING))
+def has_stored_work(metadata: str, end: int) -> bool:
+    """Return whether some records before `end` have not had their full effect yet, although their offsets are committed."""
+    values = decode_offset_metadata(metadata)[1]
+    return bool(values.get(PENDING)) or values.get(_QUEUED_FROM, end) < end
+
+
+def note_waiting(context: TaskContext, queued_from: int | None, warning: str) -> None:
+    values = context.offset_metadata
+    wanted = ({} if queued_from is None else {_QUEUED_FROM: queued_from}) | ({_WAITING + warning: 1} if warning else {})
+    for name in [name for name in values if name.startswith((_QUEUED_FROM, _WAITING)) and name not in wanted]:
+        del values[name]
+    values.update(wanted)
 
 
 def note_clocks(clocks_ms: Sequence[int], context: TaskContext) -> None:

@@ -113,7 +113,6 @@ class TableReader(Reader):
         self._versions = {}
 
 
-@final
 class ChangeTableReader(Reader):
     """Like `TableReader`, for a Debezium table. After each batch, it sends the table versions that it has seen to all tasks."""
 

@@ -24,6 +24,12 @@ class TaskSection(IntEnum):
     SOURCE_STARTS = 2
     PIECES = 10
     OVERSIZED_ROWS = 11
+    SEQUENCER = 12
+    QUEUED = 13
+    FINISHED = 14
+    FINISHED_ORDER = 15
+    GATE = 16
+    HELD_ROWS = 17
 
 
 @final

@@ -88,6 +88,7 @@ CLASSES: Final[Mapping[str, type]] = {
     "WindowStep": plan.WindowStep,
     "ClockStep": plan.ClockStep,
     "ResultStep": plan.ResultStep,
+    "TransactionLog": plan.TransactionLog,
     "ViewPlan": ViewPlan,
 }
 _NAMES: Final = {cls: name for name, cls in CLASSES.items()}

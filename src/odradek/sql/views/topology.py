@@ -18,9 +18,11 @@ from odradek.sql.views.plan import ReadStep, ViewPlan
 from odradek.sql.views.publisher import ROWS, Publisher
 from odradek.sql.views.reader import open_reader
 from odradek.sql.views.state import ViewStateSpec
+from odradek.sql.views.transactions.readers import open_readers
 from odradek.streams import Serde, Streams
 from odradek.streams.processors.node import NodeContext, Process
 from odradek.streams.records import RawRecord
+from odradek.streams.runtime.record_writer import LONG_TRANSACTION_MS
 from odradek.streams.serdes.primitives import BYTES
 from odradek.streams.stores.key_value import KeyValueSpec
 from odradek.streams.topology.nodes import ProcessorNode, SinkNode, SourceNode
@@ -34,6 +36,8 @@ DEFAULT_SETTINGS: Final = {
 }
 # Skipping a batch or a repartition record would leave wrong weights for good.
 _HANDLERS: Final = {f"{kind}.exception.handler": "fail" for kind in ("deserialization", "processing", "production")}
+# Fences do not reach another process, and a worker does not poll while it publishes a large result.
+_WHOLE_TRANSACTIONS: Final = {"num.stream.threads": 1, "max.poll.interval.ms": LONG_TRANSACTION_MS}
 _STATE: Final = "state"
 
 
@@ -83,7 +87,9 @@ def build_view(
     topology.add_store(
         ViewStateSpec(name=_STATE, key_serde=BYTES, value_serde=BYTES, is_queryable=False, record_bytes_max=lambda: view.limits.state)
     )
-    topology.add_store(KeyValueSpec(name=ROWS, key_serde=keys, value_serde=values, caching=True))
+    topology.add_store(
+        KeyValueSpec(name=ROWS, key_serde=keys, value_serde=values, caching=True, has_snapshots=plan.transactions is not None)
+    )
 
     read = [step.source for step in plan.steps if isinstance(step, ReadStep)]
     tables = {one.topic for one in read if one.key is not None and WINDOW_COLUMNS[0].name not in one.key}
@@ -102,12 +108,14 @@ def build_view(
     output = staging_topic or sink.topic
     add("Compute", TOPIC, partial(_computing, view, sink, output), [_STATE, ROWS], [TOPIC, output])
     table = TableAccess(ROWS, None, keys, (*sink.schema.keys, *sink.schema.values), ())
-    return RunnableView(_Application(topology, {**DEFAULT_SETTINGS, **streams_settings, **_HANDLERS}), table, view)
+    settings = {**DEFAULT_SETTINGS, **streams_settings, **_HANDLERS, **(_WHOLE_TRANSACTIONS if plan.transactions else {})}
+    return RunnableView(_Application(topology, settings), table, view)
 
 
 def _reading(view: View, topic: str, node: NodeContext) -> Process:
     steps = [step for step in view.plan.steps if isinstance(step, ReadStep) and step.source.topic == topic]
-    readers = [open_reader(view, step, node) for step in steps]
+    log = view.plan.transactions
+    readers = open_readers(view, steps, node, log) if log else [open_reader(view, step, node) for step in steps]
 
     def process(key: None, records: Iterator[RawRecord]) -> None:
         batch = list(records)

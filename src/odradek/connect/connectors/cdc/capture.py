@@ -64,6 +64,8 @@ class Capture(ABC):
         self._selection, self._windows = selection, Windows(settings, selection, chunks)
         # The source sets these.
         self.starts_with_snapshot = False
+        # Whether the last poll read from a snapshot.
+        self.is_snapshotting = False
         self.connection_count = 0
         # What the log has shown since the last poll: why tables need a repair, and the versions of the tables that have changes.
         self.reasons: dict[str, str] = {}

@@ -22,13 +22,17 @@ _VALUE: Final = struct_of(
 )  # fmt: skip
 
 
+def transaction_topic(settings: CdcSettings) -> str:
+    return topic_name(f"{settings.topic_prefix}{settings.topic_delimiter}{settings.topic_transaction}")
+
+
 @final
 class Transaction:
     """It must also be given the events that were delivered before a restart."""
 
     def __init__(self, settings: CdcSettings, transaction_id: str, time_ms: int) -> None:
         self.id, self._time_ms = transaction_id, time_ms
-        self._topic = topic_name(f"{settings.topic_prefix}{settings.topic_delimiter}{settings.topic_transaction}")
+        self._topic = transaction_topic(settings)
         self._counts: dict[str, int] = {}
         self._total = 0
 
@@ -51,4 +55,5 @@ class Transaction:
 
     def _boundary(self, status: str, event_id: str, count: int | None = None, tables: list[Any] | None = None) -> ConnectRecord:
         value = {"status": status, "id": event_id, "event_count": count, "data_collections": tables, "ts_ms": self._time_ms}
-        return ConnectRecord(self._topic, value, {"id": event_id}, key_schema=_KEY, value_schema=_VALUE)
+        # Only one partition preserves the order of the commits.
+        return ConnectRecord(self._topic, value, {"id": event_id}, partition=0, key_schema=_KEY, value_schema=_VALUE)

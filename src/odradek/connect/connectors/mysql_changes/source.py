@@ -165,7 +165,8 @@ class MySqlChanges(CdcSource[MySqlSettings]):
 
     async def poll(self) -> Sequence[ConnectRecord]:
         """The snapshot's rows, and then changes. A dry run reads no changes."""
-        if not self._offset or self._offset.get("snapshot"):
+        self.capture.is_snapshotting = bool(not self._offset or self._offset.get("snapshot"))
+        if self.capture.is_snapshotting:
             records = await self._in_thread(self._snapshot_batch)
         elif self.is_dry_run:
             # The server disconnects a running connector that has the same database.server.id, and signals would write to the signal table.

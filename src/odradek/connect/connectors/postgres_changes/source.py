@@ -308,6 +308,7 @@ class PostgresChanges(CdcSource[ChangesSettings]):
     async def poll(self) -> Sequence[ConnectRecord]:
         """The snapshot's rows, and then changes. A dry run has no slot, so it reads no changes."""
         self._idle_offset, records = None, []
+        self.capture.is_snapshotting = self._needs_snapshot
         try:
             if self._needs_snapshot:
                 is_first = not self._reached

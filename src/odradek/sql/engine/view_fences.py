@@ -1,0 +1,63 @@
+"""Answers the fences of a view with whole transactions. Committed offsets cover the reader tasks of all servers."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Sequence
+from typing import Final, final
+
+from odradek.base.backoff import Backoff
+from odradek.changes.transactions import is_unsettled
+from odradek.client import ClientError, TopicPartition
+from odradek.client.history.source_status import read_reasons
+from odradek.sql.engine.cluster import Cluster
+from odradek.sql.views.exchange import TOPIC
+from odradek.sql.views.plan import TransactionLog
+from odradek.sql.views.transactions.fence import Fence
+
+_POLL_S: Final = Backoff(0.05, 1.0)
+
+
+@final
+class ViewFences:
+    def __init__(self, cluster: Cluster, application_id: str, log: TransactionLog) -> None:
+        self._cluster, self._group, self._log = cluster, application_id, log
+        self._loop = asyncio.get_running_loop()
+        self._requests: asyncio.Queue[Fence] = asyncio.Queue()
+
+    def request(self, fence: Fence) -> None:
+        self._loop.call_soon_threadsafe(self._requests.put_nowait, fence)
+
+    async def run(self) -> None:
+        while True:
+            fence, delay_s = await self._requests.get(), 0.0
+            # A second request comes from a restarted task, which has forgotten the first.
+            while fence.ends is None and self._requests.empty():
+                await asyncio.sleep(delay_s)
+                delay_s = _POLL_S.after(delay_s)
+                try:
+                    await self._attempt(fence)
+                except (ClientError, TimeoutError) as error:
+                    fence.obstacle = f"a request to Kafka, which has failed: {str(error) or 'timed out':.200}"
+
+    async def _attempt(self, fence: Fence) -> None:
+        log = self._log
+        if is_unsettled((await read_reasons(self._cluster.admin, [log.topic])).get(log.topic, ""), log.collections):
+            fence.obstacle = "the connector to finish a snapshot or a repair"
+            return
+        fence.obstacle = ""
+        sources = [*log.collections, log.topic]
+        await self._read_to_end(sources)
+        # Meanwhile, compaction may have replaced some of those records with newer ones.
+        ends = await self._read_to_end(sources)
+        await self._read_to_end([f"{self._group}-{TOPIC}"])
+        fence.ends = ends
+
+    async def _read_to_end(self, topics: Sequence[str]) -> dict[TopicPartition, int]:
+        cluster, delay_s = self._cluster, 0.0
+        ends = await cluster.end_offsets(await cluster.partitions(topics))
+        while True:
+            starts, committed = await cluster.start_offsets(ends), await cluster.committed_offsets(self._group)
+            if all(max(committed.get(partition, 0), starts[partition]) >= end for partition, end in ends.items()):
+                return ends
+            await asyncio.sleep(delay_s := _POLL_S.after(delay_s))

@@ -1,0 +1,61 @@
+"""What the readers of a view with whole transactions send to its sequencer. The fields are part of the stored format."""
+
+from __future__ import annotations
+
+from typing import Any, Final, NamedTuple
+
+# The input that these items are addressed to. Boundaries name the result step, and events their table step.
+SEQUENCED: Final = -1
+
+# The kinds of event.
+CHANGE: Final = 0
+TOMBSTONE: Final = 1
+# A row of a snapshot or a repair that does not show whether more follow, and one that does.
+COPIED: Final = 2
+SNAPSHOT: Final = 3
+LAST_OF_TABLE: Final = 4
+LAST_OF_SNAPSHOT: Final = 5
+
+
+class Event(NamedTuple):
+    """`key` and `version` are an item of the table step. `written_ms` is the record's timestamp, and `source_ms` the database's."""
+
+    offset: int
+    written_ms: int
+    kind: int
+    transaction: str | None
+    lsn: int
+    order: int
+    source_ms: int
+    key: bytes
+    version: Any
+
+
+class Events(NamedTuple):
+    """Consecutive events of one partition, and the text of their table versions."""
+
+    partition: int
+    versions: str
+    events: list[Event]
+
+
+class Boundary(NamedTuple):
+    """A BEGIN record, which has no `counts`, or an END record with the number of events for each table step that has any."""
+
+    offset: int
+    written_ms: int
+    transaction: str
+    source_ms: int
+    counts: dict[int, int] | None
+    is_unsettled: bool
+
+
+class Commit(NamedTuple):
+    """An END record that waits for its events. If records are missing before it, `gap_ms` is the timestamp after that gap."""
+
+    transaction: str
+    begin_ms: int
+    source_ms: int
+    counts: dict[int, int]
+    is_unsettled: bool
+    gap_ms: int | None

@@ -1,0 +1,130 @@
+"""The reader tasks of a view with whole transactions. They pass on every record in order, without combining any."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Any, Final, final
+
+from odradek.changes.reader import REPAIR_HEADER
+from odradek.changes.transactions import UNSETTLED_HEADER, collection_of, is_unsettled, transaction_id
+from odradek.sql.catalog.model import Source
+from odradek.sql.errors import FormatError
+from odradek.sql.views.encoding import pack
+from odradek.sql.views.exchange import Exchange, View
+from odradek.sql.views.operators.base import chunks
+from odradek.sql.views.plan import ReadStep, TransactionLog
+from odradek.sql.views.reader import ChangeTableReader, Reader
+from odradek.sql.views.transactions import items
+from odradek.sql.views.transactions.discovery import ONE_PARTITION
+from odradek.sql.views.transactions.items import SEQUENCED, Boundary, Event, Events
+from odradek.streams.errors import FatalError
+from odradek.streams.processors.node import NodeContext
+from odradek.streams.records import RawRecord
+
+_EVENTS_PER_ITEM: Final = 512
+# A row that is marked as the first can also be the last of its table.
+_SNAPSHOT_PHASES: Final = {"true": items.SNAPSHOT, "last_in_data_collection": items.LAST_OF_TABLE, "last": items.LAST_OF_SNAPSHOT}
+
+
+def open_readers(view: View, steps: Sequence[ReadStep], node: NodeContext, log: TransactionLog) -> Sequence[Reader | BoundaryReader]:
+    """`steps` read the task's topic. The transaction topic has none."""
+    return [EventReader(view, step, node, step.source.definition, log) for step in steps] or [BoundaryReader(view, node, log)]
+
+
+@final
+class EventReader(ChangeTableReader):
+    def __init__(self, view: View, step: ReadStep, node: NodeContext, source: Source, log: TransactionLog) -> None:
+        super().__init__(view, step, node, source)
+        self._collection, self._history_ms = log.collections[source.topic], log.history_ms
+        self._events: list[Event] = []
+
+    def _read(self, records: Iterable[RawRecord]) -> None:
+        for record in records:
+            try:
+                key, row, (timestamp_ms, position, partition, offset), tag = self._rows.read(record)
+                origin = self._origin(record, self._rows.event)
+            except FormatError as error:
+                self._skip(record, error)
+                continue
+            version = timestamp_ms, partition, b"" if row is None else pack(self._pick(row)), position, tag
+            self._events.append(Event(offset, timestamp_ms, *origin, pack(key if isinstance(key, bytes) else self._key_of(key)), version))
+
+    def _origin(self, record: RawRecord, event: Any) -> tuple[int, str | None, int, int, int]:
+        """Return the fields of an `Event` from `kind` to `source_ms`."""
+        if event is None:
+            return items.TOMBSTONE, None, 0, 0, 0
+        source, block = event.get("source") or {}, event.get("transaction")
+        try:
+            if not block:
+                return _kind_outside_transaction(record, event["op"], source), None, 0, 0, 0
+            if (collection := collection_of(source)) != self._collection and record.timestamp_ms > self._history_ms:
+                raise FatalError(
+                    f"the topic {record.topic} has an event of {collection}, but the view counts those of {self._collection}; "
+                    "give each table its own topic, and create the view again"
+                )
+            lsn, source_ms = int(source.get("lsn") or 0), int(source.get("ts_ms") or 0)
+            return items.CHANGE, transaction_id(block["id"]), lsn, int(block["total_order"]), source_ms
+        except (AttributeError, KeyError, TypeError, ValueError) as error:
+            raise FormatError(f"The event has invalid transaction metadata: {error!r}") from None
+
+    def _send(self) -> None:
+        self._view.counts[self._step.id] += len(self._events)
+        seen = self._rows.events.take_versions()
+        seen.limit()
+        for part in chunks(self._events, _EVENTS_PER_ITEM):
+            self._exchange.send(0, self._table, SEQUENCED, [Events(self._context.partition, seen.text, part)])
+        self._events = []
+
+
+def _kind_outside_transaction(record: RawRecord, operation: str, source: Mapping[str, Any]) -> int:
+    if operation != "r":
+        return items.COPIED if any(header.key == REPAIR_HEADER for header in record.headers) else items.CHANGE
+    # The legacy record format has no sequence, and does not mark the last rows. Its source reports the end in its status.
+    return _SNAPSHOT_PHASES.get(str(source.get("snapshot")), items.COPIED) if "sequence" in source else items.COPIED
+
+
+@final
+class BoundaryReader:
+    """Reads the transaction topic. Skipping one of its records could stall the view for good, so an invalid one fails it."""
+
+    def __init__(self, view: View, node: NodeContext, log: TransactionLog) -> None:
+        self._log, self._result = log, view.plan.steps[-1]
+        self._exchange = Exchange(view, node, is_reader=True)
+        self._decode = view.env.formats.part_reader(log.format, log.topic, False)
+        reads = (step for step in view.plan.steps if isinstance(step, ReadStep))
+        # A table step follows the step that reads its topic.
+        self._collections = {step.number + 1: log.collections[step.source.topic] for step in reads}
+
+    def process(self, records: Sequence[RawRecord]) -> None:
+        if boundaries := list(filter(None, map(self._boundary, records))):
+            self._exchange.send(0, self._result, SEQUENCED, boundaries)
+
+    def flush(self) -> None:
+        """Nothing is buffered."""
+
+    def _boundary(self, record: RawRecord) -> Boundary | None:
+        is_history = record.timestamp_ms <= self._log.history_ms
+        if record.partition == 0:
+            try:
+                return self._parsed(record, is_history=is_history)
+            except (FormatError, AttributeError, KeyError, TypeError, ValueError) as error:
+                problem = (
+                    f"offset {record.offset} of {record.topic} is not a BEGIN or END record ({error}). Let only the connector write there."
+                )
+        else:
+            problem = (
+                f"partition {record.partition} of {record.topic} has a new record, so the order of commits is unknown. {ONE_PARTITION}"
+            )
+        if not is_history:
+            raise FatalError(f"{problem} Then create the view again.")
+        return None
+
+    def _parsed(self, record: RawRecord, *, is_history: bool) -> Boundary:
+        _, value = self._decode(record.value or b"", record.headers)
+        counts = None
+        if value["status"] != "BEGIN":
+            listed = {one["data_collection"]: int(one["event_count"]) for one in value["data_collections"] or ()}
+            counts = {step: 0 if is_history else listed[name] for step, name in self._collections.items() if name in listed}
+        marks = (header.value.decode() for header in record.headers if header.key == UNSETTLED_HEADER and header.value)
+        is_held = any(is_unsettled(text.strip('"'), self._log.collections) for text in marks)
+        return Boundary(record.offset, record.timestamp_ms, transaction_id(value["id"]), int(value.get("ts_ms") or 0), counts, is_held)
