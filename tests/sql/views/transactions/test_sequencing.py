@@ -1,0 +1,145 @@
+"""A view with whole transactions publishes only results of commits, whatever the order and the losses of its input."""
+
+import os
+import random
+
+import pytest
+
+from odradek.changes.transactions import UNSETTLED_HEADER, unsettled_text
+from odradek.client import Header, TopicPartition
+from odradek.sql.views import scheduling
+from odradek.sql.views.transactions import gate, queues, sequencer
+from tests.sampling import random_seed
+from tests.sql.views.transactions import workload
+from tests.sql.views.transactions.simulation import LOG, PARTITIONS, Simulation, capture
+
+HISTORIES = int(os.environ.get("HISTORIES", "4"))
+TOTAL = "SELECT COUNT(*) AS n, SUM(x) AS x FROM accounts"
+RAISE = ["UPDATE accounts SET x = x + 1 WHERE id < 3"]
+CAUGHT_UP = (True, [])
+
+
+def play(seed, faults):
+    rng = random.Random(seed)
+    query = workload.query(rng)
+    results, (snapshot, *batches) = capture(query, [workload.transaction(rng) for _ in range(25)], is_postgres=seed % 2)
+    records = snapshot + [record for batch in batches for record in batch]
+    position = rng.choice([len(snapshot), rng.randrange(len(snapshot), len(records))])
+    last_boundary = max((index for index in range(position) if records[index][0] == LOG), default=0)
+    view = Simulation(query, rng, history_ms=rng.randint(0, last_boundary * 2_000))
+    view.write(records[:position])
+    stored = position
+    while position < len(records):
+        sent = records[position : position + rng.randint(1, 20)]
+        position += len(sent)
+        if "kills" in faults and rng.random() < 0.2:
+            # Only some partitions get their last records, and the connector continues at an earlier offset.
+            reached = {(topic, one) for topic in (LOG, *workload.TABLES) for one in range(PARTITIONS) if rng.random() < 0.6}
+            position = stored = rng.randint(stored, position - len(sent))
+            view.write(record for record in sent if (record[0], record[1] % PARTITIONS) in reached)
+            view.settle()
+        else:
+            view.write(sent)
+        if "markers" in faults:
+            view.write_markers()
+        if "compaction" in faults and rng.random() < 0.2:
+            view.compact()
+        if "retention" in faults and rng.random() < 0.1:
+            del view.logs[TopicPartition(LOG, 0)][:-1]
+        for _ in range(rng.choice([0, 5, 40])):
+            view.step(rng.choice([1, 3, None]), restarts=rng.random() < 0.03)
+    assert view.settle() == CAUGHT_UP, seed
+    workload.check_order(view.results, results, f"seed {seed}, {query}")
+
+
+@pytest.mark.parametrize("has_small_batches", [False, True])
+@pytest.mark.parametrize("faults", ["none", "kills", "compaction", "retention", "markers compaction retention"])
+def test_view_publishes_only_results_of_commits_in_order(faults, has_small_batches, monkeypatch):
+    if has_small_batches:
+        monkeypatch.setattr(scheduling, "ROWS_PER_RUN", 3)
+        monkeypatch.setattr(sequencer, "BATCH_EVENTS", 4)
+        monkeypatch.setattr(gate, "STEP_BYTES", 1)
+    for seed in range(random_seed(), random_seed() + HISTORIES):
+        play(seed, faults)
+
+
+def started(count=2):
+    results, (snapshot, *batches) = capture(TOTAL, [RAISE] * count)
+    view = Simulation(TOTAL, random.Random(0))
+    view.write(snapshot)
+    assert view.settle() == CAUGHT_UP
+    return view, results, batches
+
+
+@pytest.mark.parametrize(
+    ("withheld", "awaited"), [(2, "events of the transaction 1 in accounts"), (4, "the END record of the transaction 1")]
+)
+def test_view_names_the_record_that_it_waits_for(withheld, awaited):
+    view, results, (batch,) = started(1)
+    view.write(batch[:withheld] + batch[withheld + 1 :])
+    is_refreshed, (warning,) = view.settle()
+    assert (is_refreshed, view.results) == (False, results[:1])
+    assert warning.startswith(f"The view shows an earlier commit of the database. It waits for {awaited}.")
+    view.write([batch[withheld]])
+    assert (view.settle(), view.results) == (CAUGHT_UP, results)
+
+
+def test_view_is_empty_until_the_snapshot_ends():
+    results, (snapshot,) = capture(TOTAL, [])
+    view = Simulation(TOTAL, random.Random(0))
+    view.write(snapshot[:10])
+    warning = "The view is empty until it reaches a commit of the database. It waits for the connector to finish its snapshot."
+    assert (view.settle(), view.results) == ((False, [warning]), [])
+    view.write(snapshot[10:])
+    assert (view.settle(), view.results) == (CAUGHT_UP, results)
+
+
+@pytest.mark.parametrize(("repaired", "shown"), [("accounts", 2), ("notes", 3)])
+def test_view_keeps_its_result_while_one_of_its_tables_is_repaired(repaired, shown):
+    view, results, (first, second) = started()
+    view.write(first)
+    view.settle()
+    view.is_unsettled = True
+    view.write(second, [Header(UNSETTLED_HEADER, unsettled_text([repaired]).encode())])
+    view.settle()
+    assert view.results == results[:shown]
+    view.is_unsettled = False
+    assert (view.settle(), view.results) == (CAUGHT_UP, results)
+
+
+def test_view_continues_when_a_snapshot_follows_an_unfinished_transaction():
+    view, results, (first, _) = started()
+    view.write(first[:3])
+    view.settle()
+    view.write(capture(TOTAL, [])[1][0])
+    assert view.settle() == CAUGHT_UP
+    workload.check_order(view.results, results[:1], TOTAL)
+
+
+def test_view_warns_when_the_connector_stops_writing_metadata():
+    view, results, (batch,) = started(1)
+    view.write((topic, key, value | {"transaction": None}) for topic, key, value in batch[1:-1])
+    is_refreshed, (warning,) = view.settle()
+    assert (is_refreshed, view.results) == (True, results)
+    assert warning.startswith("The newest changes have no transaction metadata")
+
+
+def test_transaction_id_can_be_used_again_after_a_restore():
+    view, results, batches = started()
+    for batch in batches:
+        for _, _, value in batch:
+            value.get("transaction", value)["id"] = "7:1"
+        view.write(batch)
+        assert view.settle() == CAUGHT_UP
+    assert view.results == results
+
+
+def test_state_does_not_grow_with_the_number_of_transactions(monkeypatch):
+    monkeypatch.setattr(queues, "REMEMBERED_TRANSACTIONS", 3)
+    (view, _, batches), sizes = started(20), []
+    for batch in batches:
+        view.write(batch)
+        view.settle()
+        state = {record.key: record.value for record in view.logs[TopicPartition("v-state-changelog", 0)]}
+        sizes.append(sum(value is not None for value in state.values()))
+    assert sizes[-1] == sizes[9]
