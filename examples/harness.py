@@ -28,14 +28,14 @@ class Cluster:
     def __init__(self, process, directory):
         self.process = process
         self.directory = directory
-        self.bootstrap = self._printed_address("Kafka clients at")
+        self.bootstrap = self.printed_address("Kafka clients at")
         properties = directory / "data.security" / "client.properties"
         lines = properties.read_text().splitlines() if properties.exists() else []
         pairs = (line.split("=", 1) for line in lines if "=" in line and not line.startswith("#"))
         self.settings = {name: value.replace("\\n", "\n") for name, value in pairs}
         self.run("context", "add", "recipe", "-b", self.bootstrap, *(["--config", properties] if lines else []))
 
-    def _printed_address(self, text):
+    def printed_address(self, text):
         for line in self.process.stdout:
             if found := re.search(rf"{text} (\S+)", line):
                 return found[1]
@@ -51,7 +51,7 @@ class Cluster:
         """Create a connector. The cluster needs `--connect-port 0`, and this can be called once."""
         file = self.directory / f"{name}.json"
         file.write_text(json.dumps(config))
-        self.run("connect", "create", file, "--url", self._printed_address("moves data at"))
+        self.run("connect", "create", file, "--url", self.printed_address("moves data at"))
 
     def produce(self, topic, orders):
         with Producer(self.bootstrap, self.settings) as producer:

@@ -295,11 +295,11 @@ class Backend:
                 return Answer(tag="SHOW", columns=(Column(name, STRING),), rows=[(self.settings.get(name),)])
             case SetSetting("all", None):
                 self.settings.reset(with_properties=self.settings.dialect.is_standard)
-                return Answer(tag="SET")
-            case SetSetting(name, value, is_local):
+                return Answer(tag="RESET")
+            case SetSetting(name, value, is_local, tag):
                 self.settings.set(name, value, is_local=is_local)
                 is_lost = is_local and not self.transactions.is_in_block
-                return Answer(tag="SET", warnings=["SET LOCAL can only be used in transaction blocks"] * is_lost)
+                return Answer(tag=tag, warnings=["SET LOCAL can only be used in transaction blocks"] * is_lost)
             case TransactionCommand():
                 if command.tag in ("COMMIT", "ROLLBACK") and command.savepoint is None:
                     await self.close_portals(keep_held=True)

@@ -95,6 +95,7 @@ class SetSetting:
     name: str
     value: str | None
     is_local: bool = False
+    tag: str = "SET"
 
 
 @dataclass(frozen=True, slots=True)
@@ -203,16 +204,25 @@ def _query(piece: StatementText, tokens: Sequence[Token], database: str) -> Engi
 
 
 def _unqualified(piece: StatementText, database: str) -> EngineCommand:
-    """Replace `database.public.` and `public.` with spaces, so that positions stay."""
-    tokens = list(scan(piece.text)) if "public" in piece.text.lower() else []
+    """Replace `database.public.` and `public.` with spaces, so that positions stay. A name that a CTE could hide keeps its schema."""
+    if "public" not in piece.text.lower():
+        return EngineCommand(piece, frozenset())
+    tokens = [token for token in scan(piece.text) if token.kind != "comment"]
+    triples = zip(tokens, tokens[1:], tokens[2:], strict=False)
+    common_tables = {
+        name_of(name).upper() for before, name, after in triples if before.key in ("WITH", "RECURSIVE", ",") and after.key in ("AS", "(")
+    }
     characters, qualified = list(piece.text), set()
-    for index, token in enumerate(tokens[:-2]):
+    for index, token in enumerate(tokens[:-3]):
         if token.kind in ("word", "quoted") and name_of(token) == "public" and tokens[index + 1].key == ".":
             first, name = tokens[index - 2] if tokens[index - 1].key == "." else token, tokens[index + 2]
             if first is not token and name_of(first) != database:
                 hint = f'This connection\'s database is "{database}". Quote the whole name of a topic that has dots.'
                 raise PostgresError(NOT_SUPPORTED, f"cross-database references are not implemented: {name_of(first)}", hint=hint)
             characters[first.start : name.start] = re.sub(".", " ", piece.text[first.start : name.start])
+            before = tokens[index - (1 if first is token else 3)]
+            if name_of(name).upper() in common_tables and before.key in ("FROM", "JOIN", ",", "(") and tokens[index + 3].key != ".":
+                characters[first.start] = "public." if first is token else "standard.public."
             qualified.add(name_of(name).upper())
     return EngineCommand(piece._replace(text="".join(characters)), frozenset(qualified))
 
@@ -231,7 +241,7 @@ def _reads_catalog(tokens: Sequence[Token]) -> bool:
 
 
 def _for_ksqldb(text: str) -> str:
-    """Drop `pg_catalog.`, read "lower case" as the unquoted name, and decode E'' strings. Positions stay where possible."""
+    """Drop the schema from names, read "lower case" as the unquoted name, and decode E'' strings. Positions stay where possible."""
     tokens = list(scan(text))
     pieces: list[str] = []
     copied = 0
@@ -239,7 +249,12 @@ def _for_ksqldb(text: str) -> str:
         if token.start < copied:
             continue
         end = token.start + len(token.text)
-        if following.key == "." and token.kind in ("word", "quoted") and name_of(token) == "pg_catalog":
+        if (
+            following.key == "."
+            and token.kind in ("word", "quoted")
+            and name_of(token) in ("public", "pg_catalog")
+            and text[token.start - 1] != "."
+        ):
             end = following.start + 1
             replacement = " " * (end - token.start)
         elif token.text.startswith('"') and token.kind == "quoted" and token.text == token.text.lower():
@@ -297,7 +312,7 @@ def _set(tokens: Sequence[Token]) -> SetSetting:
         raise PostgresError(SYNTAX_ERROR, "expected SET name = value")
     is_default = is_reset or [token.key for token in value_tokens] in (["DEFAULT"], ["LOCAL"])
     value = None if is_default else "".join(", " if token.key == "," else name_of(token) for token in value_tokens)
-    return SetSetting(_SETTING_BY_PHRASE.get(name, name), value, tokens[1].key == "LOCAL")
+    return SetSetting(_SETTING_BY_PHRASE.get(name, name), value, tokens[1].key == "LOCAL", tokens[0].key)
 
 
 def _part(piece: StatementText, tokens: Sequence[Token], database: str) -> EngineCommand | CatalogQuery:

@@ -38,6 +38,7 @@ class Transactions:
         self._warn = warn
         self._marks: list[_Mark] = []
         self._failure: str | None = None
+        self._committed_settings = settings.saved()
         # The changes that cannot be undone: their number, and the latest ones.
         self._change_count = 0
         self._changes: list[str] = []
@@ -76,6 +77,8 @@ class Transactions:
             self._failure = self._failure or str(error)
             return
         self.rows.discard()
+        if self._settings.dialect.is_standard:
+            self._settings.restore(self._committed_settings)
         if not self._marks and (remaining := self._remaining(0)):
             error.detail = f"Earlier changes of this request remain: {remaining}."
 
@@ -150,4 +153,5 @@ class Transactions:
         self.rows.discard()
         self.rows.forget_reads()
         self._settings.end_transaction()
+        self._committed_settings = self._settings.saved()
         self._marks, self._failure, self._change_count, self._changes = [], None, 0, []

@@ -241,12 +241,20 @@ class QueryParser:
             return ast.Subquery(self._parenthesized(), self._alias(), self._column_aliases(), is_lateral, position=position)
         if cursor.at_name() and cursor.peek(1).key == "(":
             return self._table_function()
+        if self._accept_qualifier("standard", "public") or (cursor.is_standard and self._accept_qualifier("public")):
+            return ast.SourceRef(cursor.name(), self._alias(), schema="", position=position)
         token, name, schema = cursor.peek(), cursor.name(), None
         if cursor.accept("."):
             schema, token, name = name, cursor.peek(), cursor.name()
         if cursor.at("-") or cursor.at("."):
             raise cursor.unexpected("Put a name that contains '-' or '.' in backquotes, as in `page-views`.")
         return ast.SourceRef(name, self._alias(), token.text if token.kind == "word" else name, schema, position=position)
+
+    def _accept_qualifier(self, *names: str) -> bool:
+        cursor, expected = self._cursor, [text for name in names for text in (name, ".")]
+        if is_found := all(cursor.peek(ahead).text.strip('"').lower() == text for ahead, text in enumerate(expected)):
+            cursor.index += len(expected)
+        return is_found
 
     def _table_function(self) -> ast.Subquery:
         """Parse a function in FROM as a lateral subquery that selects it."""
