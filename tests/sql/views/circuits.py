@@ -47,13 +47,14 @@ class RunningView:
         environment = Environment(Formats(), Functions(), lambda name: None)
         self.built = build_view(self.plan, sink, partitions, "v", {}, environment, log=self.failures.append)
         self.logs, self.waiting, self.tasks, self.largest_commit = defaultdict(list), defaultdict(list), {}, 0
+        self.now_ms = NOW_MS
         for partition in range(partitions):
             self.restart(REPARTITION, partition)
 
     def restart(self, topic, partition):
         topology, previous = self.built.app.topology(), self.tasks.get((topic, partition))
         (part,) = (one for one in topology.sub_topologies() if topic in one.source_topics)
-        task = self.tasks[topic, partition] = Task(topology, part, partition, TaskEnvironment(now_ms=lambda: NOW_MS))
+        task = self.tasks[topic, partition] = Task(topology, part, partition, TaskEnvironment(now_ms=lambda: self.now_ms))
         for store, changelog in part.changelogs.items():
             task.restore(store, [one for one in self.logs[changelog] if one.partition == partition])
         task.context.offset_metadata.update(previous.context.offset_metadata if previous else {})
@@ -71,14 +72,21 @@ class RunningView:
             self.waiting[topic, partition].append(record)
 
     def _commit(self, task):
+        task.punctuate_wall_clock()
         task.flush()
         self.largest_commit = max(self.largest_commit, len(task.context.output))
         for record in task.take_output():
             self._append(*record[:5])
 
-    def step(self, count=None, restarts=False):
+    def at(self, now_ms):
+        self.now_ms = now_ms
+        for task in self.tasks.values():
+            self._commit(task)
+        return self
+
+    def step(self, count=None, restarts=False, only=None):
         """Let one task process records and commit. Return False if none has any."""
-        if not (ready := [one for one, records in self.waiting.items() if records]):
+        if not (ready := [one for one, records in self.waiting.items() if records and only in (None, one[0])]):
             return False
         if (chosen := self.rng.choice(ready)) not in self.tasks or restarts:
             self.restart(*chosen)
