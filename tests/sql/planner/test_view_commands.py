@@ -1,6 +1,7 @@
 """The statements around a materialized view, without a broker."""
 
 import re
+import time
 from pathlib import Path
 
 import pytest
@@ -131,9 +132,10 @@ def test_each_format_keeps_a_null_group_and_the_new_keywords_are_not_reserved(en
 def test_the_examples_of_the_page_pass_and_other_rows_fail(tmp_path):
     page = (Path(__file__).parents[3] / "docs/views.md").read_text(encoding="utf-8")
     script, path = "".join(re.findall(r"^```sql\n(.*?)^```", page, re.MULTILINE | re.DOTALL)), tmp_path / "views.sql"
-    path.write_text(f"{script}--@test: other\n{script.replace('750', '751')}--@test: none\n{script}ASSERT NO ROWS revenue;")
+    changed = script.replace("'DE', 750", "'DE', 751")
+    path.write_text(f"{script}--@test: other\n{changed}--@test: none\n{script}ASSERT NO ROWS revenue;")
 
-    as_printed, other, none = (outcome.failure for outcome in run_file(path))
+    as_printed, other, none = (outcome.failure for outcome in run_file(path, now_ms=time.time_ns() // 1_000_000))
 
     assert as_printed is None
     assert "missing: COUNTRY='DE', CENTS=751\n  extra: COUNTRY='DE', CENTS=750" in other

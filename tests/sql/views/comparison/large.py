@@ -10,6 +10,11 @@ QUERIES = (
     "SELECT owner, COUNT(DISTINCT n) AS c0, SUM(n) AS c1, MAX(n) AS c2 FROM facts GROUP BY owner",
     "SELECT o.n, COUNT(*) AS c0, SUM(f.n) AS c1 FROM facts f LEFT JOIN owners o ON f.owner = o.id GROUP BY 1",
     "SELECT id, n FROM facts QUALIFY RANK() OVER (PARTITION BY owner ORDER BY n DESC) <= 5",
+    "SELECT owner, MEDIAN(n) AS c0, QUANTILE_DISC(n, 0.99) AS c1 FROM facts GROUP BY owner",
+    "SELECT id, SUM(n) OVER (ORDER BY id) AS c0, LAG(n) OVER (ORDER BY id) AS c1 FROM facts",
+    "SELECT id, SUM(n) OVER (PARTITION BY owner) AS c0 FROM facts",
+    "SELECT id % 50 AS c0, ARRAY_AGG(n ORDER BY id) AS c1 FROM facts GROUP BY 1",
+    "SELECT COUNT(*) AS c0, MIN(n) AS c1 FROM facts WHERE n % 10 >= {EXTRACT(EPOCH FROM NOW())~epoch(NOW())} - 1635643791",
 )
 
 
