@@ -4,24 +4,27 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from decimal import Decimal
+from itertools import starmap
 from typing import Final, final
 
 from odradek.sql.adhoc.lowering import lowered
 from odradek.sql.adhoc.program import Sql
 from odradek.sql.adhoc.python_aggregates import PythonAggregate
 from odradek.sql.adhoc.scalars import Scalars
-from odradek.sql.adhoc.text_times import by_time, sortable
-from odradek.sql.duck.storage import DECIMAL_DIGITS_MAX, literal
+from odradek.sql.adhoc.text_times import by_time
+from odradek.sql.duck.storage import DECIMAL_DIGITS_MAX, literal, rows_of, storage_of
 from odradek.sql.errors import SqlError
 from odradek.sql.expressions.checker import Checker
 from odradek.sql.expressions.coercion import widens
+from odradek.sql.expressions.standard_casts import exact_type
 from odradek.sql.functions.accumulator import Accumulator
 from odradek.sql.functions.signatures import FunctionKind
+from odradek.sql.functions.standard.aggregates import SPREADS, mean
 from odradek.sql.syntax.batch_features import BATCH_AGGREGATES
 from odradek.sql.syntax.expressions import ColumnRef, Expression, FunctionCall, Literal
 from odradek.sql.syntax.formatting import format_expression, quoted_if_needed
 from odradek.sql.syntax.queries import AnalyticCall
-from odradek.sql.types.sql_types import BIGINT, DOUBLE, STRING, DecimalType, SqlType
+from odradek.sql.types.sql_types import BIGINT, DOUBLE, STRING, DecimalType, SqlType, has_spellings
 
 _SAME_IN_DUCKDB: Final = {
     **{name: name for name in ("COUNT", "MIN", "MAX", "BOOL_AND", "BOOL_OR", "MEDIAN", "STDDEV_POP", "VAR_POP", "VAR_SAMP", "VARIANCE")},
@@ -113,11 +116,21 @@ class AggregateWriter:
 
     def _native(self, arguments: Sequence[Sql], accumulator: Accumulator) -> str | None:
         call, listed, result = self._call, self._listed(arguments), accumulator.result_type
+        is_standard = self._scalars.program.is_standard
         match call.name, [one.type for one in arguments]:
+            case name, [kind] if has_spellings(kind) and name not in ("COUNT", "LATEST_BY_OFFSET", "EARLIEST_BY_OFFSET"):
+                return None
+            case name, [kind] if is_standard and name in ("SUM", "AVG", *SPREADS) and kind != DOUBLE:
+                return self._exact(arguments[0], result)
+            case "SUM" | "AVG", _ if is_standard:
+                total, largest = self._apply(call.name, listed), self._apply("max", f"abs({arguments[0].text})")
+                return f"CASE WHEN isfinite({largest}) AND NOT isfinite({total}) THEN error('value out of range') ELSE {total} END"
+            case "CORR", _ if is_standard:
+                return self._defined(self._apply("corr", listed), arguments)
             case "MIN" | "MAX", [_] if self._scalars.may_be_time(arguments[0]):
                 return by_time(arguments[0].text, lambda pair: self._apply(call.name, pair))
             case "COUNT", [_] if call.distinct and self._scalars.may_be_time(arguments[0]):
-                return self._apply("count", f"DISTINCT {sortable(arguments[0].text)}")
+                return self._apply("count", f"DISTINCT {self._scalars.comparable(arguments[0])}")
             case name, _ if name in _SAME_IN_DUCKDB:
                 return self._apply(_SAME_IN_DUCKDB[name], listed)
             case "SUM", [DecimalType(precision, scale)]:
@@ -136,17 +149,38 @@ class AggregateWriter:
                 return f"coalesce({self._apply('max', f'{listed}, {k.value}')}, [])"
         return None
 
+    def _exact(self, value: Sql, result: SqlType) -> str | None:
+        """DuckDB adds exact numbers, and Python derives PostgreSQL's result from the sums."""
+        name, listed, exact = self._call.name, self._listed([value]), exact_type(value.type)
+        if exact is None or exact.precision > _SUMMED_DIGITS_MAX:
+            return None
+        if name == "SUM":
+            return f"CAST({self._apply('sum', listed)} AS {storage_of(result).name})"
+        if name != "AVG":
+            return None
+        sums = [Sql(self._apply("sum", listed), DecimalType(DECIMAL_DIGITS_MAX, exact.scale)), Sql(self._apply("count", listed), BIGINT)]
+        return self._scalars.program.call(lambda table: starmap(mean, rows_of(table, [one.type for one in sums])), sums, result).text
+
+    def _defined(self, statistic: str, arguments: Sequence[Sql]) -> str:
+        """An undefined statistic of finite values is NaN in DuckDB, and NULL in PostgreSQL."""
+        are_finite = self._apply("bool_and", f"isfinite({' + '.join(one.text for one in arguments)})")
+        return f"CASE WHEN NOT {are_finite} THEN 'NaN'::DOUBLE WHEN isfinite({statistic}) THEN {statistic} END"
+
     def _batch_aggregate(self) -> Sql:
         call = self._call
         if call.name.startswith(("PERCENTILE", "QUANTILE")):
             return self._percentile()
         if call.name == "MODE" and not call.arguments and len(call.order_by) == 1:
             value = self._scalars.value(call.order_by[0].expression)
+            if has_spellings(value.type):
+                raise SqlError(f"MODE does not support the type {value.type}.", call.position, "Cast the values.")
             return Sql(self._apply("mode", value.text, is_ordered=True), value.type)
         *parameters, result = BATCH_AGGREGATES[call.name]
         arguments = typed_arguments(call, parameters, self._scalars)
         if call.name in ("ARG_MAX", "ARG_MIN", "MAX_BY", "MIN_BY"):
             arguments[1] = Sql(self._scalars.comparable(self._scalars.ordered(call.arguments[1], arguments[1])), arguments[1].type)
+        if call.name.startswith("REGR") and self._scalars.program.is_standard:
+            return Sql(self._defined(self._apply(call.name, self._listed(arguments)), arguments), DOUBLE)
         if call.name == "COUNT_IF":
             return Sql(self._apply("count", self._listed(arguments), where=[arguments[0].text]), BIGINT)
         return Sql(self._apply(call.name, self._listed(arguments), is_ordered=bool(call.order_by)), result or arguments[0].type)
@@ -168,4 +202,8 @@ class AggregateWriter:
                 f"quantile{self._call.name[-5:]}", f"{self._listed([Sql(text, argument.type)])}, {literal(position, DOUBLE)}"
             )
 
-        return by_time(argument.text, of) if self._scalars.may_be_time(argument) else of(argument.text)
+        return (
+            by_time(argument.text, of, lambda one: self._scalars.comparable(Sql(one, argument.type)))
+            if self._scalars.may_be_time(argument)
+            else of(argument.text)
+        )

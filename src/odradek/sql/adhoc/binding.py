@@ -19,7 +19,7 @@ from odradek.sql.syntax.batch_features import BATCH_AGGREGATES
 from odradek.sql.syntax.expressions import ColumnRef, Dereference, Expression, FunctionCall, Literal, rewrite, walk
 from odradek.sql.syntax.queries import AllColumns, AllFields, AnalyticCall, OrderItem, Over, Select
 from odradek.sql.types.schema import Column
-from odradek.sql.types.sql_types import BIGINT, SqlType, StructType
+from odradek.sql.types.sql_types import BIGINT, SqlType, StructType, unfolded
 
 # Finds a column of an enclosing SELECT, or raises UnknownColumn.
 Outer: TypeAlias = Callable[[ColumnRef], Sql] | None
@@ -32,6 +32,7 @@ _WITHOUT_PARENTHESES: Final = ("CURRENT_DATE", "CURRENT_TIME", "CURRENT_TIMESTAM
 class Output(NamedTuple):
     name: str
     expression: Expression
+    label: str | None = None
 
 
 @final
@@ -118,7 +119,7 @@ class Binder:
         numbers = count()
         for item in select.items:
             if isinstance(item, AllColumns):
-                outputs += map(Output._make, self._sources.names.expand(item))
+                outputs += [Output(name, one, self._label(one)) for name, one in self._sources.names.expand(item)]
             elif isinstance(item, AllFields):
                 base = self.bind(item.base)
                 if not isinstance(struct := type_of(base), StructType):
@@ -127,10 +128,14 @@ class Binder:
             else:
                 bound = self.bind(item.expression)
                 name = item.alias or self._natural_name(bound) or self._natural_name(item.expression)
-                outputs.append(Output(name or f"KSQL_COL_{next(numbers)}", bound))
+                outputs.append(Output(name or f"KSQL_COL_{next(numbers)}", bound, item.label if item.alias else self._label(bound)))
         if not outputs:
             raise SqlError("The query selects no column.", select.position)
         self.outputs = outputs
+
+    def _label(self, bound: Expression) -> str | None:
+        column = self._sources.names.column(bound)
+        return None if column is None else column.label
 
     def _natural_name(self, node: Expression) -> str | None:
         if isinstance(node, FunctionCall):
@@ -150,7 +155,8 @@ class Binder:
         if not isinstance(expression, ColumnRef) or expression.source is not None:
             return None
         names = matching(expression.name, (output.name for output in self.outputs))
-        found = {output.expression for output in self.outputs if output.name in names}
+        exact = {output.expression for output in self.outputs if (output.label or unfolded(output.name)) == expression.label}
+        found = exact or {output.expression for output in self.outputs if output.name in names}
         if len(found) > 1:
             raise SqlError(f"Column '{expression.name}' is ambiguous.", expression.position, "Several selected columns have this name.")
         return next(iter(found), None)

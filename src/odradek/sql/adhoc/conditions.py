@@ -18,8 +18,8 @@ from odradek.sql.expressions.checker import type_of
 from odradek.sql.expressions.scope import Scope
 from odradek.sql.functions.iso_time import parse_timestamp
 from odradek.sql.functions.registry import Functions
-from odradek.sql.syntax.expressions import Between, ColumnRef, Comparison, Expression, FunctionCall, InList, Logical, walk
-from odradek.sql.types.sql_types import DATE, INTEGER, TIME
+from odradek.sql.syntax.expressions import Between, Cast, ColumnRef, Comparison, Expression, FunctionCall, InList, Logical, walk
+from odradek.sql.types.sql_types import DATE, INTEGER, TIME, TIMESTAMP, TIMESTAMP_TZ, TIMESTAMP_US, is_standard_only
 
 _MIRRORED: Final = {"=": "=", "<": ">", "<=": ">=", ">": "<", ">=": "<="}
 _LARGEST: Final = (1 << 63) - 1
@@ -135,11 +135,15 @@ def _number(expression: Expression, column: ColumnRef, scope: Scope) -> Any:
     try:
         value = compile_value(expression, scope)(())
         if isinstance(value, str) and column.name == "ROWTIME":
-            return parse_timestamp(value)
+            if scope.functions.dialect.is_standard and "-" not in value[1:]:
+                return None
+            return _number(Cast(expression, TIMESTAMP_TZ), column, scope) if scope.functions.dialect.is_standard else parse_timestamp(value)
         sql_type = type_of(expression, scope)
+        if value is not None and scope.functions.dialect.is_standard and sql_type in (DATE, TIMESTAMP, TIMESTAMP_US, TIMESTAMP_TZ):
+            return Decimal(compile_value(Cast(expression, TIMESTAMP_TZ), scope)(())) / 1000
     except (SqlError, ValueError):
         return None
-    if value is None or sql_type == TIME:
+    if value is None or sql_type == TIME or is_standard_only(sql_type):
         return None
     if sql_type == DATE:
         return value * _DAY_MS

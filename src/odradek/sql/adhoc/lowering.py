@@ -6,8 +6,8 @@ from collections.abc import Callable
 from dataclasses import replace
 from typing import Final, TypeAlias
 
-from odradek.sql.adhoc.names import field_name
-from odradek.sql.errors import SqlError
+from odradek.sql.adhoc.names import UnknownName, field_name
+from odradek.sql.errors import SqlError, nearest
 from odradek.sql.expressions.checker import Checker
 from odradek.sql.expressions.scope import Scope
 from odradek.sql.expressions.time_units import unit_factors
@@ -15,7 +15,7 @@ from odradek.sql.functions.iso_time import sortable_time
 from odradek.sql.syntax import expressions as ast
 from odradek.sql.syntax.expressions import Cast, Comparison, Expression, FunctionCall, Literal
 from odradek.sql.syntax.queries import FieldText
-from odradek.sql.types.sql_types import BIGINT, DATE, DOUBLE, STRING, TIMESTAMP, MapType, SqlType, StructType
+from odradek.sql.types.sql_types import BIGINT, DATE, DOUBLE, STRING, TIMESTAMP, MapType, SqlType, StructType, has_spellings
 
 _TypeOf: TypeAlias = Callable[[Expression], SqlType | None]
 # The positions of the arguments that are times.
@@ -39,10 +39,38 @@ def lowered(expression: Expression, scope: Scope) -> Expression:
         if isinstance(rebuilt, FieldText):
             return _field_text(rebuilt, type_of)
         rebuilt = _in_one_unit(rebuilt, type_of)
+        if scope.functions.dialect.is_standard or (isinstance(rebuilt, Comparison) and type_of(rebuilt) and checker.is_standard(rebuilt)):
+            return _standard(rebuilt, checker, type_of)
         # ksqlDB's rules apply to declared sources, so that a filter selects the same rows as in a persistent query.
         return _with_times(rebuilt, type_of) if scope.standard else rebuilt
 
     return lower(expression)
+
+
+def _standard(node: Expression, checker: Checker, type_of: _TypeOf) -> Expression:
+    """Give both sides of a comparison one type that compares by its stored value, so that a join can evaluate each side alone."""
+    match node:
+        case Comparison(_, left, right) if type_of(node):
+            target = checker.rules.compared_type(left, right)
+            left, right = (one if type_of(one) == target else Cast(one, target, position=one.position) for one in (left, right))
+            if has_spellings(target):
+                left, right = (FunctionCall("SORT_KEY", (one,), position=one.position) for one in (left, right))
+            return replace(node, left=left, right=right)
+        case ast.Arithmetic("->" | "->>" as sign, base, Literal(str(key))):
+            if (struct := _struct_at(base, type_of)) and isinstance(kind := type_of(struct), StructType):
+                if key not in (keys := [kind.key_of(one.name) for one in kind.fields]):
+                    # The sample of a topic may lack the key, so NULL could be wrong.
+                    raise UnknownName(key, f"Could not find the key '{key}'.", node.position, nearest(key, keys))
+                return ast.Arithmetic(sign, struct, node.right, position=node.position)
+    return node
+
+
+def _struct_at(node: Expression, type_of: _TypeOf) -> Expression:
+    """In `a->'b'->>'c'`, the struct `b` need not become JSON."""
+    match node:
+        case ast.Arithmetic("->", base, Literal(key)) if isinstance(kind := type_of(base), StructType):
+            return next((ast.Dereference(base, one.name) for one in kind.fields if kind.key_of(one.name) == key), node)
+    return node
 
 
 def _field_text(node: FieldText, type_of: _TypeOf) -> Expression:

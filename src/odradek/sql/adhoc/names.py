@@ -68,8 +68,9 @@ class Namespace:
         self._replaced: set[Expression] = set()
         self._columns = {ColumnRef(column.name, source.alias): column for source in sources for column in source.columns}
         self._by_folded_name: dict[str, list[ColumnRef]] = {}
-        for reference in self._columns:
-            self._by_folded_name.setdefault(reference.name.upper(), []).append(reference)
+        for reference, column in self._columns.items():
+            for name in {reference.name.upper(), (column.label or reference.name).upper()}:
+                self._by_folded_name.setdefault(name, []).append(reference)
 
     def joined(self, source: NamedColumns, merged: Mapping[str, Expression], equalities: Iterable[Expression]) -> Namespace:
         """Add a source. The `merged` columns replace the sides of `equalities`."""
@@ -95,13 +96,21 @@ class Namespace:
             candidates = [one for one in candidates if one.source in aliases]
         elif (merged := matching(reference.name, self._merged)) and self._replaced.issuperset(candidates):
             return self._merged[merged[0]]
-        found = [one for one in candidates if one.name == reference.name] or candidates
+        exact = [one for one in candidates if self._columns[one].standard_name == reference.label]
+        found = exact or [one for one in candidates if one.name == reference.name] or candidates
         if not found:
+            if reference.label and reference.source is None and (column := self._function_column(reference.name)):
+                return column
             raise self._unknown(reference)
         if len(found) > 1:
             choices = " or ".join(f"`{one.source}`.`{one.name}`" for one in found)
             raise SqlError(f"Column '{reference.name}' is ambiguous.", reference.position, f"Write {choices}.")
         return replace(found[0], position=reference.position)
+
+    def _function_column(self, alias: str) -> ColumnRef | None:
+        """In `FROM jsonb_array_elements(x) AS item`, the alias also names the column `value`."""
+        is_function = any(one.alias == alias and [column.name for column in one.columns] == ["VALUE"] for one in self._sources)
+        return ColumnRef("VALUE", alias) if is_function else None
 
     def field(self, base: Expression, written: Dereference) -> Dereference:
         """Return `base->name`, with the case of the name corrected if the base is a column or one of its fields."""

@@ -37,11 +37,11 @@ from odradek.sql.types.sql_types import (
 )
 
 # Some forms repeat an operand, so nested ones grow exponentially.
-_TEXT_LENGTH_MAX: Final = 50_000
+TEXT_LENGTH_MAX: Final = 50_000
 _INTEGERS: Final = (INTEGER, BIGINT)
 _DAY_PATTERN: Final = r"[1-9]\d{3}-\d\d-\d\d"
 _CLOCK_PATTERN: Final = r"[T ]([01]\d|2[0-3]):[0-5]\d:[0-5]\d(\.\d{1,3})?Z?"
-_PLAIN_NUMBERS: Final[dict[SqlType | None, str]] = {INTEGER: r"-?\d{1,9}", BIGINT: r"-?\d{1,18}", DOUBLE: r"-?\d{1,18}(\.\d{1,18})?"}
+PLAIN_NUMBERS: Final[dict[SqlType | None, str]] = {INTEGER: r"-?\d{1,9}", BIGINT: r"-?\d{1,18}", DOUBLE: r"-?\d{1,18}(\.\d{1,18})?"}
 _CALENDAR_UNITS: Final = ("YEAR", "QUARTER", "MONTH", "WEEK", "DAY", "HOUR", "MINUTE", "SECOND")
 _YEAR_10000_MS: Final = 253_402_300_800_000
 _CASE_FUNCTIONS: Final = {"LCASE": "lower", "LOWER": "lower", "UCASE": "upper", "UPPER": "upper"}
@@ -95,12 +95,14 @@ class NativeWriter:
         if (slot := self._scope.resolve(node)) is not None:
             return self._inputs[slot[0]].text
         if not self._is_constant(node):
+            if self._checker.is_standard(node):
+                raise NotNative
             text = self._operation(node, checked.type, as_test)
         elif is_container(checked.type):
             raise NotNative
         else:
             text = literal(self._constant(node), checked.type)
-        if len(text) > _TEXT_LENGTH_MAX:
+        if len(text) > TEXT_LENGTH_MAX:
             raise NotNative
         return text
 
@@ -202,8 +204,8 @@ class NativeWriter:
         if source == STRING and target in (DATE, TIMESTAMP):
             ms = self._parsed_time(text, _DAY_PATTERN if target == DATE else f"{_DAY_PATTERN}({_CLOCK_PATTERN})?")
             return f"({ms} // {DAY_MS})" if target == DATE else ms
-        if source == STRING and target in _PLAIN_NUMBERS:
-            return self._unless(f"NOT regexp_full_match({text}, '{_PLAIN_NUMBERS[target]}')", f"TRY_CAST({text} AS {stored})")
+        if source == STRING and target in PLAIN_NUMBERS:
+            return self._unless(f"NOT regexp_full_match({text}, '{PLAIN_NUMBERS[target]}')", f"TRY_CAST({text} AS {stored})")
         raise NotNative
 
     def _parsed_time(self, text: str, pattern: str) -> str:

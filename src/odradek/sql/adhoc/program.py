@@ -13,6 +13,7 @@ from odradek.sql.adhoc.conditions import Bounds
 from odradek.sql.adhoc.numeric_text import NumericText
 from odradek.sql.adhoc.run import Run, size_of
 from odradek.sql.adhoc.sources import Source
+from odradek.sql.codegen.writer import failing
 from odradek.sql.duck.jobs import Callback
 from odradek.sql.duck.storage import storage_of
 from odradek.sql.functions.registry import Functions
@@ -51,7 +52,10 @@ class SourceUse:
 class Program:
     def __init__(self, functions: Functions, run: Run) -> None:
         self.functions = functions
+        self.is_standard = functions.dialect.is_standard
         self.run = run
+        self.on_expression_error = failing(run.on_expression_error) if self.is_standard else run.on_expression_error
+        self.sort_keys: dict[Sql, str] = {}
         self.uses: list[SourceUse] = []
         self.callbacks: list[Callback] = []
         self.setup: list[str] = []
@@ -71,7 +75,7 @@ class Program:
     ) -> Sql:
         """Return a call of a Python function, which yields one value for each row of arguments."""
         storage, run = storage_of(result), self.run
-        may_be_large = result is not None and result.base in ("STRING", "BYTES", "ARRAY", "MAP", "STRUCT")
+        may_be_large = result is not None and result.base in ("STRING", "BYTES", "JSON", "JSONB", "ARRAY", "MAP", "STRUCT")
 
         def evaluate(table: pa.Table) -> pa.Array:
             values, size_bytes = [], 0

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Final, final
@@ -13,14 +14,15 @@ from odradek.sql.adhoc.program import Program, SourceUse, Sql, Translated
 from odradek.sql.adhoc.scalars import Scalars
 from odradek.sql.adhoc.select import SelectTranslator, final_clauses
 from odradek.sql.adhoc.sources import Sources
-from odradek.sql.adhoc.text_times import set_operation, sortable
+from odradek.sql.adhoc.text_times import set_operation
 from odradek.sql.errors import LimitExceeded, SqlError, nearest
-from odradek.sql.expressions.coercion import common_type
-from odradek.sql.syntax.expressions import ColumnRef, Expression
+from odradek.sql.expressions.coercion import unified_type
+from odradek.sql.functions.registry import Functions
+from odradek.sql.syntax.expressions import ColumnRef, Expression, FunctionCall
 from odradek.sql.syntax.parameters import nodes_of
 from odradek.sql.syntax.queries import AllColumns, CommonTable, Join, Query, Relation, Select, SourceRef, Subquery, Union
 from odradek.sql.types.schema import Column
-from odradek.sql.types.sql_types import STRING, SqlType
+from odradek.sql.types.sql_types import STRING, SqlType, has_spellings, unfolded
 
 # The most SELECTs and sources in a query. CTEs that each use the previous one twice would otherwise double it at every level.
 PARTS_MAX: Final = 500
@@ -60,6 +62,8 @@ class _Translator:
             if cte.name in defined:
                 raise SqlError(f"WITH defines `{cte.name}` twice.", cte.position)
             defined.add(cte.name)
+            if self._program.is_standard:
+                _check_single_evaluation(cte, query)
             ctes = {**ctes, cte.name: _Cte(cte, ctes, outer)}
         result = self._union(query, ctes, outer) if isinstance(query, Union) else self._select(query, ctes, outer)
         if len(result.text) > TEXT_LENGTH_MAX:
@@ -98,7 +102,11 @@ class _Translator:
         if len(relation.columns) > len(inner.columns):
             raise SqlError(f"`{alias}` has {len(relation.columns)} column aliases for {len(inner.columns)} columns.", relation.position)
         names = unique_names([*relation.columns, *(one.name for one in inner.columns[len(relation.columns) :])])
-        columns = [replace(one, name=name) for one, name in zip(inner.columns, names, strict=True)]
+        labels = [*(relation.labels or map(unfolded, relation.columns)), *(one.label for one in inner.columns[len(relation.columns) :])]
+        columns = [
+            replace(one, name=name, label=label if self._program.is_standard else None)
+            for one, name, label in zip(inner.columns, names, labels, strict=True)
+        ]
         return Leaf(NamedColumns(alias, columns), inner, relation.is_lateral)
 
     def _source(self, relation: SourceRef, ctes: Mapping[str, _Cte]) -> Leaf:
@@ -134,12 +142,12 @@ class _Translator:
     def _union(self, union: Union, ctes: Mapping[str, _Cte], outer: Outer) -> Translated:
         parts = [self.query(part, ctes, outer) for part in union.parts]
         names, is_declared = [column.name for column in parts[0].columns], all(one.is_declared for one in parts)
-        outputs = [Sql(self._program.name(), one) for one in _union_types(union, parts)]
+        outputs = [Sql(self._program.name(), one) for one in _union_types(union, parts, self._program.functions)]
         scalars = Scalars(self._program, lambda _: None, has_text_times=not is_declared)
         compares_rows = union.distinct or union.operator != "UNION"
         texts = [self._converted(part, outputs, as_keys=compares_rows) for part in parts]
         if compares_rows and any(map(scalars.may_be_time, outputs)):
-            compared = [sortable(one.text) if scalars.may_be_time(one) else one.text for one in outputs]
+            compared = [scalars.comparable(one) if scalars.may_be_time(one) else one.text for one in outputs]
             text = set_operation(union.operator, union.distinct, texts, [one.text for one in outputs], compared)
         else:
             text = f" {union.operator} {'' if union.distinct else 'ALL '}".join(texts)
@@ -148,7 +156,7 @@ class _Translator:
             scalars.probed_sort_key(replace(one, expression=ColumnRef(names[index], position=one.expression.position)), outputs[index])
             for one, index in positions
         ]
-        return Translated(f"SELECT * FROM ({text}) {final_clauses(union, keys)}", outputs, _columns(names, outputs), is_declared)
+        return Translated(f"SELECT * FROM ({text}) {final_clauses(union, keys)}", outputs, _columns(parts[0].columns, outputs), is_declared)
 
     def _recursive(self, cte: _Cte) -> Translated:
         """Translate the recursive part again until its types are those of the rows that it reads."""
@@ -156,18 +164,20 @@ class _Translator:
         union, aliases = _recursive_union(cte.definition)
         first = self._subquery(Subquery(union.parts[0], name, aliases, position=union.position), cte.visible, cte.outer)
         assert isinstance(first.origin, Translated)
-        table, names, use_count = program.name("cte"), [one.name for one in first.names.columns], len(program.uses)
+        table, use_count = program.name("cte"), len(program.uses)
         types = [one.type for one in first.origin.outputs]
         for _ in range(_WIDENINGS_MAX + 1):
             del program.uses[use_count:]
             outputs = [Sql(program.name(), one) for one in types]
-            rows = Translated(f"SELECT * FROM {table}", outputs, _columns(names, outputs), first.origin.is_declared)
+            rows = Translated(f"SELECT * FROM {table}", outputs, _columns(first.names.columns, outputs), first.origin.is_declared)
             step = self.query(union.parts[1], {**cte.visible, name: replace(cte, previous=rows)}, cte.outer)
-            if types == (types := _union_types(union, [rows, step])):
+            if types == (types := _union_types(union, [rows, step], program.functions)):
                 break
         else:
             hint = "Cast the computed columns of its recursive part."
             raise SqlError(f"The column types of `{name}` grow with each iteration.", union.position, hint)
+        if union.distinct and any(map(has_spellings, types)):
+            raise SqlError(f"`{name}` needs UNION ALL, because it has a numeric, interval or jsonb column.", union.position)
         # Each iteration reads the sources again, so they must be loaded first.
         program.has_joins = True
         program.setup.append(f"CREATE TEMP SEQUENCE {table}_iterations MAXVALUE {ITERATIONS_MAX}")
@@ -179,6 +189,16 @@ class _Translator:
 
 def reads(query: Query, name: str) -> bool:
     return any(isinstance(one, SourceRef) and one.schema is None and matching(one.name, [name]) for one in nodes_of(query))
+
+
+def _check_single_evaluation(cte: CommonTable, query: Query) -> None:
+    """PostgreSQL evaluates a CTE once, so all its uses see the same random values."""
+    if any(isinstance(one, FunctionCall) and one.name == "RANDOM" for one in nodes_of(cte)):
+        uses, affected = Counter(one.name for one in nodes_of(query) if isinstance(one, SourceRef)), [cte.name]
+        for other in query.ctes:
+            affected += [other.name] * any(reads(other.query, name) for name in affected)
+        if any(uses[name] > 1 for name in affected):
+            raise SqlError(f"`{cte.name}` calls random(), so it can be used only once.", cte.position)
 
 
 def _recursive_union(cte: CommonTable) -> tuple[Union, tuple[str, ...]]:
@@ -194,18 +214,18 @@ def _recursive_union(cte: CommonTable) -> tuple[Union, tuple[str, ...]]:
     raise SqlError(message, cte.position)
 
 
-def _columns(names: Sequence[str], outputs: Sequence[Sql]) -> tuple[Column, ...]:
-    return tuple(Column(name, one.type or STRING) for name, one in zip(names, outputs, strict=True))
+def _columns(named: Sequence[Column], outputs: Sequence[Sql]) -> tuple[Column, ...]:
+    return tuple(Column(column.name, one.type or STRING, label=column.label) for column, one in zip(named, outputs, strict=True))
 
 
-def _union_types(union: Union, parts: Sequence[Translated]) -> list[SqlType | None]:
+def _union_types(union: Union, parts: Sequence[Translated], functions: Functions) -> list[SqlType | None]:
     types = [one.type for one in parts[0].outputs]
     for query, part in zip(union.parts, parts, strict=True):
         if len(part.columns) != len(types):
             message = f"Each query of a UNION must have the same number of columns, but they have {len(types)} and {len(part.columns)}."
             raise SqlError(message, query.position)
         for index, (known, (_, new)) in enumerate(zip(types, part.outputs, strict=True)):
-            shared = known or new if known is None or new is None else common_type(known, new)
+            shared = unified_type(known, new, functions)
             if shared is None and known is not None:
                 raise SqlError(
                     f"Column {index + 1} of the {union.operator} has the types {known} and {new}.", query.position, "Cast one of them."

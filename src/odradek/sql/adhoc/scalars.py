@@ -13,6 +13,7 @@ from odradek.sql.adhoc.lowering import lowered
 from odradek.sql.adhoc.native import NativeWriter, NotNative, compared_types, comparison, is_container
 from odradek.sql.adhoc.numeric_text import can_probe
 from odradek.sql.adhoc.program import Program, Sql
+from odradek.sql.adhoc.standard_native import StandardWriter
 from odradek.sql.adhoc.text_times import once, sortable
 from odradek.sql.codegen.compiler import compile_predicate, compile_value
 from odradek.sql.codegen.table_functions import compile_table_functions
@@ -20,9 +21,10 @@ from odradek.sql.duck.storage import literal, rows_of
 from odradek.sql.errors import SqlError
 from odradek.sql.expressions.checker import check_predicate, type_of
 from odradek.sql.expressions.scope import Scope
+from odradek.sql.functions.standard.ordering import SORT_KEYS
 from odradek.sql.syntax.expressions import Cast, ColumnRef, Comparison, Expression, FunctionCall, Literal
 from odradek.sql.syntax.queries import OrderItem
-from odradek.sql.types.sql_types import BOOLEAN, DOUBLE, STRING, ArrayType, MapType, Row, SqlType, nested_types
+from odradek.sql.types.sql_types import BOOLEAN, DOUBLE, JSON, STRING, ArrayType, MapType, Row, SqlType, has_spellings, nested_types
 
 
 @final
@@ -68,12 +70,15 @@ class Scalars:
 
     def key(self, value: Sql) -> Sql:
         """Return an equal value in which the entries of maps are sorted, because DuckDB compares them in order."""
+        if value.type is not None and not is_comparable(value.type):
+            raise SqlError(f"Values of the type {value.type} cannot be grouped or sorted.", hint="Cast them to jsonb or text.")
         if value.type is None or not any(isinstance(one, MapType) for one in nested_types(value.type)):
             return value
         return self._python(lambda row: _with_sorted_maps(row[0]), [value], value.type)
 
     def may_be_time(self, value: Sql) -> bool:
-        return self.has_text_times and value.type == STRING
+        """Whether equal values can have different spellings, so that only their `comparable` forms may be compared."""
+        return has_spellings(value.type) or (self.has_text_times and value.type == STRING and not self.program.is_standard)
 
     def ordered(self, expression: Expression, value: Sql) -> Sql:
         """Return the value of an expression by which the query orders. If it is numeric text, the result gets a warning."""
@@ -93,6 +98,11 @@ class Scalars:
 
     def comparable(self, value: Sql) -> str:
         """Return the expression by which a value is sorted and compared."""
+        if sort_key := SORT_KEYS.get(value.type):
+            # DuckDB recognizes a repeated expression only if it calls the same function.
+            if value not in (keys := self.program.sort_keys):
+                keys[value] = self._python(lambda row: None if row[0] is None else sort_key(row[0]), [value], STRING).text
+            return keys[value]
         return sortable(value.text) if self.may_be_time(value) else self.key(value).text
 
     def condition(self, expression: Expression, clause: str) -> str:
@@ -119,7 +129,7 @@ class Scalars:
         """Return an expression that multiplies the rows."""
         scope, inputs = self.scope()
         call = FunctionCall(call.name, tuple(lowered(one, scope) for one in call.arguments), call.distinct, position=call.position)
-        compiled = compile_table_functions([call], scope, self.program.run.on_expression_error)
+        compiled = compile_table_functions([call], scope, self.program.on_expression_error)
         array = ArrayType(compiled.types[0])
         if call.name in ("EXPLODE", "UNNEST") and self.program.functions.get(call.name).path == "internal":
             values = self._value(call.arguments[0], array)
@@ -134,12 +144,12 @@ class Scalars:
             return Sql(literal(None, target), target)
         if target is not None and target != result:
             expression, result = Cast(expression, target, position=expression.position), target
-        on_error = (lambda *_: None) if self.is_probe else self.program.run.on_expression_error
+        on_error = (lambda *_: None) if self.is_probe else self.program.on_expression_error
         return self._written(expression, scope, inputs, result, lambda: compile_value(expression, scope, on_error), as_test=False)
 
     def _test(self, test: Expression, clause: str) -> str:
         scope, inputs = self.scope()
-        on_error = self.program.run.on_expression_error
+        on_error = self.program.on_expression_error
         return self._written(test, scope, inputs, BOOLEAN, lambda: compile_predicate(test, scope, on_error, clause), as_test=True).text
 
     def _written(
@@ -151,7 +161,7 @@ class Scalars:
         compiled: Callable[[], Callable[[Row], Any]],
         as_test: bool,
     ) -> Sql:
-        writer = NativeWriter(scope, inputs)
+        writer = StandardWriter(scope, inputs, self.program) if self.program.is_standard else NativeWriter(scope, inputs)
         with suppress(NotNative):
             text = writer.write(node, as_test=as_test)
             # An input that is not a name is a subquery or an aggregate, which must not be repeated.
@@ -175,14 +185,21 @@ class Scalars:
             return None
         if (types := compared_types(type_of(test.left, scope), type_of(test.right, scope))) is None:
             return None
+        if not is_comparable(types[0]):
+            return None
         if (test.operator == "<>" and types[0] == DOUBLE) or (test.operator != "=" and is_container(types[0])):
             return None
         left, right = (self.key(self._value(side, one)).text for side, one in zip((test.left, test.right), types, strict=True))
         if is_container(types[0]):
             return f"{left} IS NOT DISTINCT FROM {right} AND {left} IS NOT NULL"
-        if types[0] == DOUBLE:
+        if types[0] == DOUBLE and not self.program.is_standard:
             left, right = (left, without_nan(right)) if test.operator in ("<", "<=") else (without_nan(left), right)
         return comparison(test.operator, left, right, None)
+
+
+def is_comparable(sql_type: SqlType) -> bool:
+    """SORT_KEY does not apply to the values inside a container."""
+    return not any(one == JSON or (has_spellings(one) and one is not sql_type) for one in nested_types(sql_type))
 
 
 def without_nan(text: str) -> str:

@@ -13,7 +13,7 @@ from odradek.sql.adhoc.names import unique_names
 from odradek.sql.adhoc.numeric_text import compared_operands
 from odradek.sql.adhoc.program import Program, Sql, Translated
 from odradek.sql.adhoc.scalars import Scalars
-from odradek.sql.adhoc.text_times import distinct_rows, sortable
+from odradek.sql.adhoc.text_times import distinct_rows
 from odradek.sql.adhoc.windows import window_call
 from odradek.sql.codegen.compiler import compile_predicate
 from odradek.sql.duck.storage import literal
@@ -23,7 +23,7 @@ from odradek.sql.syntax.expressions import ColumnRef, Comparison, Expression, Fu
 from odradek.sql.syntax.parameters import nodes_of
 from odradek.sql.syntax.queries import AnalyticCall, Exists, InSubquery, Query, ScalarSubquery, Select, Window
 from odradek.sql.types.schema import Column
-from odradek.sql.types.sql_types import BIGINT, BOOLEAN, STRING
+from odradek.sql.types.sql_types import BIGINT, BOOLEAN, INTEGER, STRING, unfolded
 
 _Key = TypeVar("_Key")
 
@@ -127,7 +127,7 @@ class SelectTranslator:
             self._computed |= named
 
     def _add_time_keys(self, columns: Mapping[_Key, Sql], scalars: Scalars) -> dict[_Key, Sql]:
-        named, listed = self._named({key: Sql(sortable(one.text), STRING) for key, one in columns.items() if scalars.may_be_time(one)})
+        named, listed = self._named({key: Sql(scalars.comparable(one), STRING) for key, one in columns.items() if scalars.may_be_time(one)})
         if listed:
             self._steps.append((f"*, {listed}", ""))
         return named
@@ -222,7 +222,7 @@ class SelectTranslator:
         if call.name == "GROUPING" and self._program.functions.kind(call.name) is None:
             if not call.arguments or not all(one in keys for one in call.arguments) or call != AnalyticCall(call.name, call.arguments):
                 raise SqlError("GROUPING accepts only expressions of GROUP BY.", call.position)
-            return Sql(f"grouping({', '.join(keys[one].text for one in call.arguments)})", BIGINT)
+            return Sql(f"grouping({', '.join(keys[one].text for one in call.arguments)})", INTEGER if self._program.is_standard else BIGINT)
         if (columns := columns_in(call)) and columns <= self._binder.outer_columns.keys():
             # In standard SQL, such a call aggregates the rows of the outer query.
             message = f"The aggregate function {call.name} uses only columns of an outer query."
@@ -273,7 +273,7 @@ class SelectTranslator:
             raise SqlError(f"Cannot compare {own} to the subquery's {other}.", node.position, "Cast one side.")
         operand, value = map(scalars.comparable, (scalars.value(node.operand, shared), scalars.converted(inner.outputs[0], shared)))
         text = f"({operand} {node.operator} ANY (SELECT {value} FROM ({inner.text})))"
-        return Sql(f"coalesce({text}, false)" if self._sources.is_declared else text, BOOLEAN)
+        return Sql(f"coalesce({text}, false)" if self._sources.is_declared and not self._program.is_standard else text, BOOLEAN)
 
     def _check_key_columns(self, query: Query) -> None:
         """A column that is only part of a grouping expression may appear in a subquery only within that expression."""
@@ -294,7 +294,10 @@ class SelectTranslator:
         outputs, columns = self._binder.outputs, []
         for name, output, value in zip(unique_names(one.name for one in outputs), outputs, values, strict=True):
             origin = self._sources.names.column(output.expression) if len(self._sources.leaves) == 1 and not self._is_grouped else None
-            columns.append(Column(name, value.type or STRING, "key" if origin is not None and origin.part == "key" else "value"))
+            label = output.label or unfolded(output.name) if self._program.is_standard else None
+            columns.append(
+                Column(name, value.type or STRING, "key" if origin is not None and origin.part == "key" else "value", label=label)
+            )
         return tuple(columns)
 
 

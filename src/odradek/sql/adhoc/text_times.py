@@ -33,9 +33,9 @@ def sortable(text: str) -> str:
     return once(text, "sortable_time({})".format)
 
 
-def by_time(text: str, aggregate: Callable[[str], str]) -> str:
+def by_time(text: str, aggregate: Callable[[str], str], key: Callable[[str], str] = sortable) -> str:
     """Apply an aggregate that picks one of its values by their order."""
-    pair = once(text, lambda one: f"CASE WHEN {one} IS NOT NULL THEN struct_pack(k := {sortable(one)}, t := {one}) END")
+    pair = once(text, lambda one: f"CASE WHEN {one} IS NOT NULL THEN struct_pack(k := {key(one)}, t := {one}) END")
     return f"struct_extract({aggregate(pair)}, 't')"
 
 

@@ -13,11 +13,12 @@ from odradek.sql.codegen.writer import ErrorHandler, EvaluationError, Writer
 from odradek.sql.expressions.checker import check_predicate, check_value
 from odradek.sql.expressions.coercion import coerce_value
 from odradek.sql.expressions.scope import Scope
+from odradek.sql.expressions.standard_casts import assign
 from odradek.sql.expressions.typed import Constant, Typed, guarded
 from odradek.sql.functions.registry import Functions
 from odradek.sql.syntax.expressions import Expression
 from odradek.sql.syntax.formatting import format_expression
-from odradek.sql.types.sql_types import Row, SqlType
+from odradek.sql.types.sql_types import Row, SqlType, is_standard_only
 
 __all__ = ["ErrorHandler", "EvaluationError", "compile_predicate", "compile_row", "compile_value", "constant_value", "reported"]
 
@@ -66,6 +67,8 @@ def compile_row(
 def constant_value(expression: Expression, functions: Functions, target: SqlType | None = None) -> Any:
     """Evaluate an expression without columns. Raises CoercionError if the value does not convert implicitly to `target`."""
     node = check_value(expression, Scope(lambda _: None, functions))
+    if target is not None and (functions.dialect.is_standard or is_standard_only(target)):
+        node = assign(node, target, functions.dialect.zone)
     value = node.value if isinstance(node, Constant) else _compile_value(reported(node, expression), None)(())
     return value if target is None else coerce_value(value, node.type, target)
 

@@ -75,6 +75,19 @@ def _failure(on_error: ErrorHandler | None, label: str, error: Exception, row: R
         raise EvaluationError(message) from error
 
 
+def failing(on_warning: ErrorHandler) -> ErrorHandler:
+    """Return the handler of the standard dialect, in which an expression that fails ends its query."""
+
+    def handle(message: str, cause: BaseException, row: Row) -> None:
+        if isinstance(cause, EvaluationError):
+            raise cause
+        if not isinstance(cause, Warning):
+            raise EvaluationError(message) from cause
+        on_warning(message, cause, row)
+
+    return handle
+
+
 class Writer:
     """Builds one generated module. Statements are appended to the function that is being written."""
 
@@ -164,6 +177,12 @@ class Writer:
                 return self._junction(node, as_test)
             case typed.Choice():
                 return self._choice(node)
+            case typed.Coalesce():
+                self.line(f"{(name := self.name())} = None")
+                for operand in node.operands:
+                    with self.block(f"if {name} is None:"):
+                        self.line(f"{name} = {self.value(operand).full}")
+                return Value(name, is_nullable=True, is_atom=True)
             case typed.Let():
                 self.line(f"{(name := self.name('v'))} = {self.value(node.value).full}")
                 self._variables[node.variable] = name

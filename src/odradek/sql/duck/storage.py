@@ -2,6 +2,7 @@
 
 Times are integers, as in the engine. Struct fields are numbered, because DuckDB's names ignore case. A map is a list of entries, because
 its key may be NULL. A decimal of more than 38 digits is text of a fixed width, which sorts as the number does.
+A NUMERIC is its plain text, which keeps its scale.
 """
 
 from __future__ import annotations
@@ -57,9 +58,12 @@ class Storage(NamedTuple):
 _PRIMITIVES: Final = {
     "BOOLEAN": Storage("BOOLEAN", pa.bool_()),
     "DOUBLE": Storage("DOUBLE", pa.float64()),
-    "STRING": Storage("VARCHAR", pa.string()),
+    **dict.fromkeys(("STRING", "INTERVAL", "JSON", "JSONB"), Storage("VARCHAR", pa.string())),
+    "DECFLOAT": Storage("VARCHAR", pa.string(), lambda one: None if one is None else f"{one:f}", lambda text: text and Decimal(text)),
     "BYTES": Storage("BLOB", pa.binary()),
-    **dict.fromkeys(("INTEGER", "BIGINT", "DATE", "TIME", "TIMESTAMP"), Storage("BIGINT", pa.int64())),
+    **dict.fromkeys(
+        ("INTEGER", "BIGINT", "DATE", "TIME", "TIMESTAMP", "TIME_US", "TIMESTAMP_US", "TIMESTAMP_TZ"), Storage("BIGINT", pa.int64())
+    ),
 }
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from datetime import UTC
 from decimal import ROUND_HALF_UP, Context, Decimal
 from functools import partial
 from typing import Any, Final
@@ -11,6 +12,7 @@ from odradek.base.java.calendar import (
     DAY_MS,
 )
 from odradek.sql.errors import SqlError
+from odradek.sql.expressions.standard_casts import conversion
 from odradek.sql.expressions.typed import Constant, Operation, Typed, folded
 from odradek.sql.functions import iso_time, java_numbers
 from odradek.sql.functions.java_numbers import BIGINT_MAX, BIGINT_MIN, INT_MAX, INT_MIN, SPACES, integer_fitter, wrap_bigint, wrap_int
@@ -26,6 +28,7 @@ from odradek.sql.types.sql_types import (
     MapType,
     SqlType,
     StructType,
+    is_standard_only,
 )
 
 __all__ = ["ConversionError", "cast", "caster", "parse_boolean", "to_text"]
@@ -106,6 +109,8 @@ def caster(source: SqlType, target: SqlType, wraps: bool = False) -> Callable[[A
 def _caster(source: SqlType, target: SqlType, wraps: bool) -> Callable[[Any], Any] | None:
     if source == target:
         return _same
+    if is_standard_only(source) or is_standard_only(target):
+        return conversion(source, target, UTC)
     if target == STRING:
         return None if source == BYTES else text_converter(source)
     if isinstance(target, DecimalType):

@@ -15,7 +15,9 @@ from odradek.sql.errors import LimitExceeded, SqlError, nearest
 from odradek.sql.expressions import operators, overloads, typed
 from odradek.sql.expressions.casts import ConversionError, cast
 from odradek.sql.expressions.coercion import coerce_list, common_type, is_string_literal
+from odradek.sql.expressions.mixed_dialects import as_older_type
 from odradek.sql.expressions.scope import Scope
+from odradek.sql.expressions.standard_rules import StandardRules
 from odradek.sql.expressions.text_order import sampled_arguments, sampled_operands
 from odradek.sql.expressions.time_units import is_time_column, reject_int_date, reject_mixed_units, takes_int_for_date, unit_factors
 from odradek.sql.expressions.typed import Constant, Operation, Typed, Variable, call, folded, guarded, shared
@@ -24,6 +26,8 @@ from odradek.sql.functions.builtin.collecting import distinct
 from odradek.sql.functions.limits import TYPE_PARTS_MAX, checked
 from odradek.sql.functions.regexes import like_matcher
 from odradek.sql.functions.signatures import CallSite, FunctionKind
+from odradek.sql.functions.standard.aggregates import over_distinct
+from odradek.sql.functions.standard.library import CATEGORY
 from odradek.sql.functions.values import hashable
 from odradek.sql.syntax import expressions as ast
 from odradek.sql.syntax.batch_features import batch_feature
@@ -43,9 +47,11 @@ from odradek.sql.types.sql_types import (
     SqlType,
     StructType,
     is_number,
+    is_standard_only,
     nested_types,
 )
 
+_OPERATORS: Final = (ast.Unary, ast.Arithmetic, ast.Comparison, ast.Between, ast.InList)
 # These functions can add a digit, as in ROUND(9.9). ksqlDB's result types do not allow for it.
 _CARRYING: Final = ("ROUND", "CEIL", "CEILING", "FLOOR")
 # These functions read a BIGINT as a time in milliseconds.
@@ -93,8 +99,20 @@ class Checker:
         self._scope = scope
         self._overflow: operators.Overflow = "wrap" if scope.wraps else "keep" if keeps_overflow else "fail"
         self._variables = variables or {}
+        self._is_standard = scope.functions.dialect.is_standard
         # Coercion revisits the elements of nested constructors, which would take exponential time without this cache.
         self._checked: dict[int, tuple[ast.Expression, Typed]] = {}
+
+    @property
+    def rules(self) -> StandardRules:
+        return StandardRules(self._scope.functions, self.check)
+
+    def is_standard(self, expression: ast.Expression) -> bool:
+        """Whether PostgreSQL's rules apply. ksqlDB has no operators for the types that the standard dialect adds."""
+        if self._is_standard or not isinstance(expression, _OPERATORS):
+            return self._is_standard
+        operands = (one for one in ast.children(expression) if not isinstance(one, ast.Interval))
+        return any(is_standard_only(self.check(one).type) for one in operands)
 
     def check(self, expression: ast.Expression) -> Typed:
         if id(expression) not in self._checked:
@@ -112,6 +130,8 @@ class Checker:
         return self._checked[id(expression)][1]
 
     def _check(self, expression: ast.Expression) -> Typed:
+        if self.is_standard(expression) and (node := self.rules.apply(expression)) is not None:
+            return node
         match expression:
             case ast.Literal(value, sql_type):
                 return Constant(sql_type, value, is_literal=True)
@@ -173,7 +193,7 @@ class Checker:
         raise SqlError(f"{batch_feature(expression) or 'A subquery'} is not supported here.")
 
     def _operand(self, expression: ast.Expression, expected: SqlType, operator: str) -> Typed:
-        node = self.check(expression)
+        node = self.rules.condition(self.check(expression)) if self._is_standard else self.check(expression)
         if node.type not in (expected, None):
             raise SqlError(f"The operand of {operator} must be {expected}, but {text_of(expression)} is {node.type}.", expression.position)
         return node
@@ -360,6 +380,10 @@ class Checker:
             raise SqlError(
                 f"DISTINCT is only valid before the argument of an aggregate function: {text_of(expression)}", expression.position
             )
+        if function.name in ("MIN", "MAX", "SUM", "AVG") and any(is_standard_only(self.check(one).type) for one in expression.arguments):
+            function = self._scope.functions.standard(function.name)
+        if function.category == CATEGORY:
+            return self.rules.resolve(function, expression.arguments)
         operands: list[overloads.Operand] = []
         for argument in expression.arguments:
             if isinstance(argument, (ast.Lambda, ast.IntervalUnit)):
@@ -369,6 +393,8 @@ class Checker:
             else:
                 operands.append(self.check(argument))
         try:
+            is_own = function.path != "internal"
+            operands = [as_older_type(function.name, one, is_user_function=is_own) if isinstance(one, Typed) else one for one in operands]
             return overloads.resolve(function, operands, self._scope.standard, self._lambda_body)
         except SqlError as error:
             error.position = error.position or expression.position
@@ -437,6 +463,8 @@ class Checker:
             raise SqlError(f"DISTINCT supports only one argument: {text_of(expression)}", expression.position)
         # The inner state lives only while a result is computed, so it is always in memory.
         inner = resolved.signature.implementation(self._site(arguments, literals, in_memory=True))
+        if self._is_standard:
+            return over_distinct(inner, arguments[0].type or STRING), arguments
         return distinct(inner, self._site(arguments, literals, in_memory)), arguments
 
 

@@ -8,8 +8,10 @@ from typing import Any, Final
 
 from odradek.sql.errors import SqlError
 from odradek.sql.expressions.casts import ConversionError, cast, caster, parse_boolean
+from odradek.sql.expressions.standard_casts import is_implicit, shared_type
 from odradek.sql.expressions.typed import Constant, Typed
 from odradek.sql.functions.java_numbers import BIGINT_MAX, INT_MAX, parse_decimal
+from odradek.sql.functions.registry import Functions
 from odradek.sql.functions.values import to_text
 from odradek.sql.syntax import expressions as ast
 from odradek.sql.syntax.formatting import format_expression
@@ -19,6 +21,7 @@ from odradek.sql.types.sql_types import (
     BYTES,
     DATE,
     INTEGER,
+    STANDARD_TYPES,
     STRING,
     TIMESTAMP,
     ArrayType,
@@ -29,6 +32,7 @@ from odradek.sql.types.sql_types import (
     StructType,
     decimal_type_of,
     is_number,
+    is_standard_only,
     is_time,
     nested_types,
     units_per_ms,
@@ -62,6 +66,8 @@ def widens(source: SqlType, target: SqlType) -> bool:
         return len(fields) == len(source.fields) and all(name in fields and widens(part, fields[name]) for name, part in source.fields)
     if is_number(source) and is_number(target):
         return _WIDTH[source.base] <= _WIDTH[target.base]
+    if is_standard_only(source) or is_standard_only(target):
+        return is_implicit(source, target) and (is_standard_only(target) or target == DOUBLE)
     return source == target or (source, target) == (DATE, TIMESTAMP)
 
 
@@ -70,6 +76,11 @@ def common_type(left: SqlType | None, right: SqlType | None) -> SqlType | None:
     if left is None or right is None:
         return left or right
     return _combined(left, right, _wider)
+
+
+def unified_type(left: SqlType | None, right: SqlType | None, functions: Functions) -> SqlType | None:
+    """Like `common_type`, by the rules of the dialect."""
+    return shared_type(left, right) if functions.dialect.is_standard else common_type(left, right)
 
 
 def _wider(left: SqlType, right: SqlType) -> SqlType | None:
@@ -105,7 +116,7 @@ def _combined(left: SqlType, right: SqlType, of_scalars: Callable[[SqlType, SqlT
 
 
 def _is_parsed_from_text(sql_type: SqlType) -> bool:
-    return is_time(sql_type) or sql_type == BYTES
+    return is_time(sql_type) or sql_type == BYTES or sql_type.base in STANDARD_TYPES
 
 
 def coerce_value(value: Any, source: SqlType | None, target: SqlType) -> Any:

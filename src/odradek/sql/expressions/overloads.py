@@ -63,10 +63,10 @@ def resolve(
             assert isinstance(parameter.accepts, Generic)
             arguments.append(_closure(function, operand, parameter.accepts, bindings, check_body))
         else:
-            target = _substituted(parameter.accepts, bindings)
+            target = substituted(parameter.accepts, bindings)
             arguments.append(cast(parsed_literal(operand, target) if target and is_string_literal(operand) else operand, target))
     if signature.result_type is None:
-        return Resolved(signature, parameters, arguments, _substituted(signature.returns, bindings))
+        return Resolved(signature, parameters, arguments, substituted(signature.returns, bindings))
     types = [argument.type for argument in arguments]
     return Resolved(signature, parameters, arguments, None if None in types else signature.result_type(types))
 
@@ -76,7 +76,7 @@ def _choose(function: Function, operands: Sequence[Operand], standard: bool) -> 
         candidates = [
             (signature, parameters, bindings)
             for signature in function.signatures
-            if (parameters := _expanded(signature, len(operands))) is not None
+            if (parameters := expanded(signature, len(operands))) is not None
             and (bindings := _bind_all(parameters, operands, leniency, standard)) is not None
         ]
         if not candidates:
@@ -102,7 +102,7 @@ def _has_variable(accepts: ParameterType) -> bool:
     return isinstance(accepts, Generic) and (accepts.is_variable or accepts.base == "ANY" or any(map(_has_variable, accepts.parts)))
 
 
-def _expanded(signature: Signature, count: int) -> list[Argument] | None:
+def expanded(signature: Signature, count: int) -> list[Argument] | None:
     """Repeat the variadic parameter so that there are `count` parameters."""
     repeats = count - len(signature.arguments) + 1
     parameters = [copy for each in signature.arguments for copy in [each] * (repeats if each.is_variadic else 1)]
@@ -120,7 +120,7 @@ def _bind_all(parameters: Sequence[Argument], operands: Sequence[Operand], lenie
         elif isinstance(operand, ast.IntervalUnit):
             fits = accepts.base == "INTERVALUNIT"
         else:
-            if leniency is _Leniency.PARSE_LITERALS and is_string_literal(operand) and (target := _substituted(accepts, bindings)):
+            if leniency is _Leniency.PARSE_LITERALS and is_string_literal(operand) and (target := substituted(accepts, bindings)):
                 if not (standard or is_time(target) or target == STRING):
                     return None
                 try:
@@ -154,11 +154,11 @@ def _bind(accepts: ParameterType, actual: SqlType, bindings: Bindings, may_widen
     return bound == actual
 
 
-def _substituted(accepts: ParameterType, bindings: Bindings) -> SqlType | None:
+def substituted(accepts: ParameterType, bindings: Bindings) -> SqlType | None:
     """Return the type that a parameter has in this call, or None if only NULLs could have determined it."""
     if not isinstance(accepts, Generic):
         return accepts
-    parts = [part for each in accepts.parts if (part := _substituted(each, bindings)) is not None]
+    parts = [part for each in accepts.parts if (part := substituted(each, bindings)) is not None]
     if accepts.base == "ARRAY" and len(parts) == 1:
         return ArrayType(*parts)
     if accepts.base == "MAP" and len(parts) == 2:
@@ -173,9 +173,9 @@ def _closure(
     bindings: Bindings,
     check_body: Callable[[ast.Lambda, Sequence[Variable]], Typed],
 ) -> Closure:
-    variables = tuple(Variable(_substituted(part, bindings)) for part in accepts.parts[:-1])
+    variables = tuple(Variable(substituted(part, bindings)) for part in accepts.parts[:-1])
     body = check_body(operand, variables)
-    expected = _substituted(accepts.parts[-1], bindings)
+    expected = substituted(accepts.parts[-1], bindings)
     if body.type is not None and expected is None:
         bindings[accepts.parts[-1].base] = body.type
     elif body.type is not None and expected is not None and (not widens(body.type, expected) or _rounds(body.type, expected)):

@@ -19,7 +19,7 @@ class Scope:
     subexpression, outermost first, so it can map grouping expressions and aggregate calls as well as columns.
 
     `standard` selects standard SQL where ksqlDB departs from it: a comparison with NULL is unknown, a string literal adapts to the
-    other operand, and the sum or mean of no values is NULL.
+    other operand, and the sum or mean of no values is NULL. The standard dialect, which `functions` carries, implies it.
     """
 
     resolve: Callable[[Expression], tuple[int, SqlType] | None]
@@ -27,6 +27,10 @@ class Scope:
     standard: bool = False
     # The value and type of `$1`, `$2` and so on.
     parameters: Sequence[tuple[Any, SqlType | None]] = ()
+
+    def __post_init__(self) -> None:
+        if self.functions.dialect.is_standard:
+            object.__setattr__(self, "standard", True)
 
     @property
     def wraps(self) -> bool:

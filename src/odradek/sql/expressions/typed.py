@@ -49,6 +49,21 @@ class Operation(Typed):
     returns_null: bool = False
 
 
+@dataclass(frozen=True, eq=False, kw_only=True)
+class Applied(Operation):
+    """An operator, a function or a CAST of the standard dialect. Its name lets an ad hoc query use DuckDB's equivalent."""
+
+    name: str
+    arguments: tuple[Typed, ...]
+
+
+@dataclass(frozen=True, eq=False)
+class Coalesce(Typed):
+    """The first operand that is not NULL. The later ones are not evaluated."""
+
+    operands: tuple[Typed, ...]
+
+
 @dataclass(frozen=True, eq=False)
 class IsTrue(Typed):
     """Turns unknown into false."""
@@ -138,6 +153,20 @@ def folded(sql_type: SqlType | None, function: Callable[..., Any], *arguments: T
         except (ValueError, ArithmeticError):
             pass
     return call(sql_type, function, *arguments, accepts_null=accepts_null)
+
+
+def applied(name: str, sql_type: SqlType | None, function: Callable[..., Any], *arguments: Typed, accepts_null: bool = False) -> Typed:
+    """Like `folded`, but as in PostgreSQL, a failure on constants is an error of the statement."""
+    values = [argument.value for argument in arguments if isinstance(argument, Constant)]
+    if None in values and not accepts_null:
+        return Constant(sql_type, None)
+    if len(values) < len(arguments):
+        plain = call(sql_type, function, *arguments)
+        return Applied(sql_type, plain.template, plain.operands, accepts_null, True, name=name, arguments=arguments)
+    try:
+        return Constant(sql_type, function(*values))
+    except (ValueError, ArithmeticError) as error:
+        raise SqlError(str(error)) from error
 
 
 def guarded(node: Typed, label: str) -> Typed:

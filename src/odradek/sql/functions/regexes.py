@@ -18,20 +18,21 @@ _PROGRAM_BYTES_MAX: Final = 1024 * 1024
 @lru_cache(maxsize=128)
 def compiled(pattern: str) -> Any:
     """Compile a pattern in Java's syntax. Raises ValueError if it is invalid or needs backtracking."""
-    _check_length(pattern)
+    check_pattern_length(pattern)
     try:
-        return _compile(translate(pattern, for_re2=True), pattern)
+        return compile_re2(translate(pattern, for_re2=True), pattern)
     except re.error as error:
         raise ValueError(f"Invalid regular expression pattern: {pattern[:200]} ({error})") from None
 
 
-def _check_length(pattern: str) -> None:
+def check_pattern_length(pattern: str) -> None:
     if len(pattern) > PATTERN_LENGTH_MAX:
         raise ValueError(f"A pattern may have at most {PATTERN_LENGTH_MAX:,} characters")
 
 
-def _compile(expression: str, shown: str) -> Any:
+def compile_re2(expression: str, shown: str, *, is_longest: bool = False) -> Any:
     options = re2.Options()
+    options.longest_match = is_longest
     options.log_errors = False
     options.max_mem = _PROGRAM_BYTES_MAX
     try:
@@ -57,7 +58,7 @@ def matches(pattern: str, text: str) -> Iterator[Any]:
 @lru_cache(maxsize=128)
 def like_matcher(pattern: str, escape: str | None = None) -> Callable[[str], bool]:
     """Compile a LIKE pattern. Patterns that only test a prefix, a suffix or a substring need no regular expression."""
-    _check_length(pattern)
+    check_pattern_length(pattern)
     # The pieces between percent signs. None stands for an underscore.
     pieces: list[list[str | None]] = [[]]
     characters = iter(pattern)
@@ -81,5 +82,5 @@ def like_matcher(pattern: str, escape: str | None = None) -> Callable[[str], boo
             case ["", middle, ""]:
                 return lambda text: middle in text
     parts = ["".join("." if character is None else rf"\x{{{ord(character):x}}}" for character in piece) for piece in pieces]
-    expression = _compile("(?s)" + ".*".join(parts), pattern)
+    expression = compile_re2("(?s)" + ".*".join(parts), pattern)
     return lambda text: expression.fullmatch(text) is not None

@@ -25,6 +25,7 @@ from odradek.sql.functions.builtin import (
     urls,
 )
 from odradek.sql.functions.signatures import Function, FunctionKind
+from odradek.sql.functions.standard.catalog import STANDARD_FUNCTIONS
 
 __all__ = ["ARITHMETIC", "Function", "FunctionKind", "Functions"]
 
@@ -67,13 +68,25 @@ class Functions:
         copy._by_name = dict(self._by_name)
         return copy
 
+    def _find(self, name: str) -> Function | None:
+        own = self._by_name.get(name)
+        # A query in ksqlDB's dialect needs SORT_KEY for the columns that the standard dialect has created.
+        return STANDARD_FUNCTIONS.get(name, own) if self.dialect.is_standard or (own is None and name == "SORT_KEY") else own
+
+    def standard(self, name: str) -> Function:
+        """Return an operator or a function of the standard dialect."""
+        if name not in STANDARD_FUNCTIONS:
+            raise SqlError(f"The operator {name} is not supported.")
+        return STANDARD_FUNCTIONS[name]
+
     def kind(self, name: str) -> FunctionKind | None:
-        function = self._by_name.get(name.upper())
+        function = self._find(name.upper())
         return None if function is None else function.kind
 
     def get(self, name: str, position: Position | None = None) -> Function:
-        if (function := self._by_name.get(name.upper())) is None:
-            raise SqlError(f"Can't find any functions with the name '{name}'", position, nearest(name, self._by_name))
+        if (function := self._find(name.upper())) is None:
+            names = [*self._by_name, *(STANDARD_FUNCTIONS if self.dialect.is_standard else ())]
+            raise SqlError(f"Can't find any functions with the name '{name}'", position, nearest(name, names))
         return function
 
     def all(self) -> list[Function]:

@@ -16,7 +16,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final, TypeAlias, TypeVar
 
-from odradek.sql.types.sql_types import PRIMITIVES, SqlType
+from odradek.sql.types.sql_types import PRIMITIVES, STANDARD_TYPES, SqlType
 
 F = TypeVar("F", bound=Callable[..., Any])
 
@@ -196,4 +196,4 @@ def _parse_type(tokens: list[str]) -> ParameterType:
         while tokens[0] != ">":
             parts.append(_parse_type(tokens))
         tokens.pop(0)
-    return PRIMITIVES.get(name) or Generic(name, tuple(parts))
+    return PRIMITIVES.get(name) or STANDARD_TYPES.get(name) or Generic(name, tuple(parts))

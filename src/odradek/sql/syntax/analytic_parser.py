@@ -30,7 +30,7 @@ class AnalyticParser:
         position = cursor.position
         expression = self._expression()
         descending = not cursor.accept("ASC") and cursor.accept("DESC")
-        nulls_first = cursor.one_of("FIRST", "LAST") == "FIRST" if cursor.accept("NULLS") else None
+        nulls_first = cursor.one_of("FIRST", "LAST") == "FIRST" if cursor.accept("NULLS") else descending if cursor.is_standard else None
         return OrderItem(expression, descending, nulls_first, position=position)
 
     def finish_call(self, call: FunctionCall) -> Expression:

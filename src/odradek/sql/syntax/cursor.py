@@ -11,6 +11,7 @@ from typing import Final, TypeVar
 from odradek.sql.errors import LimitExceeded, Position, SqlError, SqlSyntaxError, nearest
 from odradek.sql.syntax.expressions import Literal
 from odradek.sql.syntax.queries import UNIT_MS, Duration
+from odradek.sql.syntax.standard_types import declared_type, type_name
 from odradek.sql.syntax.tokens import RESERVED, Token, syntax_error
 from odradek.sql.types import sql_types
 from odradek.sql.types.sql_types import ArrayType, DecimalType, Field, MapType, SqlType, StructType
@@ -38,6 +39,11 @@ _OTHER_TYPE_NAMES: Final = {
 def time_unit(word: str) -> str | None:
     plural = word if word.endswith("S") else word + "S"
     return plural if plural in UNIT_MS else None
+
+
+def stored_name(label: str) -> str:
+    """The catalog has the names that need no quotes in upper case, in both dialects."""
+    return label.upper() if label.isidentifier() and label.upper().lower() == label else label
 
 
 class Cursor:
@@ -119,21 +125,30 @@ class Cursor:
 
     def at_name(self, ahead: int = 0) -> bool:
         token = self.peek(ahead)
+        if token.key == "AT":
+            return self.peek(ahead + 1).key != "TIME" or self.peek(ahead + 2).key != "ZONE"
         return token.kind == "quoted" or (token.kind == "word" and token.key not in RESERVED)
 
     def name(self, *, keep_case: bool = False) -> str:
         token = self.peek()
-        if not self.at_name():
+        if not self.at_name() and not (self.is_standard and token.kind == "word" and self.peek(-1).key in ("AS", ".")):
             is_word = token.kind == "word"
             raise self.unexpected(
                 f"{token.key} is a reserved word. To use it as a name, write `{token.key}`." if is_word else "Expected a name."
             )
         self.take()
+        if self.is_standard and not keep_case and token.text[0] != "`" and self.label():
+            return stored_name(self.label())
         if token.kind == "word":
             return token.text if keep_case else token.key
         if not token.unquoted:
             raise syntax_error(token.position, "Syntax Error\nA name cannot be empty")
         return token.unquoted
+
+    def label(self) -> str:
+        """Return the name that was just parsed as PostgreSQL reads it: without quotes, its ASCII letters become lower case."""
+        token = self.peek(-1)
+        return token.unquoted if token.kind == "quoted" else token.text.encode().lower().decode()
 
     def string(self) -> str:
         if self.peek().kind != "string":
@@ -204,6 +219,8 @@ class Cursor:
         return _within_limits(parsed, position)
 
     def _base_type(self) -> SqlType:
+        if self.is_standard and (written := type_name(self)):
+            return declared_type(*written)
         if self.accept("ARRAY", "<"):
             item = self.sql_type()
             self.expect(">")

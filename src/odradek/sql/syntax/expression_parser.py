@@ -23,7 +23,7 @@ _PRECEDENCE: Final = {"||": 1, "+": 2, "-": 2, "*": 3, "/": 3, "%": 3}
 _COMPARISONS: Final = {"=": "=", "<>": "<>", "!=": "<>", "<": "<", "<=": "<=", ">": ">", ">=": ">="}
 # The functions whose first argument is a time unit. Elsewhere, DAY or HOUR is a column.
 _TAKE_A_UNIT: Final = frozenset(["DATEADD", "DATESUB", "TIMEADD", "TIMESUB", "TIMESTAMPADD", "TIMESTAMPSUB"])
-_NEGATED: Final = {"=": "<>", "<>": "=", "<": ">=", "<=": ">", ">": "<=", ">=": "<"}
+NEGATED: Final = {"=": "<>", "<>": "=", "<": ">=", "<=": ">", ">": "<=", ">=": "<"}
 # The milliseconds and the months of each unit.
 _INTERVAL_UNITS: Final = {
     **{unit.removesuffix("S"): (ms, 0) for unit, ms in UNIT_MS.items()},
@@ -60,9 +60,9 @@ class ExpressionParser:
                 terms = [self._negation()]
                 while cursor.accept("AND"):
                     terms.append(self._negation())
-                alternatives.append(_chain("AND", terms))
+                alternatives.append(chain("AND", terms))
                 if not cursor.accept("OR"):
-                    return _chain("OR", alternatives)
+                    return chain("OR", alternatives)
 
     def _negation(self) -> Expression:
         cursor = self._cursor
@@ -80,7 +80,7 @@ class ExpressionParser:
         position = cursor.position
         if cursor.peek().key in _COMPARISONS and cursor.peek(1).key in ("ANY", "SOME", "ALL") and self._at_subquery(2):
             operator, is_all = _COMPARISONS[cursor.take().key], cursor.take().key == "ALL"
-            found = InSubquery(left, self._subquery(), _NEGATED[operator] if is_all else operator, position=position)
+            found = InSubquery(left, self._subquery(), NEGATED[operator] if is_all else operator, position=position)
             return ast.Not(found, position=position) if is_all else found
         if cursor.at("=", "ANY", "("):
             cursor.expect("=", "ANY")
@@ -369,15 +369,15 @@ def _equals_any(item: Expression, array: Expression, position: Position) -> Expr
     has_null = ast.FunctionCall("ARRAY_CONTAINS", (array, ast.Literal(None, None)), position=position)
     length = ast.FunctionCall("ARRAY_LENGTH", (array,), position=position)
     is_empty = ast.Comparison("=", length, ast.Literal(0, sql_types.INTEGER), position=position)
-    is_absent = _chain("AND", [is_known, ast.IsNull(array, True, position=position), ast.Not(has_null, position=position)])
-    whens = (ast.When(_chain("AND", [is_known, has_item]), true), ast.When(_chain("OR", [is_absent, is_empty]), false))
+    is_absent = chain("AND", [is_known, ast.IsNull(array, True, position=position), ast.Not(has_null, position=position)])
+    whens = (ast.When(chain("AND", [is_known, has_item]), true), ast.When(chain("OR", [is_absent, is_empty]), false))
     return ast.Case(None, whens, None, position=position)
 
 
-def _chain(operator: str, terms: list[Expression]) -> Expression:
+def chain(operator: str, terms: list[Expression]) -> Expression:
     if len(terms) > _LONGEST_UNBALANCED_CHAIN:
         middle = len(terms) // 2
-        terms = [_chain(operator, terms[:middle]), _chain(operator, terms[middle:])]
+        terms = [chain(operator, terms[:middle]), chain(operator, terms[middle:])]
     result = terms[0]
     for term in terms[1:]:
         result = ast.Logical(operator, result, term, position=term.position)

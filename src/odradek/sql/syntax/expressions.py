@@ -43,6 +43,8 @@ class ColumnRef(Expression):
 
     name: str
     source: str | None = None
+    # The name as PostgreSQL reads it, which distinguishes `id` from `"ID"`. Only the standard dialect sets it.
+    label: str | None = field(default=None, compare=False, repr=False, kw_only=True)
 
 
 @dataclass(frozen=True)
@@ -90,7 +92,7 @@ class Unary(Expression):
 
 @dataclass(frozen=True)
 class Arithmetic(Expression):
-    """The operator is one of `+ - * / % ||`."""
+    """The operator is one of `+ - * / % ||`. In the standard dialect, it is any operator other than a comparison."""
 
     operator: str
     left: Expression

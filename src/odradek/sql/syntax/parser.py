@@ -5,13 +5,13 @@ from __future__ import annotations
 import dataclasses
 from collections.abc import Mapping
 
-from odradek.sql.dialect import KSQLDB, Dialect
+from odradek.sql.dialect import DIALECT_SETTING, KSQLDB, Dialect
 from odradek.sql.errors import nearest
 from odradek.sql.syntax.cursor import Cursor
 from odradek.sql.syntax.expressions import Expression
 from odradek.sql.syntax.query_parser import QueryParser
 from odradek.sql.syntax.statement_parser import StatementParser
-from odradek.sql.syntax.statements import CreateType, Define, DropType, Explain, Statement
+from odradek.sql.syntax.statements import CreateType, Define, DropType, Explain, SetProperty, Statement
 from odradek.sql.syntax.tokens import StatementText, ends_with_semicolon, split_statements, tokenize
 from odradek.sql.syntax.variables import substitute
 from odradek.sql.types.sql_types import SqlType
@@ -31,7 +31,7 @@ def parse_statement(
     """Parse one statement, whose semicolon is optional. `types` are the custom types. `script` allows test assertions and RUN SCRIPT."""
     piece = StatementText(text) if isinstance(text, str) else text
     piece = piece._replace(text=substitute(piece.text, variables or {}, piece.line, piece.column))
-    cursor = Cursor(tokenize(piece), {} if types is None else types, is_standard=dialect.is_standard)
+    cursor = Cursor(tokenize(piece, is_standard=dialect.is_standard), {} if types is None else types, is_standard=dialect.is_standard)
     first, second = cursor.peek(), cursor.peek(2 if cursor.at("EXPLAIN", "ANALYZE") else 1)
     statement = StatementParser(cursor, script=script).statement()
     last = cursor.peek() if cursor.at(";") else cursor.peek(-1)
@@ -45,18 +45,24 @@ def parse_statement(
 
 
 def parse(
-    text: str, variables: Mapping[str, str] | None = None, types: Mapping[str, SqlType] | None = None, script: bool = False
+    text: str,
+    variables: Mapping[str, str] | None = None,
+    types: Mapping[str, SqlType] | None = None,
+    script: bool = False,
+    dialect: Dialect = KSQLDB,
 ) -> list[Statement]:
-    """Parse a script. Its DEFINE and CREATE TYPE statements apply to the statements that follow them."""
+    """Parse a script. Its DEFINE, SET and CREATE TYPE statements apply to the statements that follow them."""
     defined = {name.upper(): value for name, value in (variables or {}).items()}
     known_types = dict(types or {})
     statements = []
-    for piece in split_statements(text):
-        statement = parse_statement(piece, defined, known_types, script)
+    for piece in split_statements(text, is_standard=dialect.is_standard):
+        statement = parse_statement(piece, defined, known_types, script, dialect)
         if isinstance(statement, Define):
             defined.pop(statement.name.upper(), None)
             if statement.value is not None:
                 defined[statement.name.upper()] = statement.value
+        elif isinstance(statement, SetProperty) and statement.name == DIALECT_SETTING:
+            dialect = Dialect.of({statement.name: statement.value})
         elif isinstance(statement, CreateType):
             known_types.setdefault(statement.name, statement.type)
         elif isinstance(statement, DropType):

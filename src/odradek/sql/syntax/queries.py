@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Final, Literal, NamedTuple, TypeAlias
 
 from odradek.sql.syntax.expressions import Expression, Node
@@ -46,6 +46,8 @@ class Within(Node):
 class SelectExpression(Node):
     expression: Expression
     alias: str | None = None
+    # The column's name in the standard dialect.
+    label: str | None = None
 
 
 @dataclass(frozen=True)
@@ -89,6 +91,8 @@ class Subquery(Node):
     alias: str | None = None
     columns: tuple[str, ...] = ()
     is_lateral: bool = False
+    # The spellings of `columns` in the standard dialect.
+    labels: tuple[str, ...] = field(default=(), compare=False, kw_only=True)
 
 
 @dataclass(frozen=True)

@@ -3,17 +3,19 @@
 from __future__ import annotations
 
 import dataclasses
+import itertools
 from collections.abc import Callable
 from typing import Final, Literal, cast
 
-from odradek.sql.errors import LimitExceeded, SqlError
+from odradek.sql.errors import LimitExceeded, Position, SqlError
 from odradek.sql.syntax import expressions
 from odradek.sql.syntax import queries as ast
-from odradek.sql.syntax.cursor import Cursor
+from odradek.sql.syntax.cursor import Cursor, stored_name
 from odradek.sql.syntax.expression_parser import ExpressionParser
 from odradek.sql.syntax.expressions import Expression, FunctionCall
 from odradek.sql.syntax.queries import Duration, Query
-from odradek.sql.types.sql_types import INTEGER
+from odradek.sql.syntax.standard_parser import SET_FUNCTIONS, StandardParser
+from odradek.sql.types.sql_types import INTEGER, Primitive
 
 MAX_JOINS: Final = 32
 MAX_QUERY_NESTING: Final = 16
@@ -34,7 +36,7 @@ class QueryParser:
     def __init__(self, cursor: Cursor) -> None:
         self._cursor = cursor
         self._nesting = 0
-        self.expressions = ExpressionParser(cursor, self.query)
+        self.expressions = (StandardParser if cursor.is_standard else ExpressionParser)(cursor, self.query)
         self._analytics = self.expressions.analytics
 
     def query(self) -> Query:
@@ -56,15 +58,24 @@ class QueryParser:
     def _common_table(self, is_recursive: bool) -> ast.CommonTable:
         cursor = self._cursor
         position, name = cursor.position, cursor.name()
-        columns = self._column_aliases()
+        columns, labels = self._column_aliases()
         cursor.expect("AS")
+        if cursor.is_standard and not cursor.accept("MATERIALIZED"):
+            cursor.accept("NOT", "MATERIALIZED")
         query = self._parenthesized()
         if columns:
-            query = ast.Select((ast.AllColumns(),), ast.Subquery(query, name, columns, position=position), position=position)
+            query = ast.Select((ast.AllColumns(),), ast.Subquery(query, name, columns, labels=labels, position=position), position=position)
         return ast.CommonTable(name, query, is_recursive, position=position)
 
-    def _column_aliases(self) -> tuple[str, ...]:
-        return self._cursor.enclosed(self._cursor.name) if self._cursor.at("(") else ()
+    def _column_aliases(self) -> tuple[tuple[str, ...], tuple[str, ...]]:
+        """Return the names and their labels."""
+        cursor = self._cursor
+        pairs = cursor.enclosed(lambda: (cursor.name(), cursor.label())) if cursor.at("(") else ()
+        return tuple(name for name, _ in pairs), tuple(label for _, label in pairs)
+
+    def _aliased(self, query: Query, alias: str | None, position: Position, *, is_lateral: bool) -> ast.Subquery:
+        columns, labels = self._column_aliases()
+        return ast.Subquery(query, alias, columns, is_lateral, labels=labels, position=position)
 
     def _parenthesized(self) -> Query:
         self._cursor.expect("(")
@@ -128,11 +139,19 @@ class QueryParser:
         if not cursor.accept(clause):
             return None
         position = cursor.position
-        count = cursor.integer(clause)
+        count = self._standard_count(clause) if cursor.is_standard else cursor.integer(clause)
         if count < 0:
             raise SqlError(f"Queries don't support negative integers in the {clause} clause.", position)
         cursor.accept("ROW" if cursor.at("ROW") else "ROWS")
         return count
+
+    def _standard_count(self, clause: str) -> int:
+        if clause in ("FIRST", "NEXT") and self._cursor.peek().key in ("ROW", "ROWS"):
+            return 1
+        match node := self.expressions.value():
+            case expressions.Literal(int(count)) | expressions.Cast(expressions.Literal(int(count)), Primitive("INTEGER" | "BIGINT")):
+                return int(count)
+        raise SqlError(f"{clause} needs an integer literal.", node.position)
 
     def _select(self) -> ast.Select:
         cursor = self._cursor
@@ -178,7 +197,11 @@ class QueryParser:
         expression = self.expressions.expression()
         if cursor.accept("->", "*"):
             return ast.AllFields(expression, position=position)
-        return ast.SelectExpression(expression, self._alias(), position=position)
+        alias = self._alias()
+        if not isinstance(self.expressions, StandardParser) or (alias is None and isinstance(expression, expressions.ColumnRef)):
+            return ast.SelectExpression(expression, alias, position=position)
+        label = cursor.label() if alias else self.expressions.label(expression)
+        return ast.SelectExpression(expression, alias or stored_name(label), label, position=position)
 
     def _alias(self) -> str | None:
         cursor = self._cursor
@@ -204,9 +227,18 @@ class QueryParser:
         cursor = self._cursor
         return cursor.enclosed(self.expressions.value) if self._analytics.at_enclosed_list() else cursor.separated(self.expressions.value)
 
+    def _first_relation(self) -> ast.Relation:
+        """Joins nest to the left anyway, so the first one may be in parentheses."""
+        cursor = self._cursor
+        depth = next(ahead for ahead in itertools.count() if cursor.peek(ahead).key != "(")
+        if not (depth and cursor.at_name(depth)):
+            return self._source()
+        with cursor.nested():
+            return cursor.enclosed(self._relation)[0]
+
     def _relation(self) -> ast.Relation:
         cursor = self._cursor
-        result: ast.Relation = self._source()
+        result = self._first_relation()
         has_comma = False
         for _ in range(MAX_JOINS + 1):
             position = cursor.position
@@ -236,11 +268,11 @@ class QueryParser:
     def _source(self) -> ast.SourceRef | ast.Subquery:
         cursor = self._cursor
         position = cursor.position
-        is_lateral = cursor.peek(1).key in ("(", *_TABLE_FUNCTIONS) and cursor.accept("LATERAL")
+        is_lateral = cursor.peek(1).key in ("(", *_TABLE_FUNCTIONS, *SET_FUNCTIONS) and cursor.accept("LATERAL")
         if cursor.at("("):
-            return ast.Subquery(self._parenthesized(), self._alias(), self._column_aliases(), is_lateral, position=position)
+            return self._aliased(self._parenthesized(), self._alias(), position, is_lateral=is_lateral)
         if cursor.at_name() and cursor.peek(1).key == "(":
-            return self._table_function()
+            return self._standard_function() if cursor.is_standard else self._table_function()
         if self._accept_qualifier("standard", "public") or (cursor.is_standard and self._accept_qualifier("public")):
             return ast.SourceRef(cursor.name(), self._alias(), schema="", position=position)
         token, name, schema = cursor.peek(), cursor.name(), None
@@ -248,7 +280,7 @@ class QueryParser:
             schema, token, name = name, cursor.peek(), cursor.name()
         if cursor.at("-") or cursor.at("."):
             raise cursor.unexpected("Put a name that contains '-' or '.' in backquotes, as in `page-views`.")
-        return ast.SourceRef(name, self._alias(), token.text if token.kind == "word" else name, schema, position=position)
+        return ast.SourceRef(name, self._alias(), token.text if token.kind == "word" else token.unquoted, schema, position=position)
 
     def _accept_qualifier(self, *names: str) -> bool:
         cursor, expected = self._cursor, [text for name in names for text in (name, ".")]
@@ -268,7 +300,14 @@ class QueryParser:
             arguments = (FunctionCall(name, (*arguments, *[_ONE] * (len(arguments) == 2)), position=position),)
         alias = self._alias() or name
         select = ast.Select((ast.SelectExpression(FunctionCall("EXPLODE", arguments, position=position), alias),), None, position=position)
-        return ast.Subquery(select, alias, self._column_aliases(), is_lateral=True, position=position)
+        return self._aliased(select, alias, position, is_lateral=True)
+
+    def _standard_function(self) -> ast.Subquery:
+        position, name = self._cursor.position, self._cursor.peek().key
+        call, alias = self.expressions.value(), self._alias() or name
+        # These functions declare a name for their result.
+        column = "VALUE" if "_ARRAY_ELEMENTS" in name else alias
+        return self._aliased(ast.Select((ast.SelectExpression(call, column),), None, position=position), alias, position, is_lateral=True)
 
     def _within(self) -> ast.Within:
         cursor = self._cursor

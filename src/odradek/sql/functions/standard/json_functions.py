@@ -1,0 +1,136 @@
+"""JSON operators and functions. A part of a document is a slice of its text, which keeps `json` as written and `jsonb` in normal form."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Sequence
+from typing import Any, Final
+
+import msgspec
+
+from odradek.sql.functions.limits import checked
+from odradek.sql.functions.standard.documents import decoded, encoded, normalized, quoted
+from odradek.sql.functions.standard.library import define, define_formatted
+from odradek.sql.functions.standard.text_forms import json_formatter
+
+_KINDS: Final = {"{": "object", "[": "array", '"': "string", "t": "boolean", "f": "boolean", "n": "null"}
+_fields: Final = msgspec.json.Decoder(dict[str, msgspec.Raw]).decode
+_items: Final = msgspec.json.Decoder(list[msgspec.Raw]).decode
+
+
+def _kind(text: str) -> str:
+    return _KINDS.get(text.lstrip()[0], "number")
+
+
+def _required(kind: str, text: str) -> str:
+    if _kind(text) != kind:
+        raise ValueError(f"a JSON {kind} is required, but the value is a JSON {_kind(text)}")
+    return text
+
+
+def _elements(text: str) -> list[str]:
+    return [bytes(one).decode() for one in _items(_required("array", text))]
+
+
+def _member(text: str, step: str | int) -> str | None:
+    if isinstance(step, str):
+        found = _fields(text).get(step) if _kind(text) == "object" else None
+        return None if found is None else bytes(found).decode()
+    items = _elements(text) if _kind(text) == "array" else []
+    return items[step] if -len(items) <= step < len(items) else None
+
+
+def _jsonb_member(text: str, step: str | int) -> str | None:
+    """PostgreSQL stores a scalar as an array of one element, and this operator does not hide that."""
+    return _member(text if text[0] in "{[" else f"[{text}]", step)
+
+
+def _at_path(text: str, path: Sequence[str | None]) -> str | None:
+    found: str | None = text.strip()
+    for step in path:
+        if found is None or step is None:
+            return None
+        found = _member(found, int(step) if _kind(found) == "array" and re.fullmatch(r"\s*[+-]?[0-9]{1,18}", step) else step)
+    return found
+
+
+def _as_text(text: str | None) -> str | None:
+    return decoded(text) if text and text[0] in '"n' else text
+
+
+def _contains(whole: Any, part: Any) -> bool:
+    if type(whole) is not type(part):
+        return False
+    if isinstance(whole, dict):
+        return all(key in whole and _contains(whole[key], value) for key, value in part.items())
+    return all(any(_contains(item, one) for item in whole) for one in part) if isinstance(whole, list) else bool(whole == part)
+
+
+def _document_contains(whole: str, part: str) -> bool:
+    return _contains(decoded(whole), decoded(f"[{part}]" if whole[0] == "[" and part[0] not in "[{" else part))
+
+
+def _has_keys(text: str, keys: Sequence[str | None]) -> list[bool]:
+    document = decoded(text)
+    return [key in (document if isinstance(document, dict | list) else [document]) for key in keys if key is not None]
+
+
+def _concatenate(*texts: str) -> str:
+    one, other = map(decoded, texts)
+    if isinstance(one, dict) and isinstance(other, dict):
+        return encoded(one | other)
+    return encoded([item for side in (one, other) for item in (side if isinstance(side, list) else [side])])
+
+
+def _without(text: str, keys: Sequence[str | None]) -> str:
+    if _kind(text) == "object":
+        return encoded({key: value for key, value in decoded(text).items() if key not in keys})
+    return encoded([one for one in decoded(_required("array", text)) if one is None or one not in keys])
+
+
+def _without_nulls(document: Any) -> Any:
+    if isinstance(document, dict):
+        return {key: _without_nulls(value) for key, value in document.items() if value is not None}
+    return list(map(_without_nulls, document)) if isinstance(document, list) else document
+
+
+def build_array(*items: str | None) -> str:
+    return checked("[" + ", ".join(one or "null" for one in items) + "]")
+
+
+def build_object(*items: str | None) -> str:
+    keys = [key if key[0] == '"' else quoted(key) for key in items[::2] if key and key[0] not in "[{n"]
+    if 2 * len(keys) != len(items):
+        raise ValueError("a JSON object needs pairs of a key and a value, and a key must be a scalar other than NULL")
+    return checked("{" + ", ".join(f"{key} : {value or 'null'}" for key, value in zip(keys, items[1::2], strict=True)) + "}")
+
+
+def _define_family(name: str, member: Callable[[str, Any], str | None], finish: Callable[[str], str]) -> None:
+    define("->", f"{name}, text|int -> {name}", member)
+    define("->>", f"{name}, text|int -> text", lambda text, step: _as_text(member(text, step)))
+    define("#>", f"{name}, text[] -> {name}", _at_path)
+    define("#>>", f"{name}, text[] -> text", lambda text, path: _as_text(_at_path(text, path)))
+    define(f"{name}_extract_path", f"{name}, text, text... -> {name}", lambda text, *path: _at_path(text, path))
+    define(f"{name}_extract_path_text", f"{name}, text, text... -> text", lambda text, *path: _as_text(_at_path(text, path)))
+    define(f"{name}_typeof", f"{name} -> text", _kind)
+    define(f"{name}_array_length", f"{name} -> int", lambda text: len(_elements(text)))
+    define(f"{name}_array_elements", f"{name} -> {name}[]", _elements)
+    define(f"{name}_array_elements_text", f"{name} -> text[]", lambda text: list(map(_as_text, _elements(text))))
+    define_formatted(f"to_{name}", f"any -> {name}", json_formatter, lambda text: text and finish(text))
+    define_formatted(f"{name}_build_array", f"any... -> {name}", json_formatter, lambda *items: finish(build_array(*items)))
+    define_formatted(f"{name}_build_object", f"any... -> {name}", json_formatter, lambda *items: finish(build_object(*items)))
+
+
+_define_family("json", _member, str)
+_define_family("jsonb", _jsonb_member, normalized)
+define_formatted("array_to_json", "T[] -> json", json_formatter, lambda text: text)
+define("jsonb_object_keys", "jsonb -> text[]", lambda text: list(_fields(_required("object", text))))
+define("jsonb_strip_nulls", "jsonb -> jsonb", lambda text: encoded(_without_nulls(decoded(text))))
+define("@>", "jsonb, jsonb -> bool", _document_contains)
+define("<@", "jsonb, jsonb -> bool", lambda part, whole: _document_contains(whole, part))
+define("?", "jsonb, text -> bool", lambda text, key: any(_has_keys(text, [key])))
+define("?|", "jsonb, text[] -> bool", lambda text, keys: any(_has_keys(text, keys)))
+define("?&", "jsonb, text[] -> bool", lambda text, keys: all(_has_keys(text, keys)))
+define("||", "jsonb, jsonb -> jsonb", _concatenate)
+define("-", "jsonb, text -> jsonb", lambda text, key: _without(text, [key]))
+define("-", "jsonb, text[] -> jsonb", _without)

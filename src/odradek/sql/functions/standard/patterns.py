@@ -1,0 +1,173 @@
+"""LIKE, SIMILAR TO and POSIX regular expressions, on RE2. A pattern for which RE2 could choose another match than PostgreSQL is an error."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterator
+from functools import lru_cache, partial
+from itertools import islice, pairwise
+from typing import Any, Final, Literal
+
+from odradek.sql.functions.limits import check_length
+from odradek.sql.functions.regexes import check_pattern_length, compile_re2, like_matcher
+from odradek.sql.functions.standard.library import define
+from odradek.sql.functions.standard.strings import lower
+
+_SPACE: Final = r"\t-\r \x{1680}\x{2000}-\x{2006}\x{2008}-\x{200a}\x{2028}\x{2029}\x{205f}\x{3000}"
+_ALPHANUMERIC: Final = r"\pL\p{Nl}\p{Nd}\p{Mc}"
+_CLASSES: Final = {
+    r"\d": "0-9",
+    r"\s": _SPACE,
+    r"\w": f"{_ALPHANUMERIC}_",
+    "[:digit:]": "0-9",
+    "[:space:]": _SPACE,
+    "[:xdigit:]": "0-9A-Fa-f",
+    "[:alnum:]": _ALPHANUMERIC,
+    "[:alpha:]": r"\pL\p{Nl}\p{Mc}",
+    "[:upper:]": r"\p{Lu}",
+    "[:lower:]": r"\p{Ll}",
+}
+_BRACKETS: Final = r"\[\^?+\]?+(?:\[:\w++:\]|\\.|[^]\\])*+\]"
+_QUANTIFIER: Final = re.compile(r"(?:[*+?]|\{\d{1,3}(?:,\d{0,3})?\})\??")
+_TOKEN: Final = re.compile(rf"{_BRACKETS}|{_QUANTIFIER.pattern}|\(\?.|\{{\d|\\.|.", re.DOTALL)
+_OUTSIDE_BRACKETS: Final = {r"\A": r"\A", r"\Z": r"\z", r"\y": r"\b", "(?:": "(?:"}
+
+
+def _unsupported(what: str) -> ValueError:
+    return ValueError(f"this regular expression is invalid or not supported: it has {what}")
+
+
+def _member(token: str) -> str:
+    if token in _CLASSES or len(token) == 1 or re.fullmatch(r"\\[\W_tnrfv]", token):
+        return _CLASSES.get(token, token)
+    raise _unsupported(token)
+
+
+def _translated(token: str) -> str:
+    if token in _OUTSIDE_BRACKETS or _QUANTIFIER.fullmatch(token):
+        return _OUTSIDE_BRACKETS.get(token, token)
+    if token[0] == "[":
+        return "[" + re.sub(r"(?s)\[:\w+:\]|\[[.=:]|\\.", lambda found: _member(found[0]), token[1:])
+    return f"[{'^' * token.isupper()}{_CLASSES[token.lower()]}]" if token.lower() in _CLASSES else _member(token)
+
+
+def _check_groups(tokens: list[str]) -> None:
+    """Within a match, PostgreSQL gives a group its longest text and RE2 its first alternative. They agree if only one can match."""
+    open_groups: list[list[str]] = [[""]]
+    for token, following in pairwise(["(?:", *tokens, ")", " "]):
+        if token == "|":
+            open_groups[-1].append("")
+        elif token == ")":
+            alternatives = open_groups.pop()
+            starts = sorted(re.split(r".?[*?{]|[.\\\[(+^$]", one.lower(), maxsplit=1)[0] for one in alternatives)
+            if any(other.startswith(one) for one, other in pairwise(starts)):
+                raise _unsupported("groups, and alternatives that can start with the same text")
+            if following[0] in "*+{" or (following[0] == "?" and compile_re2("|".join(alternatives), "").fullmatch("")):
+                raise _unsupported("a group that is repeated, or that is optional and can be empty")
+            open_groups[-1][-1] += f"({'|'.join(alternatives)})"
+        elif token[0] == "(":
+            open_groups.append([""])
+        else:
+            open_groups[-1][-1] += token
+
+
+@lru_cache(maxsize=128)
+def _compiled(pattern: str, flags: str, use: Literal["test", "span", "groups"]) -> Any:
+    check_pattern_length(pattern)
+    if flags.strip("ic"):
+        raise _unsupported(f"the flags {flags[:20]!r}")
+    tokens = _TOKEN.findall(pattern.removeprefix("(?i)"))
+    are_lazy = {len(one) > 1 and one.endswith("?") for one in tokens if _QUANTIFIER.fullmatch(one) and not one[1:-1].isdigit()}
+    if use != "test" and True in are_lazy and (False in are_lazy or "|" in tokens or re.search(r"\)[*+?{]", pattern)):
+        raise _unsupported("a non-greedy quantifier together with a greedy one, an alternative or a repeated group")
+    options = "(?si)" if flags.endswith("i") or pattern.startswith("(?i)") else "(?s)"
+    expression = compile_re2(options + "".join(map(_translated, tokens)), pattern, is_longest=True not in are_lazy)
+    # A group around the whole pattern is the match itself.
+    if use == "groups" and expression.groups and not re.fullmatch(r"\^?\([^()]*\)\$?", pattern):
+        _check_groups(tokens)
+    return expression
+
+
+def _matches(text: str, pattern: str, flags: str, use: Literal["test", "span", "groups"]) -> Iterator[Any]:
+    if r"\y" in pattern and not text.isascii():
+        raise _unsupported(r"\y, and the text is not ASCII")
+    previous = None
+    for found in _compiled(pattern, flags, use).finditer(text):
+        # The binding reports an empty match twice if the search started before it.
+        if previous != (previous := found.span()):
+            yield found
+
+
+def _like(text: str, pattern: str, flags: str = "") -> bool:
+    return any(_matches(text, pattern, flags, "test"))
+
+
+def _match(text: str, pattern: str, flags: str = "") -> list[str | None] | None:
+    return next((list(found.groups() or [found[0]]) for found in _matches(text, pattern, flags, "groups")), None)
+
+
+def _chosen(text: str, pattern: str, flags: str, use: Literal["span", "groups"]) -> Iterator[Any]:
+    return islice(_matches(text, pattern, flags.replace("g", ""), use), None if "g" in flags else 1)
+
+
+def _replace(text: str, pattern: str, replacement: str, flags: str = "") -> str:
+    # The odd parts are the characters after backslashes.
+    parts = re.split(r"\\([1-9&\\])", replacement)
+    pieces, end, length = [], 0, len(text)
+    for found in _chosen(text, pattern, flags, "groups" if any(map(str.isdigit, parts[1::2])) else "span"):
+        groups = {"\\": "\\", "&": found[0], **{str(number): one for number, one in enumerate(found.groups(), 1)}}
+        inserted = [groups.get(part) or "" if index % 2 else part for index, part in enumerate(parts)]
+        check_length(length := length + sum(map(len, inserted)))
+        pieces += [text[end : found.start()], *inserted]
+        end = found.end()
+    return "".join(pieces) + text[end:]
+
+
+def _split(text: str, pattern: str, flags: str = "") -> list[str]:
+    pieces, end = [], 0
+    for found in _matches(text, pattern, flags, "span"):
+        if found.start() < len(text) and found.end() > end:
+            pieces.append(text[end : found.start()])
+            end = found.end()
+    return [*pieces, text[end:]]
+
+
+def _similar(pattern: str) -> str:
+    check_pattern_length(pattern)
+    if '\\"' in pattern or pattern.endswith("\\"):
+        raise _unsupported("an escaped quote or a final backslash")
+    meanings = {"%": ".*", "_": ".", "(": "(?:", ".": r"\.", "^": r"\^", "$": r"\$"}
+    return "^(?:" + re.sub(rf"(?s){_BRACKETS}|\\.|.", lambda found: meanings.get(found[0], found[0]), pattern) + ")$"
+
+
+def _with_backslashes(pattern: str, escape: str) -> str:
+    if len(escape) > 1:
+        raise ValueError("the escape string must be empty or one character")
+    if not escape:
+        return pattern.replace("\\", "\\\\")
+    return re.sub(rf"(?s){re.escape(escape)}(.?)|\\", lambda found: "\\" + ("\\" if found[1] is None else found[1]), pattern)
+
+
+def _define_test(name: str, test: Callable[[str, str], bool]) -> None:
+    define(name, "text, text -> bool", test)
+    define(f"!{name}", "text, text -> bool", lambda text, pattern: not test(text, pattern))
+
+
+_define_test("~", _like)
+_define_test("~*", partial(_like, flags="i"))
+_define_test("~~", lambda text, pattern: like_matcher(pattern, "\\")(text))
+_define_test("~~*", lambda text, pattern: like_matcher(lower(pattern), "\\")(lower(text)))
+define("like_escape", "text, text -> text", _with_backslashes)
+define("similar_to_escape", "text -> text", _similar)
+define("regexp_like", "text, text, text? -> bool", _like)
+define("regexp_match", "text, text, text? -> text[]", _match)
+define("regexp_replace", "text, text, text, text? -> text", _replace)
+define("regexp_split_to_array regexp_split_to_table", "text, text, text? -> text[]", _split)
+define("regexp_count", "text, text -> int", lambda text, pattern: sum(1 for _ in _matches(text, pattern, "", "span")))
+define("regexp_substr", "text, text -> text", lambda text, pattern: next((one[0] for one in _matches(text, pattern, "", "span")), None))
+define("substring", "text, text -> text", lambda text, pattern: (_match(text, pattern) or [None])[0])
+define(
+    "regexp_matches",
+    "text, text, text? -> ARRAY<text[]>",
+    lambda text, pattern, flags="": [list(found.groups() or [found[0]]) for found in _chosen(text, pattern, flags, "groups")],
+)

@@ -1,0 +1,363 @@
+"""PostgreSQL's grammar of expressions: its precedence, its special forms, and the names that it gives to columns.
+
+It builds the same nodes as ksqlDB's grammar. A special form becomes the call or the operator that PostgreSQL uses for it.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable
+from dataclasses import replace
+from decimal import Decimal
+from typing import Final
+
+from odradek.sql.errors import SqlError
+from odradek.sql.syntax import expressions as ast
+from odradek.sql.syntax.cursor import Cursor
+from odradek.sql.syntax.expression_parser import NEGATED, ExpressionParser, chain
+from odradek.sql.syntax.expressions import Expression, FunctionCall, Literal
+from odradek.sql.syntax.queries import AnalyticCall, Exists, InSubquery, OrderItem, Query, ScalarSubquery, SelectExpression, Union
+from odradek.sql.syntax.standard_types import SPELLINGS, type_name
+from odradek.sql.types import sql_types as t
+
+_IS, _COMPARISON, _PATTERN, _OTHER, _SUM, _PRODUCT, _POWER, _ZONE, _SIGN = range(1, 10)
+_LEVELS: Final = {
+    **dict.fromkeys(("IS", "ISNULL", "NOTNULL"), _IS),
+    **dict.fromkeys((*NEGATED, "!="), _COMPARISON),
+    **dict.fromkeys(("BETWEEN", "IN", "LIKE", "ILIKE", "SIMILAR"), _PATTERN),
+    "+": _SUM,
+    "-": _SUM,
+    "*": _PRODUCT,
+    "/": _PRODUCT,
+    "%": _PRODUCT,
+    "^": _POWER,
+    "COLLATE": _SIGN,
+    "->*": 0,
+    "=>": 0,
+}
+_OPERATOR: Final = re.compile(r"[-+*/<>=~!@#%^&|?]+")
+_OPERATOR_TOKENS_MAX: Final = 8
+# These are declared as functions that return an array.
+SET_FUNCTIONS: Final = (
+    *("GENERATE_SERIES", "GENERATE_SUBSCRIPTS", "REGEXP_MATCHES", "REGEXP_SPLIT_TO_TABLE", "STRING_TO_TABLE", "JSONB_OBJECT_KEYS"),
+    *(f"{kind}_ARRAY_ELEMENTS{suffix}" for kind in ("JSON", "JSONB") for suffix in ("", "_TEXT")),
+)
+_CLOCKS: Final = {"CURRENT_TIMESTAMP": t.TIMESTAMP_TZ, "CURRENT_DATE": t.DATE, "LOCALTIMESTAMP": t.TIMESTAMP_US, "LOCALTIME": t.TIME_US}
+_SYNONYMS: Final = {"EVERY": "BOOL_AND", "UNNEST": "EXPLODE", "TRANSACTION_TIMESTAMP": "NOW", "STATEMENT_TIMESTAMP": "NOW"}
+_INTERVAL_FIELDS: Final = ("YEAR", "MONTH", "DAY", "HOUR", "MINUTE", "SECOND")
+_INTERVAL_PARAMETERS: Final = ("YEARS", "MONTHS", "WEEKS", "DAYS", "HOURS", "MINS", "SECS")
+_NOW: Final = FunctionCall("NOW", ())
+
+
+def _integer(value: int) -> Literal:
+    return Literal(value, t.INTEGER)
+
+
+class StandardParser(ExpressionParser):
+    def __init__(self, cursor: Cursor, query: Callable[[], Query]) -> None:
+        super().__init__(cursor, query)
+        # By the id of a node: the node, its column name, and whether a cast around it keeps that name.
+        self._labels: dict[int, tuple[Expression, str, bool]] = {}
+
+    def label(self, node: Expression) -> str:
+        return self._label(node)[0]
+
+    def _label(self, node: Expression | None) -> tuple[str, bool]:
+        if id(node) in self._labels:
+            return self._labels[id(node)][1:]
+        match node:
+            case ast.ColumnRef(name) | ast.Dereference(_, name):
+                return getattr(node, "label", None) or t.unfolded(name), True
+            case ast.Subscript(base) | FunctionCall("ARRAY_SLICE", (base, *_)):
+                return self._label(base)
+            case FunctionCall(name) if name not in ("ANY", "ALL"):
+                return name.lower(), True
+            case ast.ArrayConstructor() | Exists():
+                return "exists" if isinstance(node, Exists) else "array", True
+            case ast.Case(_, _, default):
+                return found if (found := self._label(default))[1] else ("case", False)
+            case ScalarSubquery(query):
+                while isinstance(query, Union):
+                    query = query.parts[0]
+                if isinstance(item := query.items[0], SelectExpression):
+                    return item.label or t.unfolded(item.alias or "") or self.label(item.expression), True
+        return "?column?", False
+
+    def _labelled(self, node: Expression, label: str, *, is_kept: bool = True) -> Expression:
+        self._labels[id(node)] = node, label, is_kept
+        return node
+
+    # Operators
+
+    def _negation(self) -> Expression:
+        return self._value(_IS)
+
+    def _operator(self) -> tuple[str, int]:
+        """Return the operator at the cursor and its number of tokens. As in PostgreSQL, `<-` is two operators and `#-` is one."""
+        cursor, pieces = self._cursor, list[str]()
+        end = cursor.peek().start
+        while (token := cursor.peek(len(pieces))).start == end and _OPERATOR.fullmatch(token.key) and len(pieces) < _OPERATOR_TOKENS_MAX:
+            pieces.append(token.key)
+            end += len(token.key)
+        while len(pieces) > 1 and pieces[-1] in ("+", "-") and not "".join(pieces).strip("+-*/<>="):
+            pieces.pop()
+        return "".join(pieces), len(pieces)
+
+    def _level(self) -> int:
+        cursor = self._cursor
+        if sign := self._operator()[0]:
+            return _LEVELS.get(sign, _OTHER)
+        if cursor.at("NOT"):
+            return _PATTERN * (_LEVELS.get(cursor.peek(1).key) == _PATTERN)
+        return _ZONE if cursor.at("AT", "TIME") else _LEVELS.get(cursor.peek().key, 0)
+
+    def _value(self, lowest: int = _OTHER) -> Expression:
+        left = self._signed()
+        while (level := self._level()) >= lowest:
+            position, result = self._cursor.position, self._infix(left, level)
+            left = left if result is left else replace(result, position=position)
+            if level == _COMPARISON == self._level():
+                raise self._cursor.unexpected("Put one of the comparisons in parentheses.")
+        return left
+
+    def _signed(self) -> Expression:
+        cursor, (sign, count) = self._cursor, self._operator()
+        if not sign and not cursor.at("NOT"):
+            return self._postfix(self._primary())
+        position = cursor.position
+        cursor.index += count or 1
+        with cursor.nested():
+            operand = self._value(_SIGN if sign in ("+", "-") else _OTHER + 1 if sign else _IS)
+        if sign == "-" and isinstance(operand, Literal) and t.is_number(operand.type):
+            number = Decimal(str(operand.value))
+            return replace(_number(number.copy_negate(), is_whole=type(operand.value) is int or number == 2**63), position=position)
+        return ast.Unary(sign, operand, position=position) if sign else ast.Not(operand, position=position)
+
+    def _infix(self, left: Expression, level: int) -> Expression:
+        cursor = self._cursor
+        if level == _IS:
+            return self._test(left)
+        if level == _PATTERN:
+            return self._membership(left, is_negated=cursor.accept("NOT"))
+        if cursor.accept("AT", "TIME", "ZONE"):
+            return FunctionCall("TIMEZONE", (self._value(_SIGN), left))
+        if cursor.accept("COLLATE"):
+            cursor.accept("PG_CATALOG", ".")
+            if cursor.name() not in ("C", "POSIX", "DEFAULT"):
+                raise cursor.error('Only the collation "C" is supported')
+            return left
+        sign, count = self._operator()
+        cursor.index += count
+        sign = "<>" if sign == "!=" else sign
+        if (quantified := self._quantified(sign, left)) is not None:
+            return quantified
+        right = self._value(level + 1)
+        return _comparison(sign, left, right) if level == _COMPARISON else ast.Arithmetic(sign, left, right)
+
+    def _quantified(self, sign: str, left: Expression) -> Expression | None:
+        cursor = self._cursor
+        if cursor.peek().key not in ("ANY", "SOME", "ALL") or cursor.peek(1).key != "(":
+            return None
+        is_all = cursor.take().key == "ALL"
+        if not isinstance(right := self._primary(), ScalarSubquery):
+            return FunctionCall("ALL" if is_all else "ANY", (Literal(sign, t.STRING), left, right))
+        if sign not in NEGATED:
+            raise cursor.error("ANY and ALL with a subquery need a comparison operator")
+        return ast.Not(InSubquery(left, right.query, NEGATED[sign])) if is_all else InSubquery(left, right.query, sign)
+
+    def _test(self, left: Expression) -> Expression:
+        cursor = self._cursor
+        if (word := cursor.take().key) != "IS":
+            return ast.IsNull(left, word == "NOTNULL")
+        is_negated, word = cursor.accept("NOT"), cursor.one_of("NULL", "DISTINCT", "TRUE", "FALSE", "UNKNOWN")
+        if word in ("NULL", "UNKNOWN"):
+            return ast.IsNull(left if word == "NULL" else ast.Not(left), is_negated)
+        if word == "DISTINCT":
+            cursor.expect("FROM")
+            return ast.Comparison(f"IS {'NOT ' * is_negated}DISTINCT FROM", left, self._value(_COMPARISON))
+        return ast.Comparison(f"IS {'NOT ' * (not is_negated)}DISTINCT FROM", left, Literal(word == "TRUE", t.BOOLEAN))
+
+    def _membership(self, left: Expression, *, is_negated: bool) -> Expression:
+        cursor = self._cursor
+        result: Expression
+        if cursor.accept("BETWEEN"):
+            low = self._value()
+            cursor.expect("AND")
+            result = ast.Between(left, low, self._value())
+        elif cursor.accept("IN"):
+            match [self._primary()] if self._at_subquery() else cursor.enclosed(self._boolean):
+                case [ScalarSubquery(query)]:
+                    result = InSubquery(left, query)
+                case values:
+                    result = chain("OR", [_comparison("=", left, one) for one in values]) if _row(left) else ast.InList(left, tuple(values))
+        elif cursor.accept("SIMILAR", "TO"):
+            result = ast.Arithmetic("~", left, FunctionCall("SIMILAR_TO_ESCAPE", (self._value(),)))
+        else:
+            sign = "!" * is_negated + ("~~" if cursor.one_of("LIKE", "ILIKE") == "LIKE" else "~~*")
+            if (quantified := self._quantified(sign, left)) is not None:
+                return quantified
+            pattern = self._value()
+            return ast.Arithmetic(sign, left, FunctionCall("LIKE_ESCAPE", (pattern, self._value())) if cursor.accept("ESCAPE") else pattern)
+        return ast.Not(result) if is_negated else result
+
+    def _postfix(self, base: Expression) -> Expression:
+        cursor = self._cursor
+        while True:
+            position = cursor.position
+            if cursor.accept("["):
+                base = replace(self._subscript(base), position=position)
+            elif cursor.accept("::"):
+                base = self._cast(base)
+            elif cursor.peek().key in ("->", ".") and cursor.at_name(1) and cursor.peek(2).key != "(":
+                cursor.take()
+                base = ast.Dereference(base, cursor.name(), position=position)
+            else:
+                return base
+
+    def _subscript(self, base: Expression) -> Expression:
+        cursor = self._cursor
+        first = _integer(1) if cursor.at(":") else self._boolean()
+        if cursor.accept("]"):
+            return ast.Subscript(base, first)
+        cursor.expect(":")
+        last = _integer(2**31 - 1) if cursor.at("]") else self._boolean()
+        cursor.expect("]")
+        if cursor.at("["):
+            raise cursor.error("Arrays of several dimensions are not supported")
+        return FunctionCall("ARRAY_SLICE", (base, first, last))
+
+    # Operands
+
+    def _cast(self, operand: Expression | None) -> Expression:
+        """Parse a type. Without an operand, a string follows it."""
+        cursor, position = self._cursor, self._cursor.position
+        start, written = cursor.index, type_name(cursor)
+        cursor.index = start
+        target = cursor.sql_type()
+        name, sizes = written or (target.base.lower(), ())
+        operand = operand or Literal(self._interval_text() if name == "interval" else cursor.string(), t.STRING, position=position)
+        is_constant = isinstance(operand, Literal | ast.Parameter)
+        result: Expression = ast.Cast(operand, target, position=position)
+        if name == "varchar" and sizes:
+            result = FunctionCall("LEFT", (result, _integer(sizes[0])), position=position)
+        elif name == "uuid" and is_constant:
+            result = FunctionCall("UUID_TEXT", (result,), position=position)
+        elif name == "int2" and target == t.INTEGER:
+            result = FunctionCall("INT2", (result,), position=position)
+        elif name in ("float4", "bpchar", "uuid") or (name != "numeric" and sizes not in ((), (6,))):
+            raise SqlError(f"This cast to {name} is not supported.", position, "Use double precision, text, or a type without a precision.")
+        if name == "interval" and cursor.peek().key in _INTERVAL_FIELDS:
+            raise cursor.unexpected("Put the unit inside the quotes.")
+        label, is_kept = self._label(operand)
+        return self._labelled(result, label if is_kept else name, is_kept=is_kept)
+
+    def _interval_text(self) -> str:
+        cursor, text = self._cursor, self._cursor.string()
+        if re.fullmatch(r"[+-]?[0-9]+", text):
+            if cursor.peek().key in _INTERVAL_FIELDS:
+                return f"{text} {cursor.take().key}"
+            if cursor.peek().key.removesuffix("S") in (*_INTERVAL_FIELDS, "WEEK"):
+                raise cursor.unexpected("PostgreSQL would read this as seconds with an alias. Put the unit inside the quotes.")
+        return text
+
+    def _primary(self) -> Expression:
+        cursor, token = self._cursor, self._cursor.peek()
+        if token.kind in ("integer", "decimal", "double"):
+            if len(token.text) > t.MAX_DECIMAL_PRECISION or len(token.text.lower().partition("e")[2]) > 4:
+                raise cursor.error("This number has too many digits")
+            return replace(_number(Decimal(cursor.take().text), is_whole=token.kind == "integer"), position=token.position)
+        if cursor.at("(") and not self._at_subquery():
+            items = cursor.enclosed(self._boolean)
+            return items[0] if len(items) == 1 else FunctionCall("ROW", items, position=token.position)
+        if cursor.accept("CAST", "("):
+            operand = self._boolean()
+            cursor.expect("AS")
+            result = self._cast(operand)
+            cursor.expect(")")
+            return result
+        if token.key in _CLOCKS:
+            return self._labelled(ast.Cast(_NOW, _CLOCKS[cursor.take().key], position=token.position), token.key.lower())
+        if token.key == "CURRENT_TIME":
+            raise cursor.error("A time of day with a zone is not supported", "Use LOCALTIME.")
+        cursor.accept("PG_CATALOG", ".")
+        return super()._primary()
+
+    def _typed_literal(self) -> Expression | None:
+        cursor, start = self._cursor, self._cursor.index
+        is_literal = cursor.peek(1).key != "(" and type_name(cursor) is not None and cursor.peek().kind == "string"
+        cursor.index = start
+        return self._cast(None) if is_literal else None
+
+    def _named(self) -> Expression:
+        result = super()._named()
+        return replace(result, label=self._cursor.label()) if isinstance(result, ast.ColumnRef) else result
+
+    def _call(self, name: str) -> Expression:
+        cursor, position = self._cursor, self._cursor.peek(-1).position
+        if name in ("EXTRACT", "POSITION", "SUBSTRING", "OVERLAY", "TRIM", "MAKE_INTERVAL") and cursor.peek(-1).kind == "word":
+            cursor.expect("(")
+            with cursor.nested():
+                result = replace(self._special_call(name), position=position)
+            cursor.expect(")")
+            return result if name == "TRIM" else self._labelled(result, name.lower())
+        return self._labelled(replace(_rewritten(super()._call(_SYNONYMS.get(name, name))), position=position), name.lower())
+
+    def _special_call(self, name: str) -> FunctionCall:
+        cursor = self._cursor
+        if name == "EXTRACT":
+            field = cursor.string() if cursor.peek().kind == "string" else cursor.name()
+            cursor.expect("FROM")
+            return FunctionCall(name, (Literal(field.lower(), t.STRING), self._boolean()))
+        if name == "POSITION":
+            part = self._value()
+            cursor.expect("IN")
+            return FunctionCall("STRPOS", (self._value(), part))
+        if name == "MAKE_INTERVAL" and cursor.peek(1).key in ("=>", ":="):
+            given = cursor.separated(lambda: (cursor.one_of(*_INTERVAL_PARAMETERS), cursor.one_of("=>", ":="), self._boolean()))
+            return FunctionCall(
+                name, tuple(next((one for key, _, one in given if key == part), _integer(0)) for part in _INTERVAL_PARAMETERS)
+            )
+        if name == "TRIM":
+            sides = {"BOTH": "BTRIM", "LEADING": "LTRIM", "TRAILING": "RTRIM"}
+            name = sides[cursor.take().key if cursor.peek().key in sides else "BOTH"]
+            first = () if cursor.at("FROM") else cursor.separated(self._boolean)
+            return FunctionCall(name, (*cursor.separated(self._boolean), *first) if cursor.accept("FROM") else first)
+        arguments = [*cursor.separated(self._boolean), *[_integer(1)] * cursor.at("FOR")]
+        return FunctionCall(name, (*arguments, *(self._boolean() for word in ("PLACING", "FROM", "FOR") if cursor.accept(word))))
+
+
+def _number(value: Decimal, *, is_whole: bool) -> Literal:
+    if is_whole and -(2**63) <= value < 2**63:
+        return Literal(int(value), t.INTEGER if -(2**31) <= value < 2**31 else t.BIGINT)
+    return Literal(Decimal(f"{value or value.copy_abs():f}"), t.decimal_type_of(value))
+
+
+def _rewritten(call: Expression) -> Expression:
+    match call:
+        case FunctionCall(name) if name in SET_FUNCTIONS:
+            return FunctionCall("EXPLODE", (call,))
+        case FunctionCall("DATE" | "TEXT" | "INT4" | "INT8" | "FLOAT8" | "BOOL" | "TIMESTAMPTZ" as name, (operand,), False):
+            return ast.Cast(operand, SPELLINGS[name][1])
+        case FunctionCall("AGE", (start,), False):
+            return FunctionCall("AGE", (ast.Cast(_NOW, t.DATE), start))
+        case FunctionCall("COUNT", (FunctionCall("ROW", items),)) | AnalyticCall("COUNT", (FunctionCall("ROW", items),)):
+            return replace(call, arguments=(ast.StructConstructor(tuple(f"F{index}" for index in range(len(items))), items),))
+        case FunctionCall(name, arguments, True) | AnalyticCall(name, arguments, True, ()) if name.endswith("_AGG"):
+            # PostgreSQL removes duplicates by sorting, and queries rely on that order.
+            if not any(isinstance(one, AnalyticCall | ScalarSubquery | InSubquery | Exists) for one in ast.walk(arguments[0])):
+                ordered = call if isinstance(call, AnalyticCall) else AnalyticCall(name, arguments, True)
+                return replace(ordered, order_by=(OrderItem(arguments[0], False, False),))
+    return call
+
+
+def _row(node: Expression) -> tuple[Expression, ...]:
+    """Return the items of a row of columns. Other items are not repeated, because nesting them would grow the tree exponentially."""
+    is_row = isinstance(node, FunctionCall) and node.name == "ROW" and all(isinstance(one, ast.ColumnRef) for one in node.arguments)
+    return tuple(ast.children(node)) if is_row else ()
+
+
+def _comparison(sign: str, left: Expression, right: Expression) -> Expression:
+    match right:
+        case FunctionCall("ROW", items) if sign in ("=", "<>") and len(_row(left)) == len(items) > 0:
+            return chain("AND" if sign == "=" else "OR", [ast.Comparison(sign, *pair) for pair in zip(_row(left), items, strict=True)])
+    return ast.Comparison(sign, left, right)
