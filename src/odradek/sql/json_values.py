@@ -10,10 +10,25 @@ from typing import Any, Final, TypeAlias
 
 import msgspec
 
+from odradek.sql.formats.json_coercion import coercion
 from odradek.sql.formats.scalars import fit_decimal
+from odradek.sql.formats.standard_values import from_text, to_text
+from odradek.sql.functions.standard.intervals import parts, span
+from odradek.sql.functions.standard.timestamps import as_datetime, in_zone
 from odradek.sql.results import Tombstone
 from odradek.sql.types.schema import Column
-from odradek.sql.types.sql_types import ArrayType, DecimalType, MapType, Row, SqlType, StructType
+from odradek.sql.types.sql_types import (
+    STANDARD_TYPES,
+    TIME_US,
+    TIMESTAMP_TZ,
+    TIMESTAMP_US,
+    ArrayType,
+    DecimalType,
+    MapType,
+    Row,
+    SqlType,
+    StructType,
+)
 
 Convert: TypeAlias = Callable[[Any], Any]
 
@@ -76,6 +91,8 @@ _TO_JSON: Final[dict[str, Convert]] = {
     "DOUBLE": lambda value: value if value - value == 0 else _NON_FINITE[repr(value)],
     # As in ksqlDB, a DECIMAL has no exponent. `str` gives 0E-8 for a zero with a scale of 8.
     "DECIMAL": lambda value: msgspec.Raw(format(value, "f")) if "E" in str(value) else value,
+    "DECFLOAT": lambda value: msgspec.Raw(format(value, "f")),
+    **{one.base: _or_number(to_text(one)) for one in (TIME_US, TIMESTAMP_US, TIMESTAMP_TZ)},
     "BYTES": lambda value: base64.b64encode(value).decode(),
     "DATE": _or_number(lambda days: (_EPOCH.date() + datetime.timedelta(days)).isoformat()),
     "TIME": _or_number(_time_text),
@@ -88,6 +105,8 @@ _FROM_JSON: Final[dict[str, Convert]] = {
     "STRING": _exactly(str),
     "DOUBLE": float,
     "DECIMAL": Decimal,
+    **{one.base: _text_or_number(from_text(one)) for one in (TIME_US, TIMESTAMP_US, TIMESTAMP_TZ)},
+    "DECFLOAT": Decimal,
     "BYTES": lambda text: base64.b64decode(text, validate=True),
     "DATE": _text_or_number(lambda text: (datetime.date.fromisoformat(text) - _EPOCH.date()).days),
     "TIME": _text_or_number(lambda text: _timestamp_ms(f"1970-01-01T{text}")),
@@ -95,6 +114,7 @@ _FROM_JSON: Final[dict[str, Convert]] = {
 }
 # A client's values are checked more strictly than a server's results, because queries skip a record that does not fit its columns.
 _INSERTED: Final[dict[str, Convert]] = _FROM_JSON | {
+    **{base: coercion(one, False) for base, one in STANDARD_TYPES.items()},
     "DOUBLE": lambda value: float(_not_boolean(value)),
     "DATE": lambda value: _exactly(int, 32)(_FROM_JSON["DATE"](value)),
     "TIME": lambda value: _time_of_day(_FROM_JSON["TIME"](value)),
@@ -103,6 +123,11 @@ _TO_PYTHON: Final[dict[str, Convert]] = {
     "DATE": _or_number(lambda days: _EPOCH.date() + datetime.timedelta(days)),
     "TIME": _or_number(lambda ms: (_EPOCH + ms * _MS).time()),
     "TIMESTAMP": _or_number(lambda ms: _EPOCH + ms * _MS),
+    "TIME_US": lambda micros: as_datetime(micros).time(),
+    "TIMESTAMP_US": _or_number(as_datetime),
+    "TIMESTAMP_TZ": _or_number(lambda micros: in_zone(micros, datetime.UTC)),
+    "INTERVAL": lambda text: text if parts(text)[0] else datetime.timedelta(microseconds=span(text)),
+    **dict.fromkeys(("JSON", "JSONB"), msgspec.json.decode),
 }
 
 
@@ -169,7 +194,7 @@ def row_from_json(columns: Sequence[Column]) -> Callable[[Sequence[Any]], Row]:
 
 
 def row_to_python(columns: Sequence[Column]) -> Callable[[Sequence[Any]], Row]:
-    """Times become `date`, `time` and `datetime` objects. A `datetime` is in UTC and has no zone."""
+    """Times become `date`, `time` and `datetime` objects. A `datetime` is in UTC. An interval with months stays text."""
     return _row_converter(columns, _TO_PYTHON)
 
 

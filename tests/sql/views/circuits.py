@@ -6,7 +6,7 @@ from collections import Counter, defaultdict
 from dataclasses import replace
 
 from odradek.sql.catalog.model import Source
-from odradek.sql.formats.codecs import Formats
+from odradek.sql.formats.codecs import QUOTES_DOCUMENTS, Formats
 from odradek.sql.formats.spec import FormatSpec
 from odradek.sql.functions.registry import Functions
 from odradek.sql.planner.environment import Environment
@@ -23,6 +23,7 @@ from odradek.streams.runtime.offset_metadata import encode_offset_metadata
 from odradek.streams.testing.driver import TopicRecord
 
 JSON = FormatSpec("JSON")
+OUTPUT = FormatSpec("JSON", {QUOTES_DOCUMENTS: "true"})
 NOW_MS = 1_800_000_000_000
 REPARTITION, STATE = "v-changes-repartition", "v-state-changelog"
 COLUMNS = {"K": "INT", "X": "BIGINT", "T": "STRING", "F": "DOUBLE", "D": "DECIMAL(6, 2)", "M": "MAP<STRING, INT>"}
@@ -37,14 +38,15 @@ def find_source(reference):
 
 
 def plan_of(text, functions=None, sources=find_source, **options):
-    return plan_view(parse_statement(text + ";").query, sources, functions or Functions(), **options)
+    functions = functions or Functions()
+    return plan_view(parse_statement(text + ";", dialect=functions.dialect).query, sources, functions, **options)
 
 
 class RunningView:
     def __init__(self, text, partitions=3, seed=0, **options):
         self.plan, self.failures, self.rng = load_plan(dump_plan(plan_of(text, **options))), [], random.Random(seed)
-        sink = Source("V", "TABLE", self.plan.schema, "out", JSON, JSON)
-        environment = Environment(Formats(), Functions(), lambda name: None)
+        sink = Source("V", "TABLE", self.plan.schema, "out", OUTPUT, OUTPUT)
+        environment = Environment(Formats(), options.get("functions") or Functions(), lambda name: None)
         self.built = build_view(self.plan, sink, partitions, "v", {}, environment, log=self.failures.append)
         self.logs, self.waiting, self.tasks, self.largest_commit = defaultdict(list), defaultdict(list), {}, 0
         self.now_ms = NOW_MS
@@ -101,7 +103,7 @@ class RunningView:
         return {key: value for key, value in {(one.partition, one.key): one.value for one in self.logs[topic]}.items() if value}
 
     def rows(self):
-        return list(map(Formats().reader(JSON, self.plan.columns, "out", False), self.compacted("out").values()))
+        return list(map(Formats().reader(OUTPUT, self.plan.columns, "out", False), self.compacted("out").values()))
 
     def counts(self):
         self.rows()

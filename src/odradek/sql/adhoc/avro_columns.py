@@ -22,9 +22,23 @@ from odradek.serde.registered_schema import Schema
 from odradek.sql.adhoc.avro_cursor import AvroCursor, Irregular, Numbers
 from odradek.sql.duck.storage import storage_of
 from odradek.sql.errors import SqlError
-from odradek.sql.formats.adaptation import UNSUPPORTED, TimeCount, matched_fields
-from odradek.sql.formats.schema_types import sql_type_of
-from odradek.sql.types.sql_types import BIGINT, INTEGER, STRING, ArrayType, DecimalType, Field, MapType, Primitive, SqlType, StructType
+from odradek.sql.formats.adaptation import MICROSECOND_TIMES, UNSUPPORTED, TimeCount, matched_fields
+from odradek.sql.formats.schema_types import outline_of, sql_type_of
+from odradek.sql.types.sql_types import (
+    BIGINT,
+    INTEGER,
+    STANDARD_TYPES,
+    STRING,
+    TIME,
+    TIMESTAMP,
+    ArrayType,
+    DecimalType,
+    Field,
+    MapType,
+    Primitive,
+    SqlType,
+    StructType,
+)
 from odradek.values.avro import branch_names
 from odradek.values.model import DEFAULT_PRECISION, Type
 from odradek.values.scalars import decimal_from_bytes
@@ -110,6 +124,12 @@ class _Builder:
             return _union(len(found.branches), dict(zip(indexes, reads, strict=True)), assemble)
         if isinstance(found, nodes.ArrayType | nodes.MapType):
             return self._collection(found, source, target, is_wanted)
+        if target.base in STANDARD_TYPES and not is_wanted:
+            target = source
+        elif target.base in MICROSECOND_TIMES and source in (TIME, TIMESTAMP) and target.base.startswith(f"{source.base}_"):
+            return _in_microseconds(_scalar(found, source, is_wanted))
+        elif isinstance(source, TimeCount) and (outline_of(target).kind, outline_of(target).unit) == (source.time.kind, source.time.unit):
+            target = source
         source, target = (Primitive(one.base) if isinstance(one, TimeCount) else one for one in (source, target))
         if source != target and (source, target) != (INTEGER, BIGINT):
             raise _Unsupported
@@ -133,6 +153,14 @@ class _Builder:
             return storage.array(storage.values(array)), at
 
         return without_repeated_keys if is_wanted else entries
+
+
+def _in_microseconds(milliseconds: Read) -> Read:
+    def read(cursor: AvroCursor, at: Numbers) -> tuple[pa.Array, Numbers]:
+        array, at = milliseconds(cursor, at)
+        return array.cast(pa.duration("ms")).cast(pa.duration("us")).cast(pa.int64()), at
+
+    return read
 
 
 def _struct(arrays: Sequence[pa.Array]) -> pa.Array:

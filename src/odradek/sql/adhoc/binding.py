@@ -12,12 +12,12 @@ from odradek.sql.adhoc.from_clause import FromClause
 from odradek.sql.adhoc.names import NamedColumns, Namespace, UnknownColumn, matching
 from odradek.sql.adhoc.program import Program, Sql
 from odradek.sql.adhoc.scalars import Scalars
-from odradek.sql.adhoc.windows import with_base
+from odradek.sql.adhoc.windows import with_base, with_interval
 from odradek.sql.errors import SqlError
 from odradek.sql.functions.registry import FunctionKind
 from odradek.sql.syntax.batch_features import BATCH_AGGREGATES
 from odradek.sql.syntax.expressions import ColumnRef, Dereference, Expression, FunctionCall, Literal, rewrite, walk
-from odradek.sql.syntax.queries import AllColumns, AllFields, AnalyticCall, OrderItem, Over, Select
+from odradek.sql.syntax.queries import AllColumns, AllFields, AnalyticCall, FrameBound, OrderItem, Over, Select
 from odradek.sql.types.schema import Column
 from odradek.sql.types.sql_types import BIGINT, SqlType, StructType, unfolded
 
@@ -59,6 +59,8 @@ class Binder:
         def replacement(node: Expression) -> Expression | None:
             if isinstance(node, Over) and node.base is not None:
                 return rewrite(with_base(node, self._windows), replacement)
+            if isinstance(node, FrameBound) and self._program.is_standard:
+                return with_interval(node)
             if isinstance(node, Dereference):
                 return visible.field(rewrite(node.base, replacement), node)
             if not isinstance(node, ColumnRef):

@@ -9,18 +9,36 @@ from __future__ import annotations
 import json
 from collections import Counter
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass
+from contextlib import suppress
+from dataclasses import dataclass, replace
 from decimal import Decimal
 from functools import partial
 from typing import Annotated, Any, Final, final
 
 import msgspec
 
-from odradek.sql.types.sql_types import BIGINT, BOOLEAN, DOUBLE, STRING, ArrayType, DecimalType, Field, MapType, SqlType, StructType
+from odradek.sql.adhoc.json_times import TIME_TYPES, time_type, widest
+from odradek.sql.formats.standard_values import from_text
+from odradek.sql.types.sql_types import (
+    BIGINT,
+    BOOLEAN,
+    DOUBLE,
+    INTERVAL,
+    STRING,
+    ArrayType,
+    DecimalType,
+    Field,
+    MapType,
+    SqlType,
+    StructType,
+)
 from odradek.values.inference import FLOAT_NAMES, INT64_RANGE, Inference
 from odradek.values.model import FLOAT64, Type
 
 COLUMNS_MAX: Final = 1000
+# Properties of the types that the standard dialect infers: the SQL type of a string, and whether a struct has the exact keys.
+TIME_TYPE: Final = "time"
+KEEPS_CASE: Final = "keeps case"
 # Deeper values, and values without a majority type, are kept as JSON text.
 INFERENCE: Final = Inference(
     depth_max=8, fields_max=200, integer_digits_max=38, long_integers=FLOAT64, majority=0.9, reads_float_names=True
@@ -33,7 +51,7 @@ _FAST_TYPES: Final[dict[SqlType, Any]] = {
     BOOLEAN: bool,
     BIGINT: Annotated[int, msgspec.Meta(ge=INT64_RANGE.start, le=INT64_RANGE.stop - 1)],
     DOUBLE: float,
-    STRING: str,
+    **dict.fromkeys((STRING, *TIME_TYPES), str),
 }
 
 
@@ -113,8 +131,17 @@ def _shape(type_: Type, on_nested: OnUnknown) -> Shape:
             return _array_shape(_shape(type_.item, on_nested))
         case "struct" | "map":
             return _object_shape(type_, on_nested)
+    if time := type_.properties.get(TIME_TYPE):
+        return Shape(time, partial(_time, time, from_text(time)), is_plain=time != INTERVAL)
     convert = _text if on_nested is None else partial(_reported_text, on_nested)
     return Shape(STRING, convert, is_plain=type_.kind in ("string", "null"), is_guess=type_.kind == "null")
+
+
+def _time(sql_type: SqlType, parse: Callable[[str], Any], value: Any) -> Any:
+    with suppress(ValueError):
+        if type(value) is str and widest({sql_type, time_type(value)}) == sql_type:
+            return parse(value)
+    raise Misfit
 
 
 def _reported_text(on_other: Callable[[None], None], value: Any) -> Any:
@@ -194,6 +221,8 @@ def _object_shape(type_: Type, on_nested: OnUnknown) -> Shape:
 
         return Shape(MapType(STRING, item.type), convert_map, is_guess=item.is_guess or type_.kind == "struct")
     fields = fields_of({one.name: one.type for one in type_.fields if one.name}, set(), on_nested)
+    if keeps_case := bool(type_.properties.get(KEEPS_CASE)):
+        fields = [replace(field, name=field.key) for field in fields]
     steps = [(field.key, field.name, field.shape, f"->{field.name}") for field in fields]
     keys = {field.key for field in fields}
 
@@ -207,7 +236,7 @@ def _object_shape(type_: Type, on_nested: OnUnknown) -> Shape:
         return _checked(row, misfits)
 
     return Shape(
-        StructType(tuple(Field(field.name, field.shape.type) for field in fields)),
+        StructType(tuple(Field(field.name, field.shape.type) for field in fields), keeps_case=keeps_case),
         convert,
         is_guess=any(one.shape.is_guess for one in fields),
     )

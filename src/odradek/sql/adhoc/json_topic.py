@@ -15,12 +15,14 @@ from typing import Any, Final, final
 import msgspec
 import pyarrow as pa
 
+from odradek.sql.adhoc import json_times
 from odradek.sql.adhoc.json_columns import COLUMNS_MAX, JsonField, Misfit, NestedMisfit, fields_of
 from odradek.sql.adhoc.json_decoding import DECODE_ERRORS, FieldParser
 from odradek.sql.adhoc.json_tally import Tally
 from odradek.sql.adhoc.run import Run
 from odradek.sql.duck.storage import Storage, storage_of
 from odradek.sql.errors import LimitExceeded, SqlError
+from odradek.sql.types.sql_types import STRING
 from odradek.values.inference import values_by_key
 
 # The most nested fields in one column.
@@ -54,7 +56,10 @@ class JsonTopic:
         reserved: Sequence[str],
         run: Run,
         on_misfit: Callable[[str], None],
+        *,
+        is_standard: bool = False,
     ) -> None:
+        self._is_standard = is_standard
         self._topic = topic
         self._scan = scan
         self._reserved = reserved
@@ -73,7 +78,7 @@ class JsonTopic:
         """Fields keep their positions, and new ones follow."""
         for key, values in columns.items():
             if key and key not in self._counted and (key in self._tallies or len(self._tallies) < COLUMNS_MAX):
-                tally = self._tallies.setdefault(key, Tally())
+                tally = self._tallies.setdefault(key, Tally(is_standard=self._is_standard))
                 tally.add(values)
                 if sum(1 for _ in tally.paths()) > PATHS_MAX:
                     message = f"The field {key!r} of {self._topic} has more than {PATHS_MAX:,} nested fields."
@@ -90,7 +95,7 @@ class JsonTopic:
     def _count_mixed(self, fields: Iterable[JsonField]) -> None:
         keys = list({one.key for one in fields if one.key not in self._counted and self._tallies[one.key].is_mixed})
         if keys and self._scan is not None:
-            self._tallies |= {key: Tally() for key in keys}
+            self._tallies |= {key: Tally(is_standard=self._is_standard) for key in keys}
             parser = FieldParser(dict.fromkeys(keys, Any))
             for values in self._scan():
                 self._add(dict(zip(keys, parser.parse_any(values, {}, lambda _: None), strict=True)))
@@ -119,11 +124,13 @@ class JsonTopic:
         fields = [self.fields[index] for index in indexes]
         parser = FieldParser({one.key: one.shape.annotation for one in fields}, finds_new_keys=len(fields) == len(self.fields))
         storages, are_plain = [storage_of(one.shape.type) for one in fields], all(one.shape.is_plain for one in fields)
+        unparsed = [storage_of(STRING if one.shape.type in json_times.TIME_TYPES else one.shape.type) for one in fields]
 
         def decode(values: Sequence[bytes | None]) -> list[pa.Array]:
             misfits, keys, may_restart = dict[int, str](), list[str](), self._run.may_restart
-            if are_plain and (arrays := parser.parse_usual(values, storages)):
-                return arrays
+            if are_plain and (arrays := parser.parse_usual(values, unparsed)):
+                with suppress(pa.ArrowInvalid):
+                    return [json_times.parsed(array, one.shape.type) for array, one in zip(arrays, fields, strict=True)]
             self._nested_keys.clear()
             parsed = parser.parse_any(values, misfits, keys.append)
             columns = [_converted(field, column, misfits) for field, column in zip(fields, parsed, strict=True)]
@@ -163,7 +170,7 @@ class JsonTopic:
 
 
 def _converted(field: JsonField, values: Sequence[Any], misfits: dict[int, str]) -> list[Any]:
-    if field.shape.is_plain:
+    if field.shape.is_plain and field.shape.type not in json_times.TIME_TYPES:
         with suppress(msgspec.ValidationError):
             return list(msgspec.convert(values, GenericAlias(list, field.shape.annotation | None)))
     convert, result = field.shape.convert, list[Any]()

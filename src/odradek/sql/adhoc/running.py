@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import time
 from collections import deque
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Generator, Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -36,6 +37,7 @@ from odradek.sql.formats.codecs import Formats
 from odradek.sql.functions.registry import Functions
 from odradek.sql.results import Rows
 from odradek.sql.syntax.expressions import ColumnRef
+from odradek.sql.syntax.parameters import with_fixed_clock
 from odradek.sql.syntax.queries import Join, Query, Select, SelectExpression, SourceRef
 from odradek.sql.types.schema import Column
 from odradek.sql.types.sql_types import Row
@@ -180,6 +182,7 @@ class _RunningQuery:
     def plan(self) -> tuple[Column, ...]:
         dialect = Dialect.of(self._context.functions.settings)
         query = expand_views(self._query, self._context.catalog, dialect, lambda name: bool(matching(name, self._topic_names)))
+        query = with_fixed_clock(query, time.time_ns() // 1000) if dialect.is_standard else query
         while True:
             self._plan_count += 1
             self._run.reset()
@@ -292,7 +295,9 @@ class _RunningQuery:
             if topic is not None and not context.catalog.is_view_topic(topic, name):
                 if topic not in self._topic_sources:
                     self._bridge.call(context.guard.read(topic))
-                    self._topic_sources[topic] = TopicSource(topic, self._topics, context.formats, self._run)
+                    self._topic_sources[topic] = TopicSource(
+                        topic, self._topics, context.formats.with_dialect(context.functions.dialect), self._run
+                    )
                 return self._topic_sources[topic]
             if len(similar := matching(name, declared)) != 1:
                 hint = (

@@ -1,4 +1,4 @@
-"""Like `native`, for the standard dialect. Its checker has chosen every overload and cast, so this only maps those to DuckDB's operators."""
+"""Like `native`, for the standard dialect. Its checker has chosen every overload and cast, which this maps to DuckDB's operators."""
 
 from __future__ import annotations
 

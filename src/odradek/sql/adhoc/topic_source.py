@@ -77,7 +77,15 @@ class TopicSource:
         self.is_provisional = False
         if self._value is None and 2 * len(objects := json_objects(values)) >= len(values):
             self.is_provisional = len(sample) < offset_count(topics.ranges(topic, Bounds())) or len(objects) < len(values)
-            self._json = JsonTopic(topic, objects, self._values if self.is_provisional else None, _RESERVED, run, self._on_misfit)
+            self._json = JsonTopic(
+                topic,
+                objects,
+                self._values if self.is_provisional else None,
+                _RESERVED,
+                run,
+                self._on_misfit,
+                is_standard=formats.is_standard,
+            )
         self.update_columns()
 
     def _values(self) -> Iterator[list[bytes | None]]:
@@ -100,14 +108,24 @@ class TopicSource:
         if self._json is not None and self._json.fields:
             self._value = _Part(
                 "JSON",
-                [Column(field.name, field.shape.type) for field in self._json.fields],
+                [
+                    Column(
+                        field.name,
+                        field.shape.type,
+                        label=field.key if self._formats.is_standard and field.name.upper() == field.key.upper() else None,
+                    )
+                    for field in self._json.fields
+                ],
                 partial(_json_decoder, self._json),
                 FormatSpec("JSON"),
             )
         value_columns = () if self._value is None else self._value.columns
         names = unique_names([*_RESERVED, *(column.name for column in (*value_columns, *self._key.columns))])[len(_RESERVED) :]
         names = names[len(value_columns) :] + names[: len(value_columns)]
-        decoded = [replace(column, name=name) for column, name in zip((*self._key.columns, *value_columns), names, strict=True)]
+        decoded = [
+            column if name == column.name else replace(column, name=name, label=None)
+            for column, name in zip((*self._key.columns, *value_columns), names, strict=True)
+        ]
         self.columns = (*decoded, *self._raw_value.columns, *_METADATA)
         unused_keys = [] if self._has_keys else names[: len(self._key.columns)]
         self.hidden = frozenset([*(column.name for column in _METADATA), *unused_keys, *["ROWVALUE"] * (self._value is not None)])

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import random
+import time
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import nullcontext, suppress
 from dataclasses import replace
-from functools import partial
+from functools import lru_cache, partial
 from typing import Final, final
 
 from odradek.sql.adhoc.names import matching
@@ -16,6 +17,7 @@ from odradek.sql.analysis.null_rule import null_rule_warnings
 from odradek.sql.catalog.catalog import Catalog
 from odradek.sql.catalog.model import Source
 from odradek.sql.catalog.plan import QueryPlan
+from odradek.sql.dialect import Dialect
 from odradek.sql.engine.errors import TooManyQueries
 from odradek.sql.engine.following import Follower
 from odradek.sql.engine.open_queries import OpenQueries
@@ -52,7 +54,7 @@ from odradek.sql.planner.view_commands import suggesting_view
 from odradek.sql.results import Rows
 from odradek.sql.syntax.expressions import ColumnRef
 from odradek.sql.syntax.formatting import format_query
-from odradek.sql.syntax.parameters import nodes_of
+from odradek.sql.syntax.parameters import nodes_of, with_fixed_clock
 from odradek.sql.syntax.queries import Query, Select, SelectExpression, SourceRef
 from odradek.sql.syntax.statements import Print
 from odradek.sql.types.schema import Column
@@ -61,6 +63,7 @@ from odradek.web.access.caller import Caller
 from odradek.web.limits import RequestRate
 
 _ID_BITS: Final = 63
+_DIALECTS_CACHED: Final = 32
 
 
 @final
@@ -73,10 +76,15 @@ class ClientQueries:
         self._queries = queries
         self._tables = tables
         self.warnings = QueryWarnings(services, queries)
-        self._functions = {one: services.functions.with_settings({ARITHMETIC.name: one}) for one in ("exact", "ksqldb")}
-        self._pulls = {one: TablePulls(tables, functions) for one, functions in self._functions.items()}
+        self._cached_pulls = lru_cache(_DIALECTS_CACHED)(self._new_pulls)
         self.open = OpenQueries(services.settings)
         self._rate = RequestRate(services.settings[PULL_RATE_MAX])
+
+    def _new_pulls(self, arithmetic: str, dialect: Dialect) -> TablePulls:
+        return TablePulls(self._tables, self._services.functions.with_settings({ARITHMETIC.name: arithmetic, **dialect.settings}))
+
+    def _pulls(self, settings: SqlSettings) -> TablePulls:
+        return self._cached_pulls(settings[ARITHMETIC].lower(), settings.dialect)
 
     async def print(self, statement: Print, permissions: Permissions) -> Rows:
         reads = Reads(permissions)
@@ -84,10 +92,10 @@ class ClientQueries:
             await reads.read(statement.topic)
             return keep(await print_topic(self._services, permissions, statement, f"print_{random.getrandbits(_ID_BITS)}"))
 
-    async def _pull_source(self, query: Query, reads: Reads, *, is_costly: bool = True) -> Source | None:
+    async def _pull_source(self, query: Query, settings: SqlSettings, reads: Reads, *, is_costly: bool = True) -> Source | None:
         """Return the authorized source of a pull query. A hidden one counts as missing."""
         state, permissions = self._services.state, reads.permissions
-        source = await permissions.thread.run_if(is_costly, partial(pull_source, query, state.catalog, self._services.functions))
+        source = await permissions.thread.run_if(is_costly, partial(pull_source, query, state.catalog, self._pulls(settings).functions))
         if source is None or not sees_source(permissions.caller, state, source):
             return None
         await reads.read(source.topic)
@@ -115,7 +123,9 @@ class ClientQueries:
             raise TooManyQueries(f"Host is at rate limit for pull queries. Currently set to {settings[PULL_RATE_MAX]} qps.")
         if query.limit is not None and query.limit < 0:
             raise SqlError("Pull queries don't support negative integers in the LIMIT clause.")
-        source = await self._pull_source(query, reads, is_costly=is_costly)
+        source = await self._pull_source(query, settings, reads, is_costly=is_costly)
+        if source is not None and is_costly and settings.dialect.is_standard:
+            query = await thread.run(with_fixed_clock, query, time.time_ns() // 1000)
         if source is not None and query.limit is not None and not settings[PULL_LIMITS]:
             raise SqlError("LIMIT clause in pull queries is currently disabled.", hint=f"Set {PULL_LIMITS.name}=true.")
         warnings: list[str] = []
@@ -130,9 +140,7 @@ class ClientQueries:
             await self.warnings.refresh(names, force=settings[CATCH_UP_MS] > 0)
             if source is not None and isinstance(query, Select) and (source.kind == "STREAM" or self._tables.is_readable(source.name)):
                 if source.kind == "TABLE":
-                    rows = await self._pulls[settings[ARITHMETIC].lower()].run(
-                        query, source, settings, query_id, thread if is_costly else None
-                    )
+                    rows = await self._pulls(settings).run(query, source, settings, query_id, thread if is_costly else None)
                 elif settings[STREAM_PULLS]:
                     rows = await (await self.push_query(replace(query, emit="CHANGES"), settings, reads, is_bounded=True)).start()
                 else:
@@ -169,11 +177,11 @@ class ClientQueries:
 
     async def columns(self, query: Query, settings: SqlSettings, reads: Reads, *, settles: bool = False) -> tuple[Column, ...]:
         """The columns of a query's result. With `settles`, an ad hoc query runs until its inferred types are final."""
-        source = None if query.emit else await self._pull_source(query, reads, is_costly=not is_simple(query))
+        source = None if query.emit else await self._pull_source(query, settings, reads, is_costly=not is_simple(query))
         if query.emit is not None or (source is not None and source.kind == "STREAM"):
             return (await self.push_query(replace(query, emit=query.emit or "CHANGES"), settings, reads, is_bounded=True)).rows.columns
         if source is not None and isinstance(query, Select) and self._tables.is_readable(source.name):
-            pulls = self._pulls[settings[ARITHMETIC].lower()]
+            pulls = self._pulls(settings)
             return await reads.permissions.thread.run_if(not is_simple(query), partial(pulls.columns, query, source))
         with self.open.slot(PULL_MAX, reads):
             async with await run_query(query, self._adhoc_context(settings, reads, None)) as rows:
@@ -192,7 +200,7 @@ class ClientQueries:
     async def push_query(self, query: Query, settings: SqlSettings, reads: Reads, *, is_bounded: bool) -> PushQuery | Follower:
         services, permissions = self._services, reads.permissions
         catalog, environment = permissions.visible().catalog, permissions.environment(settings)
-        source = await self._pull_source(query, reads)
+        source = await self._pull_source(query, settings, reads)
         if source is not None and source.is_standard and isinstance(query, Select) and query.emit == "CHANGES":
             query_id = f"transient_{source.name}_{random.getrandbits(_ID_BITS)}"
             warnings = partial(self.warnings.current, [source.name], permissions.caller)
@@ -221,7 +229,7 @@ class ClientQueries:
                 return None
             return tables.scan(catalog.sources[name], settings) if keys is None else looked_up(name, keys)
 
-        functions = self._functions[settings[ARITHMETIC].lower()]
+        functions = self._pulls(settings).functions
         return QueryContext(
             catalog=catalog,
             guard=reads,

@@ -24,6 +24,7 @@ from odradek.sql.adhoc.run import picker
 from odradek.sql.catalog.catalog import Catalog
 from odradek.sql.catalog.model import ROWTIME, Source
 from odradek.sql.codegen.compiler import compile_predicate
+from odradek.sql.codegen.writer import failing
 from odradek.sql.engine.cluster import as_sql_errors
 from odradek.sql.engine.permissions import Permissions
 from odradek.sql.engine.pull import compile_projection, pull_source
@@ -71,14 +72,15 @@ class Follower:
         self._source_warnings = source_warnings
         self._problems: set[str] = set()
         alias, (select, weight) = select.source.alias or source.name, _without_weight(select, source)
-        projection = compile_projection(select, source, alias, services.functions, self._on_error)
+        on_error = failing(self._on_error) if settings.dialect.is_standard else self._on_error
+        projection = compile_projection(select, source, alias, services.functions.with_settings(settings.dialect.settings), on_error)
         self._project = projection.project
-        self._matches = None if select.where is None else compile_predicate(select.where, projection.scope, self._on_error)
+        self._matches = None if select.where is None else compile_predicate(select.where, projection.scope, on_error)
         keys = {one.name for one in source.schema.keys}
         selected = [one.name if isinstance(one, ColumnRef) else None for one in projection.expressions]
         self._is_key = [name in keys for name in selected]
         self._weight = weight or (None if keys < set(selected) else (len(selected), _WEIGHT))
-        columns = [Column(one.name, one.type) for one in projection.columns]
+        columns = [Column(one.name, one.type, label=one.label) for one in projection.columns]
         if self._weight is not None:
             columns.insert(self._weight[0], Column(self._weight[1], INTEGER))
         used = {one.name for root in (*projection.expressions, select.where) if root for one in walk(root) if isinstance(one, ColumnRef)}

@@ -102,7 +102,7 @@ class Permissions(TopicGuard):
 
         def inferred(name: str) -> Source | None:
             with as_sql_errors():
-                return infer_stream(name, self._services.cluster.admin, formats, loop, self)
+                return infer_stream(name, self._services.cluster.admin, formats.with_dialect(settings.dialect), loop, self)
 
         def newest(name: str) -> list[ConsumerRecord]:
             with as_sql_errors():

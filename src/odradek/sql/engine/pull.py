@@ -11,19 +11,24 @@ from itertools import product
 from math import prod
 from typing import Any, Final, final
 
+from odradek.sql.adhoc.conditions import is_volatile
 from odradek.sql.catalog.catalog import Catalog
 from odradek.sql.catalog.model import Source
 from odradek.sql.codegen.compiler import ErrorHandler, compile_predicate, compile_row, constant_value
+from odradek.sql.codegen.writer import EvaluationError
 from odradek.sql.engine.key_ranges import key_range
 from odradek.sql.engine.settings import RANGE_SCANS, TABLE_SCANS, SqlSettings
 from odradek.sql.engine.tables import Tables
 from odradek.sql.engine.view_snapshots import ViewSnapshots
 from odradek.sql.errors import SqlError, nearest
-from odradek.sql.expressions.checker import type_of
+from odradek.sql.expressions.checker import Checker, type_of
 from odradek.sql.expressions.coercion import CoercionError
 from odradek.sql.expressions.scope import Scope
+from odradek.sql.expressions.standard_casts import postgres_type
 from odradek.sql.expressions.text_order import NumericTextWarning
+from odradek.sql.expressions.typed import Applied, Constant
 from odradek.sql.functions.registry import FunctionKind, Functions
+from odradek.sql.planner.source_rows import query_columns
 from odradek.sql.results import Rows
 from odradek.sql.syntax.batch_features import BATCH_AGGREGATES, batch_feature
 from odradek.sql.syntax.expressions import (
@@ -43,7 +48,7 @@ from odradek.sql.syntax.expressions import (
 from odradek.sql.syntax.formatting import format_expression
 from odradek.sql.syntax.queries import AllColumns, AllFields, Exists, InSubquery, Query, ScalarSubquery, Select, SelectExpression, SourceRef
 from odradek.sql.types.schema import Column
-from odradek.sql.types.sql_types import BIGINT, Row, StructType
+from odradek.sql.types.sql_types import BIGINT, DOUBLE, INTEGER, STRING, Row, StructType, has_spellings, is_standard_only
 from odradek.sql.user_threads import UserThread
 
 # A WHERE clause that selects more keys than this is answered by a scan.
@@ -85,6 +90,8 @@ def pull_source(query: Query, catalog: Catalog, functions: Functions) -> Source 
         return None
     if query.offset is not None or batch_feature(query) or (source := catalog.sources.get(query.source.name)) is None:
         return None
+    if functions.dialect.is_standard and not query.emit and not _has_plain_names(query, source):
+        return None
     roots = [item.base if isinstance(item, AllFields) else item.expression for item in query.items if not isinstance(item, AllColumns)]
     for node in (node for root in (*roots, query.where) if root is not None for node in walk(root)):
         if isinstance(node, ColumnRef):
@@ -97,6 +104,17 @@ def pull_source(query: Query, catalog: Catalog, functions: Functions) -> Source 
         elif isinstance(node, ScalarSubquery | InSubquery | Exists) or batch_feature(node):
             return None
     return source
+
+
+def _has_plain_names(query: Select, source: Source) -> bool:
+    """Whether a query over a table needs none of the ad hoc binder's rules for names, such as for another case or a duplicate."""
+    labels = {one.name: one.standard_name for one in query_columns(source)}
+    items = [one for one in query.items if isinstance(one, SelectExpression)]
+    names = [one.alias or getattr(one.expression, "name", "") for one in items] + [*labels] * (len(query.items) - len(items))
+    used = (one for root in (*(item.expression for item in items), query.where) if root for one in walk(root) if isinstance(one, ColumnRef))
+    qualifiers = (None, source.name, getattr(query.source, "alias", None))
+    is_unique = len(set(names)) == len(names) and len({one.upper() for one in labels.values()}) == len(labels)
+    return source.kind == "TABLE" and is_unique and all(one.name in labels and one.source in qualifiers for one in used)
 
 
 @dataclass(frozen=True, slots=True)
@@ -122,7 +140,7 @@ class TablePulls:
 
     def __init__(self, tables: Tables, functions: Functions) -> None:
         self._tables = tables
-        self._functions = functions
+        self.functions = functions
         self._projections: dict[object, Projection] = {}
         self._problems = _Problems()
 
@@ -134,9 +152,9 @@ class TablePulls:
         projection, where = self._projection(query, source), query.where
         scope, project = projection.scope, projection.project
         try:
-            found = None if where is None else _KeyFinder(source.schema.keys, scope, self._functions).find(where)
+            found = None if where is None else _KeyFinder(source.schema.keys, scope, self.functions).find(where)
         except SqlError:
-            if not source.is_standard:
+            if not scope.standard:
                 raise
             # In standard SQL, a key can be compared with a value that it cannot have, such as NULL. The filter then decides.
             found = None
@@ -183,6 +201,8 @@ class TablePulls:
 
     def _on_error(self, message: str, cause: BaseException, row: Row) -> None:
         if not isinstance(cause, NumericTextWarning):
+            if self.functions.dialect.is_standard:
+                raise cause if isinstance(cause, EvaluationError) else EvaluationError(message)
             self._problems.failure = self._problems.failure or message
         elif message not in self._problems.warnings:
             self._problems.warnings.append(message)
@@ -216,7 +236,7 @@ class TablePulls:
             if len(self._projections) >= _CACHED_MAX:
                 self._projections.clear()
             found = self._projections[key] = compile_projection(
-                query, source, query.source.alias or source.name, self._functions, self._on_error
+                query, source, query.source.alias or source.name, self.functions, self._on_error
             )
         return found
 
@@ -241,13 +261,16 @@ def compile_projection(query: Select, source: Source, alias: str, functions: Fun
     scope = Scope(resolve, functions, standard=source.is_standard)
     named = list(_named(query, visible, scope))
     names, key_names = [name for name, _ in named], {column.name for column in keys}
+    labels = {one.name: one.label for one in visible} | {
+        one.alias: one.label for one in query.items if isinstance(one, SelectExpression) and one.alias
+    }
     columns = []
     for name, expression in named:
         if names.count(name) > 1:
             raise SqlError(f"Duplicate value columns found in schema: `{name}`", expression.position, "Give one of them an alias.")
-        if (sql_type := type_of(expression, scope)) is None:
+        if (sql_type := type_of(expression, scope)) is None and not functions.dialect.is_standard:
             raise SqlError("Can't infer a type of null. Please explicitly cast it to a required type.", expression.position)
-        columns.append(Column(name, sql_type, "key" if name in key_names else "value"))
+        columns.append(Column(name, sql_type or STRING, "key" if name in key_names else "value", label=labels.get(name)))
     if [type(item) for item in query.items] == [AllColumns]:
         # Only a bare star marks header columns as such, as in ksqlDB.
         columns = list(visible)
@@ -310,11 +333,19 @@ class _KeyFinder:
         elif isinstance(condition, InList) and (found := self._values(condition.operand, condition.values)) is not None:
             return found
         match condition:
+            case FunctionCall("ANY", (Literal("="), operand, _)) if found := self._values(operand, self._array_items(condition)):
+                return found
             case IsNull(ColumnRef() as key, negated=False) if self._scope.standard and key.name in self._columns:
                 self._scope.resolve(key)
                 return [{key.name: None}]
         self._is_exact = False
         return [{}]
+
+    def _array_items(self, any_call: Expression) -> list[Expression]:
+        match Checker(self._scope).check(any_call):
+            case Applied(arguments=[operand, Constant(_, items)]):
+                return [Literal(one, operand.type) for one in items]
+        return []
 
     def _values(self, reference: Expression, values: Sequence[Expression]) -> list[dict[str, Any]] | None:
         if not isinstance(reference, ColumnRef) or (column := self._columns.get(reference.name)) is None:
@@ -324,7 +355,28 @@ class _KeyFinder:
         self._scope.resolve(reference)
         return [{column.name: self._value(column, value)} for value in values]
 
+    def _standard_value(self, column: Column, expression: Expression) -> Any:
+        """Raises SqlError unless exactly one stored key can equal the expression."""
+        if isinstance(expression, Literal) and (expression.type, column.type) in ((STRING, STRING), (INTEGER, INTEGER), (INTEGER, BIGINT)):
+            return expression.value
+        compared = Checker(self._scope).rules.compared_type(ColumnRef(column.name), expression)
+        is_lossless = postgres_type(compared) == postgres_type(column.type) or compared.base in ("BIGINT", "DECIMAL", "DECFLOAT")
+        value = constant_value(Cast(expression, column.type), self._functions)
+        if (
+            value is None
+            or not is_lossless
+            or column.type == DOUBLE
+            or has_spellings(column.type)
+            or is_volatile(expression, self._functions)
+        ):
+            raise SqlError(f"This comparison with {column.name} needs a scan.", expression.position)
+        # If the cast may have rounded the value, the filter must still run.
+        self._is_exact &= compared == column.type or compared == BIGINT
+        return value
+
     def _value(self, column: Column, expression: Expression) -> Any:
+        if self._functions.dialect.is_standard or is_standard_only(column.type):
+            return self._standard_value(column, expression)
         if isinstance(expression, Literal) and expression.type == column.type:
             return expression.value
         try:

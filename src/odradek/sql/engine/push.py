@@ -203,7 +203,9 @@ class PushQuery:
         self._failures: deque[ProcessingFailure] = deque()
         self._failure_kinds: set[str] = set()
         self._batches = self._run()
-        self.rows = Rows([Column(one.name, one.type) for one in plan.columns], self._batches, query_id, is_push=not is_bounded)
+        self.rows = Rows(
+            [Column(one.name, one.type, label=one.label) for one in plan.columns], self._batches, query_id, is_push=not is_bounded
+        )
         self.rows.may_have_tombstones = plan.is_table and not is_bounded
         self.rows.final_message = QUERY_COMPLETED
 

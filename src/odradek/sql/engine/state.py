@@ -17,6 +17,7 @@ import msgspec
 from odradek.security.acl import AclOperation
 from odradek.sql.catalog.catalog import Catalog, PersistentQuery
 from odradek.sql.catalog.plan import Read
+from odradek.sql.dialect import Dialect
 from odradek.sql.errors import SqlError, nearest
 from odradek.sql.planner.command import Command
 from odradek.sql.planner.commands import plan_command
@@ -147,7 +148,7 @@ def replay(state: State, record: CommandRecord, environment: Environment, prefix
     if record.statement == TERMINATE_CLUSTER:
         ended = replace(_without(state, list(state.deployments)), is_terminated=True, command_count=state.command_count + 1)
         return Outcome(state=ended, command_id=TERMINATE_CLUSTER_ID, message="The KSQL server is being terminated.")
-    statement = parse_statement(record.statement, types=state.catalog.types)
+    statement = parse_statement(record.statement, types=state.catalog.types, dialect=Dialect.of(record.original_properties))
     return decide(state, statement, record, replace(environment, settings=record.original_properties), prefix, record.facts)
 
 

@@ -330,7 +330,8 @@ class Checker:
         base = self.check(expression.base)
         if not isinstance(base.type, StructType):
             raise SqlError(f"Expected STRUCT type, got: {base.type or 'NULL'}")
-        if (field := base.type.field(expression.name)) is None:
+        similar = [one for one in base.type.fields if self._is_standard and one.name.upper() == expression.name.upper()]
+        if (field := similar[0] if len(similar) == 1 else base.type.field(expression.name)) is None:
             hint = nearest(expression.name, [name for name, _ in base.type.fields])
             raise SqlError(f"Could not find field '{expression.name}' in '{text_of(expression.base)}'.", hint=hint)
         return Operation(field.type, "{0}[{1}]", (base, Constant(None, field.name)), returns_null=True)

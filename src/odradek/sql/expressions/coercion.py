@@ -20,6 +20,7 @@ from odradek.sql.types.sql_types import (
     BOOLEAN,
     BYTES,
     DATE,
+    DOUBLE,
     INTEGER,
     STANDARD_TYPES,
     STRING,

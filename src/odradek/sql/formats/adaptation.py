@@ -5,16 +5,38 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Any, Final
 
+import msgspec
+
 from odradek.serde.resolution import time_conversion
 from odradek.sql.formats.scalars import INTEGER_RANGES, fit_decimal, in_range, scalar_text
+from odradek.sql.formats.standard_values import from_number, from_text, to_text
 from odradek.sql.functions.iso_time import parse_timestamp
-from odradek.sql.types.sql_types import STRING, ArrayType, DecimalType, Field, MapType, Primitive, SqlType, StructType
+from odradek.sql.functions.standard.text_forms import whole_milliseconds
+from odradek.sql.types.sql_types import (
+    NUMERIC,
+    STANDARD_TYPES,
+    STRING,
+    ArrayType,
+    DecimalType,
+    Field,
+    MapType,
+    Primitive,
+    SqlType,
+    StructType,
+)
 from odradek.values import model
 from odradek.values.conversion import Convert, chained, nullable
 
 # The type of a part of a schema that SQL cannot represent, such as a record that contains itself.
 UNSUPPORTED: Final = Primitive("UNSUPPORTED")
-_TIMES: Final = {"DATE": model.DATE, "TIME": model.TIME, "TIMESTAMP": model.TIMESTAMP}
+# A JSON or JSONB value as a part of a JSON record.
+EMBEDDED: Final = Primitive("EMBEDDED")
+MICROSECOND_TIMES: Final = {
+    "TIME_US": model.Type("time", unit="us"),
+    "TIMESTAMP_US": model.Type("timestamp", unit="us", is_local=True),
+    "TIMESTAMP_TZ": model.Type("timestamp", unit="us"),
+}
+_TIMES: Final = {"DATE": model.DATE, "TIME": model.TIME, "TIMESTAMP": model.TIMESTAMP, **MICROSECOND_TIMES}
 
 
 class OpenDecimalType(DecimalType):
@@ -46,7 +68,9 @@ def declarable(sql_type: SqlType, *, fold_names: bool) -> SqlType | None:
         return MapType(STRING, value) if value and sql_type.key.base in ("STRING", "INTEGER", "BIGINT", "BOOLEAN") else None
     if isinstance(sql_type, StructType):
         types = [(field.name, declarable(field.type, fold_names=fold_names)) for field in sql_type.fields]
-        return StructType(tuple(Field(name.upper() if fold_names else name, each) for name, each in types if each))
+        return StructType(
+            tuple(Field(name.upper() if fold_names else name, each) for name, each in types if each), keeps_case=not fold_names
+        )
     if isinstance(sql_type, DecimalType):
         return DecimalType(sql_type.precision, sql_type.scale)
     if isinstance(sql_type, UnsignedType | TimeCount):
@@ -72,6 +96,8 @@ def adapter(source: SqlType, target: SqlType, *, is_writing: bool = False, path:
         return lambda entries: {key(name): value(each) for name, each in entries.items()}
     if isinstance(source, DecimalType) and isinstance(target, DecimalType):
         return lambda number: fit_decimal(number, target)
+    if (source.base in STANDARD_TYPES or target.base in STANDARD_TYPES) and (convert := _standard_adapter(source, target, is_writing)):
+        return convert
     if source.base in INTEGER_RANGES and target.base in INTEGER_RANGES:
         old, new = _time_of(source), _time_of(target)
         return chained(time_conversion(old, new) if old and new else None, lambda number: in_range(number, target.base))
@@ -89,6 +115,30 @@ def adapter(source: SqlType, target: SqlType, *, is_writing: bool = False, path:
         raise ValueError(f"Cannot {'serialize' if is_writing else 'deserialize'} type {source.base} as type {target.base} for path: {path}")
 
     return fail
+
+
+def _standard_adapter(source: SqlType, target: SqlType, is_writing: bool) -> Convert | None:
+    if (old := _time_of(source)) and (new := _time_of(target)):
+        if is_writing and (new.kind, new.unit) == (old.kind, "ms"):
+            return whole_milliseconds
+        return time_conversion(old, new) or int
+    if target in (STRING, EMBEDDED):
+        return to_text(source) if target == STRING else _embedded
+    if source == STRING:
+        # Protobuf reads NULL as empty text.
+        parse = from_text(target)
+        return lambda text: parse(text) if text else None
+    if source == NUMERIC and isinstance(target, DecimalType):
+        return lambda number: fit_decimal(number, target)
+    if isinstance(source, TimeCount) or source.base not in ("INTEGER", "BIGINT", "DECIMAL"):
+        return None
+    return from_number(target)
+
+
+def _embedded(text: str) -> msgspec.Raw:
+    if text.strip() == "null":
+        raise ValueError("a JSON record cannot distinguish JSON's null from NULL")
+    return msgspec.Raw(text)
 
 
 def matched_fields(source: StructType, target: StructType, *, is_writing: bool) -> tuple[dict[Field, Field], list[str]]:

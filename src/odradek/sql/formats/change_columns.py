@@ -7,16 +7,22 @@ from decimal import Decimal
 from typing import Any, Final, NamedTuple
 
 from odradek.changes.column_types import exact_decimal, logical_type
+from odradek.sql.formats.adaptation import MICROSECOND_TIMES
 from odradek.sql.formats.json_coercion import coercion
 from odradek.sql.formats.schema_types import outline_of, value_reader
+from odradek.sql.formats.standard_values import from_text
 from odradek.sql.functions.iso_time import finer_unit, parse_timestamp
+from odradek.sql.functions.standard.intervals import DAY, interval, split
+from odradek.sql.functions.standard.timestamps import INFINITY
 from odradek.sql.types.sql_types import STRING, ArrayType, DecimalType, SqlType
 from odradek.values.conversion import Convert, nullable
 from odradek.values.model import ANY, PER_SECOND, TIME_KINDS, Type
 
 _FINER_FRACTION: Final = re.compile(r"\.[0-9]{3}0*[1-9]")
 _INTEGERS: Final = ("INTEGER", "BIGINT")
-_NUMBERS: Final = (*_INTEGERS, "DECIMAL", "DOUBLE")
+_NUMBERS: Final = (*_INTEGERS, "DECIMAL", "DECFLOAT", "DOUBLE")
+# Debezium writes PostgreSQL's infinite timestamps as numbers beyond this one, in every unit.
+_FINITE_MAX: Final = 9_223_372_036_000_000_000
 
 
 class TruncatedTime(ValueError):
@@ -45,13 +51,20 @@ class ColumnRules(NamedTuple):
             return self._time(logical, declared, logical_type(pinned))
         if base in ("TIME", "TIMESTAMP") and written.kind in ("string", "any"):
             return lambda value: self._untyped_time(value, base)
-        if written.kind == "any" and base in ("DECIMAL", "DOUBLE"):
+        if base in ("JSON", "JSONB"):
+            parse = from_text(declared)
+            return lambda value: parse(value) if type(value) is str else coerce(value)
+        if base == "INTERVAL":
+            return lambda value: interval(0, *split(value, DAY)) if type(value) is int else coerce(value)
+        if base in MICROSECOND_TIMES and written.kind == "any":
+            return lambda value: coerce(value) if type(value) is not int or finer_unit(value) else self._untyped_time(value, base)
+        if written.kind == "any" and base in ("DECIMAL", "DECFLOAT", "DOUBLE"):
             return lambda value: coerce(_untyped_number(value))
         if not self.is_json and logical.kind == "int" and (base == "BIGINT" or (base == "INTEGER" and logical.bits < 64)):
             return int
         if self.is_json or written.kind in ("string", "int", "boolean"):
             return coerce
-        if written.kind == "float" and base in (*_INTEGERS, "DECIMAL"):
+        if written.kind == "float" and base in (*_INTEGERS, "DECIMAL", "DECFLOAT"):
             return lambda value: coerce(Decimal(repr(value)))
         return nullable(value_reader(written, declared))
 
@@ -67,10 +80,12 @@ class ColumnRules(NamedTuple):
         may_truncate = not self.is_key and wanted.kind != "date" and (pinned.kind not in TIME_KINDS or _per_day(pinned) > new)
 
         def convert(count: int) -> Any:
+            if declared.base in MICROSECOND_TIMES and abs(count) > _FINITE_MAX:
+                return INFINITY if count > 0 else -INFINITY
             whole, rest = divmod(int(count) * new, old)
             if rest and not may_truncate:
                 raise TruncatedTime(whole)
-            return coerce(whole)
+            return whole if declared.base in MICROSECOND_TIMES else coerce(whole)
 
         return convert
 

@@ -16,8 +16,9 @@ from odradek.serde.formats.codec import Codec, open_codec
 from odradek.serde.frame import find_frame, payload_of
 from odradek.serde.reader import SCHEMAS_MAX
 from odradek.serde.registered_schema import Schema
+from odradek.sql.dialect import Dialect
 from odradek.sql.errors import FormatError, SqlError
-from odradek.sql.formats.adaptation import adapter
+from odradek.sql.formats.adaptation import EMBEDDED, MICROSECOND_TIMES, adapter
 from odradek.sql.formats.generated_schemas import generated_schema
 from odradek.sql.formats.json_format import bare_json_reader, decode_json, json_reader, json_writer
 from odradek.sql.formats.plain_formats import delimited_reader, delimited_writer, kafka_reader, kafka_writer, text_reader, text_writer
@@ -25,14 +26,32 @@ from odradek.sql.formats.registered_formats import RegisteredFormat, subject_of
 from odradek.sql.formats.registry import SchemaRegistry
 from odradek.sql.formats.schema_types import decoder_of, encoder_of
 from odradek.sql.formats.spec import AS_WRITTEN, CONTAINER_TYPES, KAFKA_TYPES, FormatSpec
+from odradek.sql.formats.standard_values import with_leaves
 from odradek.sql.formats.time_counts import with_parts
 from odradek.sql.types.schema import Column
-from odradek.sql.types.sql_types import BIGINT, STRING, Field, MapType, Row, SqlType, StructType, backquoted, is_time, nested_types
+from odradek.sql.types.sql_types import (
+    BIGINT,
+    JSON,
+    JSONB,
+    NUMERIC,
+    STANDARD_TYPES,
+    STRING,
+    Field,
+    MapType,
+    Row,
+    SqlType,
+    StructType,
+    backquoted,
+    is_time,
+    nested_types,
+)
 from odradek.values.conversion import nullable
 from odradek.values.model import ANY, Type
 
 Writer: TypeAlias = Callable[[Sequence[Any]], bytes | None]
 
+# A format property of views. They write JSON values as strings, which keeps their spelling and distinguishes JSON's null from NULL.
+QUOTES_DOCUMENTS = "quotesDocuments"
 _STRING_KEYS_ONLY = {
     "AVRO": "Avro only supports MAPs with STRING keys",
     **dict.fromkeys(("JSON", "JSON_SR"), "JSON only supports MAP types with STRING keys"),
@@ -49,12 +68,17 @@ class Reader(Protocol):
 class Formats:
     """Readers and writers raise `FormatError` for a bad record. A `RegistryError` is not the record's fault, and must not skip it."""
 
-    def __init__(self, registry: SchemaRegistry | None = None, *, truncates: bool = False) -> None:
+    def __init__(self, registry: SchemaRegistry | None = None, *, truncates: bool = False, is_standard: bool = False) -> None:
+        self.is_standard = is_standard
         self.registry, self._truncates = registry, truncates
 
     def with_arithmetic(self, *, wraps: bool) -> Formats:
         """ksqlDB's arithmetic also cuts off the fraction of a JSON number in an integer column."""
-        return self if wraps == self._truncates else Formats(self.registry, truncates=wraps)
+        return self if wraps == self._truncates else Formats(self.registry, truncates=wraps, is_standard=self.is_standard)
+
+    def with_dialect(self, dialect: Dialect) -> Formats:
+        """The dialect determines only which types are inferred."""
+        return Formats(self.registry, is_standard=True) if dialect.is_standard else self
 
     def _registered(self, spec: FormatSpec, topic: str, is_key: bool) -> RegisteredFormat:
         if self.registry is None:
@@ -77,7 +101,7 @@ class Formats:
         """Read the columns from `schema`, from the schema with the configured id, or from the latest schema of the topic's subject."""
         if is_key:
             spec = FormatSpec(spec.name, spec.properties, unwrap=spec.supports_wrapping(False), is_debezium=spec.is_debezium)
-        columns = self._registered(spec, topic, is_key).columns(schema)
+        columns = self._registered(spec, topic, is_key).columns(schema, is_standard=self.is_standard)
         return columns, replace(spec, reader_id=AS_WRITTEN if schema else self.latest_id(topic, is_key))
 
     def latest_id(self, topic: str, is_key: bool) -> int | None:
@@ -109,13 +133,17 @@ class Formats:
             return lambda data, headers=(): ()
         types = [column.type for column in columns]
         if spec.name in ("JSON", "JSON_SR"):
+            quoted = [replace(one, type=with_leaves(one.type, lambda part: STRING if part in (JSON, JSONB) else part)) for one in columns]
+            if quoted != list(columns) and not _embeds_documents(spec):
+                read_texts, parse = self.reader(spec, quoted, topic, is_key, used), _guarded(_row_adapter(quoted, columns), fail)
+                return lambda data, headers=(): parse(read_texts(data, headers))
 
             def reader_of(own: Sequence[Column]) -> Reader:
                 truncates = self._truncates
                 read = _guarded(bare_json_reader(own[0].type, truncates), fail) if spec.unwrap else json_reader(own, used, fail, truncates)
                 return read if spec.name == "JSON" else _after_schema_id(read, is_key, fail)
 
-            if spec.name == "JSON" or self.registry is None or not any(is_time(part) for one in types for part in nested_types(one)):
+            if spec.name == "JSON" or self.registry is None or not any(_is_time(part) for one in types for part in nested_types(one)):
                 return reader_of(columns)
             return _converting_times(reader_of, self._registered(spec, topic, is_key), spec, columns, is_key, fail)
         if spec.name == "KAFKA":
@@ -151,6 +179,10 @@ class Formats:
         if not columns:
             return lambda _: None
         types = [column.type for column in columns]
+        stored = [replace(one, type=with_leaves(one.type, partial(_stored_type, spec))) for one in columns]
+        if spec.name in ("JSON", "DELIMITED") and stored != list(columns):
+            write_stored, convert = self.writer(spec, stored, topic, is_key), _guarded(_row_adapter(columns, stored), fail)
+            return lambda row: write_stored(convert(row))
         if spec.name == "JSON":
             return json_writer(columns, spec.unwrap, is_key, lambda write: _guarded(write, fail))
         if spec.name == "KAFKA":
@@ -165,6 +197,25 @@ class Formats:
             return _guarded(lambda row: None if row[0] is None else encode(row[0]), fail)
         names = [column.name for column in columns]
         return _guarded(lambda row: encode(dict(zip(names, row, strict=True))), fail)
+
+
+def _is_time(sql_type: SqlType) -> bool:
+    return is_time(sql_type) or sql_type.base in MICROSECOND_TIMES
+
+
+def _embeds_documents(spec: FormatSpec) -> bool:
+    return spec.name == "JSON" and QUOTES_DOCUMENTS not in spec.properties
+
+
+def _stored_type(spec: FormatSpec, sql_type: SqlType) -> SqlType:
+    if sql_type in (JSON, JSONB) and _embeds_documents(spec):
+        return EMBEDDED
+    return STRING if sql_type.base in STANDARD_TYPES and (sql_type, spec.name) != (NUMERIC, "JSON") else sql_type
+
+
+def _row_adapter(source: Sequence[Column], target: Sequence[Column]) -> Callable[[Row | None], Row | None]:
+    converts = [nullable(adapter(old.type, new.type)) for old, new in zip(source, target, strict=True)]
+    return lambda row: row and tuple([one(value) for one, value in zip(converts, row, strict=True)])
 
 
 def _read_error(topic: str, is_key: bool, error: Exception) -> Exception:
@@ -215,11 +266,10 @@ def _converting_times(
     @lru_cache(SCHEMAS_MAX)
     def reader_for(schema_id: int | UUID) -> Reader:
         found = registered.time_counts(schema_id, _record_type(spec, columns))
-        if not (counts := {path: count for path, count, declared in found if is_time(declared)}):
+        if not (counts := {path: count for path, count, declared in found if _is_time(declared)}):
             return plain
         read_counts = reader_of(retyped(spec, columns, dict.fromkeys(counts, BIGINT)))
-        converts = [nullable(adapter(old.type, new.type)) for old, new in zip(retyped(spec, columns, counts), columns, strict=True)]
-        convert = _guarded(lambda row: row and tuple(one(value) for one, value in zip(converts, row, strict=True)), fail)
+        convert = _guarded(_row_adapter(retyped(spec, columns, counts), columns), fail)
         return lambda data, headers=(): convert(read_counts(data, headers))
 
     def read(data: bytes, headers: Sequence[Header] = ()) -> Row | None:

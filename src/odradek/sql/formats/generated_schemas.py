@@ -12,8 +12,9 @@ from typing import Final
 from odradek.schema.parsed_schema import SchemaType
 from odradek.serde.registered_schema import Schema
 from odradek.sql.errors import SqlError
+from odradek.sql.formats.adaptation import MICROSECOND_TIMES
 from odradek.sql.formats.spec import FormatSpec
-from odradek.sql.types.sql_types import ArrayType, DecimalType, MapType, SqlType, StructType
+from odradek.sql.types.sql_types import STANDARD_TYPES, ArrayType, DecimalType, MapType, SqlType, StructType
 from odradek.values import avro, json_schema, model, protobuf
 from odradek.values.model import CONNECT_NAMES, Field, Type
 
@@ -29,6 +30,7 @@ _SCALARS: Final = {
     "DATE": (model.DATE, "int32"),
     "TIME": (model.TIME, "int32"),
     "TIMESTAMP": (model.TIMESTAMP, "int64"),
+    **dict.fromkeys(STANDARD_TYPES, (model.STRING, None)),
 }
 
 
@@ -89,6 +91,8 @@ def _avro(sql_type: SqlType, name: str) -> Type:
     if isinstance(sql_type, MapType):
         fields = {part: _avro(one, f"{name}_MapValue") for part, one in _entry(sql_type)}
         return Type("list", parts=(_avro_record(name, fields, {"connect.internal.type": "MapEntry"}),), properties={"connect.name": name})
+    if sql_type.base in MICROSECOND_TIMES:
+        return MICROSECOND_TIMES[sql_type.base]
     scalar = _scalar(sql_type)
     logical = {"connect.version": 1, "connect.name": CONNECT_NAMES[scalar.kind]} if scalar.kind in CONNECT_NAMES else {}
     return replace(scalar, properties={**scalar.properties, **logical})

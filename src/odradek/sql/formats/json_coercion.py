@@ -9,7 +9,9 @@ from typing import Any, Final
 import msgspec
 
 from odradek.sql.formats.scalars import INTEGER_RANGES, fit_decimal, in_range, text_parser
-from odradek.sql.types.sql_types import ArrayType, DecimalType, MapType, SqlType, StructType
+from odradek.sql.formats.standard_values import from_number
+from odradek.sql.functions.standard import documents
+from odradek.sql.types.sql_types import JSON, JSONB, STANDARD_TYPES, ArrayType, DecimalType, MapType, SqlType, StructType
 from odradek.values.conversion import Convert
 from odradek.values.json_schema import UNION_FIELD
 
@@ -43,7 +45,9 @@ def coercion(sql_type: SqlType, truncates: bool) -> Convert:
         return _union(sql_type, truncates) if is_union else _struct(sql_type, truncates)
     if sql_type.base == "STRING":
         return _text
-    parse = text_parser(sql_type)
+    if sql_type in (JSON, JSONB):
+        return documents.encoded if sql_type == JSONB else lambda value: _encode(value).decode()
+    parse, standard_number = text_parser(sql_type), from_number(sql_type)
 
     def convert(value: Any) -> Any:
         kind = type(value)
@@ -63,6 +67,8 @@ def coercion(sql_type: SqlType, truncates: bool) -> Convert:
                 if whole != value and not truncates and sql_type.base in ("INTEGER", "BIGINT"):
                     raise ValueError(f"{sql_type} cannot hold a fraction; declare a DOUBLE or DECIMAL, or set ksql.arithmetic=ksqldb")
                 return whole
+            if sql_type.base in STANDARD_TYPES:
+                return standard_number(value)
         raise _mismatch(value, sql_type)
 
     return convert

@@ -17,7 +17,7 @@ from odradek.base.java.numbers import format_double
 from odradek.sql.formats.json_coercion import at_path, coercion
 from odradek.sql.formats.scalars import INTEGER_RANGES
 from odradek.sql.types.schema import Column
-from odradek.sql.types.sql_types import ArrayType, Field, MapType, Row, SqlType, StructType, nested_types
+from odradek.sql.types.sql_types import ArrayType, Field, MapType, Primitive, Row, SqlType, StructType, nested_types
 from odradek.values.conversion import Convert, nullable
 
 # Beyond these limits the reader stops learning, and records with new fields stay on the slow path.
@@ -34,7 +34,7 @@ def decode_json(data: bytes) -> Any:
 
 def _annotation(sql_type: SqlType) -> Any:
     """Return the msgspec type that accepts only values that need no conversion, or None if there is no such type."""
-    if sql_type.base in INTEGER_RANGES:
+    if sql_type.base in INTEGER_RANGES and not (isinstance(sql_type, Primitive) and sql_type.accepts_text):
         low, high = INTEGER_RANGES[sql_type.base]
         return Annotated[int, msgspec.Meta(ge=low, le=high)] | None
     if isinstance(sql_type, ArrayType):

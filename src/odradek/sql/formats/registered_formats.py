@@ -22,7 +22,7 @@ from odradek.sql.errors import SqlError
 from odradek.sql.formats.adaptation import TimeCount, declarable
 from odradek.sql.formats.generated_schemas import generated_schema
 from odradek.sql.formats.registry import SchemaRegistry
-from odradek.sql.formats.schema_types import decoder_of, encoder_of, outline_of, sql_type_of
+from odradek.sql.formats.schema_types import decoder_of, encoder_of, outline_of, sql_type_of, standard_type_of
 from odradek.sql.formats.spec import AS_WRITTEN, FormatSpec
 from odradek.sql.formats.time_counts import time_counts, with_parts
 from odradek.sql.types.schema import Column
@@ -86,11 +86,14 @@ class RegisteredFormat:
         except (SerdeError, ValueError, TypeError) as error:
             raise SqlError(f"The schema of {self._subject} cannot be used: {error}") from error
 
-    def columns(self, schema: Schema | None = None) -> tuple[Column, ...]:
+    def columns(self, schema: Schema | None = None, *, is_standard: bool = False) -> tuple[Column, ...]:
         """Infer the columns. With a given schema or a schema id, their names keep the schema's case."""
-        _, schema_type = self._opened(schema or self._existing())
-        sql_type = declarable(schema_type, fold_names=schema is None and self._spec.schema_id is None)
-        if sql_type and self._spec.is_debezium:
+        codec, schema_type = self._opened(schema or self._existing())
+        folds_names = schema is None and self._spec.schema_id is None
+        if is_standard:
+            schema_type = standard_type_of(codec, is_debezium=self._spec.is_debezium)
+        sql_type = declarable(schema_type, fold_names=folds_names and not is_standard)
+        if sql_type and self._spec.is_debezium and not is_standard:
             # Finer times stay numbers, because SQL's times have milliseconds.
             counts = ((path, count) for path, count, _ in time_counts(schema_type, sql_type) if count.units_per_ms == 1)
             sql_type = with_parts(sql_type, {path: PRIMITIVES[count.time.kind.upper()] for path, count in counts})
@@ -105,6 +108,8 @@ class RegisteredFormat:
             )
         if not isinstance(sql_type, StructType) or not sql_type.fields:
             raise SqlError(f"Schema does not include any columns with types that ksqlDB supports.\nSubject: {self._subject}")
+        if is_standard:
+            return tuple(Column(name.upper() if folds_names else name, one, part, label=name) for name, one in sql_type.fields)
         return tuple(Column(field.name, field.type, part) for field in sql_type.fields)
 
     def time_counts(self, schema_id: int | UUID, declared: SqlType) -> list[tuple[str, TimeCount, SqlType]]:

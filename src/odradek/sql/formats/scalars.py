@@ -10,7 +10,8 @@ from functools import cache
 from typing import Final
 
 from odradek.base.java.numbers import format_double
-from odradek.sql.types.sql_types import MAX_DECIMAL_PRECISION, DecimalType, SqlType
+from odradek.sql.formats.standard_values import from_text
+from odradek.sql.types.sql_types import MAX_DECIMAL_PRECISION, STANDARD_TYPES, DecimalType, Primitive, SqlType
 from odradek.values.conversion import Convert
 
 INTEGER_RANGES: Final = {
@@ -55,11 +56,16 @@ def _quantum(scale: int) -> Decimal:
 def text_parser(sql_type: SqlType) -> Convert:
     """Return the function that parses a number, time or base64 value from text, with Java's syntax."""
 
+    if sql_type.base in STANDARD_TYPES:
+        return from_text(sql_type)
+
     def mismatch() -> ValueError:
         return ValueError(f"Can't coerce string to type. targetType: {sql_type}")
 
     def integer(text: str) -> int:
         if not _INTEGER.fullmatch(text):
+            if isinstance(sql_type, Primitive) and sql_type.accepts_text:
+                return int(from_text(sql_type)(text))
             raise mismatch()
         return in_range(int(text), sql_type.base)
 

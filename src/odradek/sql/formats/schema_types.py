@@ -6,7 +6,7 @@ SQL's times have milliseconds. Avro's other time types are therefore BIGINT in t
 from __future__ import annotations
 
 import logging
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from functools import partial
 from typing import Any, Final
 
@@ -14,12 +14,12 @@ from odradek.changes.column_types import DEBEZIUM_TIMES
 from odradek.serde.formats.codec import Codec, Decoding
 from odradek.serde.formats.json_schema import JsonSchemaCodec
 from odradek.sql.errors import LimitExceeded
-from odradek.sql.formats.adaptation import UNSUPPORTED, OpenDecimalType, TimeCount, UnsignedType, adapter
+from odradek.sql.formats.adaptation import MICROSECOND_TIMES, UNSUPPORTED, OpenDecimalType, TimeCount, UnsignedType, adapter
 from odradek.sql.formats.json_format import encode_json, with_java_doubles
 from odradek.sql.formats.scalars import fit_decimal, in_range
 from odradek.sql.types import sql_types as t
 from odradek.values.conversion import Convert, chained, conversion, entries_to_map, map_to_entries
-from odradek.values.model import DEFAULT_PRECISION, PER_SECOND, Expansion, Field, Kind, Type, TypeTooLarge
+from odradek.values.model import DEFAULT_PRECISION, PER_SECOND, TIME_KINDS, Expansion, Field, Kind, Type, TypeTooLarge
 
 log = logging.getLogger("odradek.sql")
 
@@ -36,6 +36,13 @@ _KINDS: Final[Mapping[str, Kind]] = {
     "TIME": "time",
     "TIMESTAMP": "timestamp",
 }
+_DEBEZIUM_TYPES: Final = {
+    "io.debezium.time.ZonedTimestamp": t.TIMESTAMP_TZ,
+    "io.debezium.time.Interval": t.INTERVAL,
+    "io.debezium.time.MicroDuration": t.INTERVAL,
+    "io.debezium.data.Json": t.JSONB,
+    "io.debezium.data.VariableScaleDecimal": t.NUMERIC,
+}
 _NANOS_PER_MS: Final = 10**6
 
 
@@ -44,7 +51,29 @@ def sql_type_of(codec: Decoding) -> t.SqlType:
     return _sql_type(codec.type)
 
 
-def _sql_type(root: Type) -> t.SqlType:
+def standard_type_of(codec: Decoding, *, is_debezium: bool) -> t.SqlType:
+    """Like `sql_type_of`, with the types that the standard dialect infers."""
+
+    def special(type_: Type) -> t.SqlType | None:
+        name = str(type_.properties.get("connect.name") or type_.properties.get("title"))
+        time = DEBEZIUM_TIMES.get(name, type_)
+        if time.kind in TIME_KINDS:
+            return (
+                t.DATE if time.kind == "date" else t.TIME_US if time.kind == "time" else t.TIMESTAMP_US if time.is_local else t.TIMESTAMP_TZ
+            )
+        if type_.kind == "decimal" and type_.scale is None:
+            return t.NUMERIC
+        return _DEBEZIUM_TYPES.get(name) if is_debezium or (type_.kind == "string" and not isinstance(codec, JsonSchemaCodec)) else None
+
+    return _sql_type(codec.type, special)
+
+
+def _nanoseconds(type_: Type) -> t.SqlType | None:
+    """Protobuf's times, for a record that has a column of the standard dialect. They then reach `adapter` with all their digits."""
+    return _time_count("BIGINT", Type(type_.kind, unit="ns")) if type_.kind in ("time", "timestamp") and type_.name else None
+
+
+def _sql_type(root: Type, special: Callable[[Type], t.SqlType | None] = lambda type_: None) -> t.SqlType:
     expansion = Expansion()
 
     def struct(fields: Iterable[Field], enclosing: tuple[int, ...]) -> tuple[t.Field, ...]:
@@ -54,6 +83,8 @@ def _sql_type(root: Type) -> t.SqlType:
         expansion.count(len(enclosing))
         if type_.fields and id(type_.fields) in enclosing:
             return UNSUPPORTED
+        if (found := special(type_)) is not None:
+            return found
         inside = (*enclosing, id(type_.fields))
         match type_.kind:
             case "struct" | "union":
@@ -81,7 +112,7 @@ def outline_of(declared: t.SqlType) -> Type:
         return Type("list", parts=(outline_of(declared.item),))
     if isinstance(declared, t.MapType):
         return Type("map", parts=(outline_of(declared.key), outline_of(declared.value)))
-    return Type(_KINDS.get(declared.base, "any"))
+    return MICROSECOND_TIMES.get(declared.base) or Type(_KINDS.get(declared.base, "any"))
 
 
 def _scalar(type_: Type) -> t.SqlType:
@@ -128,6 +159,9 @@ def decoder_of(codec: Decoding, declared: t.SqlType) -> Convert:
 
 def value_reader(written: Type, declared: t.SqlType, schema_name: str | None = None) -> Convert | None:
     """Return the conversion of exact values other than null to the declared type."""
+    if t.is_standard_only(declared):
+        read = conversion(written, lambda one: None if _nanoseconds(one) else _read_rule(schema_name, one))
+        return chained(read, adapter(_sql_type(written, _nanoseconds), declared))
     adapt = adapter(_sql_type(written), declared)
     return chained(conversion(written, partial(_read_rule, schema_name)), adapt)
 

@@ -6,6 +6,7 @@ A path names a part: a dot and a backquoted name for each struct field, and `[]`
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
+from dataclasses import replace
 
 from odradek.sql.formats.adaptation import TimeCount, matched_fields
 from odradek.sql.types.sql_types import ArrayType, Field, MapType, SqlType, StructType, backquoted
@@ -26,7 +27,9 @@ def time_counts(written: SqlType, declared: SqlType, path: str = "") -> Iterator
 def with_parts(declared: SqlType, parts: Mapping[str, SqlType], path: str = "") -> SqlType:
     """Replace the types at some paths."""
     if isinstance(declared, StructType):
-        return StructType(tuple(Field(name, with_parts(one, parts, f"{path}.{backquoted(name)}")) for name, one in declared.fields))
+        return replace(
+            declared, fields=tuple(Field(name, with_parts(one, parts, f"{path}.{backquoted(name)}")) for name, one in declared.fields)
+        )
     if isinstance(declared, ArrayType):
         return ArrayType(with_parts(declared.item, parts, f"{path}[]"))
     if isinstance(declared, MapType):

@@ -11,6 +11,7 @@ from odradek.sql.analysis.names import located
 from odradek.sql.catalog.catalog import Catalog, PersistentQuery
 from odradek.sql.catalog.model import Source
 from odradek.sql.catalog.plan import Aggregate, Join, QueryPlan, first_source
+from odradek.sql.dialect import Dialect
 from odradek.sql.errors import SqlError
 from odradek.sql.planner.command import Command, command_id, id_part
 from odradek.sql.planner.declarations import check_column_names, declared_source
@@ -63,7 +64,7 @@ def plan_command(
 ) -> Command:
     """Plan one of `COMMAND_STATEMENTS`. `number` ends the id of a new query. `facts` are those of the same statement's first planning."""
     known = Facts(env, facts)
-    if facts is None and (message := repeated(statement, catalog)):
+    if facts is None and (message := repeated(statement, catalog, Dialect.of(env.settings))):
         return Command(catalog, "", message, message)
     command = _name_clash(statement, catalog) or _plan(statement, text, catalog, known, number)
     if command.start is not None:

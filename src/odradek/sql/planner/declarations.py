@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Sequence
+from dataclasses import replace
 
 from odradek.changes.differences import is_same_key
 from odradek.sql.analysis.names import located
@@ -109,18 +110,22 @@ def _change_part(
         struct = next((one.type for one in facts.infer(spec, topic, is_key)[0] if is_key or one.name == "AFTER"), None)
         if not isinstance(struct, StructType):
             raise clause.error("ENVELOPE", f"The {part_name(is_key).lower()} schema of {topic} is not that of Debezium's change events.")
+        labels = {name.upper(): name for name, _ in struct.fields if facts.formats.is_standard}
+        struct = StructType(tuple(one._replace(name=one.name.upper()) for one in struct.fields))
         found, declared = [one.name for one in struct.fields], [one.name for one in columns]
         if is_key and columns and not is_same_key(found, declared):
             raise SqlError(
                 f"The keys of the topic {topic} have the fields ({', '.join(found)}), but the PRIMARY KEY is ({', '.join(declared)}).",
                 hint="Declare exactly those fields as PRIMARY KEY columns.",
             )
-        columns = columns or tuple(Column(one.name, one.type, "key" if is_key else "value") for one in struct.fields)
+        columns = columns or tuple(
+            Column(one.name, one.type, "key" if is_key else "value", label=labels.get(one.name)) for one in struct.fields
+        )
     return columns, facts.pinned(spec, topic, is_key)
 
 
 def declared_schema(definitions: Sequence[ColumnDefinition], kind: str) -> Schema:
-    columns = tuple(_column(definition, kind) for definition in definitions)
+    columns = tuple(replace(_column(definition, kind), label=definition.label) for definition in definitions)
     headers = [column for column in columns if column.part == "headers"]
     for index, column in enumerate(headers):
         for earlier in headers[:index]:

@@ -12,10 +12,11 @@ from odradek.sql.dialect import Dialect
 from odradek.sql.errors import SqlError
 from odradek.sql.formats.codecs import Formats, retyped
 from odradek.sql.formats.spec import FormatSpec
+from odradek.sql.formats.standard_values import with_leaves
 from odradek.sql.functions.registry import Functions
 from odradek.sql.syntax.parser import parse_type
 from odradek.sql.types.schema import Column, Schema
-from odradek.sql.types.sql_types import Primitive
+from odradek.sql.types.sql_types import ISO_DATE, Primitive
 
 EXACT_PLAN: Final = "plan/exact"
 VIEW_PLAN: Final = "plan/view"
@@ -63,7 +64,8 @@ class Facts:
     """
 
     def __init__(self, env: Environment, recorded: Mapping[str, Any] | None = None) -> None:
-        self.formats, self.functions, self._env = env.formats, env.functions, env
+        dialect, self._env = Dialect.of(env.settings), env
+        self.formats, self.functions = env.formats.with_dialect(dialect), env.functions.with_settings(dialect.settings)
         self.recorded: dict[str, Any] = dict(recorded or {})
         self.dialect = Dialect.of(env.settings)
         # The records are not recorded, so only a plan that is stored may depend on them.
@@ -115,10 +117,12 @@ class Facts:
 
         def read() -> dict[str, Any]:
             columns, inferred = self.formats.infer(spec, topic, is_key)
-            return {"columns": [[column.name, str(column.type)] for column in columns], "properties": dict(inferred.properties)}
+            return {"columns": [[column.name, str(column.type)] for column in columns], "properties": dict(inferred.properties)} | _labels(
+                columns
+            )
 
         found = self._answer(f"schema/{'key' if is_key else 'value'}/{topic}", read)
-        return tuple(Column(name, parse_type(text), "key" if is_key else "value") for name, text in found["columns"]), found["properties"]
+        return tuple(_column(found, name, text, "key" if is_key else "value") for name, text in found["columns"]), found["properties"]
 
     def inferred_stream(self, name: str) -> Source | None:
         """Return an undeclared topic as a stream, with the columns that it had when the statement first ran."""
@@ -127,11 +131,15 @@ class Facts:
             if (source := self._env.infer_stream(name)) is None:
                 return None
             columns = [[one.name, str(one.type), one.part] for one in source.schema.columns]
-            return {"topic": source.topic, "columns": columns, "formats": [asdict(source.key_format), asdict(source.value_format)]}
+            return {
+                "topic": source.topic,
+                "columns": columns,
+                "formats": [asdict(source.key_format), asdict(source.value_format)],
+            } | _labels(source.schema.columns)
 
         if (found := self._answer(f"stream/{name}", read)) is None:
             return None
-        schema = Schema(tuple(Column(column, parse_type(text), part) for column, text, part in found["columns"]))
+        schema = Schema(tuple(_column(found, *one) for one in found["columns"]))
         key_format, value_format = (FormatSpec(**one) for one in found["formats"])
         return self.with_time_units(Source(found["topic"], "STREAM", schema, found["topic"], key_format, value_format))
 
@@ -152,3 +160,15 @@ class Facts:
             types = {path: Primitive("BIGINT", units_per_ms=count) for path, count in self.recorded.get(question, {}).items()}
             columns |= {column.name: column for column in retyped(spec, own, types)}
         return replace(source, schema=Schema(tuple(columns.values())))
+
+
+def _labels(columns: Collection[Column]) -> dict[str, Any]:
+    """Only the standard dialect infers labels."""
+    labels = {one.name: one.label for one in columns if one.label}
+    return {"labels": labels} if labels else {}
+
+
+def _column(answer: Mapping[str, Any], name: str, type_text: str, part: Any) -> Column:
+    """A label also shows that the type has the attributes of the standard dialect's inference, which its text omits."""
+    sql_type, label = parse_type(type_text), answer.get("labels", {}).get(name)
+    return Column(name, with_leaves(sql_type, lambda one: ISO_DATE if one == ISO_DATE else one) if label else sql_type, part, label=label)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
@@ -15,6 +16,7 @@ from odradek.sql.functions.registry import Functions
 from odradek.sql.planner.environment import Environment
 from odradek.sql.syntax.expressions import ColumnRef, Expression, walk
 from odradek.sql.syntax.formatting import format_expression
+from odradek.sql.syntax.parameters import with_fixed_clock
 from odradek.sql.syntax.statements import InsertValues
 from odradek.sql.types.schema import Column
 from odradek.sql.types.sql_types import DATE, STRING, TIME, TIMESTAMP, ArrayType, MapType, SqlType, StructType, backquoted
@@ -41,6 +43,7 @@ def insert_records(statement: InsertValues, catalog: Catalog, env: Environment) 
     try:
         encode = row_encoder(source, env)
         functions = env.functions.with_settings(env.settings)
+        statement = with_fixed_clock(statement, time.time_ns() // 1000) if functions.dialect.is_standard else statement
         return [encode(constant_row(source, statement.columns, row, functions)) for row in statement.rows]
     except SqlError as error:
         error.message = f"Failed to insert values into '{source.name}'. {error.message}"

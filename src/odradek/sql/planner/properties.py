@@ -15,7 +15,7 @@ from odradek.sql.planner.environment import Facts, is_true
 from odradek.sql.syntax.queries import UNIT_MS
 from odradek.sql.syntax.statements import Properties
 from odradek.sql.types.schema import Column, Schema
-from odradek.sql.types.sql_types import BIGINT, STRING, TIMESTAMP, backquoted
+from odradek.sql.types.sql_types import BIGINT, STRING, TIMESTAMP, TIMESTAMP_TZ, TIMESTAMP_US, backquoted
 
 # Maps a WITH property, without its KEY_ or VALUE_ prefix, to the property of the format.
 _FORMAT_PROPERTIES: Final = {
@@ -212,7 +212,7 @@ def _timestamp_problem(column: Column, pattern: str | None) -> str | None:
         return "A String timestamp field has been specified without also specifying the timestamp_format" if pattern is None else None
     if pattern is not None:
         return "'TIMESTAMP_FORMAT' set in the WITH clause can only be used when the timestamp column is of type STRING."
-    if column.type not in (BIGINT, TIMESTAMP):
+    if column.type not in (BIGINT, TIMESTAMP, TIMESTAMP_US, TIMESTAMP_TZ):
         return (
             f"Timestamp column, {backquoted(column.name)}, should be LONG(INT64), TIMESTAMP, or a String with a timestamp_format specified."
             " LONG is the SQL type BIGINT."

@@ -98,6 +98,9 @@ class _QueryPlanner:
     def _supported(self, query: Query, is_nested: bool) -> Select:
         if not isinstance(query, Select):
             raise SqlError(f"{query.operator} is not supported in a streaming query.", query.position, "Merge streams with INSERT INTO.")
+        if self._facts.functions.dialect.is_standard and (query.group_by or isinstance(query.source, Join)):
+            message = "In the standard dialect, a streaming query cannot group or join, because its result would not be PostgreSQL's."
+            raise SqlError(message, query.position, "For ksqlDB's rules, run SET 'ksql.dialect' = 'ksqldb'.")
         for node in () if is_nested else nodes_of(query):
             if feature := batch_feature(node):
                 raise SqlError(f"{feature} is not supported in a streaming query.", node.position, "It works in a SELECT without EMIT.")

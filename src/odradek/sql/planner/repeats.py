@@ -5,13 +5,14 @@ from __future__ import annotations
 from dataclasses import replace
 
 from odradek.sql.catalog.catalog import Catalog
+from odradek.sql.dialect import Dialect
 from odradek.sql.errors import SqlError
 from odradek.sql.syntax.parser import parse_statement, split_statements
 from odradek.sql.syntax.statements import AlterSource, CreateAsSelect, CreateSource, CreateType, InsertSelect, Statement
 from odradek.sql.types.sql_types import backquoted
 
 
-def repeated(statement: Statement, catalog: Catalog) -> str | None:
+def repeated(statement: Statement, catalog: Catalog, dialect: Dialect) -> str | None:
     """Return the message for a statement that would change nothing. Spacing, comments and the case of keywords do not count."""
     if getattr(statement, "if_not_exists", False):
         return None
@@ -20,10 +21,10 @@ def repeated(statement: Statement, catalog: Catalog) -> str | None:
             return f"Type {backquoted(statement.name)} is unchanged."
         case InsertSelect():
             for query in catalog.writers(statement.name):
-                if statement in _parsed(query.statement, catalog):
+                if statement in _parsed(query.statement, catalog, dialect):
                     return f"Query {query.id} is unchanged. To run a second copy, give that one a QUERY_ID."
         case CreateSource() | CreateAsSelect() | AlterSource() if source := catalog.sources.get(statement.name):
-            applied = _parsed(source.statement, catalog)
+            applied = _parsed(source.statement, catalog, dialect)
             # OR REPLACE picks up new settings and schemas, so it is planned again, unless a later ALTER or INSERT INTO prevents that.
             is_shared = source.is_derived and len(catalog.writers(source.name)) > 1
             is_planned_again = getattr(statement, "or_replace", False) and len(applied) == 1 and not is_shared
@@ -34,9 +35,9 @@ def repeated(statement: Statement, catalog: Catalog) -> str | None:
     return None
 
 
-def _parsed(text: str, catalog: Catalog) -> list[Statement]:
+def _parsed(text: str, catalog: Catalog, dialect: Dialect) -> list[Statement]:
     try:
-        return [_plain(parse_statement(piece, types=catalog.types)) for piece in split_statements(text)]
+        return [_plain(parse_statement(piece, types=catalog.types, dialect=dialect)) for piece in split_statements(text)]
     except SqlError:
         # The text uses a type that has been dropped.
         return []

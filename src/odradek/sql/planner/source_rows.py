@@ -13,7 +13,7 @@ from odradek.sql.errors import FormatError
 from odradek.sql.formats.codecs import Formats
 from odradek.sql.functions.iso_time import finer_unit
 from odradek.sql.types.schema import Column
-from odradek.sql.types.sql_types import Row, units_per_ms
+from odradek.sql.types.sql_types import TIMESTAMP_TZ, TIMESTAMP_US, Row, units_per_ms
 from odradek.streams.records import RawRecord
 
 _START = struct.Struct(">q")
@@ -43,7 +43,8 @@ def timestamp_converter(source: Source) -> Callable[[Any], int]:
     """Return the function from the value of a source's timestamp column to milliseconds. It raises ValueError."""
     assert source.timestamp is not None
     name, parse = source.timestamp.column, int if source.timestamp.format is None else timestamp_parser(source.timestamp.format)
-    divisor = next(units_per_ms(column.type) for column in source.schema.columns if column.name == name)
+    sql_type = next(column.type for column in source.schema.columns if column.name == name)
+    divisor = 1000 if sql_type in (TIMESTAMP_US, TIMESTAMP_TZ) else units_per_ms(sql_type)
 
     def convert(value: Any) -> int:
         if value is None:

@@ -12,6 +12,7 @@ from odradek.sql.catalog.model import PSEUDO_NAMES, Source, ViewInfo
 from odradek.sql.catalog.plan import Shape, Step
 from odradek.sql.dialect import Dialect
 from odradek.sql.errors import SqlError
+from odradek.sql.formats.codecs import QUOTES_DOCUMENTS
 from odradek.sql.formats.spec import FormatSpec
 from odradek.sql.planner.command import Command, NewTopic, command_id, id_part
 from odradek.sql.planner.declarations import check_column_names
@@ -26,7 +27,7 @@ from odradek.sql.syntax.formatting import format_query
 from odradek.sql.syntax.queries import Query
 from odradek.sql.syntax.statements import CreateView
 from odradek.sql.types.schema import Column
-from odradek.sql.types.sql_types import backquoted
+from odradek.sql.types.sql_types import backquoted, is_standard_only
 from odradek.sql.views.plan import TransactionLog, ViewPlan
 from odradek.sql.views.planning import plan_view
 from odradek.sql.views.stored_plan import dump_plan, load_plan
@@ -168,7 +169,8 @@ def _sink(statement: CreateView, view: ViewPlan, clause: WithClause, text: str, 
     def spec(columns: Sequence[Column], is_key: bool) -> FormatSpec:
         """These formats keep NULL. A key is always a record, because its only column can be NULL too."""
         name = clause.choice("FORMAT" if "FORMAT" in clause else f"{part_name(is_key)}_FORMAT", ("JSON", "AVRO", "JSON_SR")) or "JSON"
-        found = FormatSpec(name, clause.format_properties(name, is_key, statement.name))
+        quoting = {QUOTES_DOCUMENTS: "true"} if name == "JSON" and any(is_standard_only(one.type) for one in columns) else {}
+        found = FormatSpec(name, {**clause.format_properties(name, is_key, statement.name), **quoting})
         facts.formats.validate(found, columns, is_key)
         return found
 

@@ -71,6 +71,8 @@ class Interval(Expression):
 
     ms: int
     months: int = 0
+    # In the standard dialect, this node is only the distance of a window frame. A day is then not always 24 hours.
+    has_days: bool = field(default=False, repr=False, kw_only=True)
 
 
 @dataclass(frozen=True)

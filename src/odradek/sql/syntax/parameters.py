@@ -7,10 +7,12 @@ from collections.abc import Iterator, Sequence
 from typing import Any, TypeVar
 
 from odradek.sql.errors import SqlError
-from odradek.sql.syntax.expressions import Cast, Expression, Literal, Node, Parameter
+from odradek.sql.syntax.expressions import Cast, Expression, FunctionCall, Literal, Node, Parameter
 from odradek.sql.syntax.queries import OrderItem, Select
 from odradek.sql.syntax.statements import Explain, InsertValues, QueryStatement, Statement
+from odradek.sql.types.sql_types import TIMESTAMP_TZ
 
+NodeT = TypeVar("NodeT", bound=Node)
 StatementT = TypeVar("StatementT", bound=Statement)
 
 
@@ -24,6 +26,21 @@ def nodes_of(root: Node) -> Iterator[Node]:
             pending += (getattr(current, field.name) for field in dataclasses.fields(current))
         elif type(current) is tuple:
             pending += current
+
+
+def with_fixed_clock(tree: NodeT, now_us: int) -> NodeT:
+    """Replace each `now()` of the standard dialect with the time of the statement."""
+    call = FunctionCall("NOW", ())
+
+    def fixed(value: Any) -> Any:
+        if value == call:
+            # The cast keeps it from being read as a column position.
+            return Cast(Literal(now_us, TIMESTAMP_TZ), TIMESTAMP_TZ, position=value.position)
+        if isinstance(value, Node):
+            return dataclasses.replace(value, **{field.name: fixed(getattr(value, field.name)) for field in dataclasses.fields(value)})
+        return tuple(map(fixed, value)) if type(value) is tuple else value
+
+    return fixed(tree) if call in nodes_of(tree) else tree
 
 
 def bind(statement: StatementT, literals: Sequence[Expression]) -> StatementT:

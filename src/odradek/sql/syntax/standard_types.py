@@ -25,7 +25,7 @@ SPELLINGS: Final[dict[str, tuple[str, t.SqlType]]] = {
         "BPCHAR CHAR CHARACTER": t.STRING,
         "UUID": t.STRING,
         "BYTEA": t.BYTES,
-        "DATE": t.DATE,
+        "DATE": t.ISO_DATE,
         "TIME": t.TIME_US,
         "TIMESTAMP": t.TIMESTAMP_US,
         "TIMESTAMPTZ": t.TIMESTAMP_TZ,

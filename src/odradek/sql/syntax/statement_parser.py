@@ -5,9 +5,10 @@ from __future__ import annotations
 import re
 import typing
 from collections.abc import Callable
+from dataclasses import replace
 from typing import cast
 
-from odradek.sql.errors import SqlError, SqlSyntaxError, nearest
+from odradek.sql.errors import Position, SqlError, SqlSyntaxError, nearest
 from odradek.sql.syntax import statements as ast
 from odradek.sql.syntax.cursor import Cursor
 from odradek.sql.syntax.expressions import Expression, Literal
@@ -100,7 +101,11 @@ class StatementParser:
 
     def _column(self) -> ast.ColumnDefinition:
         cursor = self._cursor
-        position, name, sql_type = cursor.position, cursor.name(), cursor.sql_type()
+        position, name, label = cursor.position, cursor.name(), cursor.label() if cursor.is_standard else None
+        return replace(self._constrained(name, cursor.sql_type(), position), label=label)
+
+    def _constrained(self, name: str, sql_type: sql_types.SqlType, position: Position) -> ast.ColumnDefinition:
+        cursor = self._cursor
         if cursor.accept("KEY"):
             return ast.ColumnDefinition(name, sql_type, "KEY", position=position)
         if cursor.accept("PRIMARY"):

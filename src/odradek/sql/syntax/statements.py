@@ -29,6 +29,7 @@ class ColumnDefinition(Node):
     type: SqlType
     constraint: typing.Literal["KEY", "PRIMARY KEY", "HEADERS", "HEADER"] | None = None
     header_key: str | None = None
+    label: str | None = field(default=None, compare=False, kw_only=True)
 
 
 @dataclass(frozen=True)

@@ -10,6 +10,7 @@ from typing import Any, Final
 from odradek.client import Header
 from odradek.sql.catalog.catalog import Catalog, PersistentQuery
 from odradek.sql.catalog.model import Source
+from odradek.sql.dialect import Dialect
 from odradek.sql.errors import FormatError, LimitExceeded, SqlError
 from odradek.sql.formats.codecs import Formats
 from odradek.sql.formats.registry import MemoryRegistry
@@ -84,7 +85,7 @@ class MemoryEngine:
         )
 
     def parse(self, text: str | StatementText) -> Statement:
-        return parse_statement(text, self._variables, self.catalog.types, script=True)
+        return parse_statement(text, self._variables, self.catalog.types, script=True, dialect=Dialect.of(self.settings))
 
     def run(self, script: str) -> None:
         for piece in split_statements(script):

@@ -48,6 +48,8 @@ class Primitive(_Type):
     base: str
     # For a BIGINT that its schema defines as a time in microseconds or nanoseconds. It does not make the type a different one.
     units_per_ms: int = attribute(default=1, compare=False, repr=False, kw_only=True)
+    # For a DATE of the standard dialect, which a record may hold as ISO text. It does not make the type a different one either.
+    accepts_text: bool = attribute(default=False, compare=False, repr=False, kw_only=True)
 
     def format(self, quote: Callable[[str], str] = backquoted) -> str:
         return self.base
@@ -141,6 +143,7 @@ PRIMITIVES: Final = {each.base: each for each in (BOOLEAN, INTEGER, BIGINT, DOUB
     "INT": INTEGER,
     "VARCHAR": STRING,
 }
+ISO_DATE: Final = Primitive("DATE", accepts_text=True)
 TIME_US: Final = Primitive("TIME_US")
 TIMESTAMP_US: Final = Primitive("TIMESTAMP_US")
 TIMESTAMP_TZ: Final = Primitive("TIMESTAMP_TZ")

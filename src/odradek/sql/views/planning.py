@@ -67,7 +67,7 @@ def plan_view(
         _check_supported(node)
     find, shared = cache(sources), Shared(Algebra(functions), Program(functions, Run()), retention_ms)
     try:
-        translate_query(query, lambda name: _CheckedSource(find(name)), shared.program)
+        checked = translate_query(query, lambda name: _CheckedSource(find(name)), shared.program)
         plan = _plan(query, Translator(find, shared), shared.algebra, kept_key)
     except RecursionError:
         raise too_many_steps() from None
@@ -76,7 +76,7 @@ def plan_view(
     if retention_ms is not None and not shared.uses_retention:
         hint = "Group by a TIMESTAMP or DATE such as DATE_TRUNC('hour', ROWTIME), or by a WINDOW without its own RETENTION."
         raise SqlError("The view's retention applies to nothing.", query.position, hint)
-    return plan
+    return replace(plan, columns=tuple(replace(one, label=own.label) for one, own in zip(plan.columns, checked.columns, strict=True)))
 
 
 def _plan(query: ast.Query, translator: Translator, algebra: Algebra, kept_key: Sequence[str]) -> ViewPlan:

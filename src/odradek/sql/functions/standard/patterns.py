@@ -1,4 +1,4 @@
-"""LIKE, SIMILAR TO and POSIX regular expressions, on RE2. A pattern for which RE2 could choose another match than PostgreSQL is an error."""
+"""LIKE, SIMILAR TO and POSIX regular expressions, on RE2. It is an error if RE2 could choose another match than PostgreSQL."""
 
 from __future__ import annotations
 

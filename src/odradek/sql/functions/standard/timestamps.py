@@ -37,6 +37,8 @@ _ABBREVIATIONS: Final = {
     "PST": -8,
     "PDT": -7,
 }
+# Python parses these much faster.
+_USUAL: Final = re.compile(r"\d{4}-\d\d-\d\d[T ](?!24)\d\d:\d\d:\d\d(?:\.\d{1,6})?(?:Z|[+-]0\d:[03]0)?", re.ASCII)
 _TEXT: Final = re.compile(
     r"(?:(?P<year>\d{4})(?:(?P<mark>[-/])|(?=\d{4}))(?P<month>\d\d?+)(?(mark)(?P=mark))(?P<day>\d\d?)(?:T(?=\d)| ++|\Z))?"
     r"(?:(?P<hour>\d\d?):(?P<minute>[0-5]?\d)(?::(?P<second>[0-5]?\d)(?P<fraction>\.\d{1,12})?)? *+(?P<half>[AP]M\b)? *+)?"
@@ -109,6 +111,11 @@ def parse_time(text: str) -> int:
 
 def parse_timestamp(text: str, zone: tzinfo | None = None) -> int:
     """With a default `zone`, the result is an instant. Without one it is a local time, and a zone in the text is ignored."""
+    if _USUAL.fullmatch(text):
+        if (found := datetime.fromisoformat(text)).tzinfo is None:
+            return to_instant((found - EPOCH) // MICROSECOND, zone or UTC)
+        if zone is not None:
+            return in_range((found - _UTC_EPOCH) // MICROSECOND)
     if (special := _SPECIAL.get(text.lower())) is not None:
         return special
     day, clock, own_zone = _parsed(text, "timestamp")
