@@ -58,7 +58,9 @@ def postgres():
         address = {"host": "127.0.0.1", "port": server.port, "user": server.user, "autocommit": True, "prepare_threshold": None}
         with psycopg.connect(dbname="postgres", **address) as connection:
             connection.execute("CREATE DATABASE oracle TEMPLATE template0 LC_CTYPE 'C.UTF-8'")
-        with psycopg.connect(dbname="oracle", options="-c temp_file_limit=1MB -c work_mem=1MB -c jit=off", **address) as connection:
+        with psycopg.connect(
+            dbname="oracle", options="-c temp_file_limit=1MB -c work_mem=1MB -c jit=off -c log_min_messages=panic", **address
+        ) as connection:
             yield connection
 
 

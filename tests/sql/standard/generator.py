@@ -178,6 +178,7 @@ QUERIES = (
     "SELECT {ordered} WITHIN GROUP (ORDER BY {x} {direction}) FROM t",
     "SELECT id, {rows} FROM t",
     "SELECT id, r.* FROM t, {rows} AS r",
+    "SELECT id, r.* FROM t LEFT JOIN {rows} WITH ORDINALITY AS r ON true",
 )
 # Omits the server's own functions, and those that only implement an operator, a cast, an index or an aggregate.
 _CATALOG = """

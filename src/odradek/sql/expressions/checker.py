@@ -329,7 +329,8 @@ class Checker:
     def _dereference(self, expression: ast.Dereference) -> Typed:
         base = self.check(expression.base)
         if not isinstance(base.type, StructType):
-            raise SqlError(f"Expected STRUCT type, got: {base.type or 'NULL'}")
+            hint = "Write ->'key' for a JSON key, or ->(column) for a key in a column." if self._is_standard else None
+            raise SqlError(f"Expected STRUCT type, got: {base.type or 'NULL'}", hint=hint)
         similar = [one for one in base.type.fields if self._is_standard and one.name.upper() == expression.name.upper()]
         if (field := similar[0] if len(similar) == 1 else base.type.field(expression.name)) is None:
             hint = nearest(expression.name, [name for name, _ in base.type.fields])

@@ -45,6 +45,8 @@ def resolve(function: Function, operands: Sequence[Typed], zone: tzinfo) -> Reso
         raise NoOverload(f"{kind} {function.name.lower()}({types}) {problem}.", hint="You might need to add explicit type casts.")
     signature, parameters, targets, result = candidates[0]
     arguments = [as_numeric(one, zone) if to == NUMERIC else convert(one, to, zone) for one, to in zip(operands, targets, strict=True)]
+    if signature.result_type is not None:
+        result = signature.result_type(targets)
     if result == NUMERIC and (digits := _known_digits(function.name, arguments)) and sum(digits) <= _PRECISION_MAX:
         result = DecimalType(sum(digits), digits[1])
     return Resolved(signature, parameters, arguments, result)

@@ -14,7 +14,7 @@ from odradek.sql.syntax.cursor import Cursor, stored_name
 from odradek.sql.syntax.expression_parser import ExpressionParser
 from odradek.sql.syntax.expressions import Expression, FunctionCall
 from odradek.sql.syntax.queries import Duration, Query
-from odradek.sql.syntax.standard_parser import SET_FUNCTIONS, StandardParser
+from odradek.sql.syntax.standard_parser import PAIR_FUNCTIONS, SET_FUNCTIONS, StandardParser
 from odradek.sql.types.sql_types import INTEGER, Primitive
 
 MAX_JOINS: Final = 32
@@ -303,11 +303,22 @@ class QueryParser:
         return self._aliased(select, alias, position, is_lateral=True)
 
     def _standard_function(self) -> ast.Subquery:
-        position, name = self._cursor.position, self._cursor.peek().key
-        call, alias = self.expressions.value(), self._alias() or name
+        """A function with two columns produces structs, whose fields a second SELECT expands."""
+        cursor, parser = self._cursor, self.expressions
+        assert isinstance(parser, StandardParser)
+        position, name, parser.is_in_from = cursor.position, cursor.peek().text.strip('"').upper(), True
+        call, parser.is_in_from = parser.value(), False
+        is_numbered = name in ("UNNEST", *SET_FUNCTIONS) and name not in PAIR_FUNCTIONS and cursor.accept("WITH", "ORDINALITY")
+        alias = self._alias() or name
         # These functions declare a name for their result.
-        column = "VALUE" if "_ARRAY_ELEMENTS" in name else alias
-        return self._aliased(ast.Select((ast.SelectExpression(call, column),), None, position=position), alias, position, is_lateral=True)
+        column = "VALUE" if "_ARRAY_ELEMENTS" in name or name in PAIR_FUNCTIONS else alias
+        if is_numbered:
+            call = FunctionCall("EXPLODE", (FunctionCall("WITH_ORDINALITY", tuple(expressions.children(call))),), position=position)
+        select = ast.Select((ast.SelectExpression(call, column),), None, position=position)
+        if is_numbered or name in PAIR_FUNCTIONS:
+            rows = ast.Select((ast.AllFields(expressions.ColumnRef(column)),), ast.Subquery(select, alias), position=position)
+            select = ast.Select((ast.AllColumns(),), ast.Subquery(rows, alias, (column,) * is_numbered), position=position)
+        return self._aliased(select, alias, position, is_lateral=True)
 
     def _within(self) -> ast.Within:
         cursor = self._cursor

@@ -37,10 +37,12 @@ _LEVELS: Final = {
 }
 _OPERATOR: Final = re.compile(r"[-+*/<>=~!@#%^&|?]+")
 _OPERATOR_TOKENS_MAX: Final = 8
+PAIR_FUNCTIONS: Final = ("JSONB_EACH", "JSONB_EACH_TEXT")
 # These are declared as functions that return an array.
 SET_FUNCTIONS: Final = (
     *("GENERATE_SERIES", "GENERATE_SUBSCRIPTS", "REGEXP_MATCHES", "REGEXP_SPLIT_TO_TABLE", "STRING_TO_TABLE", "JSONB_OBJECT_KEYS"),
     *(f"{kind}_ARRAY_ELEMENTS{suffix}" for kind in ("JSON", "JSONB") for suffix in ("", "_TEXT")),
+    *PAIR_FUNCTIONS,
 )
 _CLOCKS: Final = {"CURRENT_TIMESTAMP": t.TIMESTAMP_TZ, "CURRENT_DATE": t.DATE, "LOCALTIMESTAMP": t.TIMESTAMP_US, "LOCALTIME": t.TIME_US}
 _SYNONYMS: Final = {"EVERY": "BOOL_AND", "UNNEST": "EXPLODE", "TRANSACTION_TIMESTAMP": "NOW", "STATEMENT_TIMESTAMP": "NOW"}
@@ -56,6 +58,7 @@ def _integer(value: int) -> Literal:
 class StandardParser(ExpressionParser):
     def __init__(self, cursor: Cursor, query: Callable[[], Query]) -> None:
         super().__init__(cursor, query)
+        self.is_in_from = False
         # By the id of a node: the node, its column name, and whether a cast around it keeps that name.
         self._labels: dict[int, tuple[Expression, str, bool]] = {}
 
@@ -224,7 +227,7 @@ class StandardParser(ExpressionParser):
         cursor.expect("]")
         if cursor.at("["):
             raise cursor.error("Arrays of several dimensions are not supported")
-        return FunctionCall("ARRAY_SLICE", (base, first, last))
+        return FunctionCall("ARRAY_SLICE", (base, ast.Cast(first, t.INTEGER), ast.Cast(last, t.INTEGER)))
 
     # Operands
 
@@ -294,6 +297,8 @@ class StandardParser(ExpressionParser):
 
     def _call(self, name: str) -> Expression:
         cursor, position = self._cursor, self._cursor.peek(-1).position
+        if name in PAIR_FUNCTIONS and not self.is_in_from:
+            raise SqlError(f"{name} is allowed only in FROM.", position)
         if name in ("EXTRACT", "POSITION", "SUBSTRING", "OVERLAY", "TRIM", "MAKE_INTERVAL") and cursor.peek(-1).kind == "word":
             cursor.expect("(")
             with cursor.nested():

@@ -18,7 +18,7 @@ from odradek.sql.functions.signatures import CallSite
 from odradek.sql.functions.standard import decimals, intervals, library
 from odradek.sql.functions.standard.decimals import EXACT
 from odradek.sql.functions.standard.documents import normalized
-from odradek.sql.functions.standard.json_functions import build_array, build_object
+from odradek.sql.functions.standard.json_functions import build_array, build_object, object_type
 from odradek.sql.functions.standard.ordering import comparison_key, member_key
 from odradek.sql.functions.standard.strings import joined
 from odradek.sql.functions.standard.text_forms import json_formatter
@@ -170,4 +170,4 @@ _define(
 )
 for _type in (JSON, JSONB):
     _define(f"{_type}_agg", f"any -> {_type}", partial(_document, _type))
-    _define(f"{_type}_object_agg", f"any, any -> {_type}", partial(_document, _type))
+    _define(f"{_type}_object_agg", f"any, any -> {_type}", partial(_document, _type), result_type=partial(object_type, _type))

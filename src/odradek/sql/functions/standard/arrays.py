@@ -13,7 +13,7 @@ from odradek.sql.functions.standard.library import define
 from odradek.sql.functions.standard.ordering import member_key
 from odradek.sql.functions.standard.strings import joined
 from odradek.sql.functions.standard.text_forms import formatter
-from odradek.sql.types.sql_types import ArrayType
+from odradek.sql.types.sql_types import BIGINT, ArrayType, Field, SqlType, StructType
 
 _Array: TypeAlias = list[Any] | None
 _Key: TypeAlias = Callable[[Any], Any]
@@ -32,6 +32,14 @@ def _to_string(site: CallSite) -> Callable[..., str | None]:
     return lambda array, separator, null=None: (
         None if array is None else joined(separator, *(null if one is None else text(one) for one in array))
     )
+
+
+def _numbered(array: list[Any]) -> list[dict[str, Any]]:
+    return [{"VALUE": one, "ORDINALITY": number} for number, one in enumerate(array, 1)]
+
+
+def _rows_type(item: SqlType) -> SqlType:
+    return ArrayType(StructType((Field("VALUE", item), Field("ORDINALITY", BIGINT))))
 
 
 def _positions(key: _Key, array: _Array, value: Any) -> _Array:
@@ -53,9 +61,10 @@ define("cardinality", "T[] -> int", len)
 define("array_length array_upper", "T[], int -> int", lambda array, dimension: len(array) if array and dimension == 1 else None)
 define("array_lower", "T[], int -> int", lambda array, dimension: 1 if array and dimension == 1 else None)
 define("array_ndims", "T[] -> int", lambda array: 1 if array else None)
-define("array_slice", "T[], bigint, bigint -> T[]", lambda array, first, last: array[max(first - 1, 0) : max(last, 0)])
+define("array_slice", "T[], int, int -> T[]", lambda array, first, last: array[max(first - 1, 0) : max(last, 0)])
 define("array_to_string", "T[], text, text? -> text", _to_string, is_factory=True, accepts_null=True)
 define("generate_subscripts", "T[], int -> int[]", lambda array, dimension: list(range(1, len(array) + 1)) * (dimension == 1))
+define("with_ordinality", "T[] -> any", _numbered, result_type=lambda types: _rows_type(types[0].item))
 define("num_nulls", "any, any... -> int", lambda *values: values.count(None), accepts_null=True)
 define("num_nonnulls", "any, any... -> int", lambda *values: len(values) - values.count(None), accepts_null=True)
 _define_search("array_positions", "T[], T -> int[]", _positions)

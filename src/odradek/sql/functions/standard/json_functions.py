@@ -4,14 +4,17 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Sequence
+from functools import partial
 from typing import Any, Final
 
 import msgspec
 
+from odradek.sql.errors import SqlError
 from odradek.sql.functions.limits import checked
 from odradek.sql.functions.standard.documents import decoded, encoded, normalized, quoted
 from odradek.sql.functions.standard.library import define, define_formatted
 from odradek.sql.functions.standard.text_forms import json_formatter
+from odradek.sql.types.sql_types import JSON, JSONB, STANDARD_TYPES, STRING, ArrayType, Field, SqlType, StructType
 
 _KINDS: Final = {"{": "object", "[": "array", '"': "string", "t": "boolean", "f": "boolean", "n": "null"}
 _fields: Final = msgspec.json.Decoder(dict[str, msgspec.Raw]).decode
@@ -98,6 +101,19 @@ def build_array(*items: str | None) -> str:
     return checked("[" + ", ".join(one or "null" for one in items) + "]")
 
 
+def object_type(result: SqlType, pairs: Sequence[SqlType]) -> SqlType:
+    if JSON in pairs[::2] or JSONB in pairs[::2]:
+        raise SqlError("The key of a JSON object cannot be a JSON value.")
+    return result
+
+
+def _define_pairs(name: str, value_type: SqlType, convert: Callable[[str], str | None]) -> None:
+    def pairs(text: str) -> list[dict[str, Any]]:
+        return [{"KEY": key, "VALUE": convert(bytes(value).decode())} for key, value in _fields(_required("object", text)).items()]
+
+    define(name, "jsonb -> any", pairs, result_type=lambda _: ArrayType(StructType((Field("KEY", STRING), Field("VALUE", value_type)))))
+
+
 def build_object(*items: str | None) -> str:
     keys = [key if key[0] == '"' else quoted(key) for key in items[::2] if key and key[0] not in "[{n"]
     if 2 * len(keys) != len(items):
@@ -118,11 +134,19 @@ def _define_family(name: str, member: Callable[[str, Any], str | None], finish: 
     define(f"{name}_array_elements_text", f"{name} -> text[]", lambda text: list(map(_as_text, _elements(text))))
     define_formatted(f"to_{name}", f"any -> {name}", json_formatter, lambda text: text and finish(text))
     define_formatted(f"{name}_build_array", f"any... -> {name}", json_formatter, lambda *items: finish(build_array(*items)))
-    define_formatted(f"{name}_build_object", f"any... -> {name}", json_formatter, lambda *items: finish(build_object(*items)))
+    define_formatted(
+        f"{name}_build_object",
+        f"any... -> {name}",
+        json_formatter,
+        lambda *items: finish(build_object(*items)),
+        result_type=partial(object_type, STANDARD_TYPES[name.upper()]),
+    )
 
 
 _define_family("json", _member, str)
 _define_family("jsonb", _jsonb_member, normalized)
+_define_pairs("jsonb_each", JSONB, str)
+_define_pairs("jsonb_each_text", STRING, _as_text)
 define_formatted("array_to_json", "T[] -> json", json_formatter, lambda text: text)
 define("jsonb_object_keys", "jsonb -> text[]", lambda text: list(_fields(_required("object", text))))
 define("jsonb_strip_nulls", "jsonb -> jsonb", lambda text: encoded(_without_nulls(decoded(text))))

@@ -42,11 +42,11 @@ def define_zoned(names: str, declaration: str, implementation: Callable[..., Any
     define(names, declaration, lambda site: partial(implementation, zone=Dialect.of(site.settings).zone), is_factory=True)
 
 
-def define_formatted(names: str, declaration: str, formatter: Callable[..., Any], combine: Callable[..., Any]) -> None:
+def define_formatted(names: str, declaration: str, formatter: Callable[..., Any], combine: Callable[..., Any], **options: Any) -> None:
     """The implementation receives each argument as text, or None."""
 
     def factory(site: CallSite) -> Callable[..., Any]:
         writers = [formatter(one, Dialect.of(site.settings).zone) for one in site.types]
         return lambda *values: combine(*(None if one is None else write(one) for write, one in zip(writers, values, strict=True)))
 
-    define(names, declaration, factory, is_factory=True, accepts_null=True)
+    define(names, declaration, factory, is_factory=True, accepts_null=True, **options)

@@ -77,6 +77,8 @@ def _compiled(pattern: str, flags: str, use: Literal["test", "span", "groups"]) 
     if flags.strip("ic"):
         raise _unsupported(f"the flags {flags[:20]!r}")
     tokens = _TOKEN.findall(pattern.removeprefix("(?i)"))
+    if any(one in ("^", "$", *_OUTSIDE_BRACKETS) and _QUANTIFIER.fullmatch(following) for one, following in pairwise(["^", *tokens])):
+        raise _unsupported("a quantifier without an operand")
     are_lazy = {len(one) > 1 and one.endswith("?") for one in tokens if _QUANTIFIER.fullmatch(one) and not one[1:-1].isdigit()}
     if use != "test" and True in are_lazy and (False in are_lazy or "|" in tokens or re.search(r"\)[*+?{]", pattern)):
         raise _unsupported("a non-greedy quantifier together with a greedy one, an alternative or a repeated group")

@@ -25,7 +25,7 @@ from odradek.sql.functions.standard.intervals import (
     unit_named,
 )
 from odradek.sql.functions.standard.library import define, define_zoned
-from odradek.sql.functions.standard.timestamps import as_datetime, in_range, midnight, to_instant, to_local, zone_or_abbreviation
+from odradek.sql.functions.standard.timestamps import INFINITY, as_datetime, in_range, midnight, to_instant, to_local, zone_or_abbreviation
 from odradek.sql.types.sql_types import units_per_ms
 
 # The fields that EXTRACT returns with digits after the point. The functions below count them in microseconds.
@@ -244,6 +244,7 @@ define("extract", "text, date -> numeric", _extract_from_date)
 define("date_part", "text, date -> float", lambda unit, days: _part(_timestamp_field, unit, days * DAY))
 define("timezone", "text, timestamptz -> timestamp", lambda name, instant: to_local(instant, zone_or_abbreviation(name)))
 define("timezone", "text, timestamp -> timestamptz", lambda name, local: to_instant(local, zone_or_abbreviation(name)))
+define("isfinite", "date|timestamp|timestamptz -> bool", lambda value: abs(value) != INFINITY)
 define("make_date", "int, int, int -> date", lambda *fields: midnight(*fields) // DAY)
 define("make_time", "int, int, float -> time", _make_time)
 define("make_timestamp", "int, int, int, int, int, float -> timestamp", _make_timestamp)
