@@ -7,6 +7,7 @@ from decimal import Decimal
 from itertools import starmap
 from typing import Final, final
 
+from odradek.sql.adhoc.conditions import is_volatile
 from odradek.sql.adhoc.lowering import lowered
 from odradek.sql.adhoc.program import Sql
 from odradek.sql.adhoc.python_aggregates import PythonAggregate
@@ -89,7 +90,7 @@ class AggregateWriter:
             raise
         parameters = checker.resolve_call(plain, FunctionKind.AGGREGATE).parameters
         varying = [one for one, parameter in zip(call.arguments, parameters, strict=True) if not parameter.is_literal]
-        arguments = [scalars.value(one, node.type or STRING) for one, node in zip(varying, checked, strict=True)]
+        arguments = [self._filtered(scalars.value(one, node.type or STRING)) for one, node in zip(varying, checked, strict=True)]
         is_built_in = functions.get(call.name).path == "internal"
         if call.name in ("MIN", "MAX", "TOPK", "TOPKDISTINCT"):
             arguments[0] = scalars.ordered(varying[0], arguments[0])
@@ -100,6 +101,13 @@ class AggregateWriter:
             return python.incremental(keys)
         is_over_set = is_built_in and call.name in _OVER_SETS
         return python.over_lists(lambda row: self._apply("list", "DISTINCT " * is_over_set + row, is_ordered=not is_over_set))
+
+    def _filtered(self, argument: Sql) -> Sql:
+        """DuckDB evaluates an argument also for the rows that FILTER rejects, for which it may fail."""
+        condition, program = self._call.filter, self._scalars.program
+        if condition is None or not program.is_standard or argument.text.isidentifier() or is_volatile(condition, program.functions):
+            return argument
+        return Sql(f"CASE WHEN {self._filters[0]} THEN {argument.text} END", argument.type)
 
     def _apply(self, function: str, arguments: str, *, is_ordered: bool = False, where: Sequence[str] = ()) -> str:
         order = [*self._order, *self._input_order()] if is_ordered else []
@@ -164,7 +172,7 @@ class AggregateWriter:
     def _defined(self, statistic: str, arguments: Sequence[Sql]) -> str:
         """An undefined statistic of finite values is NaN in DuckDB, and NULL in PostgreSQL."""
         are_finite = self._apply("bool_and", f"isfinite({' + '.join(one.text for one in arguments)})")
-        return f"CASE WHEN NOT {are_finite} THEN 'NaN'::DOUBLE WHEN isfinite({statistic}) THEN {statistic} END"
+        return f"CASE WHEN NOT {are_finite} THEN error('a value is not finite') WHEN isfinite({statistic}) THEN {statistic} END"
 
     def _batch_aggregate(self) -> Sql:
         call = self._call

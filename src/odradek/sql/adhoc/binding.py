@@ -68,6 +68,9 @@ class Binder:
             try:
                 return visible.bind(node)
             except UnknownColumn:
+                # PostgreSQL does not see aliases inside an expression, so an outer column must take precedence there.
+                if self._program.is_standard and node is not expression and (found := self._outside(node)) is not None:
+                    return found
                 if (found := (self._output_named(node) if with_aliases else None) or self._outside(node)) is None:
                     raise
                 return found

@@ -10,7 +10,8 @@ from odradek.sql.adhoc.conditions import all_of, bounds_of, conjuncts
 from odradek.sql.adhoc.names import NamedColumns, Namespace
 from odradek.sql.adhoc.program import Program, SourceUse, Sql, Translated
 from odradek.sql.errors import SqlError
-from odradek.sql.syntax.expressions import ColumnRef, Comparison, Expression, FunctionCall
+from odradek.sql.expressions.standard_casts import shared_type
+from odradek.sql.syntax.expressions import Cast, ColumnRef, Comparison, Expression, FunctionCall
 from odradek.sql.syntax.queries import Join
 
 
@@ -66,6 +67,9 @@ class FromClause:
             left, right = (side.bind(ColumnRef(name, position=join.position)) for side in (self.names, own))
             leaf.conditions.append(Comparison(">=" if join.is_asof and name == names[-1] else "=", left, right, position=join.position))
             merged[name] = FunctionCall("COALESCE", (left, right)) if join.kind == "FULL" else right if join.kind == "RIGHT" else left
+            one, other = self.names.column(left), own.column(right)
+            if self._program.is_standard and one and other and one.type != other.type and (wider := shared_type(one.type, other.type)):
+                merged[name] = Cast(merged[name], wider)
         return merged
 
     def translate_joins(self, bind: Callable[[Expression, Namespace], Expression], condition: Callable[[Expression, str], str]) -> None:

@@ -133,6 +133,8 @@ def _shape(type_: Type, on_nested: OnUnknown) -> Shape:
             return _object_shape(type_, on_nested)
     if time := type_.properties.get(TIME_TYPE):
         return Shape(time, partial(_time, time, from_text(time)), is_plain=time != INTERVAL)
+    if type_.kind == "null" and TIME_TYPE in type_.properties and on_nested is not None:
+        return Shape(STRING, partial(_possible_time, on_nested), is_guess=True)
     convert = _text if on_nested is None else partial(_reported_text, on_nested)
     return Shape(STRING, convert, is_plain=type_.kind in ("string", "null"), is_guess=type_.kind == "null")
 
@@ -142,6 +144,12 @@ def _time(sql_type: SqlType, parse: Callable[[str], Any], value: Any) -> Any:
         if type(value) is str and widest({sql_type, time_type(value)}) == sql_type:
             return parse(value)
     raise Misfit
+
+
+def _possible_time(on_other: Callable[[None], None], value: Any) -> Any:
+    """The sample had no value of this field, so even a string may change its type."""
+    on_other(None)
+    return _text(value)
 
 
 def _reported_text(on_other: Callable[[None], None], value: Any) -> Any:

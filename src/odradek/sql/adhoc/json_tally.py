@@ -98,7 +98,7 @@ class Tally:
 
     def inferred(self) -> Type:
         if not self._counts:
-            return model.NULL
+            return Type("null", properties={TIME_TYPE: None}) if self._is_standard else model.NULL
         ((kind, count),) = self._kinds().most_common(1)
         if count < INFERENCE.majority * self._counts.total():
             return model.ANY

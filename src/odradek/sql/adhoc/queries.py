@@ -17,6 +17,7 @@ from odradek.sql.adhoc.sources import Sources
 from odradek.sql.adhoc.text_times import set_operation
 from odradek.sql.errors import LimitExceeded, SqlError, nearest
 from odradek.sql.expressions.coercion import unified_type
+from odradek.sql.expressions.standard_casts import postgres_type
 from odradek.sql.functions.registry import Functions
 from odradek.sql.syntax.expressions import ColumnRef, Expression, FunctionCall
 from odradek.sql.syntax.parameters import nodes_of
@@ -173,6 +174,7 @@ class _Translator:
             step = self.query(union.parts[1], {**cte.visible, name: replace(cte, previous=rows)}, cte.outer)
             if types == (types := _union_types(union, [rows, step], program.functions)):
                 break
+            types = [one and postgres_type(one) for one in types] if program.is_standard else types
         else:
             hint = "Cast the computed columns of its recursive part."
             raise SqlError(f"The column types of `{name}` grow with each iteration.", union.position, hint)

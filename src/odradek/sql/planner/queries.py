@@ -16,7 +16,7 @@ from odradek.sql.planner.projection import star_names
 from odradek.sql.planner.select import SelectPlanner
 from odradek.sql.syntax.batch_features import batch_feature
 from odradek.sql.syntax.parameters import nodes_of
-from odradek.sql.syntax.queries import Join, Query, Select, SourceRef, Subquery
+from odradek.sql.syntax.queries import Join, Query, Select, SelectExpression, SourceRef, Subquery
 from odradek.sql.types.schema import Column
 from odradek.sql.types.sql_types import backquoted
 
@@ -33,7 +33,11 @@ class _Cte(NamedTuple):
 def plan_push(query: Query, catalog: Catalog, env: Environment) -> QueryPlan:
     """Plan SELECT ... EMIT CHANGES or EMIT FINAL."""
     result = _with_distinct_topics(_QueryPlanner(catalog, Facts(env), False).select(query, {}, "").for_client())
-    return QueryPlan(Push("Push", result.shape, result), result.shape.columns, query.limit)
+    sources = (step.source for step in result.walk() if isinstance(step, Read))
+    labels = {one.name: one.label for source in sources for one in source.schema.columns}
+    labels |= {one.alias: one.label for one in nodes_of(query) if isinstance(one, SelectExpression) and one.alias}
+    columns = tuple(replace(one, label=labels.get(one.name)) for one in result.shape.columns)
+    return QueryPlan(Push("Push", result.shape, result), columns, query.limit)
 
 
 def plan_persistent(query: Query, sink: str, catalog: Catalog, facts: Facts) -> Project:
