@@ -57,6 +57,7 @@ help:
 	@echo 'make seeds            simulate all scenarios for MINUTES=60, and add the counts to COUNTS=$(VENV)/seeds.txt'
 	@echo 'make plain-loop       compare generated Streams applications with plain loops (twenty minutes)'
 	@echo 'make sql-views        compare about 2,000 generated materialized views and TPC-H with DuckDB (25 minutes)'
+	@echo 'make released-views   continue 200 generated views from the state that the release in CHECKOUT=path writes (a minute)'
 	@echo 'make sql-tables       compare the tables of 1,000 generated persistent queries with DuckDB (ten minutes)'
 	@echo 'make sql-release      compare 800 generated ad hoc queries with the release in RELEASE_PYTHON=path/to/python'
 	@echo 'make planted-bugs     check that the simulator finds the planted bugs, except the one in NOT_FOUND (ten minutes)'
@@ -146,6 +147,10 @@ plain-loop: $(VENV)/.development $(VENV)/.compiled
 sql-views: $(VENV)/.development $(VENV)/.compiled
 	set -e; for options in '--mode shuffled --seeds 200' '--cases tpch' '--cases large' '--mode processes --seeds 3' '--seeds 210'; do \
 		$(BIN)/python -m tests.sql.views.comparison $$options $(if $(SEED),--first $(SEED)); done
+
+.PHONY: released-views
+released-views: $(VENV)/.development $(VENV)/.compiled
+	$(BIN)/python -m tests.sql.views.released_views $(CHECKOUT) $(if $(SEED),--first $(SEED))
 
 sql-tables: $(VENV)/.development $(VENV)/.compiled
 	$(BIN)/python -m tests.sql.planner.batch_comparison 1000 $(SEED)

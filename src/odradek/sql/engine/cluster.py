@@ -11,7 +11,7 @@ from typing import Any, Final, Self, final
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import OdradekError
 from odradek.base.identifiers import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP, ZERO_UUID
-from odradek.client import Admin, AdminClient, BrokerError, ClientError, Consumer, NewTopic, Producer, TopicPartition
+from odradek.client import Admin, AdminClient, BrokerError, ClientError, Consumer, ConsumerRecord, NewTopic, Producer, TopicPartition
 from odradek.client.history.completeness import TableTopic
 from odradek.client.history.core.divergence import LogDiverged
 from odradek.client.services.state_topics import REPLICAS_WANTED
@@ -139,6 +139,17 @@ class Cluster:
 
     async def end_offsets(self, partitions: Collection[TopicPartition]) -> dict[TopicPartition, int]:
         return (await self.admin.offsets_at(partitions, LATEST_TIMESTAMP, timeout_s=self.timeout_s)).all()
+
+    async def all_records(self, topic: str) -> list[ConsumerRecord]:
+        """The records of a small topic, if it exists."""
+        found: list[ConsumerRecord] = []
+        if partitions := await self.partitions([topic]):
+            ends = await self.end_offsets(partitions)
+            async with self.new_consumer() as consumer:
+                await consumer.assign(partitions)
+                while any(consumer.positions().get(one, 0) < end for one, end in ends.items()):
+                    found += await consumer.get_many(timeout_s=_POLL_S)
+        return found
 
     async def committed_offsets(self, group_id: str) -> dict[TopicPartition, int]:
         return {partition: one.offset for partition, one in (await self.admin.committed_offsets([group_id])).single().items()}

@@ -7,6 +7,7 @@ async with Engine(SqlSettings({"bootstrap.servers": "127.0.0.1:9092"})) as engin
 from __future__ import annotations
 
 import asyncio
+import hashlib
 import logging
 import re
 from contextlib import AsyncExitStack, suppress
@@ -20,6 +21,7 @@ from odradek.base.java.regex import compile_pattern
 from odradek.client.services.core.progress import PartPositions
 from odradek.client.services.health import ServiceHealth
 from odradek.security.acl import AclOperation
+from odradek.sql.dialect import Dialect
 from odradek.sql.engine.client_queries import ClientQueries
 from odradek.sql.engine.cluster import as_sql_errors
 from odradek.sql.engine.peer_keys import PeerKeys
@@ -45,6 +47,7 @@ log = logging.getLogger("odradek.sql")
 # How long a statement waits for the cleanup of the queries that it has terminated.
 _CLEANUP_WAIT_S: Final = 15.0
 _ACCESS_CHECK_S: Final = 1.0
+_PLANS_SAVE_S: Final = 10.0
 _RELOAD_RETRIES_S: Final = Backoff(0.5, 10.0)
 
 
@@ -63,7 +66,8 @@ class Engine:
         if peers is not None and services.access.needs_login:
             peers = replace(peers, keys=PeerKeys(services.cluster, peers.endpoint))
         endpoint = None if peers is None else peers.endpoint
-        self.queries: PersistentQueries = PersistentQueries(services, endpoint, runs_all=runs_all or peers is not None)
+        self._runs_all = runs_all or peers is not None
+        self.queries: PersistentQueries = PersistentQueries(services, endpoint, runs_all=self._runs_all)
         self.tables = Tables(services, self.queries, peers)
         self.client_queries = ClientQueries(services, self.queries, self.tables)
         self.parts = Parts(services, Writer(services), self.queries, self.client_queries, peers)
@@ -82,6 +86,7 @@ class Engine:
             stack.push_async_callback(services.processing_log.close)
             self.cluster_id = (await services.cluster.admin.describe_cluster()).cluster_id
             await services.processing_log.open(create=is_server and settings[LOG_CREATES_TOPIC])
+            await services.plans.load(only_with_state=self.is_headless)
             if path := settings[QUERIES_FILE]:
                 await self._run_file(Path(path))
             else:
@@ -90,6 +95,8 @@ class Engine:
                 raise StartRefused(services.failure)
             if is_server and services.state.is_terminated:
                 raise StartRefused(f"this service was terminated; delete {services.commands.topic}, or use another ksql.service.id")
+            if self._runs_all:
+                await services.plans.save()
             stack.push_async_callback(self.queries.close)
             await self.queries.start()
             if is_server and not self.is_headless and not services.state.command_count:
@@ -99,6 +106,8 @@ class Engine:
             if is_server:
                 await stack.enter_async_context(self.health)
                 await stack.enter_async_context(repeating(self._check_access, _ACCESS_CHECK_S))
+                # A server that is not upgraded yet can still create views.
+                await stack.enter_async_context(repeating(services.plans.save, _PLANS_SAVE_S))
             reloading = asyncio.create_task(self._reload_after_restores(), name="sql restores")
             stack.push_async_callback(asyncio.wait, [reloading])
             stack.callback(reloading.cancel)
@@ -162,6 +171,8 @@ class Engine:
     async def _run_file(self, path: Path) -> None:
         """Headless mode. The file takes the place of the command topic, and queries are numbered in its order."""
         services, session, text = self.services, self.session(), ""
+        # A view keeps its plan while the file is unchanged up to its statement.
+        digest = hashlib.sha256()
         try:
             text = path.read_text(encoding="utf-8-sig")
             for statement in parse(text):
@@ -179,12 +190,15 @@ class Engine:
                     permissions=session.permissions,
                     overrides=session.properties,
                 )
+                digest.update(f"{statement.text}{Dialect.of(change.settings.planning).settings}".encode())
                 state, environment = services.state, session.permissions.environment(change.settings)
+                environment = replace(environment, view_plan=services.plans.plan(digest.hexdigest()))
                 with as_sql_errors():
                     _, outcome = await asyncio.to_thread(plan_change, state, change, len(state.deployments), environment)
                     if outcome.state.replacements:
                         raise SqlError("A queries file can define a materialized view only once.", statement.position)
                     await perform(services, state, outcome, change)
+                services.plans.note(digest.hexdigest(), outcome)
                 services.adopt(outcome)
         except (OSError, UnicodeError, SqlError) as error:
             raise StartRefused(
@@ -222,8 +236,8 @@ class Engine:
         for name in deleted:
             permissions.caller.audit("DELETE", "TOPIC", name)
         with as_sql_errors():
-            keys = {one.topic for one in await services.cluster.partitions([self.settings.peer_topic])}
-            await services.cluster.delete_topics([*deleted, *keys])
+            own = {one.topic for one in await services.cluster.partitions([self.settings.peer_topic, services.plans.topic])}
+            await services.cluster.delete_topics([*deleted, *own])
         with suppress(SqlError):
             await services.cluster.delete_subjects([f"{name}-{part}" for name in topics for part in ("key", "value")])
         return written.outcome

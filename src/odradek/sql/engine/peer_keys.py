@@ -20,7 +20,6 @@ from odradek.streams.assignment.task_id import HostInfo
 _TOPIC_SETTINGS: Final = {"cleanup.policy": "delete", "retention.ms": "3600000", "segment.ms": "3600000"}
 # Unknown keys cause at most one read, and rejections one write for each address, in this time.
 _INTERVAL_S: Final = 0.5
-_POLL_S: Final = 0.05
 
 
 @final
@@ -58,18 +57,8 @@ class PeerKeys:
                 if digest not in self._accepted and self._read_s < arrived_s:
                     await asyncio.sleep(max(0, self._read_s + _INTERVAL_S - self._now_s()))
                     self._read_s = self._now_s()
-                    self._accepted = await self._read()
+                    self._accepted = {one.value for one in await self._cluster.all_records(self._topic)}
         return digest in self._accepted
-
-    async def _read(self) -> set[bytes | None]:
-        found: set[bytes | None] = set()
-        if partitions := await self._cluster.partitions([self._topic]):
-            ends = await self._cluster.end_offsets(partitions)
-            async with self._cluster.new_consumer() as consumer:
-                await consumer.assign(partitions)
-                while any(consumer.positions().get(one, 0) < end for one, end in ends.items()):
-                    found.update(one.value for one in await consumer.get_many(timeout_s=_POLL_S))
-        return found
 
 
 def _digest(host: HostInfo, key: str) -> bytes:

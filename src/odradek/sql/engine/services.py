@@ -6,6 +6,7 @@ import asyncio
 import logging
 from collections import deque
 from collections.abc import Awaitable, Callable, Coroutine
+from dataclasses import replace
 from functools import lru_cache
 from typing import Any, Final, TypeVar, final
 
@@ -15,6 +16,7 @@ from odradek.sql.engine.cluster import Cluster, as_sql_errors
 from odradek.sql.engine.command_log import CommandLog
 from odradek.sql.engine.errors import Unavailable
 from odradek.sql.engine.owner_registry import OwnerRegistry
+from odradek.sql.engine.plan_archive import PlanArchive
 from odradek.sql.engine.processing_log import ProcessingLog
 from odradek.sql.engine.secret_topics import SecretTopics
 from odradek.sql.engine.settings import ARITHMETIC, FUNCTIONS_FOLDER, REGISTRY_URL, SqlSettings
@@ -23,7 +25,7 @@ from odradek.sql.errors import SqlError
 from odradek.sql.formats.codecs import Formats
 from odradek.sql.formats.registry import HttpRegistry
 from odradek.sql.functions.registry import Functions
-from odradek.sql.planner.environment import Environment
+from odradek.sql.planner.environment import VIEW_PLAN, Environment
 from odradek.web.access.access import Access
 from odradek.web.access.caller import Caller
 
@@ -49,6 +51,7 @@ class Services:
         self.access = access
         self.cluster = Cluster(settings)
         self.commands = CommandLog(self.cluster, self._on_record)
+        self.plans = PlanArchive(self.cluster)
         self.processing_log = ProcessingLog(self.cluster)
         self.secret_topics = SecretTopics(self.cluster, self.processing_log.topic)
         try:
@@ -129,11 +132,14 @@ class Services:
                 extra = {"offset": stored.offset, "statement": record.statement}
                 log.warning("a command from a server that missed a restore is skipped; run its statement again", extra=extra)
                 return
-            outcome = replay(self.state, record, self.environment(self.settings), self.settings.topic_prefix)
+            environment = replace(self.environment(self.settings), view_plan=self.plans.plan(record.id))
+            outcome = replay(self.state, record, environment, self.settings.topic_prefix)
         except Exception as error:
             self.failure = f"the record at offset {stored.offset} of {stored.topic} cannot be applied: {error}"
             log.error("a command cannot be applied, so this server runs no queries", extra={"reason": self.failure})
             self._on_change()
             return
+        if VIEW_PLAN not in record.facts:
+            self.plans.note(record.id, outcome)
         self.recent_ids.append(record.id)
         self.adopt(outcome, stored.timestamp_ms, record.owner)

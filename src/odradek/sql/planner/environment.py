@@ -51,6 +51,8 @@ class Environment:
     topic_histories: Callable[[Collection[str]], dict[str, TopicHistory]] = lambda names: {}
     # Returns the last records of each partition of a topic. This is None without a cluster.
     newest_records: Callable[[str], Sequence[ConsumerRecord]] | None = None
+    # The plan that the statement's view already has, if that is not among its facts.
+    view_plan: Mapping[str, Any] | None = None
 
 
 def is_true(value: object) -> bool:
@@ -67,6 +69,8 @@ class Facts:
         dialect, self._env = Dialect.of(env.settings), env
         self.formats, self.functions = env.formats.with_dialect(dialect), env.functions.with_settings(dialect.settings)
         self.recorded: dict[str, Any] = dict(recorded or {})
+        if env.view_plan is not None:
+            self.recorded.setdefault(VIEW_PLAN, env.view_plan)
         self.dialect = Dialect.of(env.settings)
         # The records are not recorded, so only a plan that is stored may depend on them.
         self.newest_records = env.newest_records
