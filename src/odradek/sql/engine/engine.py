@@ -46,6 +46,8 @@ log = logging.getLogger("odradek.sql")
 
 # How long a statement waits for the cleanup of the queries that it has terminated.
 _CLEANUP_WAIT_S: Final = 15.0
+# The build of an index continues in the background after this time.
+_INDEX_WAIT_S: Final = 15.0
 _ACCESS_CHECK_S: Final = 1.0
 _PLANS_SAVE_S: Final = 10.0
 _RELOAD_RETRIES_S: Final = Backoff(0.5, 10.0)
@@ -210,6 +212,8 @@ class Engine:
     async def _on_written(self, outcome: Outcome) -> None:
         """A topic is deleted only after its queries have stopped, because their producers could create it again."""
         await self.queries.cleaned_up(_CLEANUP_WAIT_S)
+        if outcome.command is not None and outcome.command.indexed is not None:
+            await self.queries.indexed(outcome.command.indexed, _INDEX_WAIT_S)
         failures = []
         for topic, subjects in outcome.command.delete_topics.items() if outcome.command else ():
             try:

@@ -14,6 +14,7 @@ from typing import Any, Final, final
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import OdradekError
 from odradek.sql.engine.cluster import ignoring
+from odradek.sql.engine.index_builder import build_indexes
 from odradek.sql.engine.permissions import Permissions
 from odradek.sql.engine.replacement import Replacement
 from odradek.sql.engine.runner import QueryRunner
@@ -33,6 +34,7 @@ _INTERNAL_SUFFIXES: Final = ("-changelog", "-repartition", "-subscription-regist
 # The other servers must leave a terminated query's group before its topics go. A dead member expires after `session.timeout.ms`.
 _CLEANUP_S: Final = 120.0
 _POLL_S: Final = 0.05
+_INDEX_CHECK_S: Final = 1.0
 # How often a server checks that a view keeps up, and how often it polls during that check.
 _VIEW_CHECK_S: Final = 10.0
 _VIEW_POLL_S: Final = 0.5
@@ -140,11 +142,30 @@ class PersistentQueries:
 
     async def _run(self, runner: QueryRunner) -> None:
         watching = asyncio.create_task(self._watch_view(runner), name=f"sql progress of {runner.deployment.query.id}")
+        indexing = asyncio.create_task(self._watch_indexes(runner), name=f"sql indexes of {runner.deployment.query.id}")
         try:
             await runner.run(partial(self._await_preloaded, runner))
         finally:
             watching.cancel()
-            await asyncio.wait([watching])
+            indexing.cancel()
+            await asyncio.wait([watching, indexing])
+
+    async def _watch_indexes(self, runner: QueryRunner) -> None:
+        """A task can arrive without its indexes at any time."""
+        while runner.view is not None:
+            await self._build_indexes(runner)
+            await asyncio.sleep(_INDEX_CHECK_S)
+
+    async def _build_indexes(self, runner: QueryRunner) -> None:
+        # A store that has failed also fails its task, which reports that.
+        with suppress(OdradekError):
+            await build_indexes(runner, lambda: self._services.state.catalog)
+
+    async def indexed(self, view: str, timeout_s: float) -> None:
+        """Wait until this server's tasks of a view have their indexes, or for `timeout_s`."""
+        if (query := self._services.state.catalog.materializing(view)) and (runner := self.runners.get(query.id)):
+            with suppress(TimeoutError):
+                await asyncio.wait_for(self._build_indexes(runner), timeout_s)
 
     async def _watch_view(self, runner: QueryRunner) -> None:
         """Keep a view's progress current. Its backfill ends only after those of the views that it reads."""

@@ -14,8 +14,10 @@ from functools import partial
 from typing import Any, Final, TypeVar, final
 
 from odradek.base.backoff import Backoff
+from odradek.sql.catalog.catalog import Catalog
 from odradek.sql.catalog.model import Source
 from odradek.sql.engine.errors import Unavailable
+from odradek.sql.engine.index_reads import IndexRead
 from odradek.sql.engine.key_ranges import ALL_KEYS, ByteRange, KeyRange
 from odradek.sql.engine.peers import Peers, TableRead
 from odradek.sql.engine.persistent import PersistentQueries
@@ -29,11 +31,13 @@ from odradek.streams.backends.snapshots import SnapshotUse
 from odradek.streams.query.model import Entry, Page, Query, StoreUnavailable
 from odradek.streams.records import Windowed
 from odradek.streams.runtime.worker import Worker
+from odradek.streams.stores.indexed import MATCHES_MAX
 from odradek.streams.stores.key_value import KeyValueStore
 
 T = TypeVar("T")
 
 _PAGE_ENTRIES: Final = 1_000
+_INDEX_PAGE_ENTRIES: Final = 5_000
 _KEYS_PER_TURN: Final = 20
 _RETRIES_S: Final = Backoff(0.05, 0.5)
 # The first pull query after a query has started waits this long for it, so that it does not see a table that is merely still empty.
@@ -51,6 +55,10 @@ class Tables:
         self._queries = queries
         self._peers = peers
         self._snapshots = snapshots
+
+    @property
+    def catalog(self) -> Catalog:
+        return self._services.state.catalog
 
     def within(self, snapshots: ViewSnapshots) -> Tables:
         """Return a reader for one statement. Otherwise each page or key of a view with whole transactions can be of another commit."""
@@ -126,11 +134,24 @@ class Tables:
                 return _rows(running, entries)
         return []
 
-    async def scan(self, source: Source, settings: SqlSettings, keys: KeyRange | None = None) -> AsyncIterator[list[Row]]:
+    async def find(self, source: Source, settings: SqlSettings, index: IndexRead) -> list[Row] | None:
+        """Return at least the rows in an index's ranges, or None if that takes more than one page."""
+
+        async def read(running: Running) -> list[Row] | None:
+            query = _page_query(running, settings, index)
+            page = await self._read(query, await running.router.partitions(query), running)
+            return _rows(running, page.entries) if page.cursor is None else None
+
+        return await self._retrying(source, settings, read)
+
+    async def scan(
+        self, source: Source, settings: SqlSettings, keys: KeyRange | None = None, index: IndexRead | None = None
+    ) -> AsyncIterator[list[Row]]:
         """Yield at least the rows with these keys. The pages are read at different times, except `within` snapshots."""
         table = source.name
         # The runner that has returned the earlier pages.
         runner: QueryRunner | None = None
+        row_count = 0
 
         async def byte_ranges(running: Running) -> list[ByteRange]:
             return [ALL_KEYS] if keys is None or running.codec is None else keys.byte_ranges(running.codec.encode_key)
@@ -140,9 +161,10 @@ class Tables:
             current = self._runner(table)
             if runner not in (None, current):
                 raise Unavailable(f"The table {table} was replaced during the query, so the result is incomplete.")
-            assert running.query.table is not None
-            query = Query(store=running.query.table.store, after=cursor, limit=_PAGE_ENTRIES, allows_stale=settings[STANDBY_READS])
-            query = replace(query, key_from=part[0], key_before=part[1])
+            # Each page searches the index again, which does not pay for a large result.
+            query = _page_query(running, settings, index if row_count <= MATCHES_MAX else None)
+            query = replace(query, after=cursor, key_from=part[0], key_before=part[1])
+            query = replace(query, limit=_INDEX_PAGE_ENTRIES) if query.index and cursor else query
             page = await self._read(query, await running.router.partitions(query), running)
             runner = current
             return _rows(running, page.entries), page.cursor
@@ -151,6 +173,7 @@ class Tables:
             cursor = None
             while True:
                 rows, cursor = await self._retrying(source, settings, partial(next_page, part, cursor))
+                row_count += len(rows)
                 yield rows
                 if cursor is None:
                     break
@@ -203,6 +226,14 @@ class Tables:
                 with suppress(StoreUnavailable):
                     return await runner.running.router.read_local(read.query, read.partitions)
         return Page(frozenset(), [])
+
+
+def _page_query(running: Running, settings: SqlSettings, index: IndexRead | None) -> Query:
+    assert running.query.table is not None
+    index_id, ranges = (index.layout.id, tuple(index.ranges)) if index else (None, ())
+    return Query(
+        store=running.query.table.store, limit=_PAGE_ENTRIES, allows_stale=settings[STANDBY_READS], index=index_id, index_ranges=ranges
+    )
 
 
 def _read_local(worker: Worker, name: str, partition: int, key: Row) -> tuple[Any, int] | None:

@@ -42,6 +42,8 @@ class Command:
     notices: tuple[str, ...] = ()
     # The old and the new name of a view.
     renamed: tuple[str, str] | None = None
+    # The view that gets an index.
+    indexed: str | None = None
 
     def register_schemas(self, formats: Formats, dry_run: bool = False) -> None:
         """Register the schemas of a new source. Declaring an existing topic never adds a version to its subjects."""

@@ -12,7 +12,7 @@ from odradek.sql.catalog.model import Source
 from odradek.sql.errors import LimitExceeded, SqlError, nearest
 from odradek.sql.planner.command import Command, command_id
 from odradek.sql.syntax.statements import CreateIndex, DropIndex
-from odradek.sql.types.sql_types import SqlType
+from odradek.sql.views.indexes import is_indexable
 
 INDEXES_PER_VIEW_MAX: Final = 16
 
@@ -36,7 +36,9 @@ def create_index(statement: CreateIndex, catalog: Catalog) -> Command:
         raise SqlError(message, statement.position, f"Omit UNIQUE. DESCRIBE {view.name} shows the key, if it has one.")
     if len(catalog.indexes_of(view.name)) >= INDEXES_PER_VIEW_MAX:
         raise LimitExceeded(f"A view can have at most {INDEXES_PER_VIEW_MAX} indexes.", hint="SHOW INDEXES lists them.")
-    return Command(replace(catalog, indexes={**catalog.indexes, index.name: index}), identifier, f"Created index {index.name}")
+    return Command(
+        replace(catalog, indexes={**catalog.indexes, index.name: index}), identifier, f"Created index {index.name}", indexed=view.name
+    )
 
 
 def drop_index(statement: DropIndex, catalog: Catalog) -> Command:
@@ -48,10 +50,6 @@ def drop_index(statement: DropIndex, catalog: Catalog) -> Command:
         return Command(catalog, identifier, message, message)
     others = {other: index for other, index in catalog.indexes.items() if other != name}
     return Command(replace(catalog, indexes=others), identifier, f"Dropped index {name}")
-
-
-def is_indexable(sql_type: SqlType) -> bool:
-    return sql_type.base not in ("ARRAY", "MAP", "STRUCT", "JSON", "JSONB", "INTERVAL")
 
 
 def _column(name: str, view: Source) -> str:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass, replace
-from functools import partial
+from functools import cache, partial
 from typing import Any, Final
 
 from odradek.sql.catalog.model import WINDOW_COLUMNS, Source
@@ -14,6 +14,7 @@ from odradek.sql.planner.topology import TableAccess
 from odradek.sql.views.circuit import Circuit
 from odradek.sql.views.encoding import are_plain, normalized, pack, row_decoder
 from odradek.sql.views.exchange import TOPIC, View
+from odradek.sql.views.indexes import stored_sort_key
 from odradek.sql.views.plan import ReadStep, ViewPlan
 from odradek.sql.views.publisher import ROWS, Publisher
 from odradek.sql.views.reader import open_reader
@@ -24,7 +25,7 @@ from odradek.streams.processors.node import NodeContext, Process
 from odradek.streams.records import RawRecord
 from odradek.streams.runtime.record_writer import LONG_TRANSACTION_MS
 from odradek.streams.serdes.primitives import BYTES
-from odradek.streams.stores.key_value import KeyValueSpec
+from odradek.streams.stores.indexed import IndexedSpec
 from odradek.streams.topology.nodes import ProcessorNode, SinkNode, SourceNode
 from odradek.streams.topology.topology import Topology
 
@@ -88,7 +89,14 @@ def build_view(
         ViewStateSpec(name=_STATE, key_serde=BYTES, value_serde=BYTES, is_queryable=False, record_bytes_max=lambda: view.limits.state)
     )
     topology.add_store(
-        KeyValueSpec(name=ROWS, key_serde=keys, value_serde=values, caching=True, has_snapshots=plan.transactions is not None)
+        IndexedSpec(
+            name=ROWS,
+            sort_key=cache(partial(stored_sort_key, sink.schema)),
+            key_serde=keys,
+            value_serde=values,
+            caching=True,
+            has_snapshots=plan.transactions is not None,
+        )
     )
 
     read = [step.source for step in plan.steps if isinstance(step, ReadStep)]

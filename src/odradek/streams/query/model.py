@@ -54,6 +54,9 @@ class Query:
     allows_stale: bool = False
     # Reads the committed state of running tasks, for a key-value store of a task that has snapshots.
     snapshot: SnapshotUse | None = None
+    # Lets an indexed store skip the entries whose sort keys are outside these ascending, disjoint ranges. It may still return them.
+    index: str | None = None
+    index_ranges: tuple[tuple[bytes, bytes], ...] = ()
 
     def __post_init__(self) -> None:
         if not 1 <= self.limit <= LIMIT_MAX:

@@ -14,6 +14,7 @@ from odradek.streams.errors import StoreError
 from odradek.streams.query.model import Entry, InvalidQuery, Page, Query, StoreUnavailable, UnknownStore, Visit, first_page
 from odradek.streams.serdes.serde import SerdeUse
 from odradek.streams.stores.backend import Backend, iterate
+from odradek.streams.stores.indexed import FIRST_KEY, IndexedSpec, IndexedStore, matching_keys
 from odradek.streams.stores.key_value import KeyValueSpec, KeyValueStore
 from odradek.streams.stores.segmented import TIME, SegmentedSpec, SegmentedStore
 from odradek.streams.stores.session import SessionSpec, SessionStore
@@ -25,7 +26,7 @@ from odradek.streams.topology.topology import Topology
 if TYPE_CHECKING:
     from odradek.streams.runtime.worker import Worker
 
-_QUERYABLE: Final = (KeyValueSpec, WindowSpec, SessionSpec, VersionedSpec)
+_QUERYABLE: Final = (KeyValueSpec, IndexedSpec, WindowSpec, SessionSpec, VersionedSpec)
 _TIMESTAMP_BYTES: Final = 8
 
 
@@ -68,21 +69,35 @@ def read_page(worker: Worker, query: Query, partitions: Collection[int] | None) 
 
 def _read_snapshots(worker: Worker, query: Query, use: SnapshotUse, partitions: Collection[int] | None) -> Page:
     wanted = {one: own for one, own in worker.local_snapshots(query.store).items() if partitions is None or one in partitions}
+    spec = worker.topology.stores[query.store]
     try:
         with ExitStack() as stack:
-            scans = [_committed(stack.enter_context(own.reading(use, query.store)), query, one) for one, own in wanted.items()]
+            scans = [_stored(stack.enter_context(own.reading(use, query.store)), spec, query, one) for one, own in wanted.items()]
             return first_page(wanted, scans, query.limit)
     except StoreError as error:
         raise StoreUnavailable(str(error)) from error
 
 
-def _committed(backend: Backend, query: Query, partition: int) -> Iterator[Visit]:
+def _stored(backend: Backend, spec: StoreSpec, query: Query, partition: int) -> Iterator[Visit]:
     start, end = (query.key_from, query.key_before) if query.key is None else (query.key, query.key + b"\0")
-    for key, stored in iterate(backend, start if query.after is None else max(start, query.after + b"\0"), end):
+    start = start if query.after is None else max(start, query.after + b"\0")
+    for key, stored in _indexed(backend, spec, query, start, end) if isinstance(spec, IndexedSpec) else iterate(backend, start, end):
         yield key, Entry(key, partition, key, stored[_TIMESTAMP_BYTES:], timestamp=_timestamp(stored))
 
 
+def _indexed(backend: Backend, spec: IndexedSpec, query: Query, start: bytes, end: bytes | None) -> Iterator[tuple[bytes, bytes]]:
+    """The entries keep the order of their keys, so one whose sort key changes between two pages is neither repeated nor skipped."""
+    if query.index is not None:
+        if (keys := matching_keys(backend, query.index, query.index_ranges)) is not None:
+            wanted = (key for key in keys if start <= key and (end is None or key < end))
+            return ((key, stored) for key in wanted if (stored := backend.get(key)) is not None)
+        spec.missed.add(query.index)
+    return iterate(backend, max(start, FIRST_KEY), end)
+
+
 def _scan(store: StateStore, codec: StoreCodec, query: Query, partition: int) -> Iterator[Visit]:
+    if isinstance(store, IndexedStore) and query.index is not None:
+        return _stored(store.synced(), codec.spec, query, partition)
     if isinstance(store, KeyValueStore):
         visits = _key_values(store, query, partition)
     elif isinstance(store, VersionedStore):

@@ -600,6 +600,11 @@ class Worker:
         usable = ((task_id, state) for task_id, state in states if task_id in self._tasks.running or (include_stale and state.is_open))
         return {task_id.partition: state.core.stores[name] for task_id, state in usable if name in state.core.stores}
 
+    def mark_dirty(self, store: str) -> None:
+        """Make the next commit save what a caller has written to the backends of a store."""
+        for task in self._tasks.running.values():
+            task.state.is_dirty |= store in task.core.stores
+
     def local_snapshots(self, store: str) -> dict[int, Snapshots]:
         """The snapshots of the running tasks that have a store, by partition."""
         running = self._tasks.running.values() if self.has_started else ()

@@ -1,0 +1,122 @@
+"""A key-value store with secondary indexes.
+
+The indexes are entries in the store's own backend, so they commit and roll back with it. They are not in the changelog: every write to
+the backend updates them, also during a restoration, and a backend that lacks an index builds it in steps.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterable, Sequence
+from dataclasses import dataclass, field, replace
+from typing import Any, Final, TypeAlias, final
+
+import msgspec
+
+from odradek.streams.stores.backend import Backend
+from odradek.streams.stores.key_value import KeyValueSpec, KeyValueStore
+from odradek.streams.stores.store import StoreContext
+
+# Takes a serialized key and value. No result may be a prefix of another.
+SortKey: TypeAlias = Callable[[bytes, bytes], bytes]
+
+# The store's keys must not start with a zero byte, because those of the indexes do.
+FIRST_KEY: Final = b"\1"
+# A read that matches more entries of one partition scans the store instead.
+MATCHES_MAX: Final = 20_000
+# This entry has the names of the indexes. Each has the key at which its build continues, or None if it is complete.
+_PROGRESS: Final = b"\0"
+_BUILD_ENTRIES: Final = 2_000
+_TIMESTAMP_BYTES: Final = 8
+
+
+@dataclass(kw_only=True, eq=False)
+class IndexedSpec(KeyValueSpec):
+    """The name of an index determines its `sort_key`. `missed` collects the indexes that a query has needed in vain."""
+
+    sort_key: Callable[[str], SortKey]
+    missed: set[str] = field(default_factory=set)
+
+    def open(self, context: StoreContext) -> IndexedStore:
+        return IndexedStore(self, context)
+
+
+@final
+class IndexedStore(KeyValueStore[Any, Any]):
+    def __init__(self, spec: IndexedSpec, context: StoreContext) -> None:
+        self.indexes, self._backend = IndexingBackend(context.backend, spec.sort_key), context.backend
+        super().__init__(spec, replace(context, backend=self.indexes))
+
+    def synced(self) -> Backend:
+        """Return the backend with the indexes, after applying the cached updates."""
+        self.cache.scan(FIRST_KEY, FIRST_KEY)
+        return self._backend
+
+
+def matching_keys(backend: Backend, index: str, ranges: Sequence[tuple[bytes, bytes]]) -> list[bytes] | None:
+    """Return the sorted keys whose sort keys are in these ascending, disjoint ranges, or None if the caller has to scan."""
+    if _progress(backend).get(index, FIRST_KEY) is not None:
+        return None
+    prefix = _prefix(index)
+    found = backend.scan_many([(prefix + start, prefix + end) for start, end in ranges], MATCHES_MAX + 1)
+    return sorted([key for _, key in found]) if len(found) <= MATCHES_MAX else None
+
+
+def _progress(backend: Backend) -> dict[str, bytes | None]:
+    return {} if (data := backend.get(_PROGRESS)) is None else msgspec.msgpack.decode(data)
+
+
+def _prefix(index: str) -> bytes:
+    return b"\0%b\0" % index.encode()
+
+
+@final
+class IndexingBackend(Backend):
+    """Hides and maintains the index entries of another backend."""
+
+    def __init__(self, backend: Backend, sort_key: Callable[[str], SortKey]) -> None:
+        self._backend, self._sort_key = backend, sort_key
+        self.progress = _progress(backend)
+
+    def get(self, key: bytes) -> bytes | None:
+        return self._backend.get(key)
+
+    def scan(self, start: bytes, end: bytes | None, limit: int, reverse: bool = False) -> list[tuple[bytes, bytes]]:
+        return self._backend.scan(max(start, FIRST_KEY), end, limit, reverse)
+
+    def put(self, key: bytes, value: bytes | None) -> None:
+        if self.progress:
+            self.write([(key, value)])
+        else:
+            self._backend.put(key, value)
+
+    def write(self, entries: Iterable[tuple[bytes, bytes | None]]) -> None:
+        if self.progress:
+            new = dict(entries)
+            old, entries = self._backend.get_many(list(new)), list(new.items())
+            for index in self.progress:
+                before, after = self._entries(index, old.items()), self._entries(index, new.items())
+                entries += [(entry, after.get(entry)) for entry in before.keys() ^ after.keys()]
+        self._backend.write(entries)
+
+    def delete_range(self, start: bytes, end: bytes) -> None:
+        raise NotImplementedError("a key-value store deletes no ranges")
+
+    def build(self, wanted: Collection[str]) -> bool:
+        """Take one step towards having exactly these indexes. Return whether that changed anything."""
+        if unwanted := self.progress.keys() - wanted:
+            prefix = _prefix(index := min(unwanted))
+            self._backend.delete_range(prefix, prefix[:-1] + b"\1")
+            del self.progress[index]
+        elif starts := {index: start for index in wanted if (start := self.progress.get(index, FIRST_KEY)) is not None}:
+            index, start = min(starts.items())
+            page = self._backend.scan(start, None, _BUILD_ENTRIES)
+            self._backend.write(self._entries(index, page).items())
+            self.progress[index] = page[-1][0] + b"\0" if len(page) == _BUILD_ENTRIES else None
+        else:
+            return False
+        self._backend.put(_PROGRESS, msgspec.msgpack.encode(self.progress) if self.progress else None)
+        return True
+
+    def _entries(self, index: str, rows: Iterable[tuple[bytes, bytes | None]]) -> dict[bytes, bytes]:
+        prefix, sort_key = _prefix(index), self._sort_key(index)
+        return {prefix + sort_key(key, stored[_TIMESTAMP_BYTES:]) + key: key for key, stored in rows if stored is not None}
