@@ -145,8 +145,9 @@ plain-loop: $(VENV)/.development $(VENV)/.compiled
 
 .PHONY: sql-views sql-tables sql-release
 sql-views: $(VENV)/.development $(VENV)/.compiled
-	set -e; for options in '--mode shuffled --seeds 200' '--cases tpch' '--cases large' '--mode processes --seeds 3' '--seeds 210'; do \
+	set -e; for options in '--mode shuffled --seeds 200' '--cases tpch' '--cases large' '--mode replaced --seeds 4' '--mode processes --seeds 3' '--seeds 210'; do \
 		$(BIN)/python -m tests.sql.views.comparison $$options $(if $(SEED),--first $(SEED)); done
+	$(BIN)/python -m tests.sql.views.comparison.index_reads $(if $(SEED),--first $(SEED))
 
 .PHONY: released-views
 released-views: $(VENV)/.development $(VENV)/.compiled

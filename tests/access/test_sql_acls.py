@@ -43,6 +43,9 @@ INSERT INTO cards_zebra VALUES ('a', 'zebra_value');
 CREATE MATERIALIZED VIEW totals WITH (KAFKA_TOPIC='shop-totals') AS
   SELECT k, COUNT(*) AS n, MAX(CAST(zebra_column AS INT)) AS failed FROM cards_zebra GROUP BY k;
 REFRESH MATERIALIZED VIEW totals;
+CREATE VIEW plain_zebra AS SELECT zebra_column FROM cards;
+CREATE VIEW plain AS SELECT * FROM plain_zebra;
+CREATE INDEX by_count ON totals (n);
 """
 ORDERS = """
 CREATE STREAM orders (k STRING KEY, n INT) WITH (KAFKA_TOPIC='shop-orders', VALUE_FORMAT='AVRO', PARTITIONS=1);
@@ -54,6 +57,7 @@ NEW = "WITH (KAFKA_TOPIC='shop-new')"
 STATEMENTS = {
     "READ:orders": [
         "SELECT * FROM orders",
+        "CREATE VIEW own AS SELECT * FROM orders | ALTER VIEW own RENAME TO own2; DROP VIEW own2",
         "SELECT * FROM orders EMIT CHANGES LIMIT 1",
         "SELECT COUNT(*) FROM `SHOP-ORDERS`",
         "WITH a AS (SELECT (SELECT MAX(n) FROM orders) AS m) SELECT * FROM a",
@@ -85,7 +89,7 @@ STATEMENTS = {
     "DELETE:mine": ["DROP STREAM mine DELETE TOPIC"],
     "": [
         *(f"SHOW {what}{extended}" for what in ("STREAMS", "TABLES", "ALL TOPICS", "QUERIES") for extended in ("", " EXTENDED")),
-        *(f"SHOW {what}" for what in ("VIEWS", "TYPES", "PROPERTIES", "VARIABLES", "FUNCTIONS")),
+        *(f"SHOW {what}" for what in ("VIEWS", "INDEXES", "TYPES", "PROPERTIES", "VARIABLES", "FUNCTIONS")),
         *("DESCRIBE STREAMS", "DESCRIBE TABLES EXTENDED", "DEFINE a = 'b'", "SET 'auto.offset.reset' = 'latest'"),
         *("PAUSE ALL", "TERMINATE ALL", "DROP STREAM IF EXISTS cards DELETE TOPIC", "CREATE TYPE own AS INT", "DROP TYPE own"),
     ],
@@ -94,6 +98,9 @@ STATEMENTS = {
         *(f"PRINT '{name}' FROM BEGINNING LIMIT 1" for name in ("zebra-cards", "zebr-cards", "_confluent-ksql-default__command_topic")),
         *(f"{verb} {name}" for verb in ("EXPLAIN", "PAUSE", "RESUME", "TERMINATE", "REPARTITION") for name in ("COPYING", "totals")),
         *("SELECT * FROM cards EMIT CHANGES LIMIT 1", "DESCRIBE cards", "EXPLAIN SELECT * FROM cards", "INSERT INTO cards VALUES ('a')"),
+        *("SELECT * FROM plain", "DESCRIBE plain", "DROP VIEW plain", "CREATE OR REPLACE VIEW plain AS SELECT 1"),
+        *("ALTER TABLE totals RENAME TO x", "CREATE INDEX ON totals (failed)", "DROP INDEX by_count"),
+        "CREATE OR REPLACE MATERIALIZED VIEW totals AS SELECT k, COUNT(*) AS n FROM orders GROUP BY k",
         *("DROP STREAM orders", "DROP MATERIALIZED VIEW totals", "ALTER STREAM orders ADD COLUMN x INT", "DROP TYPE zebra_type"),
         *("CREATE TYPE zebra_type AS INT", "CREATE TYPE alias AS zebra_type", "CREATE TYPE alias AS zebr_type", "ALTER SYSTEM 'a' = 'b'"),
         "CREATE OR REPLACE STREAM orders (k STRING KEY, n INT, x INT) WITH (KAFKA_TOPIC='shop-orders', VALUE_FORMAT='AVRO')",

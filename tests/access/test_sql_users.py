@@ -256,3 +256,20 @@ def test_a_request_cannot_override_addresses_credentials_paths_or_groups(prefix)
     for name in (*names, "producer.transactional.id", "ksql.logging.processing.topic.name", "ksql.query.user.max.percent"):
         with pytest.raises(SqlError, match=name):
             settings.with_overrides({prefix + name: "100"})
+
+
+def test_the_view_of_another_user_follows_a_rename_and_survives_cascade(cluster, sql):
+    add_team(cluster, sql, "base")
+    cluster.add_user("analyst", acl("analyst", "READ", "base-sums"))
+    sql.run("base", "CREATE MATERIALIZED VIEW base_sums WITH (KAFKA_TOPIC='base-sums') AS SELECT k, SUM(n) AS n FROM base GROUP BY k")
+    sql.run("analyst", "CREATE VIEW report AS SELECT n FROM base_sums")
+
+    sql.run("base", "ALTER MATERIALIZED VIEW base_sums RENAME TO sums; CREATE INDEX ON sums (n)")
+    sql.run("base", "CREATE OR REPLACE MATERIALIZED VIEW sums AS SELECT k, SUM(n * 2) AS n FROM base GROUP BY k")
+    sql.run("base", "REFRESH MATERIALIZED VIEW sums")
+
+    assert "only its owner" in sql.send("base", "DROP STREAM base CASCADE").text
+    assert sql.rows("analyst", "SELECT * FROM report") == [[2]]
+    sql.run("analyst", "DROP VIEW report")
+    sql.run("base", "DROP STREAM base CASCADE")
+    sql.wait_for_audit("base", "CREATE", "INDEX", "SUMS_N_IDX", allowed=True)

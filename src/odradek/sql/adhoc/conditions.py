@@ -51,6 +51,10 @@ class Bounds:
     has_partition: Callable[[int], bool] | None = None
     offsets: Span = Span()
     timestamps: Span = Span()
+    # For choosing an index: what the rows must meet, the alias of their source there, and whether text may compare as a time.
+    conditions: Sequence[Expression] = ()
+    alias: str = ""
+    has_text_times: bool = False
 
 
 def conjuncts(condition: Expression | None) -> list[Expression]:
@@ -96,7 +100,7 @@ def bounds_of(conditions: Sequence[Expression], alias: str, functions: Functions
                 tests.append(compile_predicate(condition, scope, lambda *_: None))
     has_partition = (lambda index: all(test((index,)) for test in tests)) if tests else None
     offsets, timestamps = (_span_of(conditions, ColumnRef(name, alias), scope) for name in ("ROWOFFSET", "ROWTIME"))
-    return Bounds(has_partition, offsets, timestamps)
+    return Bounds(has_partition, offsets, timestamps, conditions, alias, is_standard and not functions.dialect.is_standard)
 
 
 def _span_of(conditions: Sequence[Expression], column: ColumnRef, scope: Scope) -> Span:

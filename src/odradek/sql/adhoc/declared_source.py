@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import AsyncIterator, Callable, Iterator, Sequence
 from itertools import islice
-from typing import Any, Final, TypeAlias, final
+from typing import Any, Final, NamedTuple, TypeAlias, final
 
 from odradek.changes.order import supersedes
 from odradek.client.consumer.core.fetched_part import ConsumerRecord
@@ -32,17 +32,22 @@ _CATCH_UPS_MAX: Final = 3
 _Version: TypeAlias = tuple[int, Row | None]
 
 
+class StateScan(NamedTuple):
+    """`open` runs on the event loop. It returns rows of keys, window bounds, values and ROWTIME, or None if no store has the table."""
+
+    open: Callable[[], AsyncIterator[Batch] | None] = lambda: None
+    index: str | None = None
+
+
 @final
 class DeclaredSource:
-    """`scan_state` returns the rows of a materialized table, or None if the source is not one."""
-
     is_declared = True
     hidden = model.PSEUDO_NAMES
 
     def __init__(
         self,
         source: model.Source,
-        scan_state: Callable[[], AsyncIterator[Batch] | None],
+        scan_state: Callable[[Bounds], StateScan],
         topics: Topics,
         formats: Formats,
         bridge: LoopBridge,
@@ -59,7 +64,7 @@ class DeclaredSource:
     def scan(self, used: Sequence[int], bounds: Bounds) -> Scan:
         source = self._source
         if source.kind == "TABLE":
-            if (scan := self._from_state(used)) is not None:
+            if (scan := self._from_state(used, bounds)) is not None:
                 return scan
             # A later record may replace one that lies within the bounds, even from another partition, so a table cannot skip any.
             bounds = Bounds()
@@ -74,15 +79,16 @@ class DeclaredSource:
             return Scan(label, lambda: self._latest_rows(ranges, used))
         return Scan(label, lambda: self._stream_rows(ranges, used, bounds.timestamps))
 
-    def _from_state(self, used: Sequence[int]) -> Scan | None:
+    def _from_state(self, used: Sequence[int], wanted: Bounds) -> Scan | None:
         # A store has the value and header columns in their declared order.
         schema, bounds = self._source.schema, () if self._source.window is None else model.WINDOW_COLUMNS
         stored = [*schema.keys, *bounds, *(column for column in schema.columns if column.part != "key"), model.ROWTIME]
         if any(self.columns[index] not in stored for index in used):
             return None
+        scan = self._scan_state(wanted)
 
         async def opened() -> AsyncIterator[Batch] | None:
-            return self._scan_state()
+            return scan.open()
 
         batches = self._bridge.call(opened())
         if batches is None:
@@ -94,7 +100,8 @@ class DeclaredSource:
                 self._run.check()
                 yield list(map(pick, batch))
 
-        return Scan(f"scan the state of table {self._source.name}", produce)
+        name = self._source.name
+        return Scan(f"read the view {name} by {scan.index}" if scan.index else f"scan the state of table {name}", produce)
 
     def _reader(self, used: Sequence[int]) -> Callable[[ConsumerRecord], Row | None]:
         read = record_reader(self._source, self._formats, {self.columns[index].name for index in used})

@@ -5,18 +5,19 @@ from __future__ import annotations
 import asyncio
 import time
 from collections import deque
-from collections.abc import AsyncGenerator, AsyncIterator, Callable, Generator, Sequence
+from collections.abc import AsyncGenerator, Callable, Generator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass, field
-from functools import cached_property
+from functools import cached_property, partial
 from typing import Final, TypeVar, final
 
 import pyarrow as pa
 
 from odradek.base.errors import OdradekError
 from odradek.client.admin.admin_client import AdminClient
-from odradek.sql.adhoc.declared_source import DeclaredSource
+from odradek.sql.adhoc.conditions import Bounds
+from odradek.sql.adhoc.declared_source import DeclaredSource, StateScan
 from odradek.sql.adhoc.execution import Execution
 from odradek.sql.adhoc.json_topic import ColumnsChanged
 from odradek.sql.adhoc.loop_bridge import LoopBridge
@@ -40,7 +41,6 @@ from odradek.sql.syntax.expressions import ColumnRef
 from odradek.sql.syntax.parameters import with_fixed_clock
 from odradek.sql.syntax.queries import Join, Query, Select, SelectExpression, SourceRef
 from odradek.sql.types.schema import Column
-from odradek.sql.types.sql_types import Row
 
 T = TypeVar("T")
 
@@ -65,17 +65,14 @@ class TopicGuard:
 @final
 @dataclass(frozen=True, slots=True, kw_only=True)
 class QueryContext:
-    """What a query needs from the engine. The callbacks are called on the event loop.
-
-    `scan_table` returns the rows of a materialized table: keys, window bounds, values and ROWTIME. It returns None for other tables.
-    """
+    """What a query needs from the engine. `scan_table` is called in the query's thread, and `on_progress` on the event loop."""
 
     catalog: Catalog
     formats: Formats
     functions: Functions
     admin: AdminClient
     guard: TopicGuard = field(default_factory=TopicGuard)
-    scan_table: Callable[[str, Sequence[Row] | None], AsyncIterator[Batch] | None] = lambda name, keys: None
+    scan_table: Callable[[str, Bounds], StateScan] = lambda name, bounds: StateScan()
     memory_bytes: int = MEMORY_BYTES_DEFAULT
     spill_bytes: int = SPILL_BYTES_DEFAULT
     is_strict: bool = False
@@ -306,6 +303,4 @@ class _RunningQuery:
                 raise UnknownSource(f"{name} does not exist.", reference.position, hint)
             name = similar[0]
         self._bridge.call(context.guard.read(declared[name].topic))
-        return DeclaredSource(
-            declared[name], lambda: context.scan_table(name, None), self._topics, context.formats, self._bridge, self._run
-        )
+        return DeclaredSource(declared[name], partial(context.scan_table, name), self._topics, context.formats, self._bridge, self._run)

@@ -4,16 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import fields, replace
-from typing import Any
+from typing import Any, Final
 
 from odradek.sql.catalog.catalog import Catalog
-from odradek.sql.dialect import Dialect
+from odradek.sql.dialect import DIALECT_SETTING, Dialect
 from odradek.sql.errors import LimitExceeded, SqlError
 from odradek.sql.syntax.expressions import Node
 from odradek.sql.syntax.queries import Query, Select, SourceRef, Subquery, Union
 
 # Views that each read the previous one twice would double a query at every level.
-EXPANSIONS_MAX = 250
+EXPANSIONS_MAX: Final = 250
 
 
 def map_references(query: Query, change: Callable[[SourceRef], SourceRef | Subquery]) -> Query:
@@ -57,7 +57,7 @@ def plain_view_name(reference: SourceRef, catalog: Catalog, is_topic: Callable[[
 
 
 def expand_views(query: Query, catalog: Catalog, dialect: Dialect, is_topic: Callable[[str], bool]) -> Query:
-    """Replace each plain view with its query. The reader therefore needs the permissions for what that reads."""
+    """Replace each plain view with its query. That runs with the reader's permissions, and as in PostgreSQL in its time zone."""
     count = 0
 
     def expand(reference: SourceRef) -> SourceRef | Subquery:
@@ -68,9 +68,9 @@ def expand_views(query: Query, catalog: Catalog, dialect: Dialect, is_topic: Cal
             raise LimitExceeded(f"The query reads views more than {EXPANSIONS_MAX} times.", hint="Materialize one of them.")
         view = catalog.plain_views[name]
         if view.dialect.is_standard != dialect.is_standard:
-            statements = " ".join(f"SET '{setting}' = '{value}';" for setting, value in view.dialect.settings.items())
-            message = f"The view {name} was created in another dialect."
-            raise SqlError(message, reference.position, f"Run {statements} first.")
+            wanted = view.dialect.settings[DIALECT_SETTING]
+            message = f"The view {name} is written in the {wanted} dialect, and a query cannot mix dialects."
+            raise SqlError(message, reference.position, f"Run SET '{DIALECT_SETTING}' = '{wanted}'; first.")
         return Subquery(map_references(view.query, expand), reference.alias or reference.name, position=reference.position)
 
     return map_references(query, expand) if catalog.plain_views else query

@@ -121,8 +121,14 @@ def _authorize(permissions: Permissions, effects: list[_Effect], outcome: Outcom
 
 
 def _check_share(permissions: Permissions, state: State, effects: list[_Effect], settings: SqlSettings) -> None:
-    count = sum(permissions.caller.may_manage(one.record.owner) for one in state.deployments.values())
-    if any(one[:2] == ("CREATE", "QUERY") for one in effects) and permissions.exceeds_share(count + 1, settings[PERSISTENT_MAX]):
+    count = sum(permissions.caller.may_manage(one.record.owner) for one in state.deployments.values() if one.phase == "LIVE")
+    is_replacement = any(one[:2] == ("ALTER", "VIEW") for one in effects)
+    # A replacement takes the place of its view's query.
+    if (
+        not is_replacement
+        and any(one[:2] == ("CREATE", "QUERY") for one in effects)
+        and permissions.exceeds_share(count + 1, settings[PERSISTENT_MAX])
+    ):
         message = f"You have {count} persistent queries, which is one user's share of {PERSISTENT_MAX.name}."
         raise LimitExceeded(message, hint=f"TERMINATE a query, or increase {USER_PERCENT_MAX.name}.")
 

@@ -5,12 +5,14 @@ from __future__ import annotations
 import asyncio
 import random
 import time
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import Callable, Sequence
 from contextlib import nullcontext, suppress
 from dataclasses import replace
 from functools import lru_cache, partial
 from typing import Final, final
 
+from odradek.sql.adhoc.conditions import Bounds
+from odradek.sql.adhoc.declared_source import StateScan
 from odradek.sql.adhoc.names import matching
 from odradek.sql.adhoc.running import QueryContext, explain_query, run_query
 from odradek.sql.analysis.null_rule import null_rule_warnings
@@ -20,6 +22,7 @@ from odradek.sql.catalog.plan import QueryPlan
 from odradek.sql.dialect import Dialect
 from odradek.sql.engine.errors import TooManyQueries
 from odradek.sql.engine.following import Follower
+from odradek.sql.engine.index_reads import choose_index, index_layouts
 from odradek.sql.engine.open_queries import OpenQueries
 from odradek.sql.engine.permissions import Permissions, Reads
 from odradek.sql.engine.persistent import PersistentQueries
@@ -58,7 +61,6 @@ from odradek.sql.syntax.parameters import nodes_of, with_fixed_clock
 from odradek.sql.syntax.queries import Query, Select, SelectExpression, SourceRef
 from odradek.sql.syntax.statements import Print
 from odradek.sql.types.schema import Column
-from odradek.sql.types.sql_types import Row
 from odradek.web.access.caller import Caller
 from odradek.web.limits import RequestRate
 
@@ -133,6 +135,9 @@ class ClientQueries:
         with self.open.slot(PULL_MAX, reads, text) as keep:
             names = [source.name] if source else await thread.run(_source_names, query, permissions.visible().catalog)
             await self._tables.prepare(names, settings, warnings)
+            if source is not None and source.view and source is not self._services.state.catalog.sources.get(source.name):
+                # The view has switched to its replacement meanwhile.
+                source = await self._pull_source(query, settings, reads, is_costly=is_costly)
             is_three_valued = settings.dialect.is_standard or (source and source.is_standard and self._tables.is_readable(source.name))
             if names and not is_three_valued and (is_costly or _computes_values(query)):
                 check = partial(null_rule_warnings, query, permissions.visible().catalog, self._services.functions)
@@ -221,13 +226,13 @@ class ClientQueries:
     ) -> QueryContext:
         services, tables, catalog = self._services, reader or self._tables, reads.permissions.visible().catalog
 
-        async def looked_up(name: str, keys: Sequence[Row]) -> AsyncIterator[list[Row]]:
-            yield await tables.lookup(catalog.sources[name], keys, settings, (None, None))
-
-        def scan_table(name: str, keys: Sequence[Row] | None = None) -> AsyncIterator[list[Row]] | None:
-            if not tables.is_readable(name):
-                return None
-            return tables.scan(catalog.sources[name], settings) if keys is None else looked_up(name, keys)
+        def scan_table(name: str, bounds: Bounds) -> StateScan:
+            source = catalog.sources[name]
+            layouts = index_layouts(source, catalog) if source.view else {}
+            index = choose_index(layouts, bounds.conditions, bounds.alias, functions, has_text_times=bounds.has_text_times)
+            return StateScan(
+                lambda: tables.scan(source, settings, index=index) if tables.is_readable(name) else None, index and index.label
+            )
 
         functions = self._pulls(settings).functions
         return QueryContext(

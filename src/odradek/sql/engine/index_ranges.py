@@ -76,6 +76,10 @@ def _union(alternatives: Iterable[Ranges | None]) -> Ranges | None:
     return Ranges(parts, is_exact)
 
 
+def _has_null_rule(node: e.Expression) -> bool:
+    return isinstance(node, e.Comparison | e.Between | e.InList) or (isinstance(node, e.Arithmetic) and node.operator == "||")
+
+
 @final
 class ColumnRanges:
     """`alias` qualifies the columns of the view."""
@@ -104,8 +108,10 @@ class ColumnRanges:
                 return self._in_array(array)
             case e.IsNull(operand, negated) if self._is_column(operand):
                 return Ranges([(_LOWEST, _NULL) if negated else (_NULL, _NULL + END)], True)
-            case e.Like(operand, pattern, None | "\\") if self._is_column(operand) and self._column.type == t.STRING:
-                return self._like(pattern)
+            case e.Like(operand, pattern, None | "\\") | e.Arithmetic("~~", operand, pattern) if self._is_column(operand):
+                return self._like(pattern) if self._column.type == t.STRING else None
+            case e.Comparison("IS NOT DISTINCT FROM", left, e.Literal(value) as right) if value is not None:
+                return self.of(e.Comparison("=", left, right))
             case e.ColumnRef() | e.Not(e.ColumnRef()) if self._column.type == t.BOOLEAN:
                 flag = condition.operand if isinstance(condition, e.Not) else condition
                 return self.of(e.Comparison("=", flag, e.Literal(flag is condition, t.BOOLEAN)))
@@ -170,15 +176,17 @@ class ColumnRanges:
             # Text is compared with a window's bounds as a time.
             return self._column.name not in RESERVED_NAMES or own != t.BIGINT
         if given == t.DOUBLE:
-            return (own in _INTEGERS and abs(value) < _EXACT_DOUBLE_MAX) or (
-                isinstance(own, t.DecimalType) and abs(value) < _EXACT_DOUBLE_MAX / 10**own.scale
-            )
+            scale = own.scale if isinstance(own, t.DecimalType) else 0 if own in _INTEGERS else None
+            return scale is not None and abs(value) < _EXACT_DOUBLE_MAX / 10**scale
         return (t.is_number(own) and t.is_number(given)) or (own in _INSTANTS and given in _INSTANTS) or {own, given} == {t.TIME, t.TIME_US}
 
     def _constant(self, expression: e.Expression) -> tuple[Any, t.SqlType | None] | None:
         """Return the value and the type, or None if the expression depends on the row or fails."""
         if isinstance(expression, e.Literal):
             return expression.value, expression.type
+        # Under ksqlDB's rules, which some queries over a view follow, these treat NULL differently.
+        if not self._functions.dialect.is_standard and any(map(_has_null_rule, e.walk(expression))):
+            return None
         scope = Scope(lambda _: None, self._functions, standard=True)
         try:
             if isinstance(node := check_value(expression, scope), Constant):

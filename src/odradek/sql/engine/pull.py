@@ -4,18 +4,19 @@ from __future__ import annotations
 
 import asyncio
 import threading
-from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator, Sequence
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterator, Sequence
 from contextlib import closing
 from dataclasses import dataclass, replace
 from itertools import product
 from math import prod
 from typing import Any, Final, final
 
-from odradek.sql.adhoc.conditions import is_volatile
+from odradek.sql.adhoc.conditions import conjuncts, is_volatile
 from odradek.sql.catalog.catalog import Catalog
 from odradek.sql.catalog.model import Source
 from odradek.sql.codegen.compiler import ErrorHandler, compile_predicate, compile_row, constant_value
 from odradek.sql.codegen.writer import EvaluationError
+from odradek.sql.engine.index_reads import IndexRead, choose_index, index_layouts
 from odradek.sql.engine.key_ranges import key_range
 from odradek.sql.engine.settings import RANGE_SCANS, TABLE_SCANS, SqlSettings
 from odradek.sql.engine.tables import Tables
@@ -50,6 +51,7 @@ from odradek.sql.syntax.queries import AllColumns, AllFields, Exists, InSubquery
 from odradek.sql.types.schema import Column
 from odradek.sql.types.sql_types import BIGINT, DOUBLE, INTEGER, STRING, Row, StructType, has_spellings, is_standard_only
 from odradek.sql.user_threads import UserThread
+from odradek.sql.views.indexes import IndexLayout
 
 # A WHERE clause that selects more keys than this is answered by a scan.
 _KEYS_MAX: Final = 10_000
@@ -75,6 +77,8 @@ def is_simple(query: Query) -> bool:
                 pending += (left, right)
             case SelectExpression(inner) | Dereference(inner) | IsNull(inner) | Cast(inner):
                 pending.append(inner)
+            case Between(operand, low, high):
+                pending += (operand, low, high)
             case InList(operand, values):
                 pending += (operand, *values)
             case _:
@@ -143,14 +147,19 @@ class TablePulls:
         self.functions = functions
         self._projections: dict[object, Projection] = {}
         self._problems = _Problems()
+        # The indexes of the views in one catalog.
+        self._layouts: tuple[Catalog, dict[str, dict[str, IndexLayout]]] = Catalog(), {}
 
     def columns(self, query: Select, source: Source) -> tuple[Column, ...]:
         return self._projection(query, source).columns
 
-    def _plan(self, query: Select, source: Source, warnings: list[str]) -> tuple[Projection, Callable[[Row], Row | None], _Keys | None]:
+    def _plan(
+        self, query: Select, source: Source, warnings: list[str]
+    ) -> tuple[Projection, Callable[[Row], Row | None], _Keys | IndexRead | None]:
         self._problems.warnings = warnings
         projection, where = self._projection(query, source), query.where
         scope, project = projection.scope, projection.project
+        found: _Keys | IndexRead | None
         try:
             found = None if where is None else _KeyFinder(source.schema.keys, scope, self.functions).find(where)
         except SqlError:
@@ -158,13 +167,29 @@ class TablePulls:
                 raise
             # In standard SQL, a key can be compared with a value that it cannot have, such as NULL. The filter then decides.
             found = None
+        if found is None and where is not None and source.view:
+            found = self._index(query, source)
+        matches = found.contains if isinstance(found, IndexRead) else None
         if where is not None and not (found and found.is_exact):
-            matches, only_project = compile_predicate(where, scope, self._on_error), project
+            matches = compile_predicate(where, scope, self._on_error)
+        if matches is not None:
+            only_project = project
 
             def project(row: Row) -> Row | None:
                 return only_project(row) if matches(row) else None
 
         return projection, project, found
+
+    def _index(self, query: Select, view: Source) -> IndexRead | None:
+        assert isinstance(query.source, SourceRef)
+        catalog, (known, layouts) = self._tables.catalog, self._layouts
+        if catalog.sources.get(view.name) is not view:
+            return None
+        if known is not catalog:
+            self._layouts = catalog, (layouts := {})
+        if view.name not in layouts:
+            layouts[view.name] = index_layouts(view, catalog)
+        return choose_index(layouts[view.name], conjuncts(query.where), query.source.alias or view.name, self.functions)
 
     async def run(self, query: Select, source: Source, settings: SqlSettings, query_id: str, thread: UserThread | None) -> Rows:
         """Without `thread`, the query must be simple. Raises SqlError."""
@@ -180,21 +205,27 @@ class TablePulls:
             await thread.in_slices(lambda chunk: result.extend(self._projected(chunk, project, warnings)), stored, check)
             return result
 
-        if found is not None and where is not None:
+        index = found if isinstance(found, IndexRead) else None
+        stored = None if index is None else await self._tables.find(source, settings, index)
+        if isinstance(found, _Keys) and where is not None:
             times = _window_starts(where) if source.window is not None else (None, None)
             with closing(ViewSnapshots()) as snapshots:
                 tables = self._tables.within(snapshots) if len(found.keys) > 1 else self._tables
                 stored = await tables.lookup(source, found.keys, settings, times)
+        if stored is not None:
             rows = Rows.of(projection.columns, (await projected(stored))[: query.limit], query_id)
             rows.warnings = warnings
             return rows
-        if not (settings[TABLE_SCANS] or (settings[RANGE_SCANS] and _is_key_range(where, source.schema.keys))):
+        if not (index or settings[TABLE_SCANS] or (settings[RANGE_SCANS] and _is_key_range(where, source.schema.keys))):
             raise SqlError(
                 "WHERE clause missing key column for disjunct." if where else "Missing WHERE clause.",
                 hint=f"Pull queries require a WHERE clause that includes a key equality expression, unless {TABLE_SCANS.name}=true.",
             )
         snapshots = ViewSnapshots()
-        pages = self._scan(self._tables.within(snapshots), query, source, settings, lambda stored: projected(stored, rows.check_running))
+        # The stored keys of a view are not in the order of their values.
+        keys = key_range(where, source.schema.keys[0]) if len(source.schema.keys) == 1 and not source.view else None
+        scan = self._tables.within(snapshots).scan(source, settings, keys, index)
+        pages = self._limited(scan, query.limit, lambda stored: projected(stored, rows.check_running))
         rows = Rows(projection.columns, pages, query_id, warnings=warnings)
         rows.on_close.append(snapshots.close)
         return rows
@@ -216,12 +247,10 @@ class TablePulls:
             warnings.append(f"{_FAILED}: {self._problems.failure}")
         return rows
 
-    async def _scan(
-        self, tables: Tables, query: Select, source: Source, settings: SqlSettings, projected: Callable[[list[Row]], Awaitable[list[Row]]]
+    async def _limited(
+        self, pages: AsyncIterator[list[Row]], limit: int | None, projected: Callable[[list[Row]], Awaitable[list[Row]]]
     ) -> AsyncGenerator[list[Row], None]:
-        # The stored keys of a view are not in the order of their values.
-        limit, keys = query.limit, () if source.view else source.schema.keys
-        async for stored in tables.scan(source, settings, key_range(query.where, keys[0]) if len(keys) == 1 else None):
+        async for stored in pages:
             rows = (await projected(stored))[:limit]
             yield rows
             await asyncio.sleep(0)

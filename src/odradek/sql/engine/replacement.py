@@ -35,6 +35,7 @@ if TYPE_CHECKING:
 log = logging.getLogger("odradek.sql")
 
 _POLL_S: Final = 0.05
+_COMMIT_WAIT_S: Final = 1.0
 _IDLE_POLL_S: Final = 0.25
 _RETRIES_S: Final = Backoff(5.0, 300.0)
 # After another writer of commands has fenced this one.
@@ -171,5 +172,12 @@ class Replacement:
             )
             # It comes last, because an open transaction in the command topic delays that topic's readers.
             await append.send(f"replace/{self._id}/execute", msgspec.json.encode(record))
-            await append.commit()
+            commit = asyncio.ensure_future(append.commit())
+            try:
+                await asyncio.shield(commit)
+            except asyncio.CancelledError:
+                # The last command can be replayed, which cancels this task, before its commit has returned.
+                with suppress(ClientError, TimeoutError):
+                    await asyncio.wait_for(commit, _COMMIT_WAIT_S)
+                raise
         await commands.reached(append.number + 1)

@@ -24,12 +24,12 @@ def create_plain_view(statement: CreatePlainView, catalog: Catalog, facts: Facts
     sources = ViewSources(catalog, facts)
     query = sources.pin(statement.query)
     if _COLUMNS not in facts.recorded:
-        found = result_columns(sources.expand(statement.query), sources.find, facts.functions.with_settings(facts.dialect.settings))
+        found = result_columns(sources.expand(statement.query), sources.find, facts.functions)
         facts.recorded[_COLUMNS] = [[one.name, str(one.type), one.label] for one in found]
     columns = tuple(Column(column, parse_type(text), label=label) for column, text, label in facts.recorded[_COLUMNS])
     view = PlainView(name, query, columns, tuple(sorted(sources.topics)), facts.dialect)
     if (old := catalog.plain_views.get(name)) is not None:
-        if (old.query, old.dialect) == (view.query, view.dialect):
+        if old.query == view.query and old.dialect.is_standard == view.dialect.is_standard:
             message = f"View {backquoted(name)} is unchanged."
             return Command(catalog, identifier, message, message)
         if not statement.or_replace:
@@ -46,5 +46,7 @@ def _check_dependents(old: PlainView, new: PlainView, catalog: Catalog) -> None:
     if materialized := [name for name in dependents if name not in catalog.plain_views]:
         message = f"Cannot replace the view {old.name}: the state of {', '.join(materialized)} was computed with its current query."
         raise SqlError(message, hint=hint)
+    if dependents and new.dialect.is_standard != old.dialect.is_standard:
+        raise SqlError(f"The view {old.name} must keep its dialect, because {', '.join(dependents)} reads it.", hint=hint)
     if dependents and new.columns[: len(old.columns)] != old.columns:
         raise SqlError(f"The view {old.name} can only gain columns at its end, because {', '.join(dependents)} reads it.", hint=hint)

@@ -81,8 +81,10 @@ def _replace_view(statement: CreateView, text: str, catalog: Catalog, facts: Fac
         catalog.check_acyclic(name, query.parents)
         check_input(query, catalog, plan.histories)
     message = f"Replacing materialized view {name}. REFRESH MATERIALIZED VIEW {name} waits for the switch; TERMINATE {query.id} cancels it."
-    start = replace(query, kind="REPLACEMENT")
-    return Command(catalog, identifier, message, start=start, stop=stop, created=plan.sink, notices=plan.view.notices)
+    start, (old,) = replace(query, kind="REPLACEMENT"), catalog.writers(name)
+    omitted = sorted({"CONSISTENCY", "RETENTION"} & (view_plan_of(old).statement.properties.keys() - statement.properties.keys()))
+    notices = (*plan.view.notices, *(f"The view loses its {one}, because this statement does not set it." for one in omitted))
+    return Command(catalog, identifier, message, start=start, stop=stop, created=plan.sink, notices=notices)
 
 
 def _is_same(statement: CreateView, query: PersistentQuery | None, catalog: Catalog, facts: Facts) -> bool:

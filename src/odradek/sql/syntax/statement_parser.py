@@ -182,7 +182,7 @@ class StatementParser:
         cursor.expect("INDEX")
         cursor.accept("CONCURRENTLY")
         if_not_exists = cursor.accept("IF", "NOT", "EXISTS")
-        name = None if cursor.at("ON") else cursor.name()
+        name = "" if cursor.at("ON") else cursor.name()
         cursor.expect("ON")
         view = self._source_name()
         if cursor.accept("USING"):

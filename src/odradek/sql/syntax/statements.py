@@ -93,7 +93,9 @@ class RenameView(Statement):
 
 @dataclass(frozen=True)
 class CreateIndex(Statement):
-    name: str | None
+    """`name` is empty if the statement has none."""
+
+    name: str
     view: str
     columns: tuple[str, ...]
     is_unique: bool = False

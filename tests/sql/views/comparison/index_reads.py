@@ -143,6 +143,9 @@ def _compare(rng, client, oracle, counts):
     try:
         rows = Counter(client.execute(*arguments))
     except psycopg.Error as error:
+        if client.info.dbname != "standard" and "(BOOLEAN) with " in str(error) and "_THAN" in str(error):
+            counts["rejected because ksqlDB does not order booleans"] += 1
+            return []
         return [f"{client.info.dbname}: {arguments}: {error}"]
     return (
         []

@@ -83,6 +83,8 @@ class History:
                     self._commit(workload.transaction(rng))
                 if has_kills or faults.get(number) == "truncate":
                     self._cause(faults.get(number))
+                if number == rounds // 3:
+                    self._replace()
                 self._select()
         for view, commits in self._commits.items():
             wait(lambda view=view, last=commits[-1]: self._refreshed(view) == last, f"{view}: {self._queries[view]}")
@@ -120,6 +122,13 @@ class History:
         for view, query in self._queries.items():
             self._cursor.execute(query)
             self._commits[view].append(workload.result(self._cursor.fetchall()))
+
+    def _replace(self):
+        """Switch every third view to a new application with the same query, while the commits continue."""
+        for view, query in list(self._queries.items())[::3]:
+            self._services.execute(
+                f"CREATE OR REPLACE MATERIALIZED VIEW {view} WITH (CONSISTENCY = 'TRANSACTION', FORCE = TRUE) AS {query}"
+            )
 
     def _cause(self, fault):
         services = self._services

@@ -1,0 +1,57 @@
+"""Reads through the indexes of a view. `make sql-views` compares many more with DuckDB."""
+
+# ruff: noqa: F811
+from collections import Counter
+from functools import partial
+
+import psycopg
+
+from odradek.sql.engine import tables
+from odradek.streams.stores import indexed
+from tests.sampling import random_seed
+from tests.sql.engine.test_materialized_views import server, sql, topic  # noqa: F401
+from tests.sql.views.comparison.index_reads import differences
+from tests.support.polling import eventually
+
+QUERY = "SELECT id / 10 AS tens, id % 10 AS ones, MAX(g) AS g, MAX(n) AS n FROM t GROUP BY 1, 2"
+# A condition with its parameters, the number of its rows, and how EXPLAIN shows the read.
+READS = [
+    ("n = %s", [7], 1, "index BY_N (N)"),
+    ("n > %s AND %s >= n", [7, 10], 3, "index BY_N (N)"),
+    ("g = %s AND n BETWEEN 0 AND 50", ["g1"], 3, "index V_G_N_IDX (G, N)"),
+    ("g LIKE %s", ["g19%"], 5, "index V_G_N_IDX (G)"),
+    ("tens = %s", [3], 10, "key (TENS)"),
+    ("tens IN (1, 2) AND ones < %s", [2], 4, "key (TENS, ONES)"),
+]
+
+
+def test_a_read_gets_only_its_rows_from_the_stores_also_after_a_replacement(server, sql, monkeypatch):
+    fetched, decode = [], tables._rows
+    monkeypatch.setattr(tables, "_rows", lambda running, entries: fetched.extend(entries) or decode(running, entries))
+
+    def counts(client, condition, parameters):
+        fetched.clear()
+        return len(client.execute(f"SELECT * FROM v WHERE {condition}", parameters).fetchall()), len(fetched)
+
+    sql.execute("INSERT INTO t VALUES " + ", ".join(f"({one}, 'g{one % 20}', {one})" for one in range(100)))
+    sql.execute(f"CREATE MATERIALIZED VIEW v WITH (PARTITIONS = 2) AS {QUERY}; REFRESH MATERIALIZED VIEW v")
+    sql.execute("CREATE INDEX by_n ON v USING btree (n DESC); CREATE INDEX ON v (g, n)")
+    for database in ("odradek", "standard"):
+        with psycopg.connect(host="127.0.0.1", port=server.postgres_port, user="test", dbname=database, autocommit=True) as client:
+            for condition, parameters, count, label in READS:
+                eventually(partial(counts, client, condition, parameters), (count, count))
+                assert f"by {label}" in str(client.execute(f"EXPLAIN SELECT * FROM v WHERE {condition}", parameters).fetchall())
+                assert counts(client, f"{condition} ORDER BY n", parameters) == (count, count)
+            if database == "standard":
+                assert counts(client, "n = ANY(%s)", [[1, 5]]) == (2, 2)
+                client.execute("DROP INDEX by_n")
+                assert counts(client, "n = %s", [7]) == (1, 100)
+        sql.execute(f"CREATE OR REPLACE MATERIALIZED VIEW v AS {QUERY.replace('ones,', 'ones, 0 AS added,')}; REFRESH MATERIALIZED VIEW v")
+
+
+def test_reads_equal_duckdb_across_pages_and_scans(monkeypatch):
+    monkeypatch.setattr(indexed, "MATCHES_MAX", 20)
+    for name, count in (("_PAGE_ENTRIES", 15), ("_INDEX_PAGE_ENTRIES", 20), ("MATCHES_MAX", 20)):
+        monkeypatch.setattr(tables, name, count)
+
+    assert differences(random_seed(), 120, Counter()) == []
