@@ -1,7 +1,6 @@
 """The statements around a materialized view, without a broker."""
 
 import re
-import time
 from pathlib import Path
 
 import pytest
@@ -135,7 +134,7 @@ def test_the_examples_of_the_page_pass_and_other_rows_fail(tmp_path):
     changed = script.replace("'DE', 750", "'DE', 751")
     path.write_text(f"{script}--@test: other\n{changed}--@test: none\n{script}ASSERT NO ROWS revenue;")
 
-    as_printed, other, none = (outcome.failure for outcome in run_file(path, now_ms=time.time_ns() // 1_000_000))
+    as_printed, other, none = (outcome.failure for outcome in run_file(path))
 
     assert as_printed is None
     assert "missing: COUNTRY='DE', CENTS=751\n  extra: COUNTRY='DE', CENTS=750" in other

@@ -14,7 +14,7 @@ from odradek.sql.catalog.model import WindowInfo
 from odradek.sql.formats.codecs import Formats
 from odradek.sql.formats.spec import FormatSpec
 from odradek.sql.types.schema import Column
-from odradek.sql.types.sql_types import ArrayType, DecimalType, MapType, Row, SqlType, StructType, nested_types
+from odradek.sql.types.sql_types import NUMERIC, ArrayType, DecimalType, MapType, Row, SqlType, StructType, nested_types
 from odradek.streams.serdes.serde import Serde, SerdeUse
 from odradek.streams.serdes.windowed import SessionWindowedSerde, TimeWindowedSerde
 
@@ -121,7 +121,7 @@ _UNRESERVED = str.maketrans({"%": "%25", "\\": "%5C", '"': "%22"})
 
 def state_annotation(sql_type: SqlType) -> Any:
     """MessagePack keeps the types of all values except decimals, so only those need an annotation."""
-    if not any(isinstance(each, DecimalType) for each in nested_types(sql_type)):
+    if not any(isinstance(each, DecimalType) or each == NUMERIC for each in nested_types(sql_type)):
         return Any
     annotation: Any = Decimal
     if isinstance(sql_type, ArrayType):

@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import math
+import time
 from collections import deque
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from datetime import timedelta
 from typing import Any, Final
 
 from odradek.client import Header
@@ -51,6 +54,7 @@ class RunningQuery:
     # The topics of the query's sources, and the topic of its sink.
     inputs: tuple[str, ...]
     output: str | None
+    uses_clock: bool = False
 
 
 class MemoryEngine:
@@ -152,7 +156,7 @@ class MemoryEngine:
         if isinstance(query.plan, ViewQueryPlan):
             view = replace(query.plan, partitions=1).build(application_id, {}, self.environment, log=self.failures.append)
             running = self.queries[query.id] = RunningQuery(
-                view, view.app.test(start_time=self.now_ms), query.plan.topics, query.plan.sink.topic
+                view, view.app.test(start_time=self.now_ms), query.plan.topics, query.plan.sink.topic, query.plan.view.uses_clock
             )
             running.driver.advance(0)
             self._store_output(running)
@@ -210,6 +214,9 @@ class MemoryEngine:
 
     def pipe(self, query: RunningQuery, record: TopicRecord) -> Iterable[TopicRecord]:
         """Pass a record to one query, store what the query writes, and return the records of its sink."""
+        if query.uses_clock:
+            # The NOW() of an INSERT reads the real clock, and the view must not take that for the future.
+            query.driver.advance(timedelta(milliseconds=max(0, math.ceil(time.time() * 1_000) - query.driver.now_ms)))
         query.driver.send_raw(record.topic, record.value, key=record.key, timestamp=record.timestamp_ms, headers=record.headers)
         return self._store_output(query)
 

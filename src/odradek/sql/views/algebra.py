@@ -3,16 +3,18 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Set
+from dataclasses import replace
 from itertools import count
 from typing import Final, final
 
-from odradek.sql.adhoc.native import compared_types
+from odradek.sql.adhoc.native import compared_types, is_container
+from odradek.sql.adhoc.scalars import is_comparable
 from odradek.sql.expressions.checker import type_of
 from odradek.sql.expressions.scope import Scope
 from odradek.sql.functions.registry import Functions
-from odradek.sql.syntax.expressions import Case, Cast, Comparison, Expression, FunctionCall, Literal, When
+from odradek.sql.syntax.expressions import Case, Cast, Comparison, Expression, FunctionCall, Literal, Logical, When, rewrite
 from odradek.sql.syntax.formatting import format_expression
-from odradek.sql.types.sql_types import BIGINT, BOOLEAN, INTEGER, STRING, SqlType
+from odradek.sql.types.sql_types import BIGINT, BOOLEAN, INTEGER, STRING, SqlType, has_spellings
 from odradek.sql.views.relations import (
     Aggregate,
     Compute,
@@ -50,6 +52,9 @@ def when(condition: Expression, result: Expression, default: Expression | None =
 class Algebra:
     def __init__(self, functions: Functions) -> None:
         self.functions = functions
+        self.is_standard = functions.dialect.is_standard
+        # The type of NTILE and GROUPING.
+        self.small_integer = INTEGER if self.is_standard else BIGINT
         self.scope = Scope(lambda node: (0, node.type) if isinstance(node, Variable) else None, functions, standard=True)
         # The rows of the queries around the subquery that is being translated.
         self.enclosing: list[Relation] = []
@@ -72,7 +77,9 @@ class Algebra:
 
     def comparable(self, expression: Expression, is_declared: bool) -> Expression:
         """Return what a value is grouped and sorted by. As in ad hoc queries, the text of an undeclared topic can hold times."""
-        return expression if is_declared or self.type(expression) != STRING else FunctionCall("SORTABLE_TIME", (expression,))
+        if has_spellings(sql_type := self.type(expression)):
+            return FunctionCall("SORT_KEY", (expression,))
+        return expression if is_declared or self.is_standard or sql_type != STRING else FunctionCall("SORTABLE_TIME", (expression,))
 
     def compute(self, relation: Relation, expressions: Iterable[Expression]) -> tuple[Relation, list[Variable]]:
         """Return a relation that has the expressions as columns, and those columns."""
@@ -95,7 +102,23 @@ class Algebra:
         if not (own and others and own <= left and others.isdisjoint(left)):
             return None
         types = compared_types(self.type(one), self.type(other))
-        return None if types is None else Comparison(operator, self.converted(one, types[0]), self.converted(other, types[1]))
+        if types is None or not is_comparable(types[0]) or (is_container(types[0]) and operator not in EQUALITIES):
+            return None
+        one, other = (self.comparable(self.converted(*pair), is_declared=True) for pair in zip((one, other), types, strict=True))
+        return Comparison(operator, one, other)
+
+    def without_widening(self, expression: Expression) -> Expression:
+        """Remove the casts from INTEGER to BIGINT that the standard dialect adds to comparisons. They would hide keys and bounds."""
+
+        def bare(side: Expression) -> Expression:
+            return side.operand if isinstance(side, Cast) and side.type == BIGINT and self.type(side.operand) == INTEGER else side
+
+        def replacement(node: Expression) -> Expression | None:
+            if isinstance(node, Comparison):
+                return replace(node, left=bare(node.left), right=bare(node.right))
+            return None if isinstance(node, Logical) else node
+
+        return rewrite(expression, replacement) if self.is_standard else expression
 
     def equated(self, conditions: Iterable[Expression], columns: Set[Variable]) -> set[Expression]:
         """Return the expressions over `columns` that must equal an expression over other columns."""

@@ -3,35 +3,18 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from decimal import Decimal
 from functools import partial, reduce
-from typing import Final, final
+from typing import final
 
-from odradek.base.java.calendar import DAY_MS
 from odradek.sql.adhoc.conditions import conjuncts
+from odradek.sql.adhoc.lowering import lowered
 from odradek.sql.adhoc.native import compared_types, is_container
 from odradek.sql.syntax import expressions as ast
-from odradek.sql.syntax.expressions import Comparison, Expression, FunctionCall, Literal, Logical, rewrite, walk
-from odradek.sql.types.sql_types import BOOLEAN, DATE, TIMESTAMP, is_number
+from odradek.sql.syntax.expressions import Comparison, Expression, Logical, rewrite
+from odradek.sql.types.sql_types import BOOLEAN, is_standard_only
 from odradek.sql.views.algebra import MIRRORED, TRUE, Algebra
+from odradek.sql.views.clock_bounds import is_clock, slack_ms, uses_clock
 from odradek.sql.views.relations import ClockTest, Compute, Explode, Filter, Join, Relation, filtered, unsupported, variables_in
-
-_CLOCKS: Final = ("NOW", "CURRENT_TIMESTAMP", "CURRENT_DATE", "CURRENT_TIME", "UNIX_TIMESTAMP", "UNIX_DATE")
-_RISING: Final = (
-    *("DATE_TRUNC", "UNIX_TIMESTAMP", "UNIX_DATE", "FROM_UNIXTIME", "FROM_DAYS", "TO_TIMESTAMP", "LEAST", "GREATEST", "FLOOR", "CEIL"),
-)
-_SHIFTS: Final = ("TIMESTAMPADD", "TIMESTAMPSUB", "DATEADD", "DATESUB")
-# Local time repeats when daylight saving time ends, and a month before March 28 to 31 is the same day.
-_ZONE_SLACK_MS: Final = 3 * 3_600_000
-_MONTH_SLACK_MS: Final = 5 * DAY_MS
-
-
-def is_clock(node: Expression) -> bool:
-    return isinstance(node, FunctionCall) and node.name in _CLOCKS and not node.arguments
-
-
-def uses_clock(*expressions: Expression) -> bool:
-    return any(is_clock(node) for one in expressions for node in walk(one))
 
 
 def without_clock(relation: Relation, algebra: Algebra) -> Relation:
@@ -118,45 +101,13 @@ class _Tests:
         if index is None:
             hint = "Compare the columns of each side separately, or use an inner join."
             raise unsupported("a comparison of NOW() with both sides of an outer join or a subquery", hint, bound.position)
+        if algebra.is_standard or is_standard_only(algebra.type(value)):
+            # The parts of BETWEEN and IN do not have their casts yet.
+            value, bound = ast.children(lowered(Comparison(operator, value, bound), algebra.scope))
         types = compared_types(algebra.type(value) or algebra.type(bound), algebra.type(bound))
         if types is None or is_container(types[0]):
             raise unsupported("a comparison of NOW() within an array, a map or a struct", "Compare the time itself.", bound.position)
         rows, (column,) = algebra.compute(self.inputs[index], [algebra.converted(value, types[0])])
         mark, bound = algebra.variable_for(Comparison(operator, value, bound), BOOLEAN), algebra.converted(bound, types[1])
-        self.inputs[index] = ClockTest(rows, column, operator, bound, _slack_ms(bound), mark)
+        self.inputs[index] = ClockTest(rows, column, operator, bound, slack_ms(bound, algebra), mark)
         return mark
-
-
-def _slack_ms(bound: Expression) -> int | None:
-    """Return a duration such that the bound never falls below the value that it had that long ago, or None if none is known."""
-    if is_clock(bound):
-        return None if bound == FunctionCall("CURRENT_TIME", ()) else 0
-    operand, *others = filter(uses_clock, ast.children(bound))
-    inner, own = _slack_ms(operand), _own_slack_ms(bound, operand)
-    if others or inner is None or own is None or (own and any(map(_slows_time, walk(operand)))):
-        return None
-    return inner + own
-
-
-def _slows_time(node: Expression) -> bool:
-    match node:
-        case FunctionCall("LEAST" | "GREATEST") | ast.Arithmetic("*" | "/"):
-            return uses_clock(node)
-    return False
-
-
-def _own_slack_ms(node: Expression, operand: Expression) -> int | None:
-    match node:
-        case ast.Arithmetic("+" | "-" as operator, left, right) if operator == "+" or left is operand:
-            return _MONTH_SLACK_MS * any(isinstance(one, ast.Interval) and one.months for one in (left, right))
-        case ast.Arithmetic("*" | "/", _, Literal(int() | float() | Decimal() as factor)) if factor > 0:
-            return 0
-        case ast.Cast(_, target) if target in (DATE, TIMESTAMP) or is_number(target):
-            return 0
-        case FunctionCall("DATE_PART", (Literal(str() as part), _)) if part.upper() in ("EPOCH", "YEAR"):
-            return 0
-        case FunctionCall("CONVERT_TZ"):
-            return _ZONE_SLACK_MS
-        case FunctionCall(name, arguments) if name in _RISING or (name in _SHIFTS and arguments[-1] is operand):
-            return 0
-    return None

@@ -12,7 +12,7 @@ from functools import partial, reduce
 
 from odradek.sql.adhoc.native import is_container
 from odradek.sql.syntax.expressions import Comparison, Expression, rewrite
-from odradek.sql.types.sql_types import DOUBLE
+from odradek.sql.types.sql_types import DOUBLE, JSON, has_spellings
 from odradek.sql.views.algebra import EQUALITIES
 from odradek.sql.views.relations import (
     Aggregate,
@@ -38,7 +38,7 @@ def equated_columns(rows: Rows) -> dict[Variable, Variable]:
     for condition in rows.correlation:
         match rows.algebra.across(condition, rows.relation.columns):
             case Comparison(sign, Variable() as own, Variable() as outer) if (
-                sign in EQUALITIES and own.type == outer.type and _is_exact(own)
+                sign in EQUALITIES and own.type == outer.type and is_exact(own)
             ):
                 found[outer] = own
     return found
@@ -50,11 +50,11 @@ def copy_columns(rows: Rows, needed: Set[Variable]) -> dict[Variable, Variable]:
     if needed <= copies.keys() and rows.total_conditions is None:
         return copies
     for one in in_order(needed):
-        if not _is_exact(one):
+        if not is_exact(one):
             construct = f"an outer column of type {one.type} ({one.name}) in a nested subquery, a set operation or an outer join"
             raise unsupported(construct, "Cast it to DECIMAL, or select its field, in a CTE that the outer query reads.", one.position)
     # With the other columns of the correlation, its equalities become the keys of the join with the domain.
-    wanted = set(filter(_is_exact, variables_in(*rows.correlation) - rows.relation.columns)) | set(needed)
+    wanted = set(filter(is_exact, variables_in(*rows.correlation) - rows.relation.columns)) | set(needed)
     copies, domains = {}, list[Relation]()
     for outer in algebra.enclosing:
         if added := {one: algebra.variable(one.name, one.type) for one in in_order(wanted & outer.columns)}:
@@ -83,9 +83,9 @@ def substituted(expressions: Iterable[Expression], copies: Mapping[Variable, Var
     return [rewrite(one, copy) for one in expressions]
 
 
-def _is_exact(column: Variable) -> bool:
-    """Return whether equal values are identical, and each value equals itself. That is not so for -0.0 and NaN."""
-    return column.type != DOUBLE and not is_container(column.type)
+def is_exact(column: Variable) -> bool:
+    """Return whether equal values are identical, and each value equals itself. That is not so for -0.0, NaN and 1.00."""
+    return column.type not in (DOUBLE, JSON) and not (is_container(column.type) or has_spellings(column.type))
 
 
 def _origin(relation: Relation, columns: Set[Variable]) -> Relation:

@@ -30,8 +30,8 @@ def aggregate_early(aggregate: Aggregate, algebra: Algebra) -> Aggregate:
             below, above = {}, {}
             for result, call in calls.items():
                 part, is_count = algebra.variable(result.name, result.type), call.function == "COUNT"
-                below[part] = call if is_count else Call("PARTIAL_SUM", call.arguments)
-                above[result] = Call("SUM_OF_COUNTS" if is_count else "SUM", (part,))
+                below[part] = call if is_count or call.is_standard else Call("PARTIAL_SUM", call.arguments)
+                above[result] = Call("SUM_OF_COUNTS" if is_count else "SUM", (part,), is_standard=call.is_standard)
             early = Aggregate(side, keys, below)
             return replace(aggregate, input=replace(join, left=early) if side is join.left else replace(join, right=early), calls=above)
     return aggregate

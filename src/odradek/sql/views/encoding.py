@@ -80,7 +80,7 @@ def batch_decoder(types: Iterable[SqlType], state_types: Iterable[SqlType] | Non
 
 def are_plain(types: Iterable[SqlType]) -> bool:
     """Return whether such values are hashable, and are equal exactly if their bytes are."""
-    return not any(one.base in ("DOUBLE", "DECIMAL", "ARRAY", "MAP", "STRUCT") for one in types)
+    return not any(one.base in ("DOUBLE", "DECIMAL", "DECFLOAT", "ARRAY", "MAP", "STRUCT") for one in types)
 
 
 def consolidator(types: Sequence[SqlType]) -> Callable[[Iterable[Change]], list[Change]]:

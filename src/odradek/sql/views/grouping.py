@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from typing import Final
 
 from odradek.sql.adhoc.native import is_container
@@ -12,7 +13,7 @@ from odradek.sql.errors import LimitExceeded
 from odradek.sql.expressions.checker import Checker
 from odradek.sql.syntax.expressions import Arithmetic, ArrayConstructor, Cast, Comparison, Expression, FunctionCall, Literal
 from odradek.sql.syntax.queries import AnalyticCall, OrderItem, Window
-from odradek.sql.types.sql_types import BIGINT, DOUBLE, ArrayType
+from odradek.sql.types.sql_types import BIGINT, DOUBLE, JSON, ArrayType, has_spellings
 from odradek.sql.views.algebra import NULL, TRUE, bigint, when
 from odradek.sql.views.operators.accumulators import OF_DOUBLES
 from odradek.sql.views.plan import COLLECTED_VALUES_MAX
@@ -32,7 +33,16 @@ from odradek.sql.views.rows import Rows
 WINDOWS_PER_RECORD_MAX: Final = 10_000
 _SMALLEST: Final = ("MIN", "BOOL_AND", "ARG_MIN", "MIN_BY")
 _LARGEST: Final = ("MAX", "BOOL_OR", "ARG_MAX", "MAX_BY")
-_COLLECTIONS: Final = ("ARRAY_AGG", "COLLECT_LIST", "COLLECT_SET", "STRING_AGG")
+_COLLECTIONS: Final = (
+    "ARRAY_AGG",
+    "COLLECT_LIST",
+    "COLLECT_SET",
+    "STRING_AGG",
+    "JSON_AGG",
+    "JSONB_AGG",
+    "JSON_OBJECT_AGG",
+    "JSONB_OBJECT_AGG",
+)
 _PERCENTILES: Final = ("MEDIAN", "PERCENTILE_CONT", "PERCENTILE_DISC", "QUANTILE_CONT", "QUANTILE_DISC")
 _SUPPORTED: Final = frozenset(
     {*_COLLECTIONS, *_PERCENTILES, "COUNT", "COUNT_IF", "COUNT_DISTINCT", "ANY_VALUE", *_SMALLEST, *_LARGEST, *OF_DOUBLES}
@@ -59,6 +69,9 @@ def aggregate_call(rows: Rows, call: AnalyticCall) -> tuple[Variable, Call]:
         raise unsupported(f"the aggregate function {name}", hint, call.position)
     if depends_on_order(call):
         return _collection(rows, call) if name in _COLLECTIONS else _percentile(rows, call)
+    if call.distinct and name in OF_DOUBLES and has_spellings(algebra.type(arguments[0])):
+        # The result depends on which spellings of a value are present.
+        return _collection(rows, replace(call, order_by=(OrderItem(arguments[0]),)))
     if is_registered:
         accumulator, checked = Checker(algebra.scope).aggregate(FunctionCall(name, call.arguments), in_memory=True)
         result = algebra.variable_for(call, accumulator.result_type)
@@ -69,7 +82,7 @@ def aggregate_call(rows: Rows, call: AnalyticCall) -> tuple[Variable, Call]:
         result = algebra.variable_for(call, BIGINT if name == "COUNT_IF" else algebra.type(arguments[0]))
     if name == "COUNT_IF":
         arguments = [when(arguments[0], TRUE)]
-    elif name == "COUNT" and call.distinct:
+    elif (name == "COUNT" and call.distinct) or (name == "COUNT_DISTINCT" and has_spellings(algebra.type(arguments[0]))):
         arguments = [rows.comparable(arguments[0])]
     if call.filter is not None:
         arguments = [when(call.filter, one) for one in arguments or [TRUE]]
@@ -78,23 +91,35 @@ def aggregate_call(rows: Rows, call: AnalyticCall) -> tuple[Variable, Call]:
         if is_container(values[-1].type):
             raise unsupported(f"{name} by a value of type {values[-1].type}", "Use ROW_NUMBER with several sort keys.", call.position)
         order = dict.fromkeys(rows.compute([rows.comparable(values[-1]), values[-1]]))
-        return result, Call("FIRST", values[:1], tuple(SortKey(one, name in _LARGEST) for one in order))
+        return result, Call("FIRST", values[:1], tuple(SortKey(one, name in _LARGEST) for one in order if not has_spellings(one.type)))
     if name == "ANY_VALUE":
         return result, Call("FIRST", values)
-    return result, Call("COUNT" if name.startswith("COUNT") else name, values, distinct=call.distinct or name == "COUNT_DISTINCT")
+    if name.startswith("COUNT"):
+        return result, Call("COUNT", values, distinct=call.distinct or name == "COUNT_DISTINCT")
+    is_standard = (algebra.is_standard and result.type != BIGINT) or has_spellings(values[0].type)
+    return result, Call(name, values, distinct=call.distinct, is_standard=is_standard)
 
 
 def _collection(rows: Rows, call: AnalyticCall) -> tuple[Variable, Call]:
-    algebra, (value, *literals), is_distinct = rows.algebra, call.arguments, call.distinct or call.name == "COLLECT_SET"
-    accumulator, (checked,) = Checker(algebra.scope).aggregate(FunctionCall(call.name, call.arguments), in_memory=True)
-    value, condition = rows.compute([algebra.converted(value, checked.type), when(call.filter, TRUE) if call.filter else TRUE])
+    algebra, is_distinct = rows.algebra, call.distinct or call.name == "COLLECT_SET"
+    accumulator, checked = Checker(algebra.scope).aggregate(FunctionCall(call.name, call.arguments), in_memory=True)
+    converted = [algebra.converted(one, node.type) for one, node in zip(call.arguments, checked, strict=False)]
+    *values, condition = rows.compute([*converted, when(call.filter, TRUE) if call.filter else TRUE])
     order = rows.sort_keys(call.order_by)
     if not order and call.over is None:
         algebra.notices[f"Without ORDER BY, {call.name} does not keep the order of the records in a view."] = None
-        order = [] if is_container(value.type) else [SortKey(value)]
-    folded = FunctionCall(call.name, (value, *literals), call.distinct)
+        order = [] if is_container(values[0].type) or values[0].type == JSON else rows.sort_keys([OrderItem(values[0])])
+    folded = FunctionCall(call.name, (*values, *call.arguments[len(values) :]), call.distinct)
     result = algebra.variable_for(call, accumulator.result_type)
-    return result, Call("FOLD", (value, condition), tuple(order), is_distinct, COLLECTED_VALUES_MAX, folded)
+    return result, Call(
+        "FOLD",
+        (*values, condition),
+        tuple(order),
+        is_distinct,
+        COLLECTED_VALUES_MAX,
+        folded,
+        algebra.is_standard and not call.name.startswith("COLLECT"),
+    )
 
 
 def _percentile(rows: Rows, call: AnalyticCall) -> tuple[Variable, Call]:
@@ -111,6 +136,8 @@ def _percentile(rows: Rows, call: AnalyticCall) -> tuple[Variable, Call]:
 
 def after_outer_join(result: Variable, call: Call) -> Expression:
     """Return the value of a correlated aggregate, whose group may not exist."""
+    if call.is_standard:
+        return result
     if call.function == "FOLD" and isinstance(result.type, ArrayType):
         null = Cast(NULL, result.type.item)
         return FunctionCall("COALESCE", (result, FunctionCall("ARRAY_REMOVE", (ArrayConstructor((null,)), null))))

@@ -148,7 +148,7 @@ class Lowering:
         """A row is removed by computing it again, and a user function may have another result by then."""
         functions = self._algebra.functions
         for node in () if is_append_only and not self._is_recomputed else (node for one in expressions for node in walk(one)):
-            if type(node) is FunctionCall and functions.get(node.name).path != "internal":
+            if type(node) is FunctionCall and functions.kind(node.name) and functions.get(node.name).path != "internal":
                 hint = "Apply it in the query that reads the view, or first in CREATE TABLE AS SELECT."
                 rows = "rows that a subquery or a second window reads again" if is_append_only else "rows that can change"
                 raise unsupported(f"the user function {node.name} on {rows}", hint, node.position)

@@ -177,6 +177,8 @@ class AggregateStep(Step):
         yield from (self.is_total, self.is_preaggregated, self.retention and self.retention.span_ms)
         for call in self.calls:
             yield from (call.function, call.distinct, *map(self.inputs[0].columns.index, call.inputs), *call.order)
+            if call.is_standard:
+                yield "standard"
             if call.is_ordered:
                 yield from (call.constant, call.folded and format_expression(call.folded))
 
@@ -270,7 +272,7 @@ class WindowStep(Step):
         yield from (self.rows_max, *self.order)
         for call, frame, ignores_nulls in self.calls:
             yield from (call.function, call.distinct, *map(self.inputs[0].columns.index, call.inputs), *call.order, call.constant)
-            yield from (call.folded and format_expression(call.folded), *frame, ignores_nulls)
+            yield from (call.folded and format_expression(call.folded), call.is_standard, *frame, ignores_nulls)
 
     def describe(self) -> str:
         keys, order = _listed(self.inputs[0].keys), ", ".join(map(str, self.order))

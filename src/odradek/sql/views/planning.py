@@ -8,7 +8,6 @@ from functools import cache
 from typing import Final, NoReturn
 
 from odradek.sql.adhoc.conditions import Bounds
-from odradek.sql.adhoc.native import is_container
 from odradek.sql.adhoc.program import Program
 from odradek.sql.adhoc.queries import reads, translate_query
 from odradek.sql.adhoc.run import Run
@@ -18,8 +17,8 @@ from odradek.sql.syntax import queries as ast
 from odradek.sql.syntax.expressions import Node
 from odradek.sql.syntax.parameters import nodes_of
 from odradek.sql.types.schema import Column
-from odradek.sql.types.sql_types import DOUBLE
 from odradek.sql.views.algebra import Algebra
+from odradek.sql.views.domains import is_exact
 from odradek.sql.views.lowering import Lowering
 from odradek.sql.views.plan import ROW_ID, ViewPlan, too_many_steps
 from odradek.sql.views.pushdown import Pushdown
@@ -102,7 +101,7 @@ def _record_key(unique_keys: Sequence[frozenset[Variable]], outputs: Sequence[Va
         return [] if is_unique else None
     if is_unique and 0 < len(indexes) < len(outputs):
         return indexes
-    usable = {one for one in outputs if one.type != DOUBLE and not is_container(one.type)}
+    usable = set(filter(is_exact, outputs))
     return min((sorted(map(outputs.index, key)) for key in unique_keys if key <= usable and len(key) < len(outputs)), key=len, default=None)
 
 

@@ -86,8 +86,9 @@ class Rows:
         calls, spellings = dict(calls), {}
         for value, key in zip(values, compared, strict=True):
             if key != value:
-                spellings[key] = self.algebra.variable(value.name, STRING)
-                calls[spellings[key]] = Call("FIRST", (value,), tuple(map(SortKey, self.compute([Comparison("=", value, key), value]))))
+                spellings[key] = self.algebra.variable(value.name, value.type)
+                order = self.compute([Comparison("=", value, key), value]) if value.type == STRING else []
+                calls[spellings[key]] = Call("FIRST", (value,), tuple(map(SortKey, order)))
         grouped = list(dict.fromkeys([*self._correlation_keys(), *compared]))
         self.relation = Aggregate(self.relation, grouped, calls, is_total and not self.correlation, retention, spellings)
         if is_total and self.correlation:

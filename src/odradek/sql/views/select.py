@@ -15,17 +15,19 @@ from odradek.sql.adhoc.program import Program, Sql, Translated
 from odradek.sql.syntax import queries as ast
 from odradek.sql.syntax.expressions import ColumnRef, Expression, FunctionCall, Literal, rewrite, walk
 from odradek.sql.types.schema import Column
-from odradek.sql.types.sql_types import BIGINT, DATE, TIMESTAMP
+from odradek.sql.types.sql_types import BIGINT, DATE, TIMESTAMP, TIMESTAMP_TZ, TIMESTAMP_US
 from odradek.sql.views import grouping, subqueries, windowing
 from odradek.sql.views.algebra import NULL, Algebra, bigint
 from odradek.sql.views.domains import copy_columns, equated_columns, substituted
 from odradek.sql.views.relations import (
     Call,
+    Compute,
     Explode,
     Join,
     OneRow,
     Rank,
     Ranks,
+    Relation,
     Retention,
     SortKey,
     Variable,
@@ -129,16 +131,16 @@ class SelectTranslator:
 
     def _join(self, leaf: Leaf, right: Rows) -> None:
         rows, kind = self.rows, leaf.join.kind if leaf.join else "INNER"
-        is_unnest = isinstance(right.relation, Explode) and isinstance(right.relation.input, OneRow)
+        unnested = _unnested(right.relation, rows.relation)
         if kind in ("INNER", "CROSS"):
-            if is_unnest and isinstance(right.relation, Explode):
-                rows.relation = replace(right.relation, input=rows.relation)
+            if unnested is not None:
+                rows.relation = unnested
             else:
                 rows.relation = Join("INNER", rows.relation, right.relation) if leaf.join else right.relation
             rows.filter(right.correlation)
             self._filter(leaf.conditions)
             return
-        if is_unnest and leaf.is_lateral:
+        if unnested is not None and leaf.is_lateral:
             raise unsupported("an outer join with a table function", "Use CROSS JOIN, and add the rows without elements with UNION ALL.")
         if kind != "LEFT" and (rows.correlation or right.correlation):
             raise unsupported_correlation(f"in an input of a {kind} JOIN")
@@ -174,7 +176,7 @@ class SelectTranslator:
         groupings: dict[Variable, list[int]] = {}
         for node, call in written.items():
             if call.name == "GROUPING" and self._algebra.functions.kind(call.name) is None:
-                results[node] = self._algebra.variable_for(call, BIGINT)
+                results[node] = self._algebra.variable_for(call, self._algebra.small_integer)
                 groupings[results[node]] = [keys.index(bounds[0] if one in bounds else one) for one in call.arguments]
             else:
                 result, simplified = grouping.aggregate_call(rows, self._with_arguments(call))
@@ -191,7 +193,7 @@ class SelectTranslator:
 
     def _retention(self, keys: Sequence[Variable]) -> Retention | None:
         window, retention_ms = self._select.window, self._shared.retention_ms
-        times = keys[-1:] if window else [key for key in keys if key.type in (TIMESTAMP, DATE)]
+        times = keys[-1:] if window else [key for key in keys if key.type in (TIMESTAMP, TIMESTAMP_US, TIMESTAMP_TZ, DATE)]
         if self._session is not None:
             return None
         if window is not None and window.retention is not None:
@@ -256,7 +258,7 @@ class SelectTranslator:
     def _value(self, bound: Expression) -> Expression:
         """Text is compared as time exactly where an ad hoc query does so."""
         scope = replace(self._algebra.scope, standard=self._is_grouped or not self.rows.is_declared)
-        return lowered(rewrite(bound, self._resolve), scope)
+        return self._algebra.without_widening(lowered(rewrite(bound, self._resolve), scope))
 
     def _resolve(self, node: Expression) -> Expression | None:
         if isinstance(node, Literal):
@@ -305,6 +307,15 @@ class SelectTranslator:
             hint = "Correlate it with only one side of the join, or use a LEFT JOIN and add the other unmatched rows with UNION ALL."
             raise unsupported(f"a subquery in the ON of a {kind} JOIN that uses one side and further columns", hint, subquery.position)
         return rows
+
+
+def _unnested(relation: Relation, rows: Relation, *, must_correlate: bool = False) -> Relation | None:
+    """If a relation only calls table functions, and perhaps selects the fields of their results, return it with `rows` as its input."""
+    if isinstance(relation, Compute) and (inner := _unnested(relation.input, rows, must_correlate=True)):
+        return replace(relation, input=inner)
+    if isinstance(relation, Explode) and isinstance(relation.input, OneRow):
+        return replace(relation, input=rows) if variables_in(*relation.values.values()) or not must_correlate else None
+    return None
 
 
 def _subqueries_last(conditions: Iterable[Expression]) -> list[Expression]:

@@ -11,7 +11,7 @@ from typing import final
 from odradek.sql.adhoc.binding import Outer
 from odradek.sql.adhoc.names import matching, unique_names
 from odradek.sql.adhoc.queries import union_position
-from odradek.sql.expressions.coercion import common_type
+from odradek.sql.expressions.coercion import unified_type
 from odradek.sql.syntax import queries as ast
 from odradek.sql.syntax.expressions import Arithmetic, Comparison, Expression, FunctionCall
 from odradek.sql.types.sql_types import BIGINT, BOOLEAN
@@ -74,7 +74,8 @@ class Translator:
 
     def _set_operation(self, union: ast.Union, parts: Sequence[Rows]) -> Rows:
         algebra, names = self._algebra, parts[0].names
-        types = [reduce(common_type, (algebra.type(part.outputs[index]) for part in parts)) for index in range(len(names))]
+        unified = partial(unified_type, functions=algebra.functions)
+        types = [reduce(unified, (algebra.type(part.outputs[index]) for part in parts)) for index in range(len(names))]
         columns = list(map(algebra.variable, names, types))
         # A tag is NULL in the rows of all other parts.
         tags = [algebra.variable(f"PART_{index + 1}", BOOLEAN) for index in range(len(parts)) if union.operator != "UNION"]

@@ -7,20 +7,20 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Any, Final
 
+from odradek.sql.adhoc.windows import frame_units_per_ms
 from odradek.sql.codegen.compiler import constant_value
 from odradek.sql.errors import SqlError
-from odradek.sql.expressions.coercion import common_type
+from odradek.sql.expressions.coercion import unified_type
 from odradek.sql.syntax.expressions import Cast, Comparison, Expression, Interval
 from odradek.sql.syntax.queries import AnalyticCall, FrameBound, OrderItem, Over, Window
-from odradek.sql.types.sql_types import BIGINT, DATE, DOUBLE, STRING, TIMESTAMP, SqlType, units_per_ms
+from odradek.sql.types.sql_types import BIGINT, DATE, DOUBLE, STRING, TIMESTAMP, SqlType
 from odradek.sql.views import grouping
 from odradek.sql.views.algebra import NULL, bigint
-from odradek.sql.views.clock_tests import uses_clock
+from odradek.sql.views.clock_bounds import uses_clock
 from odradek.sql.views.relations import Call, Frame, Number, SortKey, Variable, WindowCall, Windowed, unsupported, variables_in
 from odradek.sql.views.rows import Rows
 
 RANKS: Final = ("ROW_NUMBER", "RANK", "DENSE_RANK")
-_OF_PARTITION: Final = {"NTILE": BIGINT, "PERCENT_RANK": DOUBLE, "CUME_DIST": DOUBLE}
 _PARTITION: Final = Frame("ROWS", None, None)
 
 
@@ -75,7 +75,7 @@ def _offset(rows: Rows, bound: FrameBound, order: Sequence[SortKey]) -> Number |
     if bound.distance is None:
         return 0 if bound.side == "CURRENT ROW" else None
     if isinstance(bound.distance, Interval):
-        distance = bound.distance.ms * units_per_ms(order[0].variable.type)
+        distance = bound.distance.ms * frame_units_per_ms(order[0].variable.type)
     else:
         distance = _constant(rows, bound.distance)
     if distance is None or not 0 <= distance < math.inf:
@@ -92,11 +92,11 @@ def _call(rows: Rows, call: AnalyticCall, frame: Frame) -> tuple[Variable, Windo
     result_type: SqlType | None
     if name in RANKS:
         result_type, frame = BIGINT, Frame()
-    elif name in _OF_PARTITION:
-        result_type, frame = _OF_PARTITION[name], _PARTITION
+    elif name in ("NTILE", "PERCENT_RANK", "CUME_DIST"):
+        result_type, frame = algebra.small_integer if name == "NTILE" else DOUBLE, _PARTITION
     elif name in ("LAG", "LEAD"):
         value, offset, default = [*arguments, *(bigint(1), NULL)[len(arguments) - 1 :]]
-        result_type = common_type(algebra.type(value), algebra.type(default)) or algebra.type(value)
+        result_type = unified_type(algebra.type(value), algebra.type(default), algebra.functions) or algebra.type(value)
         arguments = [algebra.converted(value, result_type), algebra.converted(default, result_type)]
         if (constant := _constant(rows, offset)) is None:
             arguments.append(offset)
@@ -106,5 +106,5 @@ def _call(rows: Rows, call: AnalyticCall, frame: Frame) -> tuple[Variable, Windo
     else:
         result, aggregate = grouping.aggregate_call(rows, call)
         return result, WindowCall(aggregate, frame)
-    translated = Call(name, tuple(rows.compute(arguments)), constant=constant)
+    translated = Call(name, tuple(rows.compute(arguments)), constant=constant, is_standard=algebra.is_standard)
     return algebra.variable_for(call, result_type), WindowCall(translated, frame, call.ignores_nulls)

@@ -10,6 +10,7 @@ import math
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import nullcontext
 from decimal import Decimal, localcontext
+from functools import partial
 from operator import itemgetter
 from typing import Any, Final, TypeAlias, final
 
@@ -17,8 +18,9 @@ from odradek.sql.codegen.writer import Writer
 from odradek.sql.functions import exact_sums
 from odradek.sql.functions.java_numbers import EXACT, rescale
 from odradek.sql.planner.flow import tuple_text
-from odradek.sql.types.sql_types import BIGINT, BYTES, DOUBLE, DecimalType, Row, SqlType
+from odradek.sql.types.sql_types import BIGINT, BYTES, DOUBLE, NUMERIC, DecimalType, Row, SqlType
 from odradek.sql.views.encoding import Change, are_plain, key_getter, order_encoder, pack, row_decoder, tail_of, with_tail
+from odradek.sql.views.operators import standard_sums
 from odradek.sql.views.operators.ordered_values import OrderedValues
 from odradek.sql.views.plan import AggregateStep
 from odradek.sql.views.problems import Problems
@@ -48,7 +50,7 @@ def _slot_types(call: Call) -> list[SqlType]:
         return [BIGINT if call.function == "COUNT" else BYTES]
     if call.arguments[0].type == DOUBLE:
         return [*[BIGINT] * _COUNTERS, *[_ANY_DECIMAL] * len(OF_DOUBLES[call.function][1])]
-    return [BIGINT, call.arguments[0].type]
+    return [BIGINT, *(_ANY_DECIMAL if one == NUMERIC else one for one in standard_sums.sum_types(call))]
 
 
 @final
@@ -108,7 +110,8 @@ class Accumulators:
             if call.function == "COUNT":
                 return
             if call.arguments[0].type != DOUBLE:
-                writer.line(f"state[{slot + 1}] += {arguments[0]} * weight")
+                for index, term in enumerate(standard_sums.terms(call, arguments[0], writer.constant), slot + 1):
+                    writer.line(f"state[{index}] += {term} * weight")
                 return
             with writer.block(f"if {' and '.join(f'{writer.constant(math.isfinite)}({one})' for one in arguments)}:"):
                 for name, argument in zip("xy", arguments, strict=False):
@@ -151,6 +154,8 @@ class Accumulators:
         if call.function == "FIRST":
             decode = row_decoder([sql_type])
             return lambda state: state[slot] and decode(tail_of(state[slot]))[0]
+        if call.is_standard:
+            return self._standard_result(call, on_error)
         if sql_type == DOUBLE:
             finish, end = OF_DOUBLES[call.function][0], slot + len(_slot_types(call))
             empty = math.nan if call.function.startswith("CORR") else None
@@ -168,6 +173,20 @@ class Accumulators:
             return None
 
         return total
+
+    def _standard_result(self, call: Call, on_error: Callable[[str, None, None], None]) -> Callable[[Sequence[Any]], Any]:
+        slot, width, finish = self.slots[call], len(_slot_types(call)), partial(standard_sums.of_exact_values, call)
+        if call.arguments[0].type == DOUBLE:
+            finish = partial(standard_sums.of_doubles, call, OF_DOUBLES[call.function][0])
+
+        def result(state: Sequence[Any]) -> Any:
+            try:
+                return finish(state[slot : slot + width]) if state[slot] > 0 else None
+            except ArithmeticError as error:
+                on_error(f"Error computing aggregate {call.function}({call.arguments[0].name}): {error}", None, None)
+                return None
+
+        return result
 
 
 def least(one: bytes | None, other: bytes | None) -> bytes | None:

@@ -8,7 +8,7 @@ from typing import Any, Final, TypeAlias, final
 
 from odradek.base.java.calendar import DAY_MS
 from odradek.sql.adhoc.run import picker
-from odradek.sql.types.sql_types import DATE, Row
+from odradek.sql.types.sql_types import DATE, TIMESTAMP_TZ, TIMESTAMP_US, Row
 from odradek.sql.views.encoding import Change, batch_decoder, key_getter, order_encoder, pack, row_decoder, unpack
 from odradek.sql.views.operators.accumulators import Accumulators, Partial, least
 from odradek.sql.views.operators.base import PAGE_ROWS, Operator, Resources
@@ -148,8 +148,8 @@ class ExpiringAggregate(Aggregate):
         super().__init__(step, resources)
         assert step.retention is not None
         time, self._resources = step.retention.time, resources
-        self._unit_ms = DAY_MS if time.type == DATE else 1
-        self._span = step.retention.span_ms // self._unit_ms
+        self._unit_us = 1 if time.type in (TIMESTAMP_US, TIMESTAMP_TZ) else 1_000 * (DAY_MS if time.type == DATE else 1)
+        self._span = step.retention.span_ms * 1_000 // self._unit_us
         self._index = self._input.keys.index(time)
         self._encode_time = order_encoder([SortKey(time)], [time])
         self._encode_key = lambda key: self._encode_time((key[self._index],)) + pack(key)
@@ -172,7 +172,7 @@ class ExpiringAggregate(Aggregate):
                 newest = newest if time is None else max(newest, time)
         super().accept(side, current)
         # One record from the far future must not delete the current windows.
-        if self._advance(min(newest, self._resources.now_ms() // self._unit_ms) - self._span):
+        if self._advance(min(newest, self._resources.now_ms() * 1_000 // self._unit_us) - self._span):
             self._resources.broadcast(_HORIZONS, [self._horizon])
 
     def _advance(self, horizon: int) -> bool:

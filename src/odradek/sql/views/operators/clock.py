@@ -15,7 +15,7 @@ from odradek.sql.expressions.checker import type_of
 from odradek.sql.expressions.scope import Scope
 from odradek.sql.syntax.expressions import Comparison, Expression
 from odradek.sql.types.sql_types import BIGINT, BOOLEAN, BYTES, Row, SqlType
-from odradek.sql.views.clock_tests import is_clock
+from odradek.sql.views.clock_bounds import is_clock
 from odradek.sql.views.encoding import END, Change, consolidator, order_encoder, pack, row_decoder, tail_of, unpack, with_tail
 from odradek.sql.views.operators.base import PAGE_ROWS, Operator, Resources, cost_of
 from odradek.sql.views.plan import ClockStep
@@ -27,7 +27,7 @@ from odradek.sql.views.stages import scope_of, slots_of
 def _readings(now_ms: int) -> dict[str, int]:
     """The value of a clock function, by its type."""
     days, time_ms = divmod(now_ms, DAY_MS)
-    return {"TIMESTAMP": now_ms, "BIGINT": now_ms, "DATE": days, "INTEGER": days, "TIME": time_ms}
+    return {"TIMESTAMP": now_ms, "TIMESTAMP_TZ": now_ms * 1_000, "BIGINT": now_ms, "DATE": days, "INTEGER": days, "TIME": time_ms}
 
 
 @final
@@ -49,7 +49,8 @@ class ClockTest(Operator):
         scope = Scope(reading, functions, standard=True)
         self._compute_bound = compile_value(step.bound, scope)
         bound = Variable("BOUND", number=-1, type=type_of(step.bound, scope) or step.value.type)
-        self._test = compile_value(Comparison(step.operator, step.value, bound), scope_of(slots_of([step.value, bound]), functions))
+        pair = scope_of(slots_of([step.value, bound]), functions)
+        self._test = compile_value(Comparison(step.operator, step.value, bound), pair, self._problems.on_error)
         self._decode_bound = row_decoder([bound.type])
         saved = self._saved.synced().get(self._saved.prefix) or pack((0, None, self._rows.prefix, False))
         self.clock_ms, self._bound, self._floor, self._has_failed = row_decoder([BIGINT, bound.type, BYTES, BOOLEAN])(saved)

@@ -50,6 +50,7 @@ class Join(Operator):
         super().__init__(step)
         self._sides = _Side(step, 0, resources), _Side(step, 1, resources)
         self._problems = resources.problems
+        self._matches_nan = resources.functions.dialect.is_standard
         self._is_mark = step.join_kind == "MARK"
         self._has_one_condition = len(step.conditions) == 1
         self._compared = [(index, not operator.startswith("IS")) for index, operator in enumerate(step.comparisons)]
@@ -61,8 +62,8 @@ class Join(Operator):
         by_key: defaultdict[bytes, list[Any]] = defaultdict(list)
         for row, weight in own.consolidate(items):
             for index, rejects_null in self._compared:
-                # NULL and NaN never match, so such a row is not stored.
-                if (value := row[index]) != value or (value is None and rejects_null):
+                # A row that can never match is not stored.
+                if ((value := row[index]) != value and not self._matches_nan) or (value is None and rejects_null):
                     if own.is_preserved:
                         self._emit_preserved(side, row, weight, False)
                     break

@@ -256,6 +256,8 @@ class _NthValue(_Picking):
 
         def result(index: int) -> Any:
             number = rows[index][self.columns[1]] if self.call.function == "NTH_VALUE" else 1
+            if self.call.is_standard and number is not None and number < 1:
+                raise ValueError("The argument of NTH_VALUE must be greater than zero.")
             for part in frames(index)[::direction] if number is not None and number > 0 else ():
                 ranks = range(bisect_left(candidates, part.start), bisect_left(candidates, part.stop))[::direction]
                 if number <= len(ranks):
