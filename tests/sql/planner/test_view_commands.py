@@ -192,3 +192,15 @@ def test_a_replacement_keeps_the_key_although_it_has_a_shorter_one(engine, old):
 
     engine.run("INSERT INTO t VALUES (1, 'b')")
     assert engine.rows("X") == [(1, "b", 1)]
+
+
+def test_a_plain_view_keeps_its_columns_when_its_sources_gain_some(engine):
+    engine.run(f"""
+        CREATE VIEW p (a, b, c, d) AS SELECT * FROM v, t;
+        ALTER TABLE t ADD COLUMN added INT;
+        {REPLACE} v AS SELECT added, id, g FROM t;
+        CREATE MATERIALIZED VIEW x AS SELECT * FROM p;
+        INSERT INTO t VALUES (1, 'a', 7);
+    """)
+
+    assert engine.rows("X") == [(1, "a", 1, "a")]

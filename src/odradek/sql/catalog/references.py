@@ -7,10 +7,12 @@ from dataclasses import fields, replace
 from typing import Any, Final
 
 from odradek.sql.catalog.catalog import Catalog
+from odradek.sql.catalog.model import PSEUDO_NAMES, WINDOW_COLUMNS
 from odradek.sql.dialect import DIALECT_SETTING, Dialect
 from odradek.sql.errors import LimitExceeded, SqlError
-from odradek.sql.syntax.expressions import Node
-from odradek.sql.syntax.queries import Query, Select, SourceRef, Subquery, Union
+from odradek.sql.syntax.expressions import ColumnRef, Node
+from odradek.sql.syntax.parameters import nodes_of
+from odradek.sql.syntax.queries import Query, Select, SelectExpression, SourceRef, Subquery, Union, Window
 
 # Views that each read the previous one twice would double a query at every level.
 EXPANSIONS_MAX: Final = 250
@@ -43,7 +45,28 @@ def map_references(query: Query, change: Callable[[SourceRef], SourceRef | Subqu
 def pinned(reference: SourceRef, name: str, *, is_topic: bool = False) -> SourceRef:
     """Return a reference to exactly this name, which no CTE can hide. Its columns keep their qualifier."""
     alias = reference.alias or (None if reference.name == name else reference.name)
-    return SourceRef(name, alias, written=name if is_topic else "", schema="")
+    return SourceRef(name, alias, written=name if is_topic else "", schema="", columns=reference.columns)
+
+
+def star_columns(name: str, catalog: Catalog) -> tuple[str, ...]:
+    if (source := catalog.sources.get(name)) is None:
+        return tuple(one.name for one in catalog.plain_views[name].columns)
+    schema, bounds = source.schema, WINDOW_COLUMNS if source.window else ()
+    return tuple(one.name for one in (source.view.columns if source.view else (*schema.keys, *bounds, *schema.values, *schema.headers)))
+
+
+def _with_former_columns(query: Query, catalog: Catalog) -> Query:
+    """Hide the columns that the sources of a stored query have gained, which would change `*` or make a name ambiguous."""
+
+    def narrowed(reference: SourceRef) -> SourceRef | Subquery:
+        if not (reference.columns and catalog.noun(reference.name)) or reference.columns == star_columns(reference.name, catalog):
+            return reference
+        items = tuple(SelectExpression(ColumnRef(name)) for name in reference.columns)
+        return Subquery(Select(items, reference), reference.alias or reference.name)
+
+    # A subquery has no pseudocolumns, and a window needs ROWTIME.
+    needs_records = any(isinstance(one, Window) or (isinstance(one, ColumnRef) and one.name in PSEUDO_NAMES) for one in nodes_of(query))
+    return query if needs_records else map_references(query, narrowed)
 
 
 def plain_view_name(reference: SourceRef, catalog: Catalog, is_topic: Callable[[str], bool]) -> str | None:
@@ -71,6 +94,10 @@ def expand_views(query: Query, catalog: Catalog, dialect: Dialect, is_topic: Cal
             wanted = view.dialect.settings[DIALECT_SETTING]
             message = f"The view {name} is written in the {wanted} dialect, and a query cannot mix dialects."
             raise SqlError(message, reference.position, f"Run SET '{DIALECT_SETTING}' = '{wanted}'; first.")
-        return Subquery(map_references(view.query, expand), reference.alias or reference.name, position=reference.position)
+        return Subquery(
+            map_references(_with_former_columns(view.query, catalog), expand),
+            reference.alias or reference.name,
+            position=reference.position,
+        )
 
     return map_references(query, expand) if catalog.plain_views else query

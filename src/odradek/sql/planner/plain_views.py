@@ -29,13 +29,16 @@ def create_plain_view(statement: CreatePlainView, catalog: Catalog, facts: Facts
     columns = tuple(Column(column, parse_type(text), label=label) for column, text, label in facts.recorded[_COLUMNS])
     view = PlainView(name, query, columns, tuple(sorted(sources.topics)), facts.dialect)
     if (old := catalog.plain_views.get(name)) is not None:
-        if old.query == view.query and old.dialect.is_standard == view.dialect.is_standard:
+        is_same = old.query == view.query and old.dialect.is_standard == view.dialect.is_standard
+        # With OR REPLACE, `*` gets the columns that the sources have now.
+        if is_same and not facts.is_replay and (old.columns == columns or not statement.or_replace):
             message = f"View {backquoted(name)} is unchanged."
             return Command(catalog, identifier, message, message)
         if not statement.or_replace:
             raise SqlError(f"The view {name} already exists.", statement.position, "Use CREATE OR REPLACE VIEW.")
         catalog.check_acyclic(name, sources.names)
-        _check_dependents(old, view, catalog)
+        if not facts.is_replay:
+            _check_dependents(old, view, catalog)
     parents = {**catalog.parents, name: tuple(sorted(sources.names))}
     return Command(replace(catalog, plain_views={**catalog.plain_views, name: view}, parents=parents), identifier, f"Created view {name}")
 

@@ -8,7 +8,7 @@ from odradek.sql.adhoc.names import matching
 from odradek.sql.adhoc.sources import UnknownSource
 from odradek.sql.catalog.catalog import Catalog
 from odradek.sql.catalog.model import PSEUDO_NAMES, Source
-from odradek.sql.catalog.references import expand_views, map_references, pinned, plain_view_name
+from odradek.sql.catalog.references import expand_views, map_references, pinned, plain_view_name, star_columns
 from odradek.sql.planner.declarations import check_column_names
 from odradek.sql.planner.environment import Facts
 from odradek.sql.planner.source_rows import query_columns
@@ -55,7 +55,7 @@ class ViewSources:
                 return pinned(reference, source.topic, is_topic=True)
             name = source.name
         self.names.add(name)
-        return pinned(reference, name)
+        return replace(pinned(reference, name), columns=star_columns(name, self._catalog))
 
     def _resolve(self, reference: SourceRef) -> tuple[Source, bool]:
         """Return the source, and whether it is declared."""

@@ -76,6 +76,8 @@ class SourceRef(Node):
     written: str = ""
     # Empty in a stored query, where the name is exact and never means a CTE.
     schema: str | None = None
+    # In a stored query, what `*` stood for at its creation.
+    columns: tuple[str, ...] = field(default=(), compare=False, kw_only=True)
 
     @property
     def is_topic(self) -> bool:
