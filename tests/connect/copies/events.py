@@ -81,13 +81,13 @@ class Recorder:
         rows = {_identity(self._decode(one.key)[1]): one.value and self._event(one).row for one in records}
         return [row for row in rows.values() if row]
 
-    def shows_change_at(self, index):
-        """Whether a reader can see that more than a write happened before this event."""
+    def shows_change_at(self, index, alters_column):
+        """Whether a reader can see that more than a write happened before this event. A new schema does not show a swap or a TRUNCATE."""
         if not 0 < index < len(self.events):
             return False
         before, event = self.events[index - 1 : index + 1]
         is_new_snapshot = event.operation == "r"
-        return is_new_snapshot or event.operation == "t" or (before.operation != "t" and event.schemas != before.schemas)
+        return is_new_snapshot or event.operation == "t" or (alters_column and before.operation != "t" and event.schemas != before.schemas)
 
     def _event(self, record):
         (key_schema, key), (schema, value) = self._decode(record.key), self._decode(record.value)

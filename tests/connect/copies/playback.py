@@ -47,7 +47,7 @@ class Playback:
         self._copies, self._is_paused, self._declared = [], False, {}
         # What has happened, in the terms of tools/copy_differences.toml.
         self._facts = set() if history.has_repair else {"no repair"}
-        # For each change of rows that was not a captured write, the index of the next event.
+        # For each change of rows that was not a captured write, the index of the next event, and whether it altered a column.
         self._changes = []
         self._compacted = set()
 
@@ -137,7 +137,7 @@ class Playback:
         getattr(table, method)(rng)
         is_gone = not columns.keys() <= table.columns.keys()
         if is_gone or rows != comparable_rows(table.rows(), table.columns):
-            self._changes.append(len(self._recorder.events) + early_events)
+            self._changes.append((len(self._recorder.events) + early_events, method not in ("swap", "truncate")))
         is_retyped = any(table.columns.get(name, kind).sql != kind.sql for name, kind in columns.items())
         found = {"column gone": is_gone, "key gone": key != table.key, "type gone": is_retyped}
         self._facts |= {fact for fact, is_true in found.items() if is_true and self._copies}
@@ -191,7 +191,7 @@ class Playback:
             self._source.stop()
             self._table.delete(rng)
             self._table.write(rng, 3)
-            self._changes.append(len(self._recorder.events))
+            self._changes.append((len(self._recorder.events), False))
             (self._drop_slot if self._is_postgres else self._purge_binlog)()
             self._source.resume()
             self._await_source()
@@ -269,7 +269,7 @@ class Playback:
 
     def _compare(self, failure):
         recorder, verdicts = self._recorder, []
-        if not all(map(recorder.shows_change_at, self._changes)):
+        if not all(recorder.shows_change_at(*change) for change in self._changes):
             self._facts.add("change without events")
         oracle = Oracle(self._history, self._table.rows(), self._table.columns, self._facts)
 

@@ -45,6 +45,8 @@ class Copies:
         self.gaps: dict[str, Stamp] = {}
         # The versions that each topic ended with when this task started, by topic and table.
         self.previewed: defaultdict[tuple[str, str], Versions] = defaultdict(Versions)
+        # Whether a table version has appeared since the last audit.
+        self.has_new_version = False
         self._status = CopyStatus(database, ledger)
         self._is_prepared = False
         # Why the ledger cannot be used. Rows are then written without it.
@@ -124,6 +126,7 @@ class Copies:
                 seen.note_snapshot(row.change.stamp)
         seen.limit()
         self._ledger.note_versions(connection, target, seen, known)
+        self.has_new_version |= bool(known.periods) and not seen.periods.keys() <= known.periods.keys()
         snapshot = known.snapshot
         known.merge(seen)
         if known.snapshot is not None and known.snapshot != snapshot:
@@ -205,6 +208,7 @@ class Copies:
 
     def audit(self) -> None:
         """Update the differences of the targets that may have some."""
+        self.has_new_version = False
         with self._database.engine.connect() as connection:
             if not self.prepare(connection):
                 return

@@ -161,14 +161,16 @@ class DebeziumJdbcSink(SinkConnector[DebeziumSinkSettings]):
         self._assigned.update(partitions)
         if self._sink.copies is not None:
             self._sink.copies.on_assigned()
+            self._audit_due_s = 0.0
 
     async def on_revoked(self, partitions: Collection[TopicPartition]) -> None:
         self._assigned.difference_update(partitions)
         self._readers.clear()
 
     async def on_idle(self) -> None:
-        """Update the status."""
-        if (copies := self._sink.copies) is None or (started_s := time.monotonic()) < self._audit_due_s:
+        """Update the status. A migration does not wait for the pause between audits."""
+        copies, started_s = self._sink.copies, time.monotonic()
+        if copies is None or (started_s < self._audit_due_s and not copies.has_new_version):
             return
         failures = []
         try:
