@@ -16,7 +16,7 @@ from pyarrow import parquet
 from odradek.base.errors import InvalidInput, Misuse
 from odradek.client.files.input_record import InputRecord
 from odradek.client.frames.frame_records import BLOCK_BYTES_MAX, plain_batches, timestamps_ms
-from odradek.client.frames.json_rows import as_bytes, cell_texts, json_rows
+from odradek.client.frames.json_rows import as_bytes, cell_texts, json_headers, json_rows
 from odradek.records.record import Header
 from odradek.tables.layout import Layout
 from odradek.tables.record_columns import RAW_SCHEMA
@@ -38,7 +38,7 @@ def parquet_records(file: BinaryIO, name: str, on_note: Callable[[str], None]) -
             if is_export := _is_export(opened):
                 on_note(f"{name} is a topic export, so its keys, values, headers and timestamps are restored")
             for batch in plain_batches(_batches(opened), lambda text: on_note(f"{name}: {text}")):
-                yield from _exported(batch) if is_export else (InputRecord(row, is_frame_row=True) for row in json_rows(batch))
+                yield from _exported(batch) if is_export else _rows(batch)
     except (pa.ArrowException, OSError, Misuse) as error:
         raise InvalidInput(f"{name} cannot be read as Parquet: {error}") from error
 
@@ -61,6 +61,11 @@ def _batches(opened: parquet.ParquetFile) -> Iterator[pa.RecordBatch]:
         group = opened.metadata.row_group(index)
         count = max(1, min(_BATCH_ROWS_MAX, BLOCK_BYTES_MAX * group.num_rows // max(1, group.total_byte_size)))
         yield from opened.iter_batches(count, [index], use_threads=False)
+
+
+def _rows(batch: pa.RecordBatch) -> Iterator[InputRecord]:
+    headers = json_headers(batch.schema)
+    return (InputRecord(row, headers=headers, is_frame_row=True) for row in json_rows(batch))
 
 
 def _exported(batch: pa.RecordBatch) -> Iterator[InputRecord]:

@@ -16,7 +16,7 @@ try:
     import pyarrow as pa
     import pyarrow.compute as pc
 
-    from odradek.client.frames.json_rows import cell_texts, json_rows, plain_column
+    from odradek.client.frames.json_rows import cell_texts, json_headers, json_rows, plain_column
     from odradek.client.frames.pandas_frames import table_of, without_pandas_types
 except ImportError as error:
     raise ImportError(f"data frames need pyarrow: {install_command('tables')}") from error
@@ -76,7 +76,8 @@ def frame_blocks(
             rows = batch.to_pylist(maps_as_pydicts="strict")
             yield Block(rows if serializer is None else [serializer(topic, row) for row in rows], keys, times, None)
         else:
-            yield Block(json_rows(batch), keys, times, None)
+            shared = json_headers(batch.schema)
+            yield Block(json_rows(batch), keys, times, [shared] * len(batch) if shared else None)
 
 
 def _reader(frame: Any, on_note: Callable[[str], None]) -> pa.RecordBatchReader:

@@ -17,6 +17,8 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from odradek.base.errors import Misuse
+from odradek.records.record import Header
+from odradek.values.decimal_header import DECIMALS_HEADER, PRECISION
 from odradek.values.text import base64_text
 
 DOUBLE_DIGITS: Final = 15
@@ -30,6 +32,20 @@ Piece = Any
 def json_rows(batch: pa.RecordBatch) -> list[bytes]:
     """Return each row as a JSON object. Raises Misuse for a column type that has no JSON form."""
     return as_bytes(_joined(_members(zip(batch.schema.names, batch.columns, strict=True))))
+
+
+def json_headers(columns: pa.Schema) -> list[Header]:
+    """Return the headers that go with each of `json_rows`."""
+    scales = _decimal_scales(pa.struct(columns))
+    return [Header(DECIMALS_HEADER, json.dumps(scales, separators=(",", ":")).encode())] if scales else []
+
+
+def _decimal_scales(kind: pa.DataType) -> object:
+    if is_list(kind) or pa.types.is_dictionary(kind):
+        return _decimal_scales(kind.value_type)
+    if pa.types.is_struct(kind):
+        return {one.name: scales for one in kind if (scales := _decimal_scales(one.type)) is not None} or None
+    return max(0, kind.scale) if pa.types.is_decimal(kind) and kind.precision <= PRECISION else None
 
 
 def cell_texts(column: pa.Array) -> list[Any]:

@@ -19,7 +19,7 @@ def table_of(frame: Any, on_note: Callable[[str], None]) -> pa.Table:
 
 
 def without_pandas_types(batch: pa.RecordBatch) -> pa.RecordBatch:
-    """A period becomes text such as 2026-01, and a bin a struct of `left` and `right`. Both sort as they do in pandas."""
+    """A period becomes text such as 2026-01, and a bin a struct of `left` and `right`. The text of a bin would sort wrongly."""
     return pa.record_batch(list(map(_plain, batch.columns)), names=batch.schema.names)
 
 

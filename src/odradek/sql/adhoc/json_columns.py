@@ -11,7 +11,7 @@ from collections import Counter
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from dataclasses import dataclass, replace
-from decimal import Decimal
+from decimal import Context, Decimal, DecimalException, Inexact, InvalidOperation
 from functools import partial
 from typing import Annotated, Any, Final, final
 
@@ -32,6 +32,7 @@ from odradek.sql.types.sql_types import (
     SqlType,
     StructType,
 )
+from odradek.values.decimal_header import DECIMALS_HEADER, PRECISION
 from odradek.values.inference import FLOAT_NAMES, INT64_RANGE, Inference
 from odradek.values.model import FLOAT64, Type
 
@@ -47,6 +48,7 @@ INFERENCE: Final = Inference(
 # The type of whole numbers that exceed BIGINT, such as unsigned 64-bit ids. A DOUBLE would merge different ones.
 _WIDE_INTEGER: Final = DecimalType(38, 0)
 _WIDE_LIMIT: Final = 10**38
+_EXACT: Final = Context(PRECISION, traps=[Inexact, InvalidOperation])
 _FAST_TYPES: Final[dict[SqlType, Any]] = {
     BOOLEAN: bool,
     BIGINT: Annotated[int, msgspec.Meta(ge=INT64_RANGE.start, le=INT64_RANGE.stop - 1)],
@@ -125,6 +127,9 @@ def _shape(type_: Type, on_nested: OnUnknown) -> Shape:
             return Shape(BIGINT, _bigint, is_plain=True)
         case "float":
             return Shape(DOUBLE, _double, is_plain=True)
+        case "decimal" if DECIMALS_HEADER in type_.properties:
+            scale = type_.scale or 0
+            return Shape(DecimalType(PRECISION, scale), partial(_decimal, Decimal(1).scaleb(-scale)))
         case "decimal" if type_.precision is not None:
             return Shape(_WIDE_INTEGER, _wide_integer)
         case "list":
@@ -156,6 +161,13 @@ def _reported_text(on_other: Callable[[None], None], value: Any) -> Any:
     if type(value) is not str:
         on_other(None)
     return _text(value)
+
+
+def _decimal(unit: Decimal, value: Any) -> Any:
+    with suppress(DecimalException):
+        if type(value) in (str, int, float) and (number := Decimal(str(value))).is_finite():
+            return _EXACT.quantize(number, unit)
+    raise Misfit
 
 
 def _wide_integer(value: Any) -> Any:

@@ -23,6 +23,7 @@ from odradek.sql.adhoc.run import Run
 from odradek.sql.duck.storage import Storage, storage_of
 from odradek.sql.errors import LimitExceeded, SqlError
 from odradek.sql.types.sql_types import STRING
+from odradek.values.decimal_header import of_field, with_decimals
 from odradek.values.inference import values_by_key
 
 # The most nested fields in one column.
@@ -58,7 +59,9 @@ class JsonTopic:
         on_misfit: Callable[[str], None],
         *,
         is_standard: bool = False,
+        decimal_headers: Sequence[Any] = (),
     ) -> None:
+        self._decimal_headers = decimal_headers
         self._is_standard = is_standard
         self._topic = topic
         self._scan = scan
@@ -85,7 +88,8 @@ class JsonTopic:
                     raise LimitExceeded(message, hint="Declare it as a MAP or a STRING with CREATE STREAM.")
 
     def _inferred(self) -> list[JsonField]:
-        return fields_of({key: one.inferred() for key, one in self._tallies.items()}, set(self._reserved), self._nested_keys.append)
+        types = {key: with_decimals(one.inferred(), of_field(self._decimal_headers, key)) for key, one in self._tallies.items()}
+        return fields_of(types, set(self._reserved), self._nested_keys.append)
 
     def _adopt(self) -> bool:
         """Update the columns, and return whether they have changed."""

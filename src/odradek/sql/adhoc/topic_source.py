@@ -30,6 +30,7 @@ from odradek.sql.formats.registered_formats import FORMAT_NAMES, subject_of
 from odradek.sql.formats.spec import FormatSpec, format_spec
 from odradek.sql.types.schema import Column, Schema
 from odradek.sql.types.sql_types import BIGINT, BYTES, HEADERS_TYPE, INTEGER, STRING
+from odradek.values.decimal_header import DECIMALS_HEADER, parse_headers
 from odradek.values.inference import integer_format
 
 Decoder = Callable[[pa.RecordBatch], list[pa.Array]]
@@ -77,6 +78,7 @@ class TopicSource:
         self.is_provisional = False
         if self._value is None and 2 * len(objects := json_objects(values)) >= len(values):
             self.is_provisional = len(sample) < offset_count(topics.ranges(topic, Bounds())) or len(objects) < len(values)
+            decimals = (header.value for record in sample for header in record.headers if header.key == DECIMALS_HEADER)
             self._json = JsonTopic(
                 topic,
                 objects,
@@ -85,6 +87,7 @@ class TopicSource:
                 run,
                 self._on_misfit,
                 is_standard=formats.is_standard,
+                decimal_headers=parse_headers(decimals) if formats.is_standard else (),
             )
         self.update_columns()
 

@@ -1,0 +1,42 @@
+"""JSON has no decimal type, so the JSON rows of a frame with decimal columns name them in a header.
+
+Its value has the scale of each, such as `{"amount":2,"lines":{"net":4}}`. Lists do not add a level.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterable, Sequence
+from contextlib import suppress
+from typing import Any, Final
+
+from odradek.values.model import Field, Type
+
+DECIMALS_HEADER: Final = "__odradek.decimals"
+PRECISION: Final = 38
+
+
+def parse_headers(values: Iterable[bytes | None]) -> list[Any]:
+    """Anyone can write a header, so invalid ones are skipped."""
+    found = []
+    for value in filter(None, set(values)):
+        with suppress(ValueError, RecursionError):
+            found.append(json.loads(value))
+    return found
+
+
+def of_field(headers: Sequence[Any], name: str) -> list[Any]:
+    return [one[name] for one in headers if isinstance(one, dict) and name in one]
+
+
+def with_decimals(inferred: Type, headers: Sequence[Any]) -> Type:
+    """Replace the parts of a type that the parsed headers name. The largest scale wins."""
+    if not headers:
+        return inferred
+    if inferred.kind == "list":
+        return Type("list", parts=(with_decimals(inferred.item, headers),))
+    if inferred.kind == "struct":
+        fields = [Field(one.name, with_decimals(one.type, of_field(headers, one.name))) for one in inferred.fields]
+        return Type("struct", fields=fields, properties=inferred.properties)
+    scales = [one for one in headers if type(one) is int and 0 <= one <= PRECISION]
+    return Type("decimal", precision=PRECISION, scale=max(scales), properties={DECIMALS_HEADER: True}) if scales else inferred
