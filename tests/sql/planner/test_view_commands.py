@@ -154,6 +154,7 @@ def test_dependents_and_indexes_follow_a_rename_and_the_name_is_free_again(engin
     assert [engine.rows(name) for name in ("OLD", "V", "W", "X")] == [[(1, "a")], [], [(1, "a")], [("a",)]]
     assert (engine.catalog.dependents("OLD"), engine.catalog.indexes["I"].view) == (["P", "W"], "OLD")
     assert "FROM OLD AS V" in engine.catalog.sources["W"].statement
+    assert "OLD from topic V" in engine.catalog.materializing("W").plan.explain()
 
 
 def test_cascade_drops_all_dependents_and_only_the_topics_of_views(engine):

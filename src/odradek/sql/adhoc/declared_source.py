@@ -36,7 +36,7 @@ class StateScan(NamedTuple):
     """`open` runs on the event loop. It returns rows of keys, window bounds, values and ROWTIME, or None if no store has the table."""
 
     open: Callable[[], AsyncIterator[Batch] | None] = lambda: None
-    index: str | None = None
+    index_label: str | None = None
 
 
 @final
@@ -101,7 +101,7 @@ class DeclaredSource:
                 yield list(map(pick, batch))
 
         name = self._source.name
-        return Scan(f"read the view {name} by {scan.index}" if scan.index else f"scan the state of table {name}", produce)
+        return Scan(f"read the view {name} by {scan.index_label}" if scan.index_label else f"scan the state of table {name}", produce)
 
     def _reader(self, used: Sequence[int]) -> Callable[[ConsumerRecord], Row | None]:
         read = record_reader(self._source, self._formats, {self.columns[index].name for index in used})

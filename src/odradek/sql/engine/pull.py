@@ -169,7 +169,7 @@ class TablePulls:
             found = None
         if found is None and where is not None and source.view:
             found = self._index(query, source)
-        matches = found.contains if isinstance(found, IndexRead) else None
+        matches: Callable[[Row], bool] | None = found.contains if isinstance(found, IndexRead) else None
         if where is not None and not (found and found.is_exact):
             matches = compile_predicate(where, scope, self._on_error)
         if matches is not None:

@@ -13,6 +13,8 @@ from odradek.sql.planner.view_query import ViewQueryPlan
 from odradek.sql.syntax.formatting import format_query, format_statement
 from odradek.sql.syntax.queries import Query, SourceRef
 from odradek.sql.syntax.statements import RenameView
+from odradek.sql.views.plan import ReadStep, ViewPlan
+from odradek.sql.views.stored_plan import dump_plan, load_plan
 
 
 def rename_view(statement: RenameView, catalog: Catalog) -> Command:
@@ -61,6 +63,16 @@ class _Renaming:
 
         return map_references(query, follow)
 
+    def _steps(self, view: ViewPlan) -> ViewPlan:
+        """EXPLAIN shows the names of the sources. Earlier catalogs share the steps, so this changes a copy."""
+        if self.old not in view.sources:
+            return view
+        copy = load_plan(dump_plan(view))
+        for step in copy.steps:
+            if isinstance(step, ReadStep) and step.source.is_declared and step.source.name == self.old:
+                step.source = replace(step.source, definition=replace(step.source.definition, name=self.new))
+        return copy
+
     def _persistent(self, query: PersistentQuery) -> PersistentQuery:
         plan = query.plan
         if not isinstance(plan, ViewQueryPlan) or self.old not in (query.sink, *query.sources, *query.parents):
@@ -70,5 +82,5 @@ class _Renaming:
         assert info is not None
         info = replace(info, definition=format_query(statement.query), is_renamed=info.is_renamed or query.sink == self.old)
         sink = replace(plan.sink, name=statement.name, statement=text, view=info)
-        plan = replace(plan, sink=sink, statement=statement, source_names=self._names(plan.sources))
+        plan = replace(plan, view=self._steps(plan.view), sink=sink, statement=statement, source_names=self._names(plan.sources))
         return replace(query, statement=text, sources=plan.sources, sink=sink.name, plan=plan, parents=self._names(query.parents))

@@ -23,7 +23,7 @@ class ViewQueryPlan(QueryPlan):
     view: ViewPlan
     sink: Source
     partitions: int
-    # These two follow renames, unlike the names in `view`. The statement's names are pinned.
+    # These two follow renames, unlike the names in `root`. The statement's names are pinned.
     statement: CreateView
     source_names: tuple[str, ...]
     # The ids that its tables' topics and the command topic had at its creation.

@@ -133,7 +133,7 @@ class _Encoder:
         self._indexes: dict[int, int] = {}
 
     def encode(self, value: Any) -> Any:
-        cls = type(value)
+        cls: type = type(value)
         if value is None or cls in (bool, int, str):
             return value
         if cls in (float, bytes, Decimal):
