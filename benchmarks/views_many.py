@@ -35,7 +35,10 @@ class Cost(NamedTuple):
 def measure(broker: Broker, server_id: int, rate: int, seconds: int) -> Cost:
     """An update's amount is the time at which it was sent, so the views' maximum shows which updates they include."""
     waiting, delays = list[int](), list[int]()
-    with Producer(broker.address, {"linger.ms": 0}) as producer, Consumer(broker.address, {"isolation.level": "read_committed"}) as consumer:
+    with (
+        Producer(broker.address, {"linger.ms": 0}) as producer,
+        Consumer(broker.address, {"isolation.level": "read_committed"}) as consumer,
+    ):
         consumer.assign([TopicPartition("V0", 0)])
         start_s, start_cpu_s = time.monotonic(), working_cpu_s(server_id)
         for number in range(rate * seconds):

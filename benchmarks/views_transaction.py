@@ -58,7 +58,9 @@ def measure(row_count: int) -> str:
         sql.execute(SCRIPT)
         start_cpu_s, deadline_s = working_cpu_s(server.process.pid), time.monotonic() + TIMEOUT_S
         write_transaction(producer, row_count)
-        while not (found := list(sql.execute(f"SELECT id FROM balances WHERE id IN (0, {row_count - 1})"))) and time.monotonic() < deadline_s:
+        while (
+            not (found := list(sql.execute(f"SELECT id FROM balances WHERE id IN (0, {row_count - 1})"))) and time.monotonic() < deadline_s
+        ):
             time.sleep(0.5)
         cpu_s, memory_mib = working_cpu_s(server.process.pid) - start_cpu_s, peak_mib(server.process.pid)
         if len(found) != 2 or list(sql.execute("SELECT COUNT(*) FROM balances")) != [(row_count,)]:

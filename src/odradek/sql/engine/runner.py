@@ -275,7 +275,9 @@ class QueryRunner:
             await carry_over_progress(services.cluster, query.app, realignments)
         topology = query.app.topology()
         self.check_owner()
-        environment = Environment(is_paused=self._is_held, isolates_workers=self.has_thread)
+        environment = Environment(
+            is_paused=self._is_held, isolates_workers=self.has_thread, pacing=services.view_pacing if self.view else None
+        )
         if self.view is not None and not services.settings[QUERIES_FILE]:
             environment = replace(environment, confirm_assignment=partial(self._is_still_wanted, asyncio.get_running_loop()))
         if deployment.is_replacement:

@@ -47,8 +47,8 @@ from odradek.streams.processors.node import NodeContext
 from odradek.streams.records import RawRecord
 
 # The steps run when this much input has arrived, and before each commit.
-_BATCH_ITEMS: Final = 8_192
-_BATCH_BYTES: Final = 1 << 20
+_BATCH_ITEMS: Final = 32_768
+_BATCH_BYTES: Final = 2 << 20
 # This bounds the memory of a transaction if the commit interval is long.
 _RUNS_PER_COMMIT_MAX: Final = 4
 # The steps of a view with NOW() also run at this interval.

@@ -85,6 +85,8 @@ def build_view(
     values = Serde.of(pack, row_decoder(column.type for column in sink.schema.values), is_immutable=True)
     topology = Topology(application_id)
     topology.internal_topics[TOPIC] = partitions
+    if plan.transactions is None:
+        topology.bypassed_topics.add(topology.topic_name(TOPIC))
     topology.add_store(
         ViewStateSpec(name=_STATE, key_serde=BYTES, value_serde=BYTES, is_queryable=False, record_bytes_max=lambda: view.limits.state)
     )

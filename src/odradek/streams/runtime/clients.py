@@ -10,6 +10,7 @@ from typing import final
 from uuid import UUID
 
 from odradek.client import Admin, Connector, Consumer, PartitionAssignor, Producer, TokenSource
+from odradek.streams.runtime.commit_pacing import CommitPacing
 from odradek.streams.settings import CLIENT_ID, StreamsSettings
 
 
@@ -27,6 +28,8 @@ class Environment:
     is_paused: Callable[[], bool] = field(default=lambda: False)
     # Awaited after each assignment, before its tasks start. If it returns False, the worker stops.
     confirm_assignment: Callable[[], Awaitable[bool]] | None = None
+    # Adapts the commit interval, unless the application sets one.
+    pacing: CommitPacing | None = None
     # Whether each worker has its own thread, which then also calls `is_paused`.
     isolates_workers: bool = False
 

@@ -25,8 +25,10 @@ from odradek.streams.errors import FatalError
 from odradek.streams.runtime.changelog_reader import UNCOMMITTED_BYTES_MAX, ChangelogReader
 from odradek.streams.runtime.classic_membership import ClassicMembership
 from odradek.streams.runtime.clients import Clients
+from odradek.streams.runtime.commit_pacing import BACKLOG_DELAY_S
 from odradek.streams.runtime.error_handling import ErrorHandlers
 from odradek.streams.runtime.global_stores import GlobalStores
+from odradek.streams.runtime.handover import Handover, is_sender
 from odradek.streams.runtime.history_guard import HistoryGuard, WritesLost
 from odradek.streams.runtime.housekeeping import purge_repartition_topics, remove_unused_state
 from odradek.streams.runtime.idle_mode import IdleMode
@@ -54,6 +56,8 @@ _TURN_S: Final = 0.05
 _RECORDS_PER_TURN_MAX: Final = 2_000
 # The poll timeout while a task waits for something other than records.
 _SHORT_POLL_S: Final = 0.01
+# A smaller lag can be just the records that arrived during the last fetch or commit.
+_BACKLOG_OFFSETS: Final = 100
 _RETRY_S: Final = 0.1
 # A task whose batch takes this long ends the turn, and makes the worker cautious for `_SLOW_PERIOD_S`.
 _SLOW_BATCH_S: Final = 0.5
@@ -127,6 +131,10 @@ class Worker:
         self._failing: tuple[float, float] | None = None
         self._revocation: asyncio.Task[None] | None = None
         self._watermarks: WatermarkExchange | None = None
+        self._handover: Handover | None = None
+        self._pacing = clients.environment.pacing if settings.given.get("commit.interval.ms") is None else None
+        # How long to pause after this turn, and what ends that pause early.
+        self._rest_s, self._wakeup = 0.0, asyncio.Event()
         self._global_warnings: set[str] = set()
         self._tasks: TaskSet
         self._membership: Membership
@@ -158,6 +166,7 @@ class Worker:
     def stop(self) -> None:
         """Make `run` commit and return."""
         self._is_stopping = True
+        self._wakeup.set()
 
     def request_commit(self) -> None:
         """Commit at the end of the current turn, without waiting for `commit.interval.ms`."""
@@ -185,6 +194,8 @@ class Worker:
         self._tasks = TaskSet(self._factory, self._clients, self._directory, reader, self._membership, watch)
         self._history = HistoryGuard(self._clients, admin, self._membership, self._tasks)
         self._idle = IdleMode(self._settings, self._membership.consumer, self._clock)
+        if self.topology.bypassed_topics and self._settings.is_exactly_once:
+            self._handover = Handover(self.topology.bypassed_topics, self._tasks, admin, self._membership.consumer)
         stack.callback(self._tasks.close)
         stack.push_async_callback(self._cancel_revocation)
         if self._subtopologies:
@@ -304,6 +315,7 @@ class Worker:
             await self._process()
             if self._is_commit_due():
                 await self._commit()
+                await self._rest()
             elif self._watermarks is not None and (publishers := self._watermarks.due_publishers()):
                 await self._commit(None if self._settings.is_exactly_once else publishers)
         except (ClientError, PartitionCountUnknown) as error:
@@ -317,6 +329,14 @@ class Worker:
                 return False
             self._confirmed_rebalances = rebalances
         return True
+
+    async def _rest(self) -> None:
+        """Fetching each record as it arrives would cost as much as the commits that the pacing saves."""
+        rest_s, self._rest_s = self._rest_s, 0.0
+        if rest_s > 0:
+            with suppress(TimeoutError):
+                await asyncio.wait_for(self._wakeup.wait(), rest_s)
+            self._commit_due_s += rest_s
 
     async def _poll(self) -> None:
         tasks, start_s = self._tasks, self._clock()
@@ -353,12 +373,13 @@ class Worker:
         return max(timeout_s, 0.001)
 
     async def _process(self) -> None:
+        waiting = await self._handover.waiting_tasks() if self._handover else ()
         start_s, now_ms, lags = self._clock(), self._clients.environment.now_ms(), cache(self._membership.consumer.lag)
         count_max, largest = self._records_per_turn, 0
         self._is_busy = False
         # A join needs the event loop, and the guard cannot send heartbeats for a generation that the member has not seen.
         is_paused = self._clients.environment.is_paused() or (start_s < self._slow_until_s and self._membership.is_rebalancing)
-        self._ahead = ahead = () if is_paused or self._watermarks is None else self._watermarks.prepare_turn()
+        self._ahead = ahead = waiting if is_paused or self._watermarks is None else self._watermarks.prepare_turn()
         for task in list(self._tasks.running.values()):
             if is_paused:
                 self._tasks.limit_input(task)
@@ -366,6 +387,8 @@ class Worker:
             self._current, self._processing, batch_start_s = task, task, self._clock()
             count = task.process(0 if task.id in ahead else count_max, lambda partition: lags().get(partition), now_ms)
             task.punctuate()
+            if self._handover:
+                self._handover.deliver(task)
             self._tasks.limit_input(task)
             largest = max(largest, count)
             self._is_busy |= count > 0 and task.queues.count > 0
@@ -409,10 +432,16 @@ class Worker:
     # Commits
 
     def _is_commit_due(self) -> bool:
-        return self._clock() >= self._commit_due_s or any(
+        overdue_s = self._clock() - self._commit_due_s
+        is_postponed = self._pacing is not None and 0 <= overdue_s < BACKLOG_DELAY_S and not self._ahead and self._has_backlog()
+        return (overdue_s >= 0 and not is_postponed) or any(
             task.core.context.commit_requested or task.state.uncommitted_bytes > UNCOMMITTED_BYTES_MAX
             for task in self._tasks.running.values()
         )
+
+    def _has_backlog(self) -> bool:
+        lags, running = self._membership.consumer.lag(), self._tasks.running.values()
+        return any(task.queues.count or any(lags.get(one, 0) > _BACKLOG_OFFSETS for one in task.partitions) for task in running)
 
     async def _commit(self, only: list[RunningTask] | None = None, *, is_last: bool = False) -> bool:
         """Return False if only the offsets of an at-least-once commit were not accepted. The tasks can then continue.
@@ -424,9 +453,12 @@ class Worker:
             return False
         await self._tasks.check_tombstones(tasks)
         advance_time = partial(self._advance_time, self._membership.consumer.positions())
-        for task in tasks:
+        for task in sorted(tasks, key=is_sender, reverse=True) if self._handover else tasks:
             self._current = task
             await task.flush(advance_time)
+            if self._handover:
+                self._handover.deliver(task)
+        may_rest = self._pacing is not None and self._is_last_stage(tasks)
         await self._writer.choose_timeout(is_long=any(task.core.has_long_flush for task in tasks))
         for task in tasks:
             self._current = task
@@ -453,6 +485,10 @@ class Worker:
                 return False
             self._writer.has_written, self._failing = False, None
             self.counters.commits += 1
+            if self._pacing and may_rest and not self._has_backlog():
+                self._rest_s = (
+                    self._pacing.interval_s(self._clients.name, start_s, self._clock()) - self._settings.commit_interval_ms / 1_000
+                )
         for task in tasks:
             task.on_committed(offsets)
         await self._history.extend_histories(tasks, is_last=is_last)
@@ -461,6 +497,12 @@ class Worker:
         self.counters.commit_s += self._clock() - start_s
         await self._refresh_partition_counts()
         return True
+
+    def _is_last_stage(self, tasks: Collection[RunningTask]) -> bool:
+        """Whether the output is small, and leaves no work for the next commit."""
+        outputs = [task.core.context.output for task in tasks]
+        internal = {topic for one in self._subtopologies for topic in one.repartition_sources}
+        return sum(map(len, outputs)) < _RECORDS_PER_TURN_MAX and not any(record[0] in internal for one in outputs for record in one)
 
     def _advance_time(self, positions: dict[TopicPartition, int], task: RunningTask) -> None:
         if self._watermarks is not None and not self._clients.environment.is_paused():
