@@ -48,6 +48,14 @@ def test_a_condition_on_now_selects_the_rows_that_postgres_selects(oracle, zone,
     assert "can fall" not in view.plan.explain()
 
 
+def test_a_discrete_percentile_rounds_as_in_postgres(oracle):
+    query = "SELECT percentile_disc(0.28) WITHIN GROUP (ORDER BY id) FROM "
+    view = RunningView(f"{query} s", functions=standard())
+    for number in range(1, 26):
+        view.send("s", number, {})
+    assert view.rows() == oracle.execute(f"{query} generate_series(1, 25) id").fetchall()
+
+
 def test_the_scale_of_a_sum_follows_the_remaining_values():
     view = RunningView("SELECT sum(t::numeric)::text, sum(DISTINCT t::numeric) = 1 FROM a", functions=standard())
     view.send("a", 1, {"T": "1.000"})

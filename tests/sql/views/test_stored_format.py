@@ -20,6 +20,11 @@ from tests.sql.views.test_operators import QUERIES, VALUES
 
 RECORDED = Path(__file__).with_name("stored_format_1.json")
 WINDOWED = "SELECT k, WINDOWSTART, COUNT(*) FROM s WINDOW HOPPING (SIZE 2 HOURS, ADVANCE BY 1 HOUR, RETENTION 1 DAY) GROUP BY k"
+ORDERED = [
+    "SELECT id, SUM(d) OVER w, RANK() OVER w, LAG(t) OVER w, FIRST_VALUE(t) OVER w FROM a WINDOW w AS (PARTITION BY k ORDER BY id)",
+    "SELECT k, MEDIAN(x), STRING_AGG(t, ',' ORDER BY id) FROM s WINDOW SESSION (1 HOUR) GROUP BY k",
+    "SELECT id FROM a WHERE x > UNIX_TIMESTAMP() - 1800000000000",
+]
 
 
 def stored_by(query):
@@ -70,4 +75,4 @@ def test_large_integers_and_invalid_text_are_stored_exactly():
 
 
 if __name__ == "__main__":
-    RECORDED.write_text(json.dumps({query: stored_by(query) for query in [*QUERIES, WINDOWED]}, indent=1) + "\n")
+    RECORDED.write_text(json.dumps({query: stored_by(query) for query in [*QUERIES, WINDOWED, *ORDERED]}, indent=1) + "\n")

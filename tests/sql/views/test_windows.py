@@ -124,6 +124,13 @@ def test_a_collection_beyond_the_limit_affects_only_its_group_and_recovers(monke
     assert "recomputes its group; limit: 200 values" in view.plan.explain()
 
 
+def test_a_discrete_percentile_has_no_rounding_error():
+    view = RunningView("SELECT QUANTILE_DISC(id, 0.28) FROM s")
+    for number in range(1, 26):
+        view.send("s", number, {})
+    assert view.rows() == [(7,)]
+
+
 def test_a_late_record_merges_two_sessions():
     view = RunningView("SELECT k, WINDOWSTART, WINDOWEND, COUNT(*) FROM s WINDOW SESSION (10 SECONDS) GROUP BY k")
     for time_ms in (0, 20_000, 30_001):

@@ -150,8 +150,10 @@ class Circuit:
             return
         for number, key, version in self._gate.take() if self._gate and self._is_idle() else ():
             self._exchange.inboxes[number][0].append((key, version))
+        # A view of whole transactions must also have one time in all its steps.
+        may_tick = self._gate is None or self._is_idle()
         for step, scheduler in self._schedulers.items():
-            if step.uses_clock and scheduler.is_idle:
+            if step.uses_clock and may_tick and scheduler.is_idle:
                 scheduler.operator.advance_clock(self._context.timestamp)
             scheduler.run(self._exchange.inboxes.pop(step.number, {}))
             if changes := scheduler.operator.output:

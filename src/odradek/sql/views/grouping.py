@@ -131,7 +131,8 @@ def _percentile(rows: Rows, call: AnalyticCall) -> tuple[Variable, Call]:
     if is_container(value.type):
         raise unsupported(f"{call.name} of a value of type {value.type}", "Use one of its fields or elements.", call.position)
     function, order = "PERCENTILE_DISC" if is_discrete else "PERCENTILE_CONT", rows.sort_keys([OrderItem(value, key.descending)])
-    return rows.algebra.variable_for(call, value.type), Call(function, (value,), tuple(order), call.distinct, fraction)
+    result = rows.algebra.variable_for(call, value.type)
+    return result, Call(function, (value,), tuple(order), call.distinct, fraction, is_standard=rows.algebra.is_standard)
 
 
 def after_outer_join(result: Variable, call: Call) -> Expression:

@@ -95,7 +95,7 @@ def _call(rows: Rows, call: AnalyticCall, frame: Frame) -> tuple[Variable, Windo
     elif name in ("NTILE", "PERCENT_RANK", "CUME_DIST"):
         result_type, frame = algebra.small_integer if name == "NTILE" else DOUBLE, _PARTITION
     elif name in ("LAG", "LEAD"):
-        value, offset, default = [*arguments, *(bigint(1), NULL)[len(arguments) - 1 :]]
+        value, offset, default = arguments + [bigint(1), NULL][len(arguments) - 1 :]
         result_type = unified_type(algebra.type(value), algebra.type(default), algebra.functions) or algebra.type(value)
         arguments = [algebra.converted(value, result_type), algebra.converted(default, result_type)]
         if (constant := _constant(rows, offset)) is None:

@@ -44,7 +44,7 @@ class ClockTest(Operator):
 
         def reading(node: Expression) -> tuple[int, SqlType] | None:
             sql_type = type_of(node, scope_of({}, functions)) if is_clock(node) else None
-            return sql_type and (list(_readings(0)).index(sql_type.base), sql_type)
+            return None if sql_type is None else (list(_readings(0)).index(sql_type.base), sql_type)
 
         scope = Scope(reading, functions, standard=True)
         self._compute_bound = compile_value(step.bound, scope)

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from decimal import Decimal
 from itertools import chain, repeat
 from typing import Any, final
 
@@ -63,7 +64,9 @@ def percentile(call: Call, count: int, value_at: Callable[[int], Any]) -> Any:
     """`value_at` returns a value by its rank, from 0."""
     fraction = float(call.constant or 0)
     if call.function == "PERCENTILE_DISC":
-        return value_at(max(math.ceil(count * fraction) - 1, 0))
+        # PostgreSQL multiplies floats, for which 7% of 100 is more than 7.
+        needed = math.ceil(count * fraction) if call.is_standard else math.ceil(count * Decimal(repr(fraction)))
+        return value_at(max(needed - 1, 0))
     rank, share = divmod((count - 1) * fraction, 1)
     low = value_at(int(rank))
     if not share or (high := value_at(int(rank) + 1)) == low:
@@ -148,7 +151,7 @@ class Collection(OrderedValues):
 
     def result(self, summary: bytes | None) -> Any:
         size, prefix = unpack(summary) if summary else (0, b"")
-        if size > self._call.constant:
+        if size > (self._call.constant or 0):
             self._problems.count(OVER_LIMIT, self._problems.weight)
             return None
         self.cost += size

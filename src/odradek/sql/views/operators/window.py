@@ -22,7 +22,7 @@ from odradek.sql.views.plan import WindowStep
 from odradek.sql.views.problems import OVER_LIMIT
 from odradek.streams.stores.backend import iterate
 
-# A segment starts with this many rows on each side of a mark, and doubles as needed.
+# A segment starts with this many rows before a mark and a few times as many after it, and doubles as needed.
 MARGIN_ROWS: Final = 4
 # The value of an entry that has no results yet.
 _NEW: Final = pack((None, None, None))
@@ -68,6 +68,7 @@ class Window(Operator):
         self._key_of, self._order = key_getter(rows.keys), order_encoder(step.order, rows.columns)
         self._functions = [implementation(one)(one, step, resources.functions) for one in step.calls]
         self._running = [one for one in self._functions if isinstance(one, Running)]
+        self._scan, self._last_partition = self._entries.synced().scan, b""
         self._sweep: Iterator[int] | None = None
         # The sweep's next key, which is empty between two changes; its last mark; and the size of the rows between them.
         self._next, self._changed, self._distance = b"", b"", 0
@@ -126,12 +127,13 @@ class Window(Operator):
 
     def _visit_marks(self) -> Iterator[int]:
         """Yield the cost of each piece of work. A new sweep can continue from the cursor at any of these points."""
+        self._entries.synced()
         self._later_marks = iterate(self._marks.synced(), self._marks.prefix, self._marks.prefix + END)
         self._read_mark()
         while self._next or self._marked_key != END:
             if not self._next:
                 self._changed, self._distance = self._marked_key, 0
-            partition, count = self._entries.prefix + pack(self._key_of(self._decode(row_of(self._changed)))), MARGIN_ROWS
+            partition, count = self._entries.prefix + pack(self._key_of(self._decode(row_of(self._changed)))), 4 * MARGIN_ROWS
             yield from self._recompute(partition, count)
             while self._next:
                 yield from self._recompute(partition, count := min(8 * count, PAGE_ROWS))
@@ -163,7 +165,11 @@ class Window(Operator):
 
     def _load(self, partition: bytes, count: int) -> tuple[_Neighbors, Segment, int]:
         """Read enough rows to recompute up to the cursor. Also return the index of the first row that needs it."""
-        near, step_max = _Neighbors(self._entries.synced().scan, partition, self._next or self._changed), self._limit // 2 + 1
+        if partition == self._last_partition:
+            # The writes to other partitions can wait for one batch.
+            self._entries.synced()
+        self._last_partition = partition
+        near, step_max = _Neighbors(self._scan, partition, self._next or self._changed), self._limit // 2 + 1
         near.read_earlier(MARGIN_ROWS)
         near.read_later(count)
         while True:
