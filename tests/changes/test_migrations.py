@@ -264,3 +264,18 @@ def test_a_lagging_task_notices_the_version_that_another_task_has_seen(url_of, m
         return notices
 
     assert asyncio.run(run()) == [False, False, True]
+
+
+def test_a_migration_is_reported_during_the_pause_between_audits(url_of, monkeypatch):
+    monkeypatch.setattr(debezium_sink, "AUDIT_PAUSE_S_MIN", 600)
+    copy, history = Jdbc(url_of("sqlite")), History(v=TEXT).write(1, "01")
+    history.columns["v"] = INT
+
+    async def run():
+        sink = await copy.opened()
+        for record in history.write(2, 2).take():
+            await sink.write([copy.converted(record)])
+        await sink.close()
+        return sink.notice
+
+    assert "v was retyped" in asyncio.run(run())
