@@ -6,6 +6,7 @@ import base64
 import datetime
 from collections.abc import Callable, Collection, Sequence
 from decimal import Decimal
+from functools import partial
 from typing import Any, Final, TypeAlias
 
 import msgspec
@@ -14,7 +15,7 @@ from odradek.sql.formats.json_coercion import coercion
 from odradek.sql.formats.scalars import fit_decimal
 from odradek.sql.formats.standard_values import from_text, to_text
 from odradek.sql.functions.standard.intervals import parts, span
-from odradek.sql.functions.standard.timestamps import as_datetime, in_zone
+from odradek.sql.functions.standard.timestamps import as_datetime, in_zone, timestamp_text
 from odradek.sql.results import Tombstone
 from odradek.sql.types.schema import Column
 from odradek.sql.types.sql_types import (
@@ -131,18 +132,18 @@ _TO_PYTHON: Final[dict[str, Convert]] = {
 }
 
 
-def _converter(sql_type: SqlType, by_base: dict[str, Convert]) -> Convert | None:
-    """Return a function that accepts NULL, or None if values stay as they are."""
-    convert: Convert | None = by_base.get(sql_type.base)
+def _converter(sql_type: SqlType, by_base: dict[str, Convert], instants: Convert | None = None) -> Convert | None:
+    """Return a function that accepts NULL, or None if values stay as they are. `instants` converts each TIMESTAMP_TZ."""
+    convert: Convert | None = instants if instants and sql_type == TIMESTAMP_TZ else by_base.get(sql_type.base)
     if by_base is _INSERTED and isinstance(sql_type, DecimalType):
         convert = lambda value: fit_decimal(Decimal(_not_boolean(value)), sql_type)  # noqa: E731
-    elif isinstance(sql_type, ArrayType) and (item := _converter(sql_type.item, by_base)):
+    elif isinstance(sql_type, ArrayType) and (item := _converter(sql_type.item, by_base, instants)):
         convert = lambda values: [item(one) for one in _exactly(list)(values)]  # noqa: E731
     elif isinstance(sql_type, MapType):
-        key, value = _key_converter(sql_type.key, by_base), _converter(sql_type.value, by_base) or (lambda one: one)
+        key, value = _key_converter(sql_type.key, by_base), _converter(sql_type.value, by_base, instants) or (lambda one: one)
         convert = lambda values: {key(name): value(one) for name, one in _exactly(dict)(values).items()}  # noqa: E731
     elif isinstance(sql_type, StructType):
-        fields = {field.name: _converter(field.type, by_base) or (lambda one: one) for field in sql_type.fields}
+        fields = {field.name: _converter(field.type, by_base, instants) or (lambda one: one) for field in sql_type.fields}
         convert = lambda values: {name: each(field_of(_exactly(dict)(values), name)) for name, each in fields.items()}  # noqa: E731
         if by_base is _INSERTED:
             convert = _with_known_fields(convert, fields)
@@ -173,8 +174,10 @@ def field_of(values: dict[str, Any], name: str) -> Any:
     return values[name] if name in values else next((value for key, value in values.items() if key.upper() == name), None)
 
 
-def _row_converter(columns: Sequence[Column], by_base: dict[str, Convert]) -> Callable[[Sequence[Any]], Row]:
-    converters = [(index, convert) for index, column in enumerate(columns) if (convert := _converter(column.type, by_base))]
+def _row_converter(
+    columns: Sequence[Column], by_base: dict[str, Convert], instants: Convert | None = None
+) -> Callable[[Sequence[Any]], Row]:
+    converters = [(index, convert) for index, column in enumerate(columns) if (convert := _converter(column.type, by_base, instants))]
 
     def convert_row(row: Sequence[Any]) -> Row:
         values = list(row)
@@ -185,17 +188,17 @@ def _row_converter(columns: Sequence[Column], by_base: dict[str, Convert]) -> Ca
     return convert_row
 
 
-def row_to_json(columns: Sequence[Column]) -> Callable[[Sequence[Any]], Row]:
-    return _row_converter(columns, _TO_JSON)
+def row_to_json(columns: Sequence[Column], zone: datetime.tzinfo = datetime.UTC) -> Callable[[Sequence[Any]], Row]:
+    return _row_converter(columns, _TO_JSON, _or_number(partial(timestamp_text, zone=zone, is_iso=True)))
 
 
 def row_from_json(columns: Sequence[Column]) -> Callable[[Sequence[Any]], Row]:
     return _row_converter(columns, _FROM_JSON)
 
 
-def row_to_python(columns: Sequence[Column]) -> Callable[[Sequence[Any]], Row]:
-    """Times become `date`, `time` and `datetime` objects. A `datetime` is in UTC. An interval with months stays text."""
-    return _row_converter(columns, _TO_PYTHON)
+def row_to_python(columns: Sequence[Column], zone: datetime.tzinfo = datetime.UTC) -> Callable[[Sequence[Any]], Row]:
+    """Times become `date`, `time` and `datetime` objects. Only a `timestamptz` has a zone. An interval with months stays text."""
+    return _row_converter(columns, _TO_PYTHON, _or_number(partial(in_zone, zone=zone)))
 
 
 def value_from_json(sql_type: SqlType) -> Convert:

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any, Final, Self, final
 
+from odradek.sql.dialect import KSQLDB
 from odradek.sql.errors import SqlError
 from odradek.sql.types.schema import Column
 from odradek.sql.types.sql_types import Row
@@ -44,6 +45,7 @@ class Rows:
         warnings: list[str] | None = None,
     ) -> None:
         self.columns = tuple(columns)
+        self.dialect = KSQLDB
         self.query_id = query_id
         self.is_push = is_push
         self.warnings = [] if warnings is None else warnings
@@ -88,6 +90,21 @@ class Rows:
         except BaseException:
             await self.close()
             raise
+
+    @property
+    def shown_columns(self) -> tuple[Column, ...]:
+        """The columns under their dialect's names. JSON objects and data frames need unique ones, so a repeated name gets a suffix."""
+        if not self.dialect.is_standard:
+            return self.columns
+        labels = {column.standard_name for column in self.columns}
+        shown: dict[str, Column] = {}
+        for column in self.columns:
+            name, suffix = column.standard_name, 0
+            while name in shown or (suffix and name in labels):
+                suffix += 1
+                name = f"{column.standard_name}_{suffix}"
+            shown[name] = replace(column, name=name)
+        return tuple(shown.values())
 
     def take_warnings(self) -> list[str]:
         """Return the warnings that were added since the last call."""

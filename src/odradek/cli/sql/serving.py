@@ -72,7 +72,8 @@ async def _serve(settings: SqlSettings, options: ServerOptions, on_serving: Call
         tune_garbage_collector()
         stopped = asyncio.ensure_future(stopped_by_signal())
         await asyncio.sleep(0)
-        postgres = "" if server.postgres_port is None else f"   PostgreSQL port: {server.postgres_port}"
+        host, port = urlsplit(server.url).netloc.rpartition(":")[0], server.postgres_port
+        postgres = "" if port is None else f"   PostgreSQL port: {port} (psql postgresql://{host}:{port}/standard)"
         if on_serving is not None:
             on_serving(server.url + postgres)
         else:

@@ -33,6 +33,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     script.add_argument("-f", "--file", type=Path, metavar="FILE", help="run this file and exit")
     parser.add_argument("-o", "--output", choices=("table", "json"), default="table", type=str.lower, help="json prints a line per row")
     parser.add_argument("-d", "--define", type=assignment, action="append", default=[], metavar="NAME=VALUE", help="the value of ${NAME}")
+    parser.add_argument("--dialect", choices=("standard", "ksqldb"), help="standard follows PostgreSQL; default: ksqldb")
+    parser.add_argument("--time-zone", metavar="ZONE", help="of the standard dialect; default: UTC")
     parser.add_argument("--server", metavar="URL", help=f"default: the context's, else {SERVER_DEFAULT}")
     parser.add_argument("-u", "--user", metavar="NAME", help="authenticate to the server; prompts for the password")
     parser.add_argument("--tls-ca", metavar="FILE", help="the CAs of the server (PEM)")
@@ -80,6 +82,7 @@ def _connect(options: argparse.Namespace, *, is_interactive: bool) -> tuple[Conn
     from odradek.sql.client.remote import ServerUnreachable
 
     from_file, services, saved = read_settings(options.config), ContextServices(options), options.context_settings
+    from_file |= {name: value for name, value in (("ksql.dialect", options.dialect), ("ksql.timezone", options.time_zone)) if value}
     is_other_address = options.is_cluster_given and options.bootstrap != saved.get(BOOTSTRAP_SERVERS)
     wants_engine = options.local or is_other_address or bool(engine_flags(options)) or BOOTSTRAP_SERVERS in from_file
     if options.server is not None and wants_engine:

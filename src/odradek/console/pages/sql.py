@@ -24,6 +24,7 @@ from odradek.console.http.streaming import Event
 from odradek.console.pages.sql_secrets import check_sources, connector_secrets
 from odradek.console.redaction import hiding, redacted_json
 from odradek.console.view.formats import counted
+from odradek.sql.dialect import DIALECT_SETTING, TIME_ZONE_SETTING, Dialect
 from odradek.sql.syntax import statements as syntax
 from odradek.sql.syntax.parser import parse
 
@@ -84,8 +85,11 @@ def _script(page: Page) -> tuple[list[syntax.Statement], dict[str, str]]:
     if len(text) > SCRIPT_CHARACTERS_MAX:
         raise Failure(f"The script is longer than {SCRIPT_CHARACTERS_MAX:,} characters", "Run it with the command line.", status=413)
     properties = {"auto.offset.reset": "earliest"} if page.form.flag("earliest") else {}
+    # ksqlDB does not have these properties, so the form's defaults send neither.
+    chosen = {DIALECT_SETTING: page.form.text("dialect"), TIME_ZONE_SETTING: page.form.text("zone")}
+    properties |= {name: value for name, value in chosen.items() if value}
     statements: list[syntax.Statement] = []
-    for one in parse(text):
+    for one in parse(text, dialect=Dialect.of(properties)):
         if isinstance(one, syntax.SetProperty):
             if statements:
                 raise Failure("SET and UNSET must come first", "They apply to the whole script.")

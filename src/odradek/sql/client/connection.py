@@ -9,6 +9,7 @@ from odradek.base.errors import Misuse
 from odradek.base.install_hint import import_hint
 from odradek.config.value_text import given_text
 from odradek.sql.client.result import Result
+from odradek.sql.dialect import DIALECT_SETTING, TIME_ZONE_SETTING
 from odradek.sql.errors import SqlError
 from odradek.sql.syntax.tokens import split_statements
 
@@ -21,6 +22,9 @@ class Backend(Protocol):
     @property
     def variables(self) -> dict[str, str]: ...
 
+    @property
+    def is_standard(self) -> bool: ...
+
     def execute(self, text: str) -> Result: ...
 
     def close(self) -> None: ...
@@ -31,6 +35,8 @@ def connect(
     *,
     bootstrap: str | None = None,
     settings: Mapping[str, object] | None = None,
+    dialect: str | None = None,
+    time_zone: str | None = None,
     user: tuple[str, str] | None = None,
     token: str | None = None,
     tls_ca: str | None = None,
@@ -41,20 +47,24 @@ def connect(
     With a server, `settings` are the session's properties, and `user` (name and password), `token` and `tls_ca` secure the connection.
     Otherwise they are the engine's settings. It then runs a persistent query only when a query needs its results, or always with
     `run_all_queries`, and never while a server runs it.
+
+    With `dialect="standard"`, a query gives PostgreSQL's result or an error, and `time_zone` is the session's zone.
     """
+    chosen = {DIALECT_SETTING: dialect, TIME_ZONE_SETTING: time_zone}
+    settings = {**(settings or {}), **{name: value for name, value in chosen.items() if value is not None}}
     if server is not None:
         from odradek.sql.client.remote import Remote
 
         if bootstrap is not None or run_all_queries:
             raise Misuse("bootstrap and run_all_queries apply only without a server")
-        properties = {name: given_text(name, value) for name, value in (settings or {}).items()}
+        properties = {name: given_text(name, value) for name, value in settings.items()}
         return Connection(Remote(server, properties, user=user, token=token, tls_ca=tls_ca))
     with import_hint("the SQL engine", "sql"):
         from odradek.sql.client.embedded import Embedded
 
     if (user, token, tls_ca) != (None, None, None):
         raise Misuse("user, token and tls_ca apply only to a server; put Kafka's security settings in `settings`")
-    return Connection(Embedded({**(settings or {}), **({"bootstrap.servers": bootstrap} if bootstrap else {})}, runs_all=run_all_queries))
+    return Connection(Embedded({**settings, **({"bootstrap.servers": bootstrap} if bootstrap else {})}, runs_all=run_all_queries))
 
 
 @final
@@ -66,7 +76,7 @@ class Connection:
 
     def execute(self, sql: str) -> Result:
         """Run statements in order, and return the result of the last one. Raises SqlError at the first that fails."""
-        if not (pieces := split_statements(sql)):
+        if not (pieces := split_statements(sql, is_standard=self.backend.is_standard)):
             raise SqlError("There is no statement to run.")
         *earlier, last = pieces
         for piece in earlier:

@@ -60,6 +60,10 @@ class Embedded:
     def variables(self) -> dict[str, str]:
         return self._session.variables
 
+    @property
+    def is_standard(self) -> bool:
+        return self._session.settings.dialect.is_standard
+
     def execute(self, text: str) -> Result:
         outcome = self._run(self._execute(text))
         if (failure := self._engine.services.failure) is not None:
@@ -75,13 +79,14 @@ class Embedded:
         self._open.add(outcome)
         batches = self._batches(outcome)
         return Result(
-            outcome.columns,
+            outcome.shown_columns,
             batches,
             close=close,
             warnings=outcome.warnings,
             is_push=outcome.is_push,
             is_text=outcome.is_text,
             use_arrow=outcome.use_arrow,
+            zone=outcome.dialect.zone,
         )
 
     async def _execute(self, text: str) -> Rows | Answer:

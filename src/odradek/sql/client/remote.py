@@ -5,6 +5,7 @@ from __future__ import annotations
 import base64
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import closing, contextmanager
+from datetime import tzinfo
 from http.client import HTTPConnection, HTTPException, HTTPResponse, HTTPSConnection, IncompleteRead
 from importlib.util import find_spec
 from itertools import chain
@@ -17,6 +18,7 @@ import msgspec
 from odradek.net.renewing_tls import trusting_context
 from odradek.sql.answers import answer_of
 from odradek.sql.client.result import Result
+from odradek.sql.dialect import Dialect, zone_named
 from odradek.sql.errors import Position, SqlError
 from odradek.sql.json_values import decode, encode, row_from_json
 from odradek.sql.results import ARROW_BATCHES, EARLY_PROGRESS, FEATURES_HEADER, Answer, Tombstone
@@ -67,6 +69,10 @@ class Remote:
     @property
     def _port(self) -> int:
         return self._address.port or (443 if self._address.scheme == "https" else 80)
+
+    @property
+    def is_standard(self) -> bool:
+        return Dialect.of(self._properties).is_standard
 
     def close(self) -> None:
         """There is nothing to release."""
@@ -154,10 +160,13 @@ class Remote:
             raise
         assert isinstance(declared, CreateSource)
         columns = [Column(one.name, one.type) for one in declared.columns]
+        zone = zone_named(header.get("timeZone", "UTC"))
         if header.get("encoding") == ARROW_BATCHES:
-            return _arrow_result(columns, chain(rest, chain.from_iterable(elements)), connection.close, warnings)
+            return _arrow_result(columns, chain(rest, chain.from_iterable(elements)), connection.close, warnings, zone)
         is_push = any(token.text.upper() == "EMIT" for token in scan(text))
-        return Result(columns, _rows(columns, chain([rest], elements)), close=connection.close, warnings=warnings, is_push=is_push)
+        return Result(
+            columns, _rows(columns, chain([rest], elements)), close=connection.close, warnings=warnings, is_push=is_push, zone=zone
+        )
 
     def _lines(self, response: HTTPResponse) -> Iterator[list[bytes]]:
         pending: list[bytes] = []
@@ -197,7 +206,7 @@ def _rows(columns: list[Column], elements: Iterator[list[Any]]) -> Iterator[list
         yield [convert(Tombstone(row["columns"]) if row.get("tombstone") else row["columns"]) for one in batch if (row := one.get("row"))]
 
 
-def _arrow_result(columns: list[Column], elements: Iterator[Any], close: Callable[[], None], warnings: list[str]) -> Result:
+def _arrow_result(columns: list[Column], elements: Iterator[Any], close: Callable[[], None], warnings: list[str], zone: tzinfo) -> Result:
     # Arrow is slow to import, and other statements do not need it.
     import pyarrow as pa
 
@@ -215,7 +224,7 @@ def _arrow_result(columns: list[Column], elements: Iterator[Any], close: Callabl
             table.validate(full=True)
             yield [table] if is_arrow else rows_of(table, types)
 
-    return Result(columns, batches(), close=close, warnings=warnings, use_arrow=use_arrow)
+    return Result(columns, batches(), close=close, warnings=warnings, use_arrow=use_arrow, zone=zone)
 
 
 def _element(line: bytes) -> Any:

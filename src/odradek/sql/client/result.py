@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Sequence
+from datetime import UTC, tzinfo
 from importlib import import_module
 from typing import TYPE_CHECKING, Any, Self, final
 
@@ -33,11 +34,13 @@ class Result:
         is_push: bool = False,
         is_text: bool = False,
         use_arrow: Callable[[], None] | None = None,
+        zone: tzinfo = UTC,
     ) -> None:
         self.columns = tuple(columns)
         self.warnings = [] if warnings is None else warnings
         self.is_push = is_push
         self.is_text = is_text
+        self.zone = zone
         self.message = ""
         self.entity: dict[str, Any] | None = None
         self._use_arrow = use_arrow
@@ -64,7 +67,7 @@ class Result:
 
     def __iter__(self) -> Iterator[Row]:
         """A row that deletes a table's key is a `Tombstone`."""
-        convert = row_to_python(self.columns)
+        convert = row_to_python(self.columns, self.zone)
         for batch in self.raw_batches():
             yield from map(convert, batch)
 
@@ -79,20 +82,16 @@ class Result:
     def to_arrow(self) -> pa.Table:
         """Return all rows except tombstones. This needs pyarrow."""
         with import_hint("to_arrow", "tables"):
-            import pyarrow as pa
+            from odradek.sql.duck.arrow_results import from_rows, from_storage, result_table
 
-            from odradek.sql.duck.arrow_results import from_storage, result_schema
-
-        schema = result_schema(self.columns)
-        tables = [schema.empty_table()]
         if self._use_arrow is not None:
             self._use_arrow()
-            return pa.concat_tables([*tables, *(from_storage(one, self.columns) for batch in self.raw_batches() for one in batch)])
-        for batch in self.raw_batches():
-            if rows := [row for row in batch if type(row) is not Tombstone]:
-                arrays = [pa.array(values, field.type) for values, field in zip(zip(*rows, strict=True), schema, strict=True)]
-                tables.append(pa.Table.from_arrays(arrays, schema=schema))
-        return pa.concat_tables(tables)
+            tables = [from_storage(one, self.columns) for batch in self.raw_batches() for one in batch]
+        else:
+            tables = [
+                from_rows([row for row in batch if type(row) is not Tombstone], self.columns) for batch in self.raw_batches() if batch
+            ]
+        return result_table(tables, self.columns, self.zone)
 
     def to_pandas(self) -> Any:
         """Return all rows as a pandas DataFrame with Arrow's types, so that integers stay exact beside NULLs. This needs pandas."""

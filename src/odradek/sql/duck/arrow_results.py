@@ -3,16 +3,64 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from contextlib import suppress
+from datetime import tzinfo
+from decimal import Decimal
+from zoneinfo import ZoneInfo
 
 import pyarrow as pa
 
 from odradek.sql.duck.storage import DECIMAL_DIGITS_MAX, storage_of
+from odradek.sql.functions.standard import intervals
 from odradek.sql.types.schema import Column
-from odradek.sql.types.sql_types import DATE, TIME, ArrayType, DecimalType, MapType, SqlType, StructType
+from odradek.sql.types.sql_types import (
+    DATE,
+    INTERVAL,
+    NUMERIC,
+    TIME,
+    TIMESTAMP_TZ,
+    ArrayType,
+    DecimalType,
+    MapType,
+    Row,
+    SqlType,
+    StructType,
+    nested_types,
+)
 
 
 def result_schema(columns: Sequence[Column]) -> pa.Schema:
     return pa.schema([(column.name, _arrow_type(column.type)) for column in columns])
+
+
+def result_table(parts: Sequence[pa.Table], columns: Sequence[Column], zone: tzinfo) -> pa.Table:
+    """Join the parts of a result, and choose the types that depend on the values or on the session."""
+    table = pa.concat_tables([result_schema(columns).empty_table(), *parts])
+    return pa.table([_final(array, column.type, zone) for array, column in zip(table.columns, columns, strict=True)], table.column_names)
+
+
+def _final(array: pa.ChunkedArray, sql_type: SqlType, zone: tzinfo) -> pa.ChunkedArray | pa.Array:
+    """An interval with months and a number beyond Arrow's 76 digits stay text, which is exact."""
+    if sql_type == TIMESTAMP_TZ and isinstance(zone, ZoneInfo):
+        return array.cast(pa.timestamp("us", zone.key))
+    if sql_type == NUMERIC:
+        with suppress(pa.ArrowInvalid):
+            return pa.array([Decimal(0), *(text and Decimal(text) for text in array.to_pylist())])[1:]
+    if sql_type == INTERVAL and not any(text and intervals.parts(text)[0] for text in array.to_pylist()):
+        with suppress(OverflowError):
+            return pa.array([text and intervals.span(text) for text in array.to_pylist()], pa.duration("us"))
+    return array
+
+
+def from_rows(rows: Sequence[Row], columns: Sequence[Column]) -> pa.Table:
+    arrays = [_from_values([row[index] for row in rows], column.type) for index, column in enumerate(columns)]
+    return pa.Table.from_arrays(arrays, schema=result_schema(columns))
+
+
+def _from_values(values: Sequence[object], sql_type: SqlType) -> pa.Array:
+    if NUMERIC in nested_types(sql_type):
+        return _converted(storage_of(sql_type).array(values), sql_type)
+    return pa.array(values, _arrow_type(sql_type))
 
 
 def from_storage(table: pa.Table, columns: Sequence[Column]) -> pa.Table:
@@ -27,7 +75,7 @@ def _converted(array: pa.Array, sql_type: SqlType) -> pa.Array:
         return pa.StructArray.from_arrays(parts, fields=list(target), mask=array.is_null())
     if isinstance(sql_type, ArrayType):
         return pa.ListArray.from_arrays(array.offsets, _converted(array.values, sql_type.item), mask=array.is_null())
-    if not storage.is_plain:
+    if not storage.is_plain and sql_type != NUMERIC:
         return pa.array(storage.values(array), target)
     return (array.cast(pa.int32()) if sql_type in (DATE, TIME) else array).cast(target)
 
@@ -44,4 +92,6 @@ def _arrow_type(sql_type: SqlType) -> pa.DataType:
         return pa.struct([(field.name, _arrow_type(field.type)) for field in sql_type.fields])
     numbers = {"BOOLEAN": pa.bool_(), "INTEGER": pa.int32(), "BIGINT": pa.int64(), "DOUBLE": pa.float64()}
     others = {"STRING": pa.string(), "BYTES": pa.binary(), "DATE": pa.date32(), "TIME": pa.time32("ms"), "TIMESTAMP": pa.timestamp("ms")}
+    others |= {"TIME_US": pa.time64("us"), "TIMESTAMP_US": pa.timestamp("us"), "TIMESTAMP_TZ": pa.timestamp("us", "UTC")}
+    others |= dict.fromkeys(("DECFLOAT", "INTERVAL", "JSON", "JSONB"), pa.string())
     return (numbers | others)[sql_type.base]

@@ -27,7 +27,7 @@ from odradek.sql.engine.peers import Peers
 from odradek.sql.engine.permissions import Permissions, Reads, check_login
 from odradek.sql.engine.persistent import PersistentQueries
 from odradek.sql.engine.services import Services
-from odradek.sql.engine.settings import HIDDEN_TOPICS, INSERTS_ENABLED, SUBSTITUTION, SqlSettings, normalized
+from odradek.sql.engine.settings import DIALECT, HIDDEN_TOPICS, INSERTS_ENABLED, SUBSTITUTION, TIME_ZONE, SqlSettings, normalized
 from odradek.sql.engine.state import Outcome, State, find_deployment
 from odradek.sql.engine.transaction import Transaction
 from odradek.sql.engine.visibility import visible_types
@@ -41,7 +41,7 @@ from odradek.sql.syntax import statements as s
 from odradek.sql.syntax.formatting import format_statement
 from odradek.sql.syntax.parser import parse_statement
 from odradek.sql.syntax.queries import Query
-from odradek.sql.syntax.tokens import StatementText, scan
+from odradek.sql.syntax.tokens import StatementText, scan, split_statements
 from odradek.sql.types.schema import Column
 from odradek.sql.types.sql_types import SqlType
 from odradek.streams.query.model import StoreUnavailable
@@ -116,6 +116,9 @@ class EngineSession:
         variables = {name.upper(): value for name, value in self.variables.items()} if self.settings[SUBSTITUTION] else None
         return parse_statement(text, variables, self._types(state or self._services.state), dialect=self.settings.dialect)
 
+    async def split(self, text: str) -> list[StatementText]:
+        return await self.permissions.thread.parse(text, split_statements, text, is_standard=self.settings.dialect.is_standard)
+
     async def parsed(self, piece: StatementText, state: State | None = None) -> s.Statement:
         """Like `parse`, but a long statement does not block the event loop."""
         return await self.permissions.thread.parse(piece.text, self.parse, piece, state)
@@ -169,12 +172,7 @@ class EngineSession:
             if self._services.commands.is_outdated:
                 await asyncio.wait_for(self._services.commands.wait_until_current(), self._services.cluster.timeout_s)
             if isinstance(statement, s.QueryStatement):
-                if (self.needs_complete_views or settings.dialect.is_standard) and not statement.query.emit:
-                    for name in await self._parts.clients.backfilling_views(statement.query, self.permissions):
-                        await self._refresh(s.RefreshView(name))
-                return await self._parts.clients.select(
-                    self._query(statement), statement.text, settings, self.permissions, self.on_progress
-                )
+                return await self._select(statement, settings)
             if isinstance(statement, s.Print):
                 return await self._parts.clients.print(statement, self.permissions)
             text = statement.text or format_statement(statement)
@@ -182,6 +180,16 @@ class EngineSession:
         if entity is not None:
             entity = {"@type": entity["@type"], "statementText": masked(text), "warnings": [], **entity}
         return answer_of(_tag(statement, text), entity)
+
+    async def _select(self, statement: s.QueryStatement, settings: SqlSettings) -> Rows:
+        if (self.needs_complete_views or settings.dialect.is_standard) and not statement.query.emit:
+            for name in await self._parts.clients.backfilling_views(statement.query, self.permissions):
+                await self._refresh(s.RefreshView(name))
+        rows = await self._parts.clients.select(self._query(statement), statement.text, settings, self.permissions, self.on_progress)
+        rows.dialect = settings.dialect
+        if settings[TIME_ZONE] != settings.dialect.zone_name:
+            rows.warnings.append(f"{TIME_ZONE.name} has no effect, because ksqlDB's dialect uses UTC. Set {DIALECT.name} to standard.")
+        return rows
 
     def _query(self, statement: s.QueryStatement) -> Query:
         return (

@@ -17,6 +17,7 @@ from odradek.sql.expressions.casts import ConversionError, cast
 from odradek.sql.expressions.coercion import coerce_list, common_type, is_string_literal
 from odradek.sql.expressions.mixed_dialects import as_older_type
 from odradek.sql.expressions.scope import Scope
+from odradek.sql.expressions.standard_casts import convert, known_type
 from odradek.sql.expressions.standard_rules import StandardRules
 from odradek.sql.expressions.text_order import sampled_arguments, sampled_operands
 from odradek.sql.expressions.time_units import is_time_column, reject_int_date, reject_mixed_units, takes_int_for_date, unit_factors
@@ -73,6 +74,8 @@ def check_value(expression: ast.Expression, scope: Scope) -> Typed:
 def check_predicate(expression: ast.Expression, scope: Scope, clause: str = "WHERE") -> Typed:
     with _prefixed(scope, f"Error in {clause} expression: ", "Invalid Predicate: "):
         node = Checker(scope).check(expression)
+    if scope.functions.dialect.is_standard and known_type(node) is None:
+        node = convert(node, BOOLEAN, scope.functions.dialect.zone)
     if node.type not in (BOOLEAN, None):
         raise SqlError(
             f"Type error in {clause} expression: Should evaluate to boolean but is {text_of(expression)} ({node.type}) instead.",

@@ -21,6 +21,12 @@ _CATEGORIES: Final = ((t.INTEGER, t.BIGINT, t.NUMERIC, t.DOUBLE), (t.DATE, t.TIM
 _IN_MICROSECONDS: Final[dict[SqlType, SqlType]] = {t.TIME: t.TIME_US, t.TIMESTAMP: t.TIMESTAMP_US}
 
 
+class UntypedParameter(str):
+    """The text of a literal that stands for a parameter while its statement is described. It records the type that it is given."""
+
+    inferred: SqlType | None = None
+
+
 def postgres_type(sql_type: SqlType) -> SqlType:
     """A decimal with a known scale and a time in milliseconds are only other representations of PostgreSQL's types."""
     if isinstance(sql_type, ArrayType):
@@ -76,6 +82,9 @@ def type_for_all(nodes: Iterable[Typed], construct: str) -> SqlType:
 
 def convert(node: Typed, target: SqlType, zone: tzinfo) -> Typed:
     """Apply an explicit cast. Raises SqlError if there is none, or if a constant does not fit."""
+    if isinstance(node, Constant) and isinstance(node.value, UntypedParameter):
+        node.value.inferred = node.value.inferred or target
+        return Constant(target, None)
     if node.type is None or node.type == target:
         if isinstance(node, Constant):
             return Constant(target, node.value)

@@ -28,6 +28,10 @@ _TIME_FORMATS: Final[dict[SqlType, str]] = {
 }
 
 
+class NullKey(SqlError):
+    """A row has no value for its table's primary key."""
+
+
 class InsertRecord(NamedTuple):
     """`timestamp` is None unless the row sets ROWTIME."""
 
@@ -86,6 +90,14 @@ def constant_row(
         if name in row:
             raise SqlError(f"Column {backquoted(name)} is listed twice.")
         row[name] = _constant(expression, columns[name], functions)
+        if (
+            row[name] is None
+            and functions.dialect.is_standard
+            and source.kind == "TABLE"
+            and not source.view
+            and columns[name].part == "key"
+        ):
+            raise NullKey(f"The primary key column {backquoted(name)} cannot be NULL.", expression.position)
     return row
 
 

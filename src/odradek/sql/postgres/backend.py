@@ -10,6 +10,7 @@ from typing import Final, final
 
 from odradek.sql.engine.session import EngineSession
 from odradek.sql.errors import SqlError
+from odradek.sql.expressions.standard_casts import UntypedParameter
 from odradek.sql.postgres import commands, messages
 from odradek.sql.postgres.catalog import query_catalog
 from odradek.sql.postgres.catalog_functions import Identity
@@ -28,6 +29,7 @@ from odradek.sql.postgres.commands import (
     TransactionCommand,
 )
 from odradek.sql.postgres.copy_in import CopyLoader
+from odradek.sql.postgres.differences import difference_notices
 from odradek.sql.postgres.messages import PostgresError
 from odradek.sql.postgres.parameter_values import (
     BIGINT_OID,
@@ -41,6 +43,7 @@ from odradek.sql.postgres.parameter_values import (
     widened,
 )
 from odradek.sql.postgres.portal import Portal, Prepared
+from odradek.sql.postgres.result_values import postgres_type
 from odradek.sql.postgres.settings import REPORTED, Settings, searched_schemas
 from odradek.sql.postgres.tables import PlainTables
 from odradek.sql.postgres.temporary_views import TemporaryViews
@@ -156,7 +159,7 @@ class Backend:
         query = command.query if isinstance(command, Declare | CopyOut) else command
         if isinstance(query, EngineCommand) and query.first_word not in _DEFINITION_WORDS:
             statement = await self._parsed(query, None)
-            if unspecified:
+            if unspecified and (isinstance(statement, statements.InsertValues) or not self.settings.dialect.is_standard):
                 inferred |= inferred_oids(statement, await self._column_types(statement))
         elif isinstance(query, CatalogQuery):
             inferred |= cast_oids(query.text)
@@ -223,9 +226,7 @@ class Backend:
             if not self.is_query(portal):
                 return None
             if self.settings.dialect.is_standard:
-                counts = {number for number, _, _ in commands.count_parameters(prepared.text)}
-                numbers = range(1, len(prepared.oids) + 1)
-                portal.values = [self.parameter(prepared, one, b"0" if one in counts else None, is_binary=False) for one in numbers]
+                return await self._describe_standard(prepared, prepared.command)
             statement = await self._parsed(prepared.command, portal.values, prepared.oids)
             return await self._session.columns_of(statement) if isinstance(statement, _WITH_ROWS) else None
         if isinstance(prepared.command, CatalogQuery):
@@ -233,6 +234,21 @@ class Backend:
             values = [Literal("0", STRING) if one == Literal("", STRING) else one for one in portal.values]
             return (await self._query_catalog(prepared.command, values))[0].columns
         return await self.columns(portal)
+
+    async def _describe_standard(self, prepared: Prepared, command: EngineCommand) -> Sequence[Column] | None:
+        """The binder also chooses the types of untyped parameters. A client needs them only if it describes the statement."""
+        counts = {number for number, _, _ in commands.count_parameters(prepared.text)}
+        untyped = {number: UntypedParameter(f"${number}") for number in prepared.inferred - counts}
+        values = [
+            Literal(untyped[number], STRING)
+            if number in untyped
+            else self.parameter(prepared, number, b"0" if number in counts else None, is_binary=False)
+            for number in range(1, len(prepared.oids) + 1)
+        ]
+        columns = await self._session.columns_of(await self._parsed(command, values))
+        for number, parameter in untyped.items():
+            prepared.oids[number - 1] = postgres_type(parameter.inferred or STRING).oid
+        return columns
 
     async def _query_catalog(self, query: CatalogQuery, values: Sequence[Expression]) -> tuple[Answer, list[SetSetting]]:
         return await query_catalog(query.text, values, self._session, self._identity, self.settings.values, self._temporary.views)
@@ -331,6 +347,9 @@ class Backend:
         if isinstance(statement, statements.SetProperty) and "." in statement.name:
             self.settings.set(statement.name, statement.value)
             return Answer(tag="SET")
+        if not self.settings.dialect.is_standard:
+            for notice in await self.thread.parse(command.text.text, difference_notices, statement):
+                self.notify(notice, is_warning=False)
         if isinstance(statement, _READ_ONLY):
             return await self._read(statement)
         answer = await self._change(statement)

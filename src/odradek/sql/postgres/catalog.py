@@ -119,8 +119,8 @@ def _run(
 
 def _column_type(arrow: pa.DataType) -> SqlType:
     if pa.types.is_list(arrow):
-        # A client looks up other array types in the catalog, so that lookup must not return one.
-        return ArrayType(STRING)
+        # A client looks up array types other than text[] in the catalog, so the OID arrays of that lookup must be text.
+        return ArrayType(BOOLEAN if pa.types.is_boolean(arrow.value_type) else STRING)
     if pa.types.is_decimal(arrow):
         return DOUBLE if arrow.scale else BIGINT
     return (

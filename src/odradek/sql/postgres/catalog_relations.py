@@ -8,6 +8,7 @@ from dataclasses import replace
 from typing import Final
 
 from odradek.sql.catalog.catalog import Catalog
+from odradek.sql.catalog.model import Source
 from odradek.sql.dialect import Dialect
 from odradek.sql.engine.session import EngineSession
 from odradek.sql.errors import SqlError
@@ -25,10 +26,15 @@ SAMPLED_TOPICS_MAX: Final = 100
 _FIRST_OID: Final = 16_384
 
 
+def star_columns(source: Source) -> tuple[Column, ...]:
+    """The columns in the order of `SELECT *` and of `INSERT`, which start with the key."""
+    return source.view.columns if source.view else (*source.schema.keys, *(one for one in source.schema.columns if one.part != "key"))
+
+
 async def source_columns(session: EngineSession, source: SourceRef) -> tuple[Column, ...]:
     """Return the columns that `SELECT *` has for a relation."""
     if (declared := session.catalog.sources.get(source.name)) is not None and declared.window is None:
-        return declared.visible_columns
+        return star_columns(declared)
     return await session.columns_of(QueryStatement(Select((AllColumns(),), source, limit=0))) or ()
 
 
@@ -82,7 +88,7 @@ def _declared(catalog: Catalog, dialect: Dialect, oids: set[int]) -> Iterator[tu
             indexes.append(
                 Index(_new_oid(f"{shown}_pkey", oids), f"{shown}_pkey", [names[key.name] for key in source.schema.keys], True, True)
             )
-        columns = () if source.window else _shown(source.visible_columns, dialect)
+        columns = () if source.window else _shown(star_columns(source) if dialect.is_standard else source.visible_columns, dialect)
         kind, definition = ("m", source.view.definition) if source.view else ("r", None)
         yield name, Relation(oid, shown, f"{source.noun} on topic {source.topic}", kind, columns, definition, parents, indexes)
 

@@ -177,6 +177,20 @@ def classify(piece: StatementText, database: str) -> Command:
     return _copy(piece, tokens, database) if first == "COPY" else _query(piece, tokens, database)
 
 
+def with_plain_strings(text: str) -> str:
+    """Replace the standard dialect's E'' and dollar-quoted strings with ordinary ones, so that every later scan finds the same tokens."""
+    if not re.search(r"\b[eE]'|\$\D", text):
+        return text
+    pieces, copied = [], 0
+    for token in scan(text, is_standard=True):
+        if token.kind == "string" and not token.text.startswith("'"):
+            end = token.start + len(token.text)
+            literal = f" {string_literal(token.unquoted)}".ljust(len(token.text)) + " " * text.startswith("'", end)
+            pieces += [text[copied : token.start], literal]
+            copied = end
+    return "".join([*pieces, text[copied:]])
+
+
 def _reject_escaped_quotes(tokens: Sequence[Token]) -> None:
     """The lexer ends a string at a quote that a backslash escapes, so the rest of a client's value would be read as SQL."""
     for token, following in pairwise(tokens):

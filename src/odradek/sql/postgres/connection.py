@@ -19,7 +19,8 @@ from odradek.sql.engine.errors import Forbidden, Unauthenticated, Unavailable
 from odradek.sql.engine.permissions import check_login
 from odradek.sql.engine.transaction import NotRepeatable
 from odradek.sql.errors import LimitExceeded, SqlError, SqlSyntaxError
-from odradek.sql.postgres import messages
+from odradek.sql.planner.insert_values import NullKey
+from odradek.sql.postgres import commands, messages
 from odradek.sql.postgres.backend import Backend
 from odradek.sql.postgres.channel import Channel
 from odradek.sql.postgres.commands import CopyIn, CopyOut, Fetch
@@ -28,7 +29,7 @@ from odradek.sql.postgres.messages import Body, PostgresError, message, violatio
 from odradek.sql.postgres.portal import Portal, Prepared, check_as_described, each_format, row_description, values_encoder
 from odradek.sql.postgres.result_values import column_name
 from odradek.sql.results import Tombstone
-from odradek.sql.syntax.parser import split_statements
+from odradek.sql.syntax.parser import StatementText, split_statements
 from odradek.sql.types.sql_types import Row
 from odradek.web.access.caller import Caller
 
@@ -39,6 +40,7 @@ MESSAGE_BYTES_MAX: Final = 4 << 20
 COPY_MESSAGE_BYTES_MAX: Final = 32 << 20
 _COPY_BATCH_BYTES: Final = 64 << 10
 _CODE_BY_ERROR: Final = {
+    NullKey: messages.NOT_NULL_VIOLATION,
     NotRepeatable: messages.SERIALIZATION_FAILURE,
     SqlSyntaxError: messages.SYNTAX_ERROR,
     Forbidden: messages.INSUFFICIENT_PRIVILEGE,
@@ -190,11 +192,16 @@ class Connection:
 
     # Messages
 
+    async def _split(self) -> list[StatementText]:
+        if self._backend.settings.dialect.is_standard:
+            self._text = await self._backend.thread.parse(self._text, commands.with_plain_strings, self._text)
+        return await self._backend.thread.parse(self._text, split_statements, self._text)
+
     async def _query(self, body: Body) -> None:
         self._text = body.string()
         body.end()
         self._backend.statements.pop("", None)
-        pieces = await self._backend.thread.parse(self._text, split_statements, self._text)
+        pieces = await self._split()
         if not pieces:
             self._channel.send(message(b"I"))
         for piece in pieces:
@@ -218,7 +225,7 @@ class Connection:
         body.end()
         if not name:
             self._backend.statements.pop("", None)
-        pieces = await self._backend.thread.parse(self._text, split_statements, self._text)
+        pieces = await self._split()
         if len(pieces) > 1:
             raise PostgresError(messages.SYNTAX_ERROR, "cannot insert multiple commands into a prepared statement")
         self._backend.add_statement(name, await self._backend.prepare(self._text, pieces[0] if pieces else None, oids))

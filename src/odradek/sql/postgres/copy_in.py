@@ -12,6 +12,7 @@ from odradek.sql.errors import SqlError, nearest
 from odradek.sql.planner.environment import Environment
 from odradek.sql.planner.insert_values import InsertRecord, row_encoder
 from odradek.sql.postgres import messages
+from odradek.sql.postgres.catalog_relations import star_columns
 from odradek.sql.postgres.commands import CopyIn
 from odradek.sql.postgres.copy_formats import BinaryReader, Fields, LineReader
 from odradek.sql.postgres.messages import PostgresError
@@ -55,7 +56,7 @@ class CopyLoader:
 def _target_columns(source: Source, names: Sequence[str]) -> list[Column]:
     known = {one.name: one for one in (*source.visible_columns, ROWTIME)}
     columns = []
-    for name in names or [one.name for one in source.visible_columns]:
+    for name in names or [one.name for one in star_columns(source)]:
         if len(found := matching(name, known)) != 1:
             raise PostgresError(messages.UNKNOWN_COLUMN, f'column "{name}" does not exist', hint=nearest(name, known))
         if (column := known[found[0]]) in columns:

@@ -32,7 +32,7 @@ class Prepared:
     text: str
     command: Command | None
     # The type of each parameter, and the numbers of those whose type was inferred.
-    oids: Sequence[int] = ()
+    oids: list[int] = field(default_factory=list)
     inferred: frozenset[int] = frozenset()
     # The columns of the latest Describe. Clients keep them, and decode later results with them.
     described: list[Column] = field(default_factory=list, compare=False)

@@ -126,7 +126,7 @@ def _columns(elements: Sequence[list[Token]]) -> tuple[str, bool]:
     """Return the column list in the engine's syntax, and whether it has a primary key."""
     constraints = [one for one in elements if [token.key for token in one[:2]] == ["PRIMARY", "KEY"]]
     unused_keys = {stored_name(token) for one in constraints for token in one[2:] if token.kind != "symbol"}
-    columns, has_key = [], False
+    columns, are_keys = [], []
     for name, *rest in (one for one in elements if one not in constraints):
         is_key = stored_name(name) in unused_keys or any(token.key == "PRIMARY" for token in rest)
         unused_keys.discard(stored_name(name))
@@ -135,7 +135,10 @@ def _columns(elements: Sequence[list[Token]]) -> tuple[str, bool]:
             hint = "Any producer can write to the table's topic, so it could not be enforced. Remove it."
             raise PostgresError(NOT_SUPPORTED, f"{word.replace('NOT', 'NOT NULL')} is not supported in CREATE TABLE", hint=hint)
         columns.append(" ".join(token.text for token in (name, *type_tokens)) + " PRIMARY KEY" * is_key)
-        has_key |= is_key
+        are_keys.append(is_key)
     if unused_keys:
         raise PostgresError(UNKNOWN_COLUMN, f'column "{unfolded(min(unused_keys))}" named in key does not exist')
-    return ", ".join(columns), has_key
+    # `SELECT *` returns a record's key first, and a record without a value is a deletion.
+    if all(are_keys) or are_keys != sorted(are_keys, reverse=True):
+        raise PostgresError(NOT_SUPPORTED, "the columns of a primary key must come first, and at least one other column must follow")
+    return ", ".join(columns), any(are_keys)

@@ -75,6 +75,7 @@ class Transactions:
         """Apply an error to the transaction, and add to it what remains of an implicit one."""
         if self._marks and self._settings.dialect.is_standard:
             self._failure = self._failure or str(error)
+            self._settings.restore(self._marks[-1].settings)
             return
         self.rows.discard()
         if self._settings.dialect.is_standard:

@@ -32,7 +32,7 @@ from odradek.sql.rest.progress import Progress
 from odradek.sql.rest.row_streams import row_object, stream_rows
 from odradek.sql.results import ARROW_BATCHES, EARLY_PROGRESS, FEATURES_HEADER, Answer, Rows
 from odradek.sql.syntax.statements import Print, QueryStatement
-from odradek.sql.syntax.tokens import StatementText, split_statements
+from odradek.sql.syntax.tokens import StatementText
 from odradek.web.access.caller import Need
 from odradek.web.refusal import HttpRefusal
 
@@ -160,7 +160,7 @@ class Application:
         session, text = await self._session(exchange, request), request.ksql or ""
         entities: list[Any] = []
         try:
-            if len(pieces := await session.permissions.thread.parse(text, split_statements, text)) > 1:
+            if len(pieces := await session.split(text)) > 1:
                 await session.check_script(pieces)
             for piece in pieces:
                 text = piece.text
@@ -182,7 +182,7 @@ class Application:
         # Splitting scans the text a second time, so it is skipped if only the end can have a semicolon.
         if ";" not in text.rstrip()[:-1]:
             statement = await session.parsed(StatementText(text))
-        elif len(pieces := await session.permissions.thread.parse(text, split_statements, text)) == 1:
+        elif len(pieces := await session.split(text)) == 1:
             statement = await session.parsed(pieces[0])
         else:
             raise SqlError(f"Expected exactly one KSQL statement; found {len(pieces)} instead")
@@ -236,9 +236,9 @@ class Application:
             (given, *_) = parse_qs(exchange.scope["query_string"].decode("latin-1")).get("request", ["{}"])
             request = decoded(given.encode(), _Request)
             async with await self._rows(await self._session(exchange, request), request.ksql or request.sql or "") as rows:
-                convert, warnings = row_to_json(rows.columns), rows.warnings
+                convert, warnings = row_to_json(rows.columns, rows.dialect.zone), rows.warnings
                 if not rows.is_text:
-                    await frame([field_json(column) for column in rows.columns])
+                    await frame([field_json(column) for column in rows.shown_columns])
                 async for batch in rows:
                     for row in batch:
                         await frame(row[0] if rows.is_text else row_object(convert(row)))

@@ -37,10 +37,12 @@ class RowStream:
     def __init__(self, rows: Rows, media_type: str) -> None:
         self._rows = rows
         self._media_type = media_type
-        self._convert = row_to_json(rows.columns)
+        self._convert = row_to_json(rows.columns, rows.dialect.zone)
 
     def _header(self) -> dict[str, Any]:
-        return {"queryId": self._rows.query_id, "schema": str(Schema(self._rows.columns))}
+        rows = self._rows
+        header = {"queryId": rows.query_id, "schema": str(Schema(rows.shown_columns))}
+        return header | {"timeZone": rows.dialect.zone_name} if rows.dialect.is_standard else header
 
     def _row(self, row: Row) -> dict[str, Any]:
         return row_object(self._convert(row))
@@ -56,7 +58,7 @@ class RowStream:
             return b""
         if self._media_type == KSQL_JSON:
             return b"[" + encode({"header": self._header()})
-        names, types = [one.name for one in rows.columns], [str(one.type) for one in rows.columns]
+        names, types = [one.name for one in rows.shown_columns], [str(one.type) for one in rows.columns]
         head = encode({"queryId": rows.query_id, "columnNames": names, "columnTypes": types})
         return head + b"\n" if self._media_type == DELIMITED else b"[" + head
 

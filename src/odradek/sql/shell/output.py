@@ -9,7 +9,7 @@ from typing import Any, Final
 from odradek.sql.client.result import Result
 from odradek.sql.json_values import encode, row_to_json
 from odradek.sql.results import Tombstone
-from odradek.sql.types.sql_types import Row, is_number
+from odradek.sql.types.sql_types import NUMERIC, Row, is_number
 
 # The column widths of a finite result fit this many of its first rows.
 _MEASURED_ROWS: Final = 1_000
@@ -65,7 +65,7 @@ def _print_json(result: Result, write: Callable[[Sequence[str]], None]) -> None:
     if result.entity is not None:
         write([_json_line(result.entity)])
         return
-    convert, names = row_to_json(result.columns), result.names
+    convert, names = row_to_json(result.columns, result.zone), result.names
 
     def line(row: Row) -> str:
         values = dict(zip(names, convert(row), strict=True))
@@ -81,8 +81,8 @@ def _cell(value: Any, null: str) -> str:
 
 
 def _print_table(result: Result, write: Callable[[Sequence[str]], None]) -> None:
-    convert, names = row_to_json(result.columns), [_cell(name, "") for name in result.names]
-    aligners = [str.rjust if is_number(column.type) else str.ljust for column in result.columns]
+    convert, names = row_to_json(result.columns, result.zone), [_cell(name, "") for name in result.names]
+    aligners = [str.rjust if is_number(column.type) or column.type == NUMERIC else str.ljust for column in result.columns]
     null = "NULL" if result.entity is None else ""
     widths: list[int] = []
     waiting: list[list[str]] = []

@@ -38,7 +38,7 @@ class ScriptRunner:
 
     def run(self, text: str, name: str = "", depth: int = 0) -> None:
         """Run statements until one fails. Raises ScriptFailed."""
-        for piece in split_statements(text):
+        for piece in split_statements(text, is_standard=self.connection.backend.is_standard):
             try:
                 self._run_statement(piece.text, depth)
             except SqlError as error:

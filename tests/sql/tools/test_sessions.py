@@ -1,0 +1,144 @@
+"""Transactions, settings and names on the PostgreSQL port."""
+
+import random
+
+import psycopg
+import pytest
+
+from odradek.client.blocking import Producer
+from tests.sampling import random_seed
+
+STEPS = (
+    *("BEGIN", "BEGIN", "COMMIT", "ROLLBACK", "SAVEPOINT a", "SAVEPOINT b", "ROLLBACK TO a", "ROLLBACK TO b", "RELEASE a"),
+    *("INSERT INTO steps VALUES ({n})", "INSERT INTO steps VALUES ({n}), (-{n})", "INSERT INTO steps VALUES ({n}); SHOW nothing"),
+    *("SET application_name = 'n{n}'", "SET LOCAL application_name = 'n{n}'", "RESET application_name", "RESET ALL"),
+    *("SET TIME ZONE 'asia/tokyo'", "SET LOCAL TIME ZONE -7", "SET TIME ZONE LOCAL", "SET TRANSACTION READ ONLY"),
+    "SET application_name = 'n{n}'; SHOW nothing",
+)
+
+
+def outcome(connection, text):
+    try:
+        cursor = connection.execute(text, prepare=False)
+    except psycopg.Error as error:
+        return error.sqlstate
+    return cursor.fetchall() if cursor.description else cursor.statusmessage
+
+
+@pytest.fixture
+def connection(ours):
+    with psycopg.connect(ours, autocommit=True) as opened:
+        yield opened
+
+
+def test_generated_transactions(same):
+    steps = [step.format(n=n) for n, step in enumerate(random.Random(random_seed()).choices(STEPS, k=600))]
+
+    def work(uri):
+        with psycopg.connect(uri, autocommit=True, application_name="first", options="-c TimeZone=Europe/Berlin") as connection:
+            info = connection.info
+            return [
+                (step, outcome(connection, step), info.transaction_status, *map(info.parameter_status, ("TimeZone", "application_name")))
+                for step in ("CREATE TABLE steps (n int)", *steps, "COMMIT", "SELECT n FROM steps ORDER BY n")
+            ]
+
+    same(work)
+
+
+@pytest.mark.parametrize(
+    "script",
+    [
+        "SET TIME ZONE INTERVAL '-03:30' HOUR TO MINUTE; SHOW timezone; SELECT at::text FROM samples ORDER BY id",
+        "SET timezone = 'GMT+2'; SELECT at::text FROM samples ORDER BY id; SET timezone = 5.5; SHOW TIME ZONE; SET timezone = 'Mars'",
+        "BEGIN; SELECT set_config('TimeZone', 'Asia/Tokyo', true); SELECT max(at)::text FROM samples; COMMIT; SHOW timezone",
+        "SET search_path = pg_catalog; SELECT 1 FROM stock; SELECT count(*) FROM public.stock; SELECT current_schema()",
+        "WITH stock AS (SELECT 1) SELECT (SELECT count(*) FROM stock), count(public.stock.item) FROM public.stock",
+        "SELECT * FROM other.public.stock",
+        "CREATE TEMP VIEW v AS SELECT item FROM stock; SELECT sum(item) FROM v; DROP VIEW v; SELECT * FROM v",
+        "INSERT INTO stock VALUES ('a', NULL, 1); SELECT count(*) FROM stock",
+        r"SELECT $x$;'public.a $1$x$, E'a\';\n'; SELECT current_schema(), $$'$$",
+        "CREATE TABLE cut (n int); INSERT INTO cut VALUES (1); TRUNCATE cut; INSERT INTO cut VALUES (2); SELECT n FROM cut",
+        "SELECT indkey[0], indkey[indnatts - 1], indkey FROM pg_index WHERE indrelid = 'stock'::regclass",
+        "SELECT column_name, ordinal_position FROM information_schema.key_column_usage WHERE table_name = 'stock' ORDER BY 2",
+    ],
+)
+def test_script(same, script):
+    def work(uri):
+        with psycopg.connect(uri, autocommit=True) as connection:
+            return [outcome(connection, text) for text in script.split("; ")]
+
+    same(work)
+
+
+def test_query_fails_if_it_would_miss_uncommitted_rows(connection):
+    connection.execute("CREATE MATERIALIZED VIEW stock_count AS SELECT count(*) AS n FROM stock")
+    for name in ("stock", "stock_count"):
+        connection.execute("BEGIN; INSERT INTO stock VALUES ('c', 1, 1); SELECT count(*) FROM samples")
+        with pytest.raises(psycopg.Error, match="would miss the rows"):
+            connection.execute(f"SELECT * FROM {name}")
+        connection.execute("ROLLBACK")
+
+
+@pytest.mark.parametrize(
+    "columns", ["a int, k int PRIMARY KEY", "k int PRIMARY KEY", "a int NOT NULL", "a int DEFAULT 1", "a int, UNIQUE (a)"]
+)
+def test_table_that_would_behave_differently_is_rejected(connection, columns):
+    assert outcome(connection, f"CREATE TABLE rejected ({columns})") == "0A000"
+
+
+def test_rollback_fails_if_a_definition_remains(connection):
+    connection.execute("BEGIN; CREATE TABLE remains (n int); INSERT INTO remains VALUES (1)")
+    with pytest.raises(psycopg.NotSupportedError, match="cannot undo: CREATE TABLE remains"):
+        connection.execute("ROLLBACK")
+
+    assert outcome(connection, "SELECT count(*) FROM remains") == [(0,)]
+
+
+def test_commit_writes_nothing_if_kafka_rejects_a_record(connection):
+    connection.execute("CREATE TABLE oversized (note text); BEGIN")
+    connection.cursor().executemany("INSERT INTO oversized VALUES (%s)", [["small"], ["x" * 3_000_000]])
+    with pytest.raises(psycopg.Error, match="No rows were written"):
+        connection.execute("COMMIT")
+
+    assert outcome(connection, "SELECT count(*) FROM oversized") == [(0,)]
+
+
+def test_commit_fails_if_the_table_was_replaced(ours, connection):
+    connection.execute("CREATE TABLE replaced (n int); BEGIN; INSERT INTO replaced VALUES (1)")
+    with psycopg.connect(ours) as other:
+        other.execute("DROP TABLE replaced; CREATE TABLE replaced (note text)")
+    with pytest.raises(psycopg.Error, match=r"deleted or replaced.*No rows were written"):
+        connection.execute("COMMIT")
+
+
+def test_repeatable_read_fails_once_the_topic_has_changed(kafka, connection):
+    (topic := kafka.create_topic("growing")).send('{"n": 1}')
+    connection.execute("BEGIN ISOLATION LEVEL REPEATABLE READ")
+    assert [outcome(connection, "SELECT n FROM growing") for _ in range(2)] == [[(1,)], [(1,)]]
+    topic.send('{"n": 2}')
+
+    assert outcome(connection, "SELECT n FROM growing") == "40001"
+
+
+def test_table_statements_leave_other_topics_alone(kafka, connection):
+    kafka.create_topic("precious").send('{"n": 1}', key="a")
+    assert outcome(connection, "CREATE TABLE precious (n int)") == "42P07"
+    connection.execute("CREATE TABLE precious (k text PRIMARY KEY, n int) WITH (KAFKA_TOPIC = 'precious', VALUE_FORMAT = 'JSON')")
+    assert outcome(connection, "TRUNCATE precious") == "0A000"
+    connection.execute("DROP TABLE precious")
+
+    assert outcome(connection, "SELECT n FROM precious") == [(1,)]
+
+
+def test_view_that_is_backfilling_is_not_read(kafka, ours, connection):
+    kafka.create_topic("held").send('{"n": 1}')
+    # The open transaction keeps the view from reaching the end of the topic.
+    with Producer(kafka.bootstrap, {"transactional.id": "holder"}) as producer, producer.transaction():
+        producer.send("held", '{"n": 2}')
+        producer.flush()
+        connection.execute("SET statement_timeout = 300")
+        assert outcome(connection, "CREATE MATERIALIZED VIEW waiting AS SELECT sum(n) AS total FROM held") == "57014"
+        assert outcome(connection, "SELECT * FROM waiting") == "57014"
+    connection.execute("RESET statement_timeout")
+
+    assert outcome(connection, "SELECT * FROM waiting") == [(3,)]
