@@ -1,6 +1,6 @@
 """The CPU time of ad hoc queries over JSON and Avro topics, beside that of DuckDB on a file with the same records.
 
-python -m benchmarks.sql_adhoc [RECORDS]
+python -m benchmarks.sql_adhoc [RECORDS [DIALECT]]
 """
 
 from __future__ import annotations
@@ -62,12 +62,13 @@ def fill(address: str, path: Path, engine: MemoryEngine, count: int) -> None:
 
 async def rows_of(address: str, engine: MemoryEngine, text: str) -> list[tuple[object, ...]]:
     async with Admin(address) as admin:
-        context = QueryContext(catalog=engine.catalog, formats=engine.formats, functions=engine.functions, admin=admin)
+        functions = engine.functions.with_settings(engine.settings)
+        context = QueryContext(catalog=engine.catalog, formats=engine.formats, functions=functions, admin=admin)
         async with await run_query(engine.parse(text).query, context) as rows:
             return [row async for batch in rows for row in batch]
 
 
-def timed(address: str, engine: MemoryEngine, text: str, source: str) -> tuple[float, object]:
+def timed(address: str, engine: MemoryEngine, text: str, source: str) -> tuple[float, list[tuple[object, ...]]]:
     """Run a query over a topic, or with plain DuckDB over a file, and return its CPU time and its rows."""
     start_s = cpu_s()
     if source in ("json", "avro"):
@@ -84,20 +85,21 @@ def measure(address: str, path: Path, engine: MemoryEngine) -> float:
     print("| Query | JSON topic, CPU s | DuckDB on a file, CPU s | Ratio | Avro topic, CPU s | Avro ÷ JSON |\n|---|--:|--:|--:|--:|--:|")
     for name, text in QUERIES.items():
         rounds = [[timed(address, engine, text, source) for source in ("json", str(path), "avro")] for _ in range(ROUNDS)]
-        if len({repr(rows) for one in rounds for _, rows in one}) > 1:
+        if len({tuple(rows) for one in rounds for _, rows in one}) > 1:
             raise NotMeasurable(f"{name}: the result differs from DuckDB's")
         json_s, file_s, avro_s = (min(seconds for seconds, _ in runs) for runs in zip(*rounds, strict=True))
         print(f"| {name} | {json_s:.2f} | {file_s:.2f} | {json_s / file_s:.1f}× | {avro_s:.2f} | {avro_s / json_s:.1f}× |", flush=True)
     return start_s
 
 
-def main(count: int = 2_000_000) -> None:
+def main(count: int = 2_000_000, dialect: str = "ksqldb") -> None:
     with tempfile.TemporaryDirectory(prefix="odradek-benchmark-") as directory:
         node = OdradekCandidate([sys.executable, "-m", "odradek.cli.main"], variables={"PYTHONPATH": str(CHECKOUT / "src")})
         session = Session(node, Path(directory), Effort(is_quick=True))
         try:
             address, path, engine = session.cold_broker().address, Path(directory, "orders.ndjson"), MemoryEngine()
             fill(address, path, engine, count)
+            engine.settings["ksql.dialect"] = dialect
             start_s = measure(address, path, engine)
         finally:
             session.close()
@@ -110,4 +112,4 @@ def main(count: int = 2_000_000) -> None:
 
 
 if __name__ == "__main__":
-    main(*map(int, sys.argv[1:]))
+    main(*map(int, sys.argv[1:2]), *sys.argv[2:])

@@ -152,13 +152,15 @@ FORMS = (
     *("- {int4} ^ {int4} + {numeric} * {int4} % {int8}", "{numeric} / {numeric} - {int4}", "{text} || {int4} + {int4}"),
     *("round({numeric} * {numeric}, {int4})", "{jsonb} -> {text} ->> {int4}", "to_char({timestamptz}, {time_pattern})"),
     *("regexp_replace({text}, {regex}, '<\\1|\\&>', 'g')", "to_char({numeric}, {number_pattern})", "date({timestamptz})"),
-    *["{T}::{type}", "CAST({T} AS {type})", "{T}::text"] * 3, "to_timestamp({parsed})",
+    *["{T}::{type}", "CAST({T} AS {type})", "{T}::text"] * 3, "to_timestamp({parsed})", "floor({numeric} / 3)",
+    *("floor(extract(epoch FROM {timestamptz}) / 3600) * 3600", "coalesce({numeric}, 0) > {numeric}", "{float8} * ({int8} * 1.5)"),
 )  # fmt: skip
 QUERIES = (
     "SELECT id, {x} FROM t WHERE {test}",
     "SELECT id FROM t WHERE NOT ({test}) ORDER BY {x} {direction}, id LIMIT 5",
     "SELECT min(id), count(*), {aggregate} FROM t GROUP BY {x}",
     "SELECT bool_a, {aggregate}, {aggregate} FILTER (WHERE {test}) AS other FROM t GROUP BY 1",
+    "SELECT bool_a, sum(CASE WHEN {test} THEN numeric_8_2__a ELSE 0 END), avg(coalesce(numeric_8_2__b, int4_a)) FROM t GROUP BY 1",
     "SELECT {aggregate} FROM t WHERE {test}",
     "SELECT bool_a, grouping(bool_a), {aggregate} FROM t GROUP BY ROLLUP (bool_a)",
     "SELECT count(DISTINCT {x}), count(DISTINCT (bool_a, int4_a)) AS pairs FROM t",

@@ -12,6 +12,7 @@ from odradek.sql.adhoc.lowering import lowered
 from odradek.sql.adhoc.program import Sql
 from odradek.sql.adhoc.python_aggregates import PythonAggregate
 from odradek.sql.adhoc.scalars import Scalars
+from odradek.sql.adhoc.standard_native import bounding_type
 from odradek.sql.adhoc.text_times import by_time
 from odradek.sql.duck.storage import DECIMAL_DIGITS_MAX, literal, rows_of, storage_of
 from odradek.sql.errors import SqlError
@@ -20,12 +21,13 @@ from odradek.sql.expressions.coercion import widens
 from odradek.sql.expressions.standard_casts import exact_type
 from odradek.sql.functions.accumulator import Accumulator
 from odradek.sql.functions.signatures import FunctionKind
-from odradek.sql.functions.standard.aggregates import SPREADS, mean
+from odradek.sql.functions.standard.aggregates import SPREADS, mean, spread
+from odradek.sql.functions.standard.decimals import EXACT, rounded
 from odradek.sql.syntax.batch_features import BATCH_AGGREGATES
 from odradek.sql.syntax.expressions import ColumnRef, Expression, FunctionCall, Literal
 from odradek.sql.syntax.formatting import format_expression, quoted_if_needed
 from odradek.sql.syntax.queries import AnalyticCall
-from odradek.sql.types.sql_types import BIGINT, DOUBLE, STRING, DecimalType, SqlType, has_spellings
+from odradek.sql.types.sql_types import BIGINT, DOUBLE, NUMERIC, STRING, DecimalType, SqlType, has_spellings
 
 _SAME_IN_DUCKDB: Final = {
     **{name: name for name in ("COUNT", "MIN", "MAX", "BOOL_AND", "BOOL_OR", "MEDIAN", "STDDEV_POP", "VAR_POP", "VAR_SAMP", "VARIANCE")},
@@ -94,6 +96,8 @@ class AggregateWriter:
         is_built_in = functions.get(call.name).path == "internal"
         if call.name in ("MIN", "MAX", "TOPK", "TOPKDISTINCT"):
             arguments[0] = scalars.ordered(varying[0], arguments[0])
+        if call.name in ("SUM", "AVG") and not call.distinct and (text := self._mixed_scales(arguments[0], bounding_type(checked[0]))):
+            return Sql(text, NUMERIC)
         if is_built_in and (text := self._native(arguments, accumulator)) is not None:
             return Sql(text, accumulator.result_type)
         python = PythonAggregate(format_expression(call)[:500], accumulator, arguments, scalars.program)
@@ -160,14 +164,44 @@ class AggregateWriter:
     def _exact(self, value: Sql, result: SqlType) -> str | None:
         """DuckDB adds exact numbers, and Python derives PostgreSQL's result from the sums."""
         name, listed, exact = self._call.name, self._listed([value]), exact_type(value.type)
-        if exact is None or exact.precision > _SUMMED_DIGITS_MAX:
+        if exact is None or not self._is_repeatable() or exact.precision > _SUMMED_DIGITS_MAX:
             return None
         if name == "SUM":
             return f"CAST({self._apply('sum', listed)} AS {storage_of(result).name})"
-        if name != "AVG":
+        total, count = (
+            Sql(self._apply("sum", listed), DecimalType(DECIMAL_DIGITS_MAX, exact.scale)),
+            Sql(self._apply("count", listed), BIGINT),
+        )
+        if name == "AVG":
+            return self._finished(mean, total, count)
+        if self._call.distinct or not value.text.isidentifier() or (value.type != BIGINT and exact.precision > 18):
             return None
-        sums = [Sql(self._apply("sum", listed), DecimalType(DECIMAL_DIGITS_MAX, exact.scale)), Sql(self._apply("count", listed), BIGINT)]
-        return self._scalars.program.call(lambda table: starmap(mean, rows_of(table, [one.type for one in sums])), sums, result).text
+        # The sum of the squares can exceed 128 bits, so their upper and lower halves are added separately.
+        unscaled = f"CAST(CAST({value.text} AS DECIMAL(38, {exact.scale})) * {10**exact.scale} AS HUGEINT)"
+        halves = [Sql(self._apply("sum", f"({unscaled} * {unscaled}) {part}"), DecimalType(38, 0)) for part in (">> 63", f"& {2**63 - 1}")]
+
+        def finish(total: Decimal, count: int, upper: Decimal, lower: Decimal) -> Decimal | None:
+            return spread(name, count, total, EXACT.scaleb(EXACT.fma(upper, 2**63, lower), -2 * exact.scale)) if count else None
+
+        return self._finished(finish, total, count, *halves)
+
+    def _mixed_scales(self, value: Sql, bound: SqlType | None) -> str | None:
+        """A sum has the largest scale of its values."""
+        if not isinstance(bound, DecimalType) or bound.precision > _SUMMED_DIGITS_MAX or not self._is_repeatable():
+            return None
+        total = Sql(self._apply("sum", f"CAST({value.text} AS {storage_of(bound).name})"), DecimalType(DECIMAL_DIGITS_MAX, bound.scale))
+        scale, count = self._apply("max", f"strlen(split_part({value.text}, '.', 2))"), self._apply("count", value.text)
+
+        def finish(total: Decimal, scale: int, count: int) -> Decimal | None:
+            return None if not count else rounded(total, scale) if self._call.name == "SUM" else mean(rounded(total, scale), count)
+
+        return self._finished(finish, total, Sql(scale, BIGINT), Sql(count, BIGINT))
+
+    def _is_repeatable(self) -> bool:
+        return not is_volatile(self._call, self._scalars.program.functions)
+
+    def _finished(self, finish: Callable[..., Decimal | None], *sums: Sql) -> str:
+        return self._scalars.program.call(lambda table: starmap(finish, rows_of(table, [one.type for one in sums])), sums, NUMERIC).text
 
     def _defined(self, statistic: str, arguments: Sequence[Sql]) -> str:
         """An undefined statistic of finite values is NaN in DuckDB, and NULL in PostgreSQL."""

@@ -13,7 +13,7 @@ from odradek.sql.adhoc.lowering import lowered
 from odradek.sql.adhoc.native import NativeWriter, NotNative, compared_types, comparison, is_container
 from odradek.sql.adhoc.numeric_text import can_probe
 from odradek.sql.adhoc.program import Program, Sql
-from odradek.sql.adhoc.standard_native import StandardWriter
+from odradek.sql.adhoc.standard_native import StandardWriter, numeric_key
 from odradek.sql.adhoc.text_times import once, sortable
 from odradek.sql.codegen.compiler import compile_predicate, compile_value
 from odradek.sql.codegen.table_functions import compile_table_functions
@@ -24,7 +24,19 @@ from odradek.sql.expressions.scope import Scope
 from odradek.sql.functions.standard.ordering import SORT_KEYS
 from odradek.sql.syntax.expressions import Cast, ColumnRef, Comparison, Expression, FunctionCall, Literal
 from odradek.sql.syntax.queries import OrderItem
-from odradek.sql.types.sql_types import BOOLEAN, DOUBLE, JSON, STRING, ArrayType, MapType, Row, SqlType, has_spellings, nested_types
+from odradek.sql.types.sql_types import (
+    BOOLEAN,
+    DOUBLE,
+    JSON,
+    NUMERIC,
+    STRING,
+    ArrayType,
+    MapType,
+    Row,
+    SqlType,
+    has_spellings,
+    nested_types,
+)
 
 
 @final
@@ -98,6 +110,8 @@ class Scalars:
 
     def comparable(self, value: Sql) -> str:
         """Return the expression by which a value is sorted and compared."""
+        if value.type == NUMERIC and value.text.isidentifier():
+            return numeric_key(value.text)
         if sort_key := SORT_KEYS.get(value.type):
             # DuckDB recognizes a repeated expression only if it calls the same function.
             if value not in (keys := self.program.sort_keys):

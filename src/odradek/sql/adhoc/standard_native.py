@@ -5,14 +5,18 @@ from __future__ import annotations
 from collections.abc import Sequence
 from contextlib import suppress
 from datetime import UTC, tzinfo
+from decimal import Decimal
+from functools import reduce
 from typing import Final, final
 
 from odradek.sql.adhoc.native import PLAIN_NUMBERS, TEXT_LENGTH_MAX, NotNative, is_container
 from odradek.sql.adhoc.program import Program, Sql
-from odradek.sql.adhoc.zone_macros import in_zone
+from odradek.sql.adhoc.text_times import once
+from odradek.sql.adhoc.zone_macros import COVERED, in_zone
 from odradek.sql.duck.storage import DECIMAL_DIGITS_MAX, literal, storage_of
 from odradek.sql.expressions import typed
 from odradek.sql.expressions.checker import Checker
+from odradek.sql.expressions.coercion import common_type
 from odradek.sql.expressions.scope import Scope
 from odradek.sql.expressions.standard_casts import exact_type
 from odradek.sql.expressions.standard_rules import COMPARISONS
@@ -93,6 +97,8 @@ class StandardWriter:
 
     def _function(self, node: Applied) -> str:
         kind = node.arguments[0].type
+        if kind == t.NUMERIC:
+            return self._of_numeric(node)
         if is_container(kind) or t.has_spellings(kind):
             raise NotNative
         match node.name, node.arguments:
@@ -114,6 +120,20 @@ class StandardWriter:
                 return f"{node.name}({self._ascii(value)})"
             case "ABS" | "FLOOR" | "CEIL", [value] if kind == t.DOUBLE:
                 return f"{node.name}({self._text(value)})"
+        raise NotNative
+
+    def _of_numeric(self, node: Applied) -> str:
+        match node.name, node.arguments:
+            case "SORT_KEY", [value]:
+                return numeric_key(self._text(value))
+            # Dashboards compute time buckets this way.
+            case "FLOOR", [Applied(name="/", arguments=[Typed(DecimalType(_, scale)) as value, Constant(DecimalType(_, 0), size)])]:
+                if _is_narrow(value.type) and 0 < (step := int(size) * 10**scale) < 2**62:
+                    text = self._text(value)
+                    units = self._unless_null(f"TRY(CAST(CAST({text} AS DECIMAL(38, {scale})) * {10**scale} AS BIGINT))", text)
+                    # PostgreSQL first rounds such a quotient to at least four places, which can reach the next integer.
+                    is_unusual = f"{units} < 0 OR {units} // {step} >= {10**12} OR {units} % {step} >= {step - step // 10_000}"
+                    return self._unless(is_unusual, f"TRY_CAST({units} // {step} AS {storage_of(node.type).name})")
         raise NotNative
 
     def _ascii(self, value: Typed) -> str:
@@ -141,8 +161,11 @@ class StandardWriter:
         if source in (*_INTEGERS, t.BOOLEAN) and target in (t.INTEGER, t.DOUBLE, t.STRING):
             return plain
         if old and storage_of(old).is_plain:
-            if target == t.NUMERIC or (target == t.DOUBLE and old.precision <= 15):
+            if target == t.NUMERIC:
                 return plain
+            if target == t.DOUBLE and old.scale <= 15:
+                # DuckDB may round more digits twice.
+                return self._unless(f"abs({plain}) >= {10 ** (15 - old.scale)}", plain)
             if isinstance(target, DecimalType) and _is_narrow(target) and 0 <= target.scale - old.scale <= target.precision - old.precision:
                 return plain
         if source == t.STRING and target in PLAIN_NUMBERS:
@@ -159,7 +182,7 @@ class StandardWriter:
         return self._unless(f"{text} NOT BETWEEN 0 AND {timestamps.LAST // factor}", text if factor == 1 else f"TRY({text} * {factor})")
 
     def _converted(self, text: str, zone: tzinfo, *, to_local: bool) -> str:
-        return text if zone is UTC else self._unless_null(in_zone(text, zone, self._program, to_local=to_local), text)
+        return text if zone is UTC else self._unless(f"{text} NOT BETWEEN {COVERED}", in_zone(text, zone, self._program, to_local=to_local))
 
     def _local(self, text: str, kind: SqlType | None) -> str:
         return self._converted(text, self._zone if kind == t.TIMESTAMP_TZ else UTC, to_local=True)
@@ -194,7 +217,38 @@ class StandardWriter:
         local = self._local(text, kind)
         if size := MICROSECONDS_IN.get(unit):
             return f"({text} - {local} % {size})"
-        return self._instant(f"TRY(epoch_us(date_trunc('{unit}', make_timestamp({local}))))", kind) if unit in _CALENDAR_UNITS else None
+        if unit not in _CALENDAR_UNITS:
+            return None
+        start = f"TRY(epoch_us(date_trunc('{unit}', make_timestamp({local}))))"
+        return start if local == text else in_zone(start, self._zone, self._program, to_local=False)
+
+
+def bounding_type(node: Typed) -> SqlType | None:
+    """Return a type that holds every value of a NUMERIC such as `coalesce(price, 0)`, in which only the scale varies."""
+    match node:
+        case Constant(t.NUMERIC, value):
+            return t.decimal_type_of(value or Decimal(0))
+        case Applied(t.NUMERIC, name="CAST", arguments=[operand]):
+            return exact_type(operand.type)
+        case typed.Coalesce(_, operands):
+            types = list(map(bounding_type, operands))
+        case typed.Choice(_, branches, default):
+            types = [bounding_type(default), *(bounding_type(result) for _, result in branches)]
+        case _:
+            return None
+    return reduce(common_type, types) if all(map(_is_narrow, types)) else None
+
+
+def numeric_key(text: str) -> str:
+    """The same function as `decimals.sort_key`."""
+
+    def key(number: str) -> str:
+        digits = f"ltrim(replace({number}, '.', ''), '-0')"
+        magnitude = f"(4999 + strlen({digits}) - strlen(split_part({number}, '.', 2))) || rtrim({digits}, '0')"
+        negative = f"'n' || translate({magnitude}, '0123456789', '9876543210') || '~'"
+        return f"CASE WHEN {digits} = '' THEN 'o' WHEN starts_with({number}, '-') THEN {negative} ELSE 'p' || {magnitude} END"
+
+    return once(text, key)
 
 
 def _seconds(micros: str, result: SqlType | None) -> str:

@@ -14,7 +14,9 @@ from odradek.sql.functions.standard import timestamps
 from odradek.sql.functions.standard.intervals import DAY, SECOND
 
 # No zone changes its offset twice within one step.
-_STEPS: Final = range(timestamps.midnight(2000, 1, 1), timestamps.midnight(2040, 1, 1), 4 * DAY)
+_STEPS: Final = range(timestamps.midnight(1998, 1, 1), timestamps.midnight(2040, 1, 1), 4 * DAY)
+# The times that can be converted, also after they were truncated to their year.
+COVERED: Final = f"{timestamps.midnight(2000, 1, 1)} AND {_STEPS[-1]}"
 
 
 def in_zone(text: str, zone: tzinfo, program: Program, *, to_local: bool) -> str:

@@ -10,7 +10,7 @@ from typing import Final, NamedTuple
 from odradek.sql.errors import SqlError
 from odradek.sql.expressions.overloads import Resolved, expanded, substituted
 from odradek.sql.expressions.standard_casts import as_numeric, category, convert, is_implicit, known_type, postgres_type, shared_type
-from odradek.sql.expressions.typed import Constant, Typed
+from odradek.sql.expressions.typed import Applied, Constant, Typed
 from odradek.sql.functions.signatures import Argument, Function, Generic, Signature
 from odradek.sql.functions.standard.intervals import unit_named
 from odradek.sql.functions.standard.text_forms import is_document, type_name
@@ -108,6 +108,8 @@ def _known_digits(name: str, arguments: Sequence[Typed]) -> tuple[int, int] | No
             return whole + 1, 0
         case "ROUND" | "TRUNC", [(whole, _)], [_, Constant(_, int(scale))]:
             return whole + 1, max(scale, 0)
+        case "FLOOR", [], [Applied(name="/", arguments=[Typed(DecimalType(precision, scale)), Constant(DecimalType(_, 0))])]:
+            return precision - scale + 1, 0
         case "EXTRACT", _, [Constant(_, str(unit)), time]:
             return 16 if time.type == INTERVAL else 12, 0 if time.type == DATE else FIELD_SCALES.get(unit_named(unit), 0)
     return None

@@ -6,6 +6,7 @@ import math
 import re
 from collections.abc import Callable
 from decimal import ROUND_DOWN, ROUND_HALF_UP, Context, Decimal
+from functools import cache
 from typing import Final
 
 # The most digits on each side of the point.
@@ -13,20 +14,22 @@ DIGITS_MAX: Final = 1000
 EXACT: Final = Context(prec=4 * DIGITS_MAX + 10, rounding=ROUND_HALF_UP)
 NUMBER: Final = re.compile(r"[+-]?(?:\d++\.?\d*+|\.\d++)(?:[eE][+-]?\d{1,9})?", re.ASCII)
 _SIGNIFICANT_DIGITS: Final = 16
+_ZERO: Final = Decimal(0)
 _GUARD_DIGITS: Final = 25
 _LOG10_E: Final = 0.434294481903252
 _COMPLEMENT: Final = str.maketrans("0123456789", "9876543210")
 
 
 def scale_of(value: Decimal) -> int:
-    return max(0, -int(value.as_tuple().exponent))
+    # This is faster than `as_tuple`: the exponent of a zero is its `adjusted`.
+    return max(0, -(value * _ZERO).adjusted())
 
 
 def checked(value: Decimal) -> Decimal:
     """Apply the limits, and remove an exponent and the sign of a zero."""
     if not value.is_finite():
         raise ValueError("NaN and infinity are not supported for the type numeric")
-    exponent = int(value.as_tuple().exponent)
+    exponent = EXACT.multiply(value, _ZERO).adjusted()
     if value.adjusted() >= DIGITS_MAX or exponent < -DIGITS_MAX:
         raise _overflow()
     return EXACT.plus(EXACT.quantize(value, 1) if exponent > 0 else value)
@@ -37,9 +40,20 @@ def _overflow() -> OverflowError:
 
 
 def rounded(value: Decimal, scale: int = 0, rounding: str = ROUND_HALF_UP) -> Decimal:
+    result = value.quantize(_quantum(scale), rounding, EXACT)
+    return result if result and scale >= 0 and result.adjusted() < DIGITS_MAX else checked(result)
+
+
+@cache
+def _quantum(scale: int) -> Decimal:
     if abs(scale) > DIGITS_MAX:
         raise _overflow()
-    return checked(value.quantize(Decimal((0, (1,), -scale)), rounding, EXACT))
+    return Decimal((0, (1,), -scale))
+
+
+@cache
+def _truncating(digits: int) -> Context:
+    return Context(digits, ROUND_DOWN)
 
 
 def fitted(value: Decimal, precision: int, scale: int) -> Decimal:
@@ -59,7 +73,7 @@ def sort_key(value: Decimal) -> str:
 def _leading_group(value: Decimal) -> tuple[int, int]:
     """PostgreSQL stores groups of four digits, and derives scales from the position and the value of the first group."""
     weight = value.adjusted() // 4 if value else 0
-    return weight, abs(int(EXACT.scaleb(value, -4 * weight)))
+    return weight, abs(int(value.scaleb(-4 * weight, EXACT) if weight else value))
 
 
 def _result_scale(magnitude: int, *operands: Decimal) -> int:
@@ -71,13 +85,13 @@ def divide(dividend: Decimal, divisor: Decimal) -> Decimal:
         raise ZeroDivisionError("division by zero")
     (weight, group), (other_weight, other_group) = _leading_group(dividend), _leading_group(divisor)
     scale = _result_scale(4 * (weight - other_weight - (group <= other_group)), dividend, divisor)
-    return rounded(EXACT.scaleb(EXACT.divide_int(EXACT.scaleb(dividend, scale + 1), divisor), -scale - 1), scale)
+    return rounded(_truncating(max(4 * (weight - other_weight), 0) + scale + 5).divide(dividend, divisor), scale)
 
 
 def _approximated(compute: Callable[[Context], Decimal], magnitude: float, scale: int) -> Decimal:
     if magnitude > DIGITS_MAX:
         raise _overflow()
-    return rounded(compute(Context(max(int(magnitude), 0) + scale + _GUARD_DIGITS, ROUND_DOWN)), scale)
+    return rounded(compute(_truncating(max(int(magnitude), 0) + scale + _GUARD_DIGITS)), scale)
 
 
 def square_root(value: Decimal, scale: int | None = None) -> Decimal:

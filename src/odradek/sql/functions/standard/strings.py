@@ -164,8 +164,8 @@ define("chr", "int -> text", _character)
 define("quote_literal", "text -> text", _literal)
 define("quote_nullable", "text -> text", _literal, accepts_null=True)
 define("md5", "text|bytea -> text", lambda value: hashlib.md5(_as_bytes(value), usedforsecurity=False).hexdigest())
-for _name in ("sha224", "sha256", "sha384", "sha512"):
-    define(_name, "bytea -> bytea", lambda data, name=_name: hashlib.new(name, data).digest())
+for _hash in (hashlib.sha224, hashlib.sha256, hashlib.sha384, hashlib.sha512):
+    define(_hash().name, "bytea -> bytea", lambda data, new=_hash: new(data).digest())
 define("encode", "bytea, text -> text", _encode)
 define("decode", "text, text -> bytea", _decode)
 define("convert_to", "text, text -> bytea", lambda text, encoding: text.encode(_utf8(encoding)))

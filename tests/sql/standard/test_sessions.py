@@ -1,0 +1,172 @@
+"""The standard dialect in a running server, with the same statements in PostgreSQL as the reference."""
+
+import json
+from pathlib import Path
+
+import psycopg
+import pytest
+
+from odradek.testing import Kafka
+from tests.support.sql_server import BROKER_SETTINGS, sql_server
+
+EVENTS = [
+    {
+        "ID": 1,
+        "userId": "7",
+        "at": "2024-03-30T23:30:00.000001Z",
+        "day": "2024-03-01",
+        "n": 0,
+        "took": "PT9.5S",
+        "doc": {"USD": 1, "a": {"bC": "x"}},
+    },
+    {
+        "ID": 2,
+        "userId": "x",
+        "at": "2024-03-31T05:00:00+02:00",
+        "day": "2024-02-29",
+        "n": 7,
+        "took": "PT100S",
+        "doc": {"USD": 2, "a": {"bC": "y"}},
+    },
+    {"ID": 3, "userId": "12", "at": "2024-03-31 22:00:00+00", "day": None, "n": None, "took": "PT-1.5S", "doc": None},
+]
+SALES = 'sales (id BIGINT PRIMARY KEY, "SKU" VARCHAR(9), größe NUMERIC, price NUMERIC(6, 2), seen TIMESTAMP, paid TIMESTAMPTZ, extra JSONB)'
+INSERT = (
+    """INSERT INTO sales VALUES (1, 'a', 1.50, 1.005, '2024-05-02 12:00:00.123456+05', '2024-05-02 00:30', '{"b":1,"a":[2.0]}'), """
+    "(2.4, 5, '1.5', 3, timestamptz '2024-01-01 00:00Z', date '2024-10-27', NULL), (3, NULL, NULL, NULL, 'infinity', NULL, '\"s\"')"
+)
+MAINTAINED = [
+    'SELECT "ID", "userId", at, day, took, n / 2.0 FROM events WHERE NOT (n = 7) OR n IS NULL',
+    "SELECT date_trunc('day', at), count(*), avg(n), sum(n), max(took) FROM events WHERE at > '2024-03-31 00:30' GROUP BY 1",
+    "SELECT *, paid::date AS day, extra -> 'a' AS a, paid + '1 day' AS later FROM sales",
+]
+QUERIES = [
+    "SELECT doc ->> 'USD', doc -> 'a' ->> 'bC', doc -> 'a', doc #>> '{a,bC}', doc @> '{\"USD\": 1}' FROM events",
+    "SELECT count(*), count(n), sum(14 / n) FILTER (WHERE n <> 0), stddev(n), string_agg(DISTINCT \"userId\", ',') FROM events",
+    "SELECT n FROM events WHERE abs(n) + length(\"userId\" || 'a') <> 2 AND 14 / n = 2",
+    'SELECT n FROM events WHERE "userId" ~ \'^\\d+$\' AND "userId"::int = 7',
+    'SELECT n FROM events e JOIN sales s ON e."ID" = s.id WHERE lower("userId") ~ \'^\\d+$\' AND "userId"::numeric::int = 7',
+    "SELECT d::date, count(e.at) FROM generate_series(date '2024-03-30', '2024-04-01', '1 day') d "
+    "LEFT JOIN events e ON at::date = d GROUP BY 1",
+    "SELECT floor(extract(epoch FROM at) / 3600) * 3600 AS time, to_char(at, 'YYYY-MM-DD HH24 TZ') FROM events "
+    "ORDER BY 1 DESC LIMIT 2::bigint",
+    'SELECT id, "ID" FROM (SELECT 1 AS "ID", 2 AS id) AS s',
+    "SELECT k / 2 FROM (SELECT 1 AS k) a JOIN (SELECT 1.0 AS k) b USING (k)",
+    "SELECT a.id FROM (sales a INNER JOIN sales b ON ((a.größe = b.größe))) WHERE (a.id, b.id) IN ((1, 2), (3, 3))",
+    "WITH RECURSIVE r (n) AS (SELECT 1.0 UNION ALL SELECT n + 0.5 FROM r WHERE n < 2) SELECT * FROM r",
+    "SELECT key, item FROM sales, jsonb_each(extra), jsonb_array_elements(extra -> 'a') item WHERE id = 1",
+    "SELECT * FROM unnest(ARRAY['a', 'b']) WITH ORDINALITY",
+    "SELECT now() = now(), current_date = now()::date, E'a\\'\\n', $x$;'$x$, -2 ^ 2, 1<-2, interval '3' day, "
+    "make_interval(days => 2) AS end",
+    "SELECT NULL, price, seen FROM sales WHERE id = ANY('{1,3}')",
+]
+
+
+@pytest.fixture(scope="module")
+def kafka():
+    with Kafka(BROKER_SETTINGS) as running:
+        topic = running.create_topic("events")
+        for event in EVENTS:
+            topic.send(json.dumps(event))
+        yield running
+
+
+def connect(server, database="standard"):
+    options = "-c TimeZone=Europe/Berlin" if database == "standard" else ""
+    return psycopg.connect(host="127.0.0.1", port=server.postgres_port, user="ada", dbname=database, autocommit=True, options=options)
+
+
+@pytest.fixture(scope="module")
+def server(kafka, oracle, tmp_path_factory):
+    oracle.execute(f"SET TIME ZONE 'Europe/Berlin'; CREATE TABLE {SALES}; {INSERT}")
+    oracle.execute('CREATE TABLE events ("ID" bigint, "userId" text, at timestamptz, day date, n bigint, took interval, doc jsonb)')
+    oracle.execute("INSERT INTO events SELECT * FROM json_populate_recordset(NULL::events, %s)", [json.dumps(EVENTS)])
+    directory = tmp_path_factory.mktemp("state")
+    with sql_server(kafka.bootstrap, directory, postgres_port=0) as first, connect(first) as session:
+        session.execute(f"CREATE TABLE {SALES} WITH (KAFKA_TOPIC = 'sales-log', FORMAT = 'JSON', PARTITIONS = 1)")
+        for number, query in enumerate(MAINTAINED):
+            session.execute(f"CREATE MATERIALIZED VIEW v{number} AS {query}")
+    # The second server has the dialect and the zone of these statements only from the command topic.
+    with sql_server(kafka.bootstrap, directory, postgres_port=0) as second, connect(second) as session:
+        session.execute(INSERT)
+        for number in range(len(MAINTAINED)):
+            session.execute(f"REFRESH MATERIALIZED VIEW v{number}")
+        yield second
+
+
+@pytest.fixture
+def session(server, oracle):
+    oracle.execute("SET TIME ZONE 'Europe/Berlin'")
+    with connect(server) as opened:
+        yield opened
+
+
+def answer(connection, query):
+    result = connection.execute(query).pgresult
+    header = [(result.fname(index), {1043: 25}.get(result.ftype(index), result.ftype(index))) for index in range(result.nfields)]
+    return header, sorted(([result.get_value(row, index) for index in range(result.nfields)] for row in range(result.ntuples)), key=repr)
+
+
+@pytest.mark.parametrize("query", MAINTAINED + QUERIES)
+def test_query_equals_postgresql(session, oracle, query):
+    assert answer(session, query) == answer(oracle, query)
+
+
+@pytest.mark.parametrize("number", range(len(MAINTAINED)))
+def test_view_keeps_its_dialect_and_zone_after_a_restart(session, oracle, number):
+    expected = answer(oracle, MAINTAINED[number])
+    assert answer(session, f"SELECT * FROM v{number}") == expected
+
+
+@pytest.mark.parametrize("condition", ["id = 1", "id = '2'", "id = 1.4", "id IN (1, 3)", "id = ANY('{1,2}')", "id = 1 AND paid < now()"])
+def test_lookup_by_key_needs_no_scan(session, oracle, condition, monkeypatch):
+    monkeypatch.delattr("odradek.sql.engine.tables.Tables.scan")
+    query = f'SELECT "SKU", größe, price::int, log(100) FROM {{}} WHERE {condition}'
+    assert answer(session, query.format("v2")) == answer(oracle, query.format("sales"))
+
+
+def test_lookup_by_time_reads_the_literal_in_the_session_zone(session, monkeypatch):
+    monkeypatch.delattr("odradek.sql.engine.tables.Tables.scan")
+    assert session.execute("SELECT count FROM v1 WHERE date_trunc = '2024-03-31'").fetchall() == [(2,)]
+
+
+@pytest.mark.parametrize("source", ["sales", "v2"])
+def test_push_query_follows_the_dialect(session, oracle, source):
+    query = 'SELECT id, "SKU", paid::date, größe::int AS "N" FROM {} WHERE id = 1'
+    header, rows = answer(session, query.format(source) + " EMIT CHANGES LIMIT 1")
+    assert (header[:4], [row[:4] for row in rows]) == answer(oracle, query.format("sales"))
+
+
+@pytest.mark.parametrize(
+    ("statement", "message"),
+    [
+        ("SELECT 1 / n FROM events", "division by zero"),
+        ("SELECT 1 / (id - 1) FROM v2 WHERE id = 1", "division by zero"),
+        ("SELECT 1 / (id - 1) FROM v2 EMIT CHANGES LIMIT 3", "division by zero"),
+        ("SELECT price, count(*) FROM sales GROUP BY price EMIT CHANGES", "cannot group or join"),
+        ("INSERT INTO sales (id, price) VALUES (9, 10000)", "numeric field overflow"),
+        ("SELECT doc ->> 'usd' FROM events", "Could not find the key"),
+        ("WITH r AS (SELECT random()) SELECT * FROM r a, r b", "only once"),
+    ],
+)
+def test_failure_is_an_error(session, statement, message):
+    with pytest.raises(psycopg.Error, match=message):
+        session.execute(statement)
+
+
+def test_rowtime_is_an_instant(session):
+    recent = "rowtime > now() - interval '30 min' AND rowtime > localtimestamp - interval '30 min' AND rowtime > '2020-01-01'"
+    assert session.execute(f"SELECT count(date_trunc('day', rowtime)) FROM events WHERE {recent}").fetchall() == [(3,)]
+
+
+def test_ksqldb_dialect_reads_the_types_of_a_standard_view(server):
+    with connect(server, "odradek") as session:
+        query = "SELECT COUNT(*), SUM(größe) * 2 FROM v2 WHERE größe > 1 AND paid > '2024-05-01T22:00:00' AND paid < NOW() GROUP BY größe"
+        assert session.execute(query).fetchall() == [(2, 6)]
+
+
+def test_documented_query_equals_postgresql(session, oracle):
+    page = (Path(__file__).parents[3] / "docs/sql-standard.md").read_text()
+    setting, query, _ = page.split("```")[1].removeprefix("sql").split(";")
+    session.execute(setting)
+    assert answer(session, query) == answer(oracle, query)
