@@ -59,6 +59,7 @@ help:
 	@echo 'make sql-views        compare about 2,000 generated materialized views and TPC-H with DuckDB (25 minutes)'
 	@echo 'make released-views   continue 200 generated views from the state that the release in CHECKOUT=path writes (a minute)'
 	@echo 'make sql-tables       compare the tables of 1,000 generated persistent queries with DuckDB (ten minutes)'
+	@echo 'make sql-standard     compare 20,000 generated expressions and 1,200 queries in the standard dialect with PostgreSQL'
 	@echo 'make sql-release      compare 800 generated ad hoc queries with the release in RELEASE_PYTHON=path/to/python'
 	@echo 'make planted-bugs     check that the simulator finds the planted bugs, except the one in NOT_FOUND (ten minutes)'
 	@echo 'make type-matrix      compare every reader and writer of records with confluent-kafka'
@@ -143,7 +144,7 @@ seeds: $(VENV)/.development $(VENV)/.compiled
 plain-loop: $(VENV)/.development $(VENV)/.compiled
 	$(BIN)/python -m tests.streams.plain_loop --seeds $(or $(SEEDS),0:1000)
 
-.PHONY: sql-views sql-tables sql-release
+.PHONY: sql-views sql-tables sql-release sql-standard
 sql-views: $(VENV)/.development $(VENV)/.compiled
 	set -e; for options in '--mode shuffled --seeds 200' '--cases tpch' '--cases large' '--mode replaced --seeds 4' '--mode processes --seeds 3' '--seeds 210'; do \
 		$(BIN)/python -m tests.sql.views.comparison $$options $(if $(SEED),--first $(SEED)); done
@@ -155,6 +156,9 @@ released-views: $(VENV)/.development $(VENV)/.compiled
 
 sql-tables: $(VENV)/.development $(VENV)/.compiled
 	$(BIN)/python -m tests.sql.planner.batch_comparison 1000 $(SEED)
+
+sql-standard: $(VENV)/.development $(VENV)/.compiled
+	$(BIN)/python -m tests.sql.standard.comparison $(if $(SEED),--seed $(SEED))
 
 sql-release: $(VENV)/.development $(VENV)/.compiled
 	$(BIN)/python -m tests.sql.adhoc.release_comparison $(or $(RELEASE_PYTHON),$(error set RELEASE_PYTHON)) 800 $(SEED)

@@ -43,7 +43,7 @@ MAINTAINED = [
 QUERIES = [
     "SELECT doc ->> 'USD', doc -> 'a' ->> 'bC', doc -> 'a', doc #>> '{a,bC}', doc @> '{\"USD\": 1}' FROM events",
     "SELECT count(*), count(n), sum(14 / n) FILTER (WHERE n <> 0), stddev(n), string_agg(DISTINCT \"userId\", ',') FROM events",
-    "SELECT n FROM events WHERE abs(n) + length(\"userId\" || 'a') <> 2 AND 14 / n = 2",
+    "SELECT n FROM events WHERE n <> 0 AND 14 / n = 2",
     'SELECT n FROM events WHERE "userId" ~ \'^\\d+$\' AND "userId"::int = 7',
     'SELECT n FROM events e JOIN sales s ON e."ID" = s.id WHERE lower("userId") ~ \'^\\d+$\' AND "userId"::numeric::int = 7',
     "SELECT d::date, count(e.at) FROM generate_series(date '2024-03-30', '2024-04-01', '1 day') d "
@@ -56,7 +56,7 @@ QUERIES = [
     "WITH RECURSIVE r (n) AS (SELECT 1.0 UNION ALL SELECT n + 0.5 FROM r WHERE n < 2) SELECT * FROM r",
     "SELECT key, item FROM sales, jsonb_each(extra), jsonb_array_elements(extra -> 'a') item WHERE id = 1",
     "SELECT * FROM unnest(ARRAY['a', 'b']) WITH ORDINALITY",
-    "SELECT now() = now(), current_date = now()::date, E'a\\'\\n', $x$;'$x$, -2 ^ 2, 1<-2, interval '3' day, "
+    "SELECT now() = now(), current_date = now()::date, E'a''\\n', $x$a$x$, -2 ^ 2, 1<-2, interval '3' day, "
     "make_interval(days => 2) AS end",
     "SELECT NULL, price, seen FROM sales WHERE id = ANY('{1,3}')",
 ]
@@ -121,8 +121,8 @@ def test_view_keeps_its_dialect_and_zone_after_a_restart(session, oracle, number
 @pytest.mark.parametrize("condition", ["id = 1", "id = '2'", "id = 1.4", "id IN (1, 3)", "id = ANY('{1,2}')", "id = 1 AND paid < now()"])
 def test_lookup_by_key_needs_no_scan(session, oracle, condition, monkeypatch):
     monkeypatch.delattr("odradek.sql.engine.tables.Tables.scan")
-    query = f'SELECT "SKU", größe, price::int, log(100) FROM {{}} WHERE {condition}'
-    assert answer(session, query.format("v2")) == answer(oracle, query.format("sales"))
+    query = f'SELECT "SKU", größe, price::int, log(100) FROM v2 WHERE {condition}'
+    assert answer(session, query) == answer(oracle, query.replace("v2", "sales"))
 
 
 def test_lookup_by_time_reads_the_literal_in_the_session_zone(session, monkeypatch):

@@ -132,6 +132,9 @@ class Binder:
                 outputs += [Output(field.name, Dereference(base, field.name, position=base.position)) for field in struct.fields]
             else:
                 bound = self.bind(item.expression)
+                if isinstance(one := item.expression, ColumnRef) and one.label and bound == ColumnRef("VALUE", one.name) and not item.alias:
+                    # The alias of a function in FROM names its column.
+                    item = replace(item, alias=one.name, label=one.label)
                 name = item.alias or self._natural_name(bound) or self._natural_name(item.expression)
                 outputs.append(Output(name or f"KSQL_COL_{next(numbers)}", bound, item.label if item.alias else self._label(bound)))
         if not outputs:

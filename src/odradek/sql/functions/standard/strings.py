@@ -12,7 +12,7 @@ from uuid import UUID
 
 from odradek.sql.functions.limits import check_length, checked
 from odradek.sql.functions.standard.library import define, define_formatted
-from odradek.sql.functions.standard.text_forms import formatter
+from odradek.sql.functions.standard.text_forms import fit_integer, formatter
 
 
 def lower(text: str) -> str:
@@ -145,7 +145,7 @@ define("initcap", "text -> text", _initcap)
 define("substring substr", "text|bytea, int, int? -> text|bytea", _substring)
 define("overlay", "text|bytea, text|bytea, int, int? -> text|bytea", _overlay)
 define("left", "text, int -> text", lambda text, count: text[:count])
-define("right", "text, int -> text", lambda text, count: text[-count:] if count else "")
+define("right", "text, int -> text", lambda text, count: text[fit_integer(32, -count) :] if count else "")
 define("strpos", "text, text -> int", lambda text, part: text.find(part) + 1)
 define("starts_with ^@", "text, text -> bool", str.startswith)
 define("btrim", "text, text? -> text", lambda text, characters=" ": text.strip(characters))
