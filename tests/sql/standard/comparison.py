@@ -83,6 +83,10 @@ class Comparison:
             for _ in range(math.ceil(queries / rounds)):
                 self._query(self.generator.query())
 
+    def run_one(self, text):
+        self._fill(ZONES[1])
+        self._expression("given", text, {})
+
     def _fill(self, zone):
         self.dialect = Dialect(self.is_standard, zone)
         self.functions, rows = Functions(self.dialect.settings), self.generator.rows(ROW_COUNT)

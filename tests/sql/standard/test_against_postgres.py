@@ -1,3 +1,5 @@
+import pytest
+
 from odradek.sql.dialect import Dialect
 from odradek.sql.functions.registry import Functions
 from odradek.sql.functions.standard.library import CATEGORY
@@ -18,3 +20,17 @@ def test_no_ksqldb_function_is_available_under_a_postgresql_name(oracle):
     shared = {one.name for one in Functions().all() if one.name in names and standard.get(one.name).category != CATEGORY}
     # These mean the same in both.
     assert shared == {"BOOL_AND", "BOOL_OR", "COUNT", "UNNEST"}
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        *("999999.99 ^ 0.5", "substring('A' FROM '12' FOR '1')", "'2024-10-27T02:30:00Z'::time", "right('abc', -2147483648)", "'a' ~ '$*'"),
+        *("json_build_object('1'::json, 1)", "(ARRAY[1])[4294967296:1]", "width_bucket(1.0, 1e30, 0, 2147483647)"),
+        "(int4__a)[NULL] + 1 / (id - id)",
+    ],
+)
+def test_expression_that_once_differed(oracle, text):
+    comparison = Comparison(oracle, 1)
+    comparison.run_one(text)
+    assert (comparison.seen, comparison.differences) == ({text}, [])

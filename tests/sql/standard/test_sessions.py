@@ -56,8 +56,7 @@ QUERIES = [
     "WITH RECURSIVE r (n) AS (SELECT 1.0 UNION ALL SELECT n + 0.5 FROM r WHERE n < 2) SELECT * FROM r",
     "SELECT key, item FROM sales, jsonb_each(extra), jsonb_array_elements(extra -> 'a') item WHERE id = 1",
     "SELECT * FROM unnest(ARRAY['a', 'b']) WITH ORDINALITY",
-    "SELECT now() = now(), current_date = now()::date, E'a''\\n', $x$a$x$, -2 ^ 2, 1<-2, interval '3' day, "
-    "make_interval(days => 2) AS end",
+    "SELECT now() = now(), current_date = now()::date, E'a''\\n', $x$a$x$, -2 ^ 2, 1<-2, interval '3' day, make_interval(days => 2) AS end",
     "SELECT NULL, price, seen FROM sales WHERE id = ANY('{1,3}')",
 ]
 

@@ -127,7 +127,9 @@ class StandardWriter:
             case "SORT_KEY", [value]:
                 return numeric_key(self._text(value))
             # Dashboards compute time buckets this way.
-            case "FLOOR", [Applied(name="/", arguments=[Typed(DecimalType(_, scale)) as value, Constant(DecimalType(_, 0), size)])]:
+            case "FLOOR", [
+                Applied(name="/", arguments=[Typed(DecimalType(_, scale)) as value, Constant(DecimalType(_, 0), Decimal() as size)])
+            ]:
                 if _is_narrow(value.type) and 0 < (step := int(size) * 10**scale) < 2**62:
                     text = self._text(value)
                     units = self._unless_null(f"TRY(CAST(CAST({text} AS DECIMAL(38, {scale})) * {10**scale} AS BIGINT))", text)

@@ -116,7 +116,8 @@ class StandardRules:
         match name, arguments:
             case "COALESCE", [_, *_]:
                 sql_type, nodes = self._unified(arguments, name)
-                return typed.Coalesce(sql_type, tuple(nodes))
+                nodes = [one for one in nodes if not (isinstance(one, Constant) and one.value is None)] or nodes
+                return nodes[0] if isinstance(nodes[0], Constant) else typed.Coalesce(sql_type, tuple(nodes))
             case "GREATEST" | "LEAST", [_, *_]:
                 sql_type, nodes = self._unified(arguments, name)
                 choose, key = max if name == "GREATEST" else min, member_key(sql_type)

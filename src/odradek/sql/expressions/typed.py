@@ -158,13 +158,11 @@ def folded(sql_type: SqlType | None, function: Callable[..., Any], *arguments: T
 def applied(name: str, sql_type: SqlType | None, function: Callable[..., Any], *arguments: Typed, accepts_null: bool = False) -> Typed:
     """Like `folded`, but as in PostgreSQL, a failure on constants is an error of the statement."""
     values = [argument.value for argument in arguments if isinstance(argument, Constant)]
-    if None in values and not accepts_null:
-        return Constant(sql_type, None)
     if len(values) < len(arguments):
         plain = call(sql_type, function, *arguments)
         return Applied(sql_type, plain.template, plain.operands, accepts_null, True, name=name, arguments=arguments)
     try:
-        return Constant(sql_type, function(*values))
+        return Constant(sql_type, function(*values) if accepts_null or None not in values else None)
     except (ValueError, ArithmeticError) as error:
         raise SqlError(str(error)) from error
 

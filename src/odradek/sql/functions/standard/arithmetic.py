@@ -67,8 +67,8 @@ def _width_bucket(value: Any, low: Any, high: Any, count: int) -> int:
     if value >= high if low < high else value <= high:
         return fit_integer(32, count + 1)
     if isinstance(value, float):
-        return int(count * (value - low) / (high - low) + 1)
-    return int(decimals.divide(EXACT.multiply(EXACT.subtract(value, low), count), EXACT.subtract(high, low))) + 1
+        return fit_integer(32, int(count * (value - low) / (high - low) + 1))
+    return fit_integer(32, int(decimals.divide(EXACT.multiply(EXACT.subtract(value, low), count), EXACT.subtract(high, low))) + 1)
 
 
 def _series(start: Any, stop: Any, step: Any = 1) -> list[Any]:

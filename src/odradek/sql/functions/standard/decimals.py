@@ -126,11 +126,17 @@ def logarithm(base: Decimal, value: Decimal) -> Decimal:
     return _approximated(lambda context: context.divide(value.ln(context), base.ln(context)), magnitude, scale)
 
 
+def _power_magnitude(base: Decimal, exponent: Decimal) -> float:
+    """PostgreSQL estimates with eight digits, which determines the scale of a result near a power of ten."""
+    scale = 8 - _logarithm_magnitude(base)
+    return float(rounded(rounded(base.ln(), scale) * exponent, scale)) * _LOG10_E
+
+
 def power(base: Decimal, exponent: Decimal) -> Decimal:
     is_whole = exponent == int(exponent)
     if (not base and exponent < 0) or (base < 0 and not is_whole):
         raise ValueError("this power is undefined or a complex number")
-    magnitude = float(base.copy_abs().ln() * exponent) * _LOG10_E if base else 0.0
+    magnitude = _power_magnitude(base.copy_abs(), exponent) if base else 0.0
     if is_whole and -(2**31) <= exponent < 2**31:
         scale = _result_scale(0, base)
     else:

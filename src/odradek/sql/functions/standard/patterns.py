@@ -6,7 +6,7 @@ import re
 from collections.abc import Callable, Iterator
 from functools import lru_cache, partial
 from itertools import islice, pairwise
-from typing import Any, Final, Literal
+from typing import Any, Final, Literal, NoReturn
 
 from odradek.sql.functions.limits import check_length
 from odradek.sql.functions.regexes import check_pattern_length, compile_re2, like_matcher
@@ -150,6 +150,11 @@ def _with_backslashes(pattern: str, escape: str) -> str:
     return re.sub(rf"(?s){re.escape(escape)}(.?)|\\", lambda found: "\\" + ("\\" if found[1] is None else found[1]), pattern)
 
 
+def _similar_substring(text: str, pattern: str, escape: str) -> NoReturn:
+    """Without this overload, two string literals would be read as a start and a length."""
+    raise ValueError("substring with a SIMILAR pattern is not supported. Use substring(text FROM regular expression)")
+
+
 def _define_test(name: str, test: Callable[[str, str], bool]) -> None:
     define(name, "text, text -> bool", test)
     define(f"!{name}", "text, text -> bool", lambda text, pattern: not test(text, pattern))
@@ -159,6 +164,7 @@ _define_test("~", _like)
 _define_test("~*", partial(_like, flags="i"))
 _define_test("~~", lambda text, pattern: like_matcher(pattern, "\\")(text))
 _define_test("~~*", lambda text, pattern: like_matcher(lower(pattern), "\\")(lower(text)))
+define("substring", "text, text, text -> text", _similar_substring)
 define("like_escape", "text, text -> text", _with_backslashes)
 define("similar_to_escape", "text -> text", _similar)
 define("regexp_like", "text, text, text? -> bool", _like)

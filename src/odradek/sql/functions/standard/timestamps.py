@@ -87,7 +87,7 @@ def to_instant(local: int, zone: tzinfo) -> int:
 def _parsed(text: str, type_name: str) -> tuple[int, int, tzinfo | None]:
     """Return the start of the day, the time of day and the zone."""
     found = _TEXT.fullmatch(text.strip(" \t\r\n"))
-    if found is None or not found["hour" if type_name == "time" else "year"]:
+    if found is None or not found["hour" if type_name == "time" else "year"] or (type_name == "time" and re.search(r"\d[Tt]\d", text)):
         raise ValueError(f'invalid input syntax for type {type_name}: "{text[:100]}". Use ISO 8601, as in 2024-05-02 12:30:00')
     year, month, day, hour, minute, second = (int(one or 0) for one in found.group("year", "month", "day", "hour", "minute", "second"))
     clock = (hour % 12 + 12 * (found["half"].upper() == "PM") if found["half"] else hour) * HOUR
