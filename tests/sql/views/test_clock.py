@@ -34,6 +34,19 @@ def test_a_future_row_enters_and_can_be_deleted_after_it_has_left_the_state():
     assert view.rows() == []
 
 
+@pytest.mark.parametrize(
+    "query",
+    ["SELECT a.id, s.id IS NOT NULL FROM a LEFT JOIN s ON {}", "SELECT id, EXISTS (SELECT 1 FROM s WHERE {}) FROM a"],
+)
+def test_each_row_can_have_its_own_timeout(query):
+    view = RunningView(query.format("s.k = a.id AND s.ROWTIME + a.x > UNIX_TIMESTAMP()"))
+    for key in (1, 3):
+        view.send("a", key, {"X": key * MINUTE_MS})
+        view.send("s", 0, {"K": key}, time=NOW_MS)
+    assert sorted(view.rows()) == [(1, True), (3, True)]
+    assert sorted(view.at(NOW_MS + 2 * MINUTE_MS).rows()) == [(1, False), (3, True)]
+
+
 def test_expiry_after_a_stop_is_spread_over_commits(monkeypatch):
     view = RunningView(f"SELECT COUNT(*) FROM s WHERE {RECENT}", partitions=1)
     for number in range(1_000):

@@ -50,7 +50,7 @@ def test_explain_shows_pruned_columns_pushed_filters_and_growth():
         ("SELECT id, NOW() FROM a", "current time"),
         ("SELECT id FROM a WHERE UNIX_TIMESTAMP() % x < 5", "current time"),
         ("SELECT FILTER(ARRAY[x], n => n > UNIX_TIMESTAMP()) FROM a", "current time"),
-        ("SELECT a.id FROM a LEFT JOIN b ON a.x + b.x > UNIX_TIMESTAMP()", "both sides"),
+        ("SELECT a.id FROM a FULL JOIN b ON a.x + b.x > UNIX_TIMESTAMP()", "both sides"),
         ("SELECT SUM(x) OVER (ORDER BY id ROWS k PRECEDING) FROM a", "distance"),
         ("SELECT SUM(x) OVER (ORDER BY id ROWS -1 PRECEDING) FROM a", "distance"),
         ("SELECT COUNT(*) FROM s WINDOW SESSION (1 HOUR) WHERE WINDOWSTART > 0", "after GROUP BY"),

@@ -10,11 +10,25 @@ from odradek.sql.adhoc.conditions import conjuncts
 from odradek.sql.adhoc.lowering import lowered
 from odradek.sql.adhoc.native import compared_types, is_container
 from odradek.sql.syntax import expressions as ast
-from odradek.sql.syntax.expressions import Comparison, Expression, Logical, rewrite
+from odradek.sql.syntax.expressions import Comparison, Expression, Logical, rewrite, walk
 from odradek.sql.types.sql_types import BOOLEAN, is_standard_only
 from odradek.sql.views.algebra import MIRRORED, TRUE, Algebra
 from odradek.sql.views.clock_bounds import is_clock, slack_ms, uses_clock
-from odradek.sql.views.relations import ClockTest, Compute, Explode, Filter, Join, Relation, filtered, unsupported, variables_in
+from odradek.sql.views.domains import is_exact, substituted
+from odradek.sql.views.relations import (
+    Aggregate,
+    ClockTest,
+    Compute,
+    Explode,
+    Filter,
+    Join,
+    Recomputed,
+    Relation,
+    filtered,
+    in_order,
+    unsupported,
+    variables_in,
+)
 
 
 def without_clock(relation: Relation, algebra: Algebra) -> Relation:
@@ -29,6 +43,7 @@ def without_clock(relation: Relation, algebra: Algebra) -> Relation:
         case Join("INNER") if timed := [one for one in relation.conditions if uses_clock(one)]:
             return _filter(Filter(replace(relation, conditions=[one for one in relation.conditions if one not in timed]), timed), algebra)
         case Join() if uses_clock(*relation.conditions):
+            relation = _with_pairs(relation, algebra)
             tests = _Tests(algebra, relation.left, relation.right)
             conditions = list(map(tests.replaced, relation.conditions))
             return replace(relation, left=tests.inputs[0], right=tests.inputs[1], conditions=conditions)
@@ -45,6 +60,22 @@ def _filter(relation: Filter, algebra: Algebra) -> Relation:
         (result,) = tests.inputs
         result = replace(result, mark=None) if isinstance(result, ClockTest) and result.mark == rest else Filter(result, [rest])
     return result
+
+
+def _with_pairs(join: Join, algebra: Algebra) -> Join:
+    """If a comparison needs both sides, pair the right rows with a domain of the left columns, so that it needs only the right side."""
+    left, right = join.left.columns, join.right.columns
+    tests = (node for one in join.conditions for node in walk(one) if isinstance(node, Comparison | ast.Between | ast.InList))
+    mixed = [one for one in tests if uses_clock(one) and variables_in(one) & left and variables_in(one) & right]
+    if not mixed or join.kind == "FULL":
+        return join
+    keys = [one for one in join.conditions if not uses_clock(one) and all(map(is_exact, variables_in(one) & left))]
+    copies = {one: algebra.variable(one.name, one.type) for one in in_order(variables_in(*mixed, *keys) & left) if is_exact(one)}
+    domain = Aggregate(Compute(Recomputed(join.left), {copy: one for one, copy in copies.items()}), list(copies.values()), {})
+    copied = dict[Expression, Expression](zip(mixed, substituted(mixed, copies), strict=True))
+    conditions = [rewrite(one, copied.get) for one in join.conditions if one not in keys]
+    conditions += [Comparison("IS NOT DISTINCT FROM", one, copy) for one, copy in copies.items()]
+    return replace(join, right=Join("INNER", domain, join.right, substituted(keys, copies)), conditions=conditions)
 
 
 def _as_comparisons(node: Expression) -> Expression:
@@ -100,7 +131,7 @@ class _Tests:
         index = next((index for index, one in enumerate(self.inputs) if variables_in(value) <= one.columns), None)
         if index is None:
             hint = "Compare the columns of each side separately, or use an inner join."
-            raise unsupported("a comparison of NOW() with both sides of an outer join or a subquery", hint, bound.position)
+            raise unsupported("a comparison of NOW() with both sides of this join or subquery", hint, bound.position)
         if algebra.is_standard or is_standard_only(algebra.type(value)):
             # The parts of BETWEEN and IN do not have their casts yet.
             value, bound = ast.children(lowered(Comparison(operator, value, bound), algebra.scope))
