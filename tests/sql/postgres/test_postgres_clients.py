@@ -38,7 +38,7 @@ def psql(port, *commands):
         (r"\dt+ orders", "public|orders|table|ada|permanent|||stream on topic orders\n"),
         (r"\dn", "public|ada\n"),
         (r"\l", "ada|ada|UTF8|C|C||libc|\n"),
-        ('SELECT country, COUNT(*) FROM "page-visits" GROUP BY 1 ORDER BY 2 DESC', "DE|2\nFR|1\n"),
+        ('SELECT country, COUNT(*) FROM "page-visits" GROUP BY 1 ORDER BY 2 DESC NULLS LAST', "DE|2\nFR|1\n"),
         ("COPY (SELECT item, amount FROM orders EMIT CHANGES LIMIT 3) TO STDOUT CSV HEADER", "item,amount\ntea,5\nmilk,0.9\no'clock,\n"),
     ],
 )
@@ -123,7 +123,7 @@ def test_warnings_reach_the_client(connection):
     connection.execute("CREATE TYPE money AS DECIMAL(9, 2)")
     connection.rollback()
 
-    assert notices[0].startswith("Expressions that failed and became NULL: 1.")
+    assert any(one.startswith("Expressions that failed and became NULL: 1.") for one in notices)
     assert notices[-1].startswith("ROLLBACK did not undo")
 
 

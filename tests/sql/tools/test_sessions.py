@@ -58,6 +58,8 @@ def test_generated_transactions(same):
         "INSERT INTO stock VALUES ('a', NULL, 1); SELECT count(*) FROM stock",
         r"SELECT $x$;'public.a $1$x$, E'a\';\n'; SELECT current_schema(), $$'$$",
         "CREATE TABLE cut (n int); INSERT INTO cut VALUES (1); TRUNCATE cut; INSERT INTO cut VALUES (2); SELECT n FROM cut",
+        "CREATE TABLE kept (n int); INSERT INTO kept VALUES (1); BEGIN; TRUNCATE kept; ROLLBACK; SELECT n FROM kept; "
+        "BEGIN; TRUNCATE kept; INSERT INTO kept VALUES (2), (3); COMMIT; SELECT n FROM kept",
         "SELECT indkey[0], indkey[indnatts - 1], indkey FROM pg_index WHERE indrelid = 'stock'::regclass",
         "SELECT column_name, ordinal_position FROM information_schema.key_column_usage WHERE table_name = 'stock' ORDER BY 2",
     ],
@@ -84,6 +86,12 @@ def test_query_fails_if_it_would_miss_uncommitted_rows(connection):
 )
 def test_table_that_would_behave_differently_is_rejected(connection, columns):
     assert outcome(connection, f"CREATE TABLE rejected ({columns})") == "0A000"
+
+
+def test_truncate_fails_under_a_materialized_view(connection):
+    connection.execute("CREATE TABLE viewed (n int); CREATE MATERIALIZED VIEW viewer AS SELECT count(*) AS n FROM viewed")
+    with pytest.raises(psycopg.Error, match="would keep its rows"):
+        connection.execute("TRUNCATE viewed")
 
 
 def test_rollback_fails_if_a_definition_remains(connection):

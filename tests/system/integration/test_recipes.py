@@ -13,7 +13,7 @@ RUN = Path(__file__).resolve().parents[3] / "examples" / "run.py"
 
 @pytest.mark.sampled(one_in=3)
 @pytest.mark.timeout(600)
-@pytest.mark.parametrize("recipe", ["clickhouse", "dataframes", "pubsub"])
+@pytest.mark.parametrize("recipe", ["clickhouse", "dataframes", "dbt", "pubsub"])
 def test_recipe_passes(recipe):
     if recipe == "clickhouse" and shutil.which("clickhouse-server", path=os.environ["PATH"] + ":/usr/sbin") is None:
         pytest.skip("clickhouse-server is not installed")

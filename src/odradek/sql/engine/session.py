@@ -303,19 +303,6 @@ class EngineSession:
         with as_sql_errors():
             return await self.permissions.thread.run(insert_records, statement, self.catalog, self.permissions.environment(self.settings))
 
-    async def truncate(self, source: Source) -> None:
-        """Delete the records of a stream's topic, unless a persistent query has read them."""
-        await self.insert_target(source.name)
-        self.permissions.require(AclOperation.DELETE, source.topic)
-        cluster = self._services.cluster
-        with as_sql_errors():
-            await self._services.commands.catch_up()
-            if any(source.topic in query.plan.topics for query in self._services.state.catalog.queries.values()):
-                message = f"Cannot truncate {source.name}: a materialized view or a persistent query would keep its rows."
-                raise SqlError(message, hint="Drop the table with CASCADE instead. In dbt, set full_refresh to true for the seed.")
-            self.permissions.caller.audit("DELETE", "TOPIC", source.topic)
-            (await cluster.admin.delete_records(await cluster.end_offsets(await cluster.partitions([source.topic])))).all()
-
     def check_insert(self, name: str) -> None:
         self._services.check_health()
         if not self.settings[INSERTS_ENABLED]:

@@ -42,6 +42,7 @@ class Savepoint(NamedTuple):
     size_bytes: int
     records: int
     topic_ids: dict[str, str | None]
+    truncated: frozenset[str]
 
 
 async def send_record(producer: Producer, record: InsertRecord) -> Delivery:
@@ -63,15 +64,14 @@ class Transaction:
         self._file: tempfile.SpooledTemporaryFile[bytes] | None = None
         self._size_bytes = 0
         self._topic_ids: dict[str, str | None] = {}
+        self.truncated: frozenset[str] = frozenset()
         self._read_ends: dict[str, dict[TopicPartition, int]] = {}
 
     async def stage(self, records: Sequence[InsertRecord]) -> None:
         """Keep records of one topic for the commit."""
         if not records:
             return
-        if (topic := records[0].topic) not in self._topic_ids:
-            with as_sql_errors():
-                self._topic_ids[topic] = (await self._cluster.topic_ids([topic])).get(topic)
+        await self._note_topic(records[0].topic)
         data = msgspec.msgpack.encode(records)
         if self._size_bytes + len(data) > STAGED_BYTES_MAX:
             raise LimitExceeded(f"A transaction may write {STAGED_BYTES_MAX >> 30} GiB.", hint="Split it, or use `odradek produce`.")
@@ -84,39 +84,66 @@ class Transaction:
             raise SqlError(f"The rows cannot be stored until the commit: {error}.", hint="Free space in the server's TMPDIR.") from None
         self.records += len(records)
 
+    async def truncate(self, topic: str) -> None:
+        """Delete a topic's earlier records at the commit."""
+        self.check_unwritten(topic)
+        await self._check_truncation(topic)
+        await self._note_topic(topic)
+        self.truncated |= {topic}
+
+    async def _check_truncation(self, topic: str) -> None:
+        self._permissions.require(AclOperation.DELETE, topic)
+        await self._services.commands.catch_up()
+        if any(topic in query.plan.topics for query in self._services.state.catalog.queries.values()):
+            message = f"Cannot truncate {topic}: a materialized view or a persistent query would keep its rows."
+            raise SqlError(message, hint="Drop the table with CASCADE instead. In dbt, set full_refresh to true for the seed.")
+
+    async def _note_topic(self, topic: str) -> None:
+        if topic not in self._topic_ids:
+            with as_sql_errors():
+                self._topic_ids[topic] = (await self._cluster.topic_ids([topic])).get(topic)
+
     def savepoint(self) -> Savepoint:
-        return Savepoint(self._size_bytes, self.records, dict(self._topic_ids))
+        return Savepoint(self._size_bytes, self.records, dict(self._topic_ids), self.truncated)
 
     def roll_back_to(self, savepoint: Savepoint) -> None:
         self._size_bytes, self.records, self._topic_ids = savepoint.size_bytes, savepoint.records, dict(savepoint.topic_ids)
+        self.truncated = savepoint.truncated
 
     def discard(self) -> None:
         if self._file is not None:
             with suppress(OSError):
                 self._file.close()
-        self._file, self._size_bytes, self.records, self._topic_ids = None, 0, 0, {}
+        self._file = None
+        self.roll_back_to(Savepoint(0, 0, {}, frozenset()))
 
     def forget_reads(self) -> None:
         self._read_ends.clear()
 
     async def commit(self) -> list[str]:
         """Write all records or none, and return warnings. An error states whether they may have been written."""
-        outcome = "No rows were written."
+        if not self._topic_ids:
+            return []
+        outcome, unknown = "No rows were written.", "The rows may have been written, either all or none. Check before you retry."
+        warnings = []
         try:
-            if not self.records:
-                return []
-            unknown = "The rows may have been written, either all or none. Check before you retry."
             with as_sql_errors():
                 await self._check_topics()
+                old_ends = {topic: await self._ends(topic) for topic in self.truncated}
                 if self.records == 1:
                     delivery = await send_record(self._cluster.producer, next(self._batches())[0])
                     outcome = unknown
                     await asyncio.wait_for(delivery, self._cluster.timeout_s)
-                    return []
-                async with self._new_producer() as producer, producer.transaction():
-                    ends = await self._send_all(producer)
-                    outcome = unknown
-            return await self._await_visible(ends)
+                elif self.records:
+                    async with self._new_producer() as producer, producer.transaction():
+                        ends = await self._send_all(producer)
+                        outcome = unknown
+                    warnings = await self._await_visible(ends)
+                outcome = "The new rows were written, but TRUNCATE may not have deleted the old ones."
+                for topic, offsets in old_ends.items():
+                    self._permissions.caller.audit("DELETE", "TOPIC", topic)
+                    (await self._cluster.admin.delete_records(offsets)).all()
+            return warnings
         except SqlError as error:
             error.message = f"{error.message.removesuffix('.')}. {outcome}"
             raise
@@ -130,6 +157,8 @@ class Transaction:
             self._permissions.require(AclOperation.WRITE, topic)
             if current.get(topic) != topic_id:
                 raise SqlError(f"The topic {topic} was deleted or replaced during the transaction.")
+        for topic in self.truncated:
+            await self._check_truncation(topic)
 
     def _new_producer(self) -> Producer:
         timeout_ms = _TIMEOUT_MS_MIN + self._size_bytes // _BYTES_PER_TIMEOUT_MS
@@ -167,12 +196,12 @@ class Transaction:
 
     def check_unwritten(self, topic: str) -> None:
         """Fail if a topic, or the view that it stores, lacks the staged records."""
-        if not self.records:
+        if not self._topic_ids:
             return
         names = [name for name, source in self._services.state.catalog.sources.items() if source.topic == topic]
         inputs = {topic, *(name for one in self._queries.upstream(names) for name in one.query.plan.topics)}
         if written := inputs & self._topic_ids.keys():
-            message = f"This statement would miss the rows that its transaction has inserted into {min(written)}."
+            message = f"This statement would miss the rows that its transaction has written to or truncated from {min(written)}."
             raise SqlError(message, hint="Rows are written at COMMIT. Commit before this statement, or use autocommit.")
 
     @asynccontextmanager

@@ -348,7 +348,9 @@ class Backend:
             self.settings.set(statement.name, statement.value)
             return Answer(tag="SET")
         if not self.settings.dialect.is_standard:
-            for notice in await self.thread.parse(command.text.text, difference_notices, statement):
+            for notice in await self.thread.parse(
+                command.text.text, difference_notices, statement, self._session.catalog.sources, command.text.text
+            ):
                 self.notify(notice, is_warning=False)
         if isinstance(statement, _READ_ONLY):
             return await self._read(statement)
@@ -375,7 +377,7 @@ class Backend:
     async def _change(self, statement: statements.Statement) -> Answer:
         self.transactions.check_writable()
         if isinstance(statement, statements.InsertValues):
-            if self.settings.dialect.is_standard or self.transactions.rows.records:
+            if self.settings.dialect.is_standard or self.transactions.rows.records or self.transactions.rows.truncated:
                 await self.transactions.rows.stage(await self._session.insert_records(statement))
             else:
                 await self._session.execute(statement)

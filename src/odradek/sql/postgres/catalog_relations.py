@@ -8,10 +8,11 @@ from dataclasses import replace
 from typing import Final
 
 from odradek.sql.catalog.catalog import Catalog
-from odradek.sql.catalog.model import Source
+from odradek.sql.catalog.model import PSEUDO_NAMES, Source
 from odradek.sql.dialect import Dialect
 from odradek.sql.engine.session import EngineSession
 from odradek.sql.errors import SqlError
+from odradek.sql.planner.source_rows import query_columns
 from odradek.sql.postgres.catalog_tables import Index, Relation
 from odradek.sql.postgres.result_values import column_name
 from odradek.sql.postgres.temporary_views import TemporaryView
@@ -28,7 +29,7 @@ _FIRST_OID: Final = 16_384
 
 def star_columns(source: Source) -> tuple[Column, ...]:
     """The columns in the order of `SELECT *` and of `INSERT`, which start with the key."""
-    return source.view.columns if source.view else (*source.schema.keys, *(one for one in source.schema.columns if one.part != "key"))
+    return tuple(one for one in query_columns(source) if one.name not in PSEUDO_NAMES)
 
 
 async def source_columns(session: EngineSession, source: SourceRef) -> tuple[Column, ...]:

@@ -1,14 +1,19 @@
-"""The notices for constructs that have another meaning in ksqlDB's dialect than in PostgreSQL. They depend only on the syntax."""
+"""The notices for constructs that have another meaning in ksqlDB's dialect than in PostgreSQL.
+
+They follow from the syntax and the declared columns, so a notice does not mean that this result differs.
+"""
 
 from __future__ import annotations
 
 import re
+from collections.abc import Iterator, Mapping
 from typing import Final
 
+from odradek.sql.catalog.model import Source
 from odradek.sql.syntax import expressions as e
 from odradek.sql.syntax import queries as q
 from odradek.sql.syntax.parameters import nodes_of
-from odradek.sql.syntax.statements import Statement
+from odradek.sql.syntax.statements import CreateSource, Statement
 from odradek.sql.types.sql_types import STRING, Primitive
 
 _TIMES: Final = "a time has milliseconds and no zone, and an offset converts it to UTC"
@@ -18,6 +23,7 @@ _CASTS: Final = {
     **dict.fromkeys(("TIME", "TIMESTAMP", "DATE"), _TIMES),
     "STRING": "a cast to text ignores a length, and formats doubles, times and arrays as Java does",
     "DECIMAL": "NUMERIC without a precision is DECIMAL(38, 12)",
+    "DOUBLE": "REAL is the same as DOUBLE",
     "BOOLEAN": "a cast of text to BOOLEAN accepts other words",
     "BYTES": "a cast to BYTES does not read PostgreSQL's escapes",
     "ARRAY": "a cast of an array uses ksqlDB's casts for its items",
@@ -28,16 +34,54 @@ _FUNCTIONS: Final = {
         "LOG": "with one argument is the natural logarithm, and the result is a double",
         "REGEXP_REPLACE": "replaces every match, and uses Java's patterns with $1 for a group",
         "SUBSTRING SUBSTR": "counts positions below 1 differently",
-        "NOW CURRENT_TIMESTAMP CURRENT_DATE TO_TIMESTAMP": "is in UTC and has no zone",
+        "NOW CURRENT_TIMESTAMP CURRENT_DATE TO_TIMESTAMP CONVERT_TZ DATE_TRUNC DATE_PART": "uses UTC times with milliseconds and no zone",
+        "ROUND TRUNC CEIL CEILING FLOOR SIGN MOD": "has another type or scale, or rounds halves differently",
+        "SQRT CBRT LN LOG10 EXP POW POWER SIN COS TAN COT ASIN ACOS DEGREES RADIANS": "computes with Java's doubles, and never fails",
+        "AVG STDDEV STDDEV_POP STDDEV_SAMP VARIANCE VAR_POP VAR_SAMP": "does not return an exact numeric",
+        "UPPER LOWER INITCAP": "follows Java for letters such as ß, and only white space separates words",
+        "LPAD RPAD LEFT RIGHT SPLIT_PART REPLACE CHR": "treats empty, negative or invalid arguments differently",
+        "REGEXP_LIKE REGEXP_SPLIT_TO_ARRAY": "uses Java's patterns",
+        "TO_CHAR TO_DATE ENCODE SHA256 ARRAY_LENGTH JSON_ARRAY_LENGTH GENERATE_SERIES": "has other formats and edge cases",
         "ARRAY_AGG CORR": "of no rows is not NULL",
     }.items()
     for name in names.split()
 }
+# The types whose operators, comparisons and conversions differ.
+_OPERANDS: Final = {
+    "DOUBLE": "a double can overflow to Infinity, and a comparison with NaN is false",
+    "DECIMAL": "a computed decimal has the same scale in every row",
+    "BYTES": "text that is used as BYTES is read as base64",
+}
+_NAMED_ALIKE: Final = ("COUNT", "SUM", "MIN", "MAX", "AVG")
+_CASE_SENSITIVE_ALIAS: Final = re.compile(r'\b(?i:as) +("[A-Z][A-Z0-9_ ]*"|"?\w*ß)')
+_QUOTED_NUMBER: Final = re.compile(r"-?(\d*\.\d+|\d+e-?\d+|\d{10,})")
 
 
-def difference_notices(statement: Statement) -> list[str]:
-    found = dict.fromkeys(filter(None, map(_difference, nodes_of(statement))))
+def difference_notices(statement: Statement, sources: Mapping[str, Source], text: str) -> list[str]:
+    nodes = list(nodes_of(statement))
+    declared = [sources[node.name] for node in nodes if isinstance(node, q.SourceRef) and node.name in sources]
+    types = {column.name: column.type.base for source in declared for column in source.visible_columns}
+    found = dict.fromkeys(one for node in nodes for one in (_difference(node), *_operand_differences(node, types)) if one)
+    if _CASE_SENSITIVE_ALIAS.search(text):
+        found["upper-case and unquoted names are shown in lower case, with ss for ß"] = None
     return [f"Unlike in PostgreSQL, {one}. For PostgreSQL's rules, connect to the database standard." for one in found]
+
+
+def _operand_differences(node: e.Node, types: Mapping[str, str]) -> Iterator[str | None]:
+    if not isinstance(node, e.Expression) or isinstance(node, e.ColumnRef | e.Literal | e.IsNull | q.OrderItem):
+        return
+    operands, compares = list(e.children(node)), isinstance(node, e.Comparison | e.Between | e.InList)
+    bases = [types.get(one.name) if isinstance(one, e.ColumnRef) else getattr(getattr(one, "type", None), "base", None) for one in operands]
+    yield from (_OPERANDS.get(base) for base in bases if base and not (base == "DECIMAL" and (compares or isinstance(node, e.Cast))))
+    if isinstance(node, e.Arithmetic) and node.operator in "/%" and not {*bases} <= {"INTEGER", "BIGINT"}:
+        yield "a quotient of decimals has fewer digits, and a double divided by zero is Infinity"
+    if isinstance(node, e.Arithmetic) and "DATE" in bases:
+        yield "date arithmetic has no range check"
+    if {*bases} != {"STRING"}:
+        if isinstance(node, e.Arithmetic) and node.operator == "||":
+            yield "|| formats values as Java does"
+        if any(isinstance(one, e.Literal) and isinstance(one.value, str) and _QUOTED_NUMBER.fullmatch(one.value) for one in operands):
+            yield "a number in quotes does not take the type of the other operand"
 
 
 def _difference(node: e.Node) -> str | None:
@@ -51,6 +95,16 @@ def _difference(node: e.Node) -> str | None:
         case e.Literal(str(text)) if _TIME_WITH_OFFSET_OR_MICROS.match(text):
             return _TIMES
         case e.Literal(_, Primitive("TIME" | "TIMESTAMP")):
+            return _TIMES
+        case e.Subscript(_, index) if not isinstance(index, e.Literal) or str(index.value).startswith("-"):
+            return "a negative subscript counts from the end"
+        case e.ArrayConstructor(items) if not all(isinstance(one, e.Literal) for one in items):
+            return "an array of arrays is nested instead of multidimensional"
+        case q.FieldText():
+            return "->> matches a key in any case, and formats values as Java does"
+        case q.SelectExpression(value, None) if not isinstance(value, e.ColumnRef) and getattr(value, "name", "") not in _NAMED_ALIKE:
+            return "a column without AS can get a name such as ksql_col_0"
+        case CreateSource(columns=columns) if any(one.type.base in ("TIME", "TIMESTAMP") for one in columns):
             return _TIMES
         case q.OrderItem(descending=True, nulls_first=None):
             return "ORDER BY ... DESC puts NULL last"

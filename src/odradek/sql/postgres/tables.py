@@ -90,7 +90,8 @@ class PlainTables:
             return None
         self._transactions.rows.check_unwritten(source.topic)
         await self._execute(
-            f"DROP {source.kind} {backquoted(source.name)} DELETE TOPIC{' CASCADE' * cascades};", f"DROP TABLE {source.topic}"
+            f"DROP {source.kind} {backquoted(source.name)} DELETE TOPIC{' CASCADE' * cascades};",
+            f"DROP TABLE {source.topic} (its rows are deleted)",
         )
         # The topic is deleted in the background, and the client's next statement often creates the table again.
         try:
@@ -99,15 +100,19 @@ class PlainTables:
                     await asyncio.sleep(_POLL_S)
         except TimeoutError:
             return Answer(tag="DROP TABLE", warnings=[f"The topic {source.topic} has not been deleted yet."])
-        return Answer(tag="DROP TABLE")
+        warning = f"The rows of {source.topic} are deleted, and ROLLBACK will not restore them. TRUNCATE would have waited for COMMIT."
+        return Answer(tag="DROP TABLE", warnings=[warning] * self._transactions.is_in_block)
 
     async def _truncate(self, cursor: Cursor) -> Answer:
+        if not self._session.settings.dialect.is_standard:
+            raise PostgresError(
+                NOT_SUPPORTED, "TRUNCATE could not be rolled back in this dialect", hint="Connect to the database standard."
+            )
         cursor.accept("TABLE")
         if (source := self._plain_table(cursor)) is None or source.kind != "STREAM" or cursor.peek().kind != "end":
             raise PostgresError(NOT_SUPPORTED, "TRUNCATE takes one table that was created without a primary key and without a WITH clause")
-        self._transactions.rows.check_unwritten(source.topic)
-        await self._session.truncate(source)
-        self._transactions.note_change(f"TRUNCATE {source.topic}")
+        await self._session.insert_target(source.name)
+        await self._transactions.rows.truncate(source.topic)
         return Answer(tag="TRUNCATE TABLE")
 
 

@@ -65,9 +65,11 @@ class Transactions:
         self._changes = [*self._changes, description][-_CHANGES_LISTED_MAX:]
 
     async def write_rows(self) -> None:
-        count = self.rows.records
+        count, truncated = self.rows.records, self.rows.truncated
         for warning in await self.rows.commit():
             self._warn(warning)
+        if truncated:
+            self.note_change(f"TRUNCATE {', '.join(sorted(truncated))}")
         if count:
             self.note_change(f"INSERT of {count:,} row{'s' * (count > 1)}")
 
