@@ -232,6 +232,11 @@ class AggregateWriter:
         match [*(item.expression for item in call.order_by), *call.arguments]:
             case [value, Literal(int() | float() | Decimal() as fraction)] if 0 <= fraction <= 1 and len(call.order_by) == is_standard:
                 argument = _argument(call, value, BATCH_AGGREGATES[call.name][0], self._scalars)
+                if call.name == "PERCENTILE_DISC" and self._scalars.program.is_standard:
+                    # PostgreSQL computes the position in floating point, where 100 * 0.07 exceeds 7.
+                    index = f"ceil({self._apply('count', argument.text)} * {literal(float(fraction), DOUBLE)})::BIGINT"
+                    values = self._apply("list", argument.text, is_ordered=True, where=[f"{argument.text} IS NOT NULL"])
+                    return Sql(f"({values})[greatest({index}, 1)]", argument.type)
                 # DuckDB counts a negative fraction from the end.
                 position = (-float(fraction) or 1.0) if is_standard and call.order_by[0].descending else float(fraction)
                 return Sql(self._quantile(self._scalars.ordered(value, argument), position), argument.type)
