@@ -79,13 +79,17 @@ class Comparison:
             while len(self.seen) < goal:
                 self._expression(*self.generator.expression(), batch)
             if self.is_standard:
-                self._together(batch)
+                self._together(batch, "expressions in DuckDB", self._ad_hoc)
+                self._together(batch, "expressions in a view", self._view)
             for _ in range(math.ceil(queries / rounds)):
                 self._query(self.generator.query())
 
     def run_one(self, text):
         self._fill(ZONES[1])
-        self._expression("given", text, {})
+        if text.startswith("SELECT"):
+            self._query(text)
+        else:
+            self._expression("given", text, {})
 
     def _fill(self, zone):
         self.dialect = Dialect(self.is_standard, zone)
@@ -175,26 +179,19 @@ class Comparison:
                 reason = error
         return [(item.label, text_forms.type_name(sql_type))], found, reason
 
-    def _together(self, batch):
+    def _together(self, batch, group, run):
         query = f"SELECT id, {', '.join(f'{text} AS c{number}' for number, text in enumerate(batch))} FROM t"
-        for group, run in (("expressions in DuckDB", self._ad_hoc), ("expressions in a view", self._view)):
-            try:
-                columns, rows = run(query, tolerates_errors=True)
-            except SqlError as error:
-                if len(batch) == 1:
-                    self._note(group, "refused", query, error)
-                    continue
-                for half in (0, 1):
-                    self._together(dict(list(batch.items())[half::2]))
-                return
-            for index, (text, expected) in enumerate(batch.items(), 1):
-                found = [self._text(row[index], columns[index].type) for row in sorted(rows)]
-                self._note(
-                    group,
-                    "equal" if found == expected else "differs",
-                    text,
-                    [one for one in zip(found, expected, strict=False) if one[0] != one[1]],
-                )
+        try:
+            columns, rows = run(query, tolerates_errors=True)
+        except SqlError as error:
+            if len(batch) == 1:
+                self._note(group, "refused", query, error)
+            for half in range(2 if len(batch) > 1 else 0):
+                self._together(dict(list(batch.items())[half::2]), group, run)
+            return
+        for index, (text, expected) in enumerate(batch.items(), 1):
+            found = [self._text(row[index], columns[index].type) for row in sorted(rows)]
+            self._note(group, "equal" if found == expected else "differs", text, (found, expected))
 
     def _ad_hoc(self, query, *, tolerates_errors=False):
         def scan(used, bounds):

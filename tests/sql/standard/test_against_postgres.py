@@ -28,9 +28,12 @@ def test_no_ksqldb_function_is_available_under_a_postgresql_name(oracle):
         *("999999.99 ^ 0.5", "substring('A' FROM '12' FOR '1')", "'2024-10-27T02:30:00Z'::time", "right('abc', -2147483648)", "'a' ~ '$*'"),
         *("json_build_object('1'::json, 1)", "(ARRAY[1])[4294967296:1]", "width_bucket(1.0, 1e30, 0, 2147483647)"),
         "(int4__a)[NULL] + 1 / (id - id)",
+        "SELECT corr(id + 'NaN'::float8, id) FROM t WHERE id = 1",
+        "SELECT stddev_pop(id + 'NaN'::float8) FROM t WHERE id = 1",
     ],
 )
 def test_expression_that_once_differed(oracle, text):
     comparison = Comparison(oracle, 1)
     comparison.run_one(text)
-    assert (comparison.seen, comparison.differences) == ({text}, [])
+    assert comparison.counts
+    assert comparison.differences == []

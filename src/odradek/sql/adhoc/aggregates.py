@@ -137,8 +137,8 @@ class AggregateWriter:
             case "SUM" | "AVG", _ if is_standard:
                 total, largest = self._apply(call.name, listed), self._apply("max", f"abs({arguments[0].text})")
                 return f"CASE WHEN isfinite({largest}) AND NOT isfinite({total}) THEN error('value out of range') ELSE {total} END"
-            case "CORR", _ if is_standard:
-                return self._defined(self._apply("corr", listed), arguments)
+            case name, _ if is_standard and name in ("CORR", *SPREADS):
+                return self._defined(self._apply(name, listed), arguments)
             case "MIN" | "MAX", [_] if self._scalars.may_be_time(arguments[0]):
                 return by_time(arguments[0].text, lambda pair: self._apply(call.name, pair))
             case "COUNT", [_] if call.distinct and self._scalars.may_be_time(arguments[0]):
@@ -205,8 +205,8 @@ class AggregateWriter:
 
     def _defined(self, statistic: str, arguments: Sequence[Sql]) -> str:
         """An undefined statistic of finite values is NaN in DuckDB, and NULL in PostgreSQL."""
-        are_finite = self._apply("bool_and", f"isfinite({' + '.join(one.text for one in arguments)})")
-        return f"CASE WHEN NOT {are_finite} THEN error('a value is not finite') WHEN isfinite({statistic}) THEN {statistic} END"
+        are_finite = self._apply("bool_and", " + ".join(f"abs({one.text})" for one in arguments) + " < 1e75")
+        return f"CASE WHEN NOT {are_finite} THEN error('values must be below 1e75') WHEN isfinite({statistic}) THEN {statistic} END"
 
     def _batch_aggregate(self) -> Sql:
         call = self._call
@@ -221,7 +221,7 @@ class AggregateWriter:
         arguments = typed_arguments(call, parameters, self._scalars)
         if call.name in ("ARG_MAX", "ARG_MIN", "MAX_BY", "MIN_BY"):
             arguments[1] = Sql(self._scalars.comparable(self._scalars.ordered(call.arguments[1], arguments[1])), arguments[1].type)
-        if call.name.startswith("REGR") and self._scalars.program.is_standard:
+        if call.name.startswith(("REGR", "COVAR")) and self._scalars.program.is_standard:
             return Sql(self._defined(self._apply(call.name, self._listed(arguments)), arguments), DOUBLE)
         if call.name == "COUNT_IF":
             return Sql(self._apply("count", self._listed(arguments), where=[arguments[0].text]), BIGINT)

@@ -8,8 +8,10 @@ from functools import lru_cache, partial
 from itertools import islice, pairwise
 from typing import Any, Final, Literal, NoReturn
 
+from odradek.sql.errors import SqlError
 from odradek.sql.functions.limits import check_length
 from odradek.sql.functions.regexes import check_pattern_length, compile_re2, like_matcher
+from odradek.sql.functions.signatures import CallSite
 from odradek.sql.functions.standard.library import define
 from odradek.sql.functions.standard.strings import lower
 
@@ -150,9 +152,9 @@ def _with_backslashes(pattern: str, escape: str) -> str:
     return re.sub(rf"(?s){re.escape(escape)}(.?)|\\", lambda found: "\\" + ("\\" if found[1] is None else found[1]), pattern)
 
 
-def _similar_substring(text: str, pattern: str, escape: str) -> NoReturn:
+def _similar_substring(site: CallSite) -> NoReturn:
     """Without this overload, two string literals would be read as a start and a length."""
-    raise ValueError("substring with a SIMILAR pattern is not supported. Use substring(text FROM regular expression)")
+    raise SqlError("substring with a SIMILAR pattern is not supported.", hint="Use substring(text FROM regular expression).")
 
 
 def _define_test(name: str, test: Callable[[str, str], bool]) -> None:
@@ -164,7 +166,7 @@ _define_test("~", _like)
 _define_test("~*", partial(_like, flags="i"))
 _define_test("~~", lambda text, pattern: like_matcher(pattern, "\\")(text))
 _define_test("~~*", lambda text, pattern: like_matcher(lower(pattern), "\\")(lower(text)))
-define("substring", "text, text, text -> text", _similar_substring)
+define("substring", "text, text, text -> text", _similar_substring, is_factory=True)
 define("like_escape", "text, text -> text", _with_backslashes)
 define("similar_to_escape", "text -> text", _similar)
 define("regexp_like", "text, text, text? -> bool", _like)

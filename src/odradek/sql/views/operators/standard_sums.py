@@ -55,6 +55,9 @@ def of_doubles(call: Call, finish: Callable[[list[Any]], float | None], state: S
     count, *irregular = state[:4]
     if count == 1 and call.function in SPREADS and not call.function.endswith("POP"):
         return None
+    if call.function == "CORR" and any(irregular):
+        # PostgreSQL gives NULL if the other argument is constant and NaN otherwise, which this state cannot distinguish.
+        raise ArithmeticError("a value is not finite")
     result = finish(list(state))
     if result is None or math.isfinite(result) or any(irregular):
         return result
