@@ -271,5 +271,10 @@ def test_the_view_of_another_user_follows_a_rename_and_survives_cascade(cluster,
     assert "only its owner" in sql.send("base", "DROP STREAM base CASCADE").text
     assert sql.rows("analyst", "SELECT * FROM report") == [[2]]
     sql.run("analyst", "DROP VIEW report")
+    declare(sql, "admin", "zebra")
+    sql.run("admin", "CREATE MATERIALIZED VIEW zebras AS SELECT n FROM sums UNION SELECT n FROM zebra")
+    response = sql.send("base", "DROP STREAM base CASCADE")
+    assert (response.status_code, "ZEBRA" in response.text.upper()) == (403, False)
+    sql.run("admin", "DROP MATERIALIZED VIEW zebras")
     sql.run("base", "DROP STREAM base CASCADE")
     sql.wait_for_audit("base", "CREATE", "INDEX", "SUMS_N_IDX", allowed=True)

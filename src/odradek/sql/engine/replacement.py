@@ -152,7 +152,7 @@ class Replacement:
         services, commands = self._services, self._services.commands
         if self._deployment is not expected:
             return
-        timeout_ms = min(_TIMEOUT_MS_MIN + (difference.count() // _RECORDS_PER_MS if difference else 0), _TIMEOUT_MS_MAX)
+        timeout_ms = min(_TIMEOUT_MS_MIN + (difference.key_count() // _RECORDS_PER_MS if difference else 0), _TIMEOUT_MS_MAX)
         async with commands.lock, commands.appending({"transaction.timeout.ms": timeout_ms}) as append:
             if self._deployment is not expected:
                 return

@@ -9,10 +9,10 @@ from contextlib import asynccontextmanager, closing
 from typing import Final, final
 
 from odradek.base.identifiers import LATEST_TIMESTAMP
-from odradek.client import BufferFull, Consumer, Producer
+from odradek.client import Consumer, Producer
 from odradek.sql.engine.cluster import Cluster
 
-_BATCH_RECORDS: Final = 2_000
+_BATCH_RECORDS: Final = 1_000
 _POLL_S: Final = 0.05
 _SCHEMA: Final = """
 PRAGMA journal_mode=OFF;
@@ -48,20 +48,14 @@ class TopicDifference:
                 self._database.executemany(upsert, [(one.key, one.value) for one in records if one.topic == topic])
             await asyncio.sleep(0)
 
-    def count(self) -> int:
-        return int(self._database.execute("SELECT COUNT(*) FROM rows WHERE old IS NOT new").fetchone()[0])
+    def key_count(self) -> int:
+        """An upper bound of the records to write, which needs no scan."""
+        return int(self._database.execute("SELECT COALESCE(MAX(rowid), 0) FROM rows").fetchone()[0])
 
     async def write(self, producer: Producer) -> None:
         with closing(self._database.execute("SELECT key, new FROM rows WHERE old IS NOT new")) as cursor:
             while records := cursor.fetchmany(_BATCH_RECORDS):
                 for key, value in records:
-                    while not self._sent(producer, key, value):
-                        await producer.wait_for_buffer_space()
+                    await producer.wait_for_buffer_space()
+                    producer.send(self._topic, value, key=key)
                 await producer.flush()
-
-    def _sent(self, producer: Producer, key: bytes, value: bytes | None) -> bool:
-        try:
-            producer.send(self._topic, value, key=key)
-        except BufferFull:
-            return False
-        return True

@@ -81,8 +81,10 @@ def _replace_view(statement: CreateView, text: str, catalog: Catalog, facts: Fac
         catalog.check_acyclic(name, query.parents)
         check_input(query, catalog, plan.histories)
     message = f"Replacing materialized view {name}. REFRESH MATERIALIZED VIEW {name} waits for the switch; TERMINATE {query.id} cancels it."
-    start, (old,) = replace(query, kind="REPLACEMENT"), catalog.writers(name)
-    omitted = sorted({"CONSISTENCY", "RETENTION"} & (view_plan_of(old).statement.properties.keys() - statement.properties.keys()))
+    start = replace(query, kind="REPLACEMENT")
+    # The old query is hidden from a user who may only read the view.
+    previous = {one for old in catalog.writers(name) for one in view_plan_of(old).statement.properties}
+    omitted = [one for one in ("CONSISTENCY", "RETENTION") if one in previous and one not in statement.properties]
     notices = (*plan.view.notices, *(f"The view loses its {one}, because this statement does not set it." for one in omitted))
     return Command(catalog, identifier, message, start=start, stop=stop, created=plan.sink, notices=notices)
 
