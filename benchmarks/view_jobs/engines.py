@@ -40,10 +40,16 @@ def peak_mib(process_id: int) -> float:
     return int(re.findall(r"VmHWM:\s+(\d+)", Path(f"/proc/{process_id}/status").read_text())[0]) / 1_024
 
 
+def written_bytes(process_id: int) -> int:
+    """What the process has written to files, including what never leaves the page cache."""
+    return int(re.findall(r"wchar: (\d+)", Path(f"/proc/{process_id}/io").read_text())[0])
+
+
 @contextmanager
-def view(broker: Broker, directory: Path, load: Workload) -> Iterator[int]:
+def view(broker: Broker, directory: Path, load: Workload, backend: str = "sqlite") -> Iterator[int]:
     """Yield the process id of a new server with default settings."""
-    with ServerProcess(broker.address, directory / load.prefix, {"ksql.service.id": load.prefix}) as server, connect(server.url) as sql:
+    settings = {"ksql.service.id": load.prefix, "state.backend": backend}
+    with ServerProcess(broker.address, directory / load.prefix, settings) as server, connect(server.url) as sql:
         for name, columns in TABLES.items():
             properties = f"KAFKA_TOPIC='{load.prefix}{name}', VALUE_FORMAT='JSON'"
             sql.execute(f"CREATE TABLE {name} (id BIGINT PRIMARY KEY, {columns}) WITH ({properties})")

@@ -20,6 +20,7 @@ from odradek.streams.runtime.offset_metadata import SKIPPED
 _BEHIND_S: Final = 30.0
 # A read from local state must not wait long for the brokers.
 _WARNINGS_S_MAX: Final = 2.0
+_QUICK_POLLS: Final = 5
 _DROP_REASONS: Final = {UNREADABLE: "deserialization-error", UNWRITABLE: "serialization-error", LATE: "expired", SKIPPED: "deleted"}
 
 
@@ -77,19 +78,22 @@ class ViewProgress:
 
     async def _committed(self, ends: Mapping[TopicPartition, int], pause: Callable[[], Awaitable[bool]]) -> bool:
         waiting = dict(ends)
-        while True:
-            starts = await self._cluster.start_offsets(ends)
+        for attempt in count():
             committed = (await self._cluster.admin.committed_offsets([self._group])).single()
+            # Start offsets matter only for a partition whose unread records were all deleted.
+            needs_starts = attempt >= _QUICK_POLLS or not committed.keys() >= ends.keys()
+            starts = await self._cluster.start_offsets(ends) if needs_starts else {}
             for partition, end in list(waiting.items()):
                 found = committed.get(partition)
-                has_read = max(found.offset if found else 0, starts[partition]) >= end
+                has_read = max(found.offset if found else 0, starts.get(partition, 0)) >= end
                 if has_read and not (found and has_stored_work(found.metadata or "", end)):
                     del waiting[partition]
             # The first commit of this partition has the rows that need no input, such as a count of 0.
             if not waiting and TopicPartition(self._changes, 0) in committed:
                 return True
             if not await pause():
-                return False
+                break
+        return False
 
     async def measure(self) -> tuple[int, int]:
         """Return the lag in offsets, and the progress of the backfill in percent."""

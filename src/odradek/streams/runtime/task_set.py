@@ -8,8 +8,8 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Collection, Iterable, Mapping
-from contextlib import ExitStack
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from contextlib import ExitStack, contextmanager
 from dataclasses import replace
 from functools import partial
 from typing import Final, final
@@ -345,6 +345,13 @@ class TaskSet:
                 self._consumer.pause(sorted(full - task.paused))
                 self._consumer.resume(sorted(task.paused - full))
                 task.paused = full
+
+    @contextmanager
+    def without_input(self) -> Iterator[None]:
+        """Stop fetching during the block."""
+        self._consumer.pause(sorted(self._task_of))
+        yield
+        self._consumer.resume(sorted(one for one, task in self._task_of.items() if one not in task.paused))
 
     # Status and closing
 

@@ -333,10 +333,10 @@ class Worker:
     async def _rest(self) -> None:
         """Fetching each record as it arrives would cost as much as the commits that the pacing saves."""
         rest_s, self._rest_s = self._rest_s, 0.0
-        if rest_s > 0:
-            with suppress(TimeoutError):
+        if rest_s > 0 and not self._membership.is_rebalancing:
+            with self._tasks.without_input(), suppress(TimeoutError):
                 await asyncio.wait_for(self._wakeup.wait(), rest_s)
-            self._commit_due_s += rest_s
+            self._commit_due_s = self._clock() + self._settings.commit_interval_ms / 1_000
 
     async def _poll(self) -> None:
         tasks, start_s = self._tasks, self._clock()

@@ -1,0 +1,145 @@
+"""Views with CONSISTENCY = 'TRANSACTION' on a server: their creation, their reads and their large commits."""
+
+import json
+import os
+from itertools import count
+
+import pytest
+
+from odradek.client import TopicPartition
+from odradek.client.blocking import Admin, Producer
+from odradek.sql import SqlError, connect
+from odradek.sql.engine import tables
+from odradek.sql.views.transactions import gate
+from tests.support.polling import eventually, wait_until
+from tests.support.sql_server import sql_server
+
+CREATE = "CREATE MATERIALIZED VIEW v WITH (CONSISTENCY = 'TRANSACTION'{}) AS SELECT id, cents FROM accounts"
+ROWS = 200
+
+
+class Connector:
+    def __init__(self, broker, producer, prefix):
+        self.broker, self.producer, self.prefix, self._numbers = broker, producer, prefix, count(1)
+        self.table, self.log = f"{prefix}.public.accounts", f"{prefix}.transaction"
+
+    def transaction(self, cents, log_partition=0):
+        """Return the records of a transaction that sets all rows."""
+        number, source = next(self._numbers), {"name": self.prefix, "schema": "public", "table": "accounts"}
+        records = [(self.log, log_partition, {"status": "BEGIN", "id": f"{number}:0"})]
+        for key in range(ROWS):
+            block = {"id": f"{number}:{key}", "total_order": key + 1}
+            records.append((self.table, key % 3, {"op": "u", "after": {"id": key, "cents": cents}, "source": source, "transaction": block}))
+        counts = [{"data_collection": "public.accounts", "event_count": ROWS}]
+        return [*records, (self.log, log_partition, {"status": "END", "id": f"{number}:999", "data_collections": counts})]
+
+    def write(self, records):
+        for topic, partition, value in records:
+            self.producer.send(topic, json.dumps(value), key=json.dumps({"id": value.get("after", value)["id"]}), partition=partition)
+        self.producer.flush()
+
+
+@pytest.fixture
+def connector(broker, service):
+    with Producer(broker.bootstrap) as producer:
+        yield Connector(broker, producer, service["ksql.service.id"])
+
+
+@pytest.fixture
+def sql(broker, service, tmp_path, connector):
+    broker.create_topic(connector.table, partitions=3, settings={"cleanup.policy": "compact"})
+    with sql_server(broker.bootstrap, tmp_path, service) as server, connect(server.url) as sql:
+        sql.execute(declaration("accounts", connector.table))
+        yield sql
+
+
+def declaration(name, topic):
+    return f"CREATE TABLE {name} (id INT PRIMARY KEY, cents INT) WITH (KAFKA_TOPIC='{topic}', PARTITIONS=3, FORMAT='JSON', ENVELOPE='DEBEZIUM')"
+
+
+def start(sql, connector):
+    connector.broker.create_topic(connector.log, partitions=2)
+    connector.write(connector.transaction(1))
+    sql.execute(f"{CREATE.format('')}; REFRESH MATERIALIZED VIEW v")
+
+
+def amounts(sql, query="SELECT cents FROM v"):
+    return {cents for (cents,) in sql.execute(query)}
+
+
+def warnings(sql):
+    list(result := sql.execute("SELECT * FROM v"))
+    return " ".join(result.warnings)
+
+
+def test_creation_fails_without_usable_metadata(sql, connector):
+    def error_of(statement):
+        with pytest.raises(SqlError) as raised:
+            sql.execute(statement)
+        return str(raised.value)
+
+    create = CREATE.format("")
+    assert f"the topic {connector.log} does not exist" in error_of(create)
+    connector.broker.create_topic(connector.log, partitions=2)
+    assert "must have one partition" in error_of(CREATE.format(", PARTITIONS = 2"))
+    assert "applies only with" in error_of("CREATE MATERIALIZED VIEW v WITH (TRANSACTION_TOPIC = 'x') AS SELECT * FROM accounts")
+    sql.execute(f"{declaration('other', 'erp.public.other')}; CREATE MATERIALIZED VIEW plain AS SELECT * FROM other")
+    assert "the tables of one connector" in error_of(f"{create} UNION SELECT * FROM other")
+    assert "PLAIN is not one" in error_of(f"{create} UNION SELECT * FROM plain")
+    topic, partition, event = connector.transaction(1)[1]
+    connector.write([(topic, partition, event | {"transaction": None})])
+    assert f"the newest changes in {connector.table} have none" in error_of(create)
+    assert "does not have transaction metadata" in error_of(CREATE.format(f", TRANSACTION_TOPIC = '{connector.table}'"))
+    connector.write(connector.transaction(1, log_partition=1))
+    assert "over 2 partitions" in error_of(create)
+
+
+def test_large_transaction_is_published_in_one_commit_when_it_is_complete(sql, connector, monkeypatch):
+    monkeypatch.setattr(gate, "STEP_BYTES", 1)
+    monkeypatch.setattr(gate, "_WARNING_AFTER_MS", 0)
+    start(sql, connector)
+    *first, last, end = connector.transaction(2)
+    connector.write([*first, end])
+    wait_until(lambda: "waits for events of the transaction 2" in warnings(sql))
+    assert amounts(sql) == {1}
+    connector.write([last])
+    sql.execute("REFRESH MATERIALIZED VIEW v")
+    assert amounts(sql) == {2}
+    eventually(lambda: warnings(sql), "")
+    with Admin(connector.broker.bootstrap) as admin:
+        # Each commit has one marker.
+        assert list(admin.log_end_offsets([TopicPartition(f"{connector.prefix}V", 0)]).values()) == [2 * (ROWS + 1)]
+    connector.write(connector.transaction(3, log_partition=1))
+    with pytest.raises(SqlError, match="the order of commits is unknown"):
+        sql.execute("REFRESH MATERIALIZED VIEW v")
+
+
+def test_statement_sees_one_commit_while_the_view_advances(sql, connector, monkeypatch):
+    start(sql, connector)
+    sql.execute("CREATE INDEX by_cents ON v (cents)")
+    read, updates = tables.Tables._read, []
+
+    async def read_and_advance(self, *arguments):
+        page = await read(self, *arguments)
+        if updates:
+            connector.write(connector.transaction(updates.pop()))
+            await self._queries.catch_up(["V"])
+        return page
+
+    monkeypatch.setattr(tables, "_PAGE_ENTRIES", 50)
+    monkeypatch.setattr(tables.Tables, "_read", read_and_advance)
+    for cents, rest in enumerate(["", "WHERE id IN (1, 2)", "WHERE id > 5", "WHERE cents > 0", "UNION SELECT MAX(cents) FROM v"], 1):
+        updates.append(cents + 1)
+        assert (amounts(sql, f"SELECT cents FROM v {rest}"), updates) == ({cents}, []), rest
+
+
+def test_size_limit_of_a_row_is_that_of_the_views_topic(sql, connector):
+    topic = connector.broker.create_topic(settings={"cleanup.policy": "compact", "max.message.bytes": 300_000})
+    sql.execute(f"CREATE TABLE pages (id INT PRIMARY KEY, body STRING) WITH (KAFKA_TOPIC='{topic}-in', FORMAT='JSON', PARTITIONS=1)")
+    sql.execute(f"INSERT INTO pages VALUES (1, '{os.urandom(80_000).hex()}'), (2, 'a')")
+    sql.execute(f"CREATE MATERIALIZED VIEW v WITH (KAFKA_TOPIC = '{topic}') AS SELECT id, body || body AS body FROM pages")
+    wait_until(lambda: "too large for a record and are missing from the view: 1" in warnings(sql))
+    assert list(sql.execute("SELECT * FROM v")) == [(2, "aa")]
+    sql.execute("INSERT INTO pages VALUES (1, 'b'); REFRESH MATERIALIZED VIEW v")
+    assert sorted(sql.execute("SELECT * FROM v")) == [(1, "bb"), (2, "aa")]
+    wait_until(lambda: "large" not in warnings(sql) and "bytes" not in warnings(sql))
