@@ -56,6 +56,7 @@ help:
 	@echo 'make simulate         simulate SEEDS=200 of each scenario for SECONDS=20 (FIRST= sets the first seed); keeps failing seeds'
 	@echo 'make seeds            simulate all scenarios for MINUTES=60, and add the counts to COUNTS=$(VENV)/seeds.txt'
 	@echo 'make plain-loop       compare generated Streams applications with plain loops (twenty minutes)'
+	@echo 'make sql-transactions compare views with whole transactions with the commits of PostgreSQL (10 minutes)'
 	@echo 'make sql-views        compare about 2,000 generated materialized views and TPC-H with DuckDB (25 minutes)'
 	@echo 'make released-views   continue 200 generated views from the state that the release in CHECKOUT=path writes (a minute)'
 	@echo 'make sql-tables       compare the tables of 1,000 generated persistent queries with DuckDB (ten minutes)'
@@ -153,6 +154,11 @@ sql-views: $(VENV)/.development $(VENV)/.compiled
 .PHONY: released-views
 released-views: $(VENV)/.development $(VENV)/.compiled
 	$(BIN)/python -m tests.sql.views.released_views $(CHECKOUT) $(if $(SEED),--first $(SEED))
+
+.PHONY: sql-transactions
+sql-transactions: $(VENV)/.development $(VENV)/.compiled
+	HISTORIES=100 $(BIN)/pytest tests/sql/views/transactions/test_sequencing.py
+	$(BIN)/python -m tests.sql.views.transactions.comparison $(if $(SEED),--seed $(SEED))
 
 sql-tables: $(VENV)/.development $(VENV)/.compiled
 	$(BIN)/python -m tests.sql.planner.batch_comparison 1000 $(SEED)

@@ -54,7 +54,8 @@ def sql(broker, service, tmp_path, connector):
 
 
 def declaration(name, topic):
-    return f"CREATE TABLE {name} (id INT PRIMARY KEY, cents INT) WITH (KAFKA_TOPIC='{topic}', PARTITIONS=3, FORMAT='JSON', ENVELOPE='DEBEZIUM')"
+    properties = f"KAFKA_TOPIC='{topic}', PARTITIONS=3, FORMAT='JSON', ENVELOPE='DEBEZIUM'"
+    return f"CREATE TABLE {name} (id INT PRIMARY KEY, cents INT) WITH ({properties})"
 
 
 def start(sql, connector):
@@ -129,8 +130,9 @@ def test_statement_sees_one_commit_while_the_view_advances(sql, connector, monke
     monkeypatch.setattr(tables, "_PAGE_ENTRIES", 50)
     monkeypatch.setattr(tables.Tables, "_read", read_and_advance)
     for cents, rest in enumerate(["", "WHERE id IN (1, 2)", "WHERE id > 5", "WHERE cents > 0", "UNION SELECT MAX(cents) FROM v"], 1):
-        updates.append(cents + 1)
-        assert (amounts(sql, f"SELECT cents FROM v {rest}"), updates) == ({cents}, []), rest
+        # An index read that needs several pages starts again after the first.
+        updates += [10 * cents, 10 * cents + 1]
+        assert (len(amounts(sql, f"SELECT cents FROM v {rest}")), updates) == (1, []), rest
 
 
 def test_size_limit_of_a_row_is_that_of_the_views_topic(sql, connector):

@@ -16,7 +16,7 @@ from pathlib import Path
 
 import odradek.sql
 from odradek.client import TopicPartition
-from odradek.client.blocking import Consumer
+from odradek.client.blocking import Admin, Consumer
 from odradek.testing import Kafka
 from tests.connect.differential.servers import DATABASES, WAIT_S, Worker, wait
 from tests.sql.views.transactions import workload
@@ -40,6 +40,11 @@ class Platform:
     def kill_server(self, rng):
         self.servers[index := rng.randrange(len(self.servers))].kill()
         self.servers[index] = self._server(rng.choice([str(index), f"empty-{rng.random()}"]))
+
+    def has_topics(self, database, tables):
+        with Admin(self.kafka.bootstrap) as admin:
+            topics = admin.describe_topics(None).topics
+        return topics.keys() >= {f"{database}.transaction", *(self.database.topic(database, table) for table in tables)}
 
     def execute(self, statement, server=0):
         with odradek.sql.connect(self.servers[server].url) as sql:
@@ -113,8 +118,7 @@ class History:
     def _write_during_snapshot(self):
         for _ in range(10):
             self._commit(workload.transaction(self._rng))
-        topics = self._services.worker.request("GET", f"/connectors/{self._name}/topics")[self._name]["topics"]
-        return {self._services.database.topic(self._name, table) for table in workload.TABLES} <= {*topics}
+        return self._services.has_topics(self._name, workload.TABLES)
 
     def _commit(self, statements):
         for statement in ("BEGIN", *statements, "COMMIT"):

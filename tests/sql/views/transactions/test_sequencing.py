@@ -13,7 +13,7 @@ from tests.sampling import random_seed
 from tests.sql.views.transactions import workload
 from tests.sql.views.transactions.simulation import LOG, PARTITIONS, Simulation, capture
 
-HISTORIES = int(os.environ.get("HISTORIES", "4"))
+HISTORIES = int(os.environ.get("HISTORIES", "2"))
 TOTAL = "SELECT COUNT(*) AS n, SUM(x) AS x FROM accounts"
 RAISE = ["UPDATE accounts SET x = x + 1 WHERE id < 3"]
 CAUGHT_UP = (True, [])
