@@ -20,6 +20,7 @@ from odradek.sql.formats.spec import FormatSpec
 from odradek.sql.functions.registry import Functions
 from odradek.sql.functions.standard.text_forms import formatter
 from odradek.sql.syntax.parser import parse_statement
+from odradek.sql.testing.engine import MemoryEngine
 from odradek.sql.types import sql_types as t
 from odradek.sql.types.schema import Column
 from tests.sql.adhoc.conftest import cluster  # noqa: F401
@@ -33,14 +34,14 @@ def topics(cluster):  # noqa: F811
     return cluster
 
 
-def first_row(topics, text):
+def first_row(topics, text, **options):
     async def work(context):
         async with await run_query(parse_statement(text, dialect=BERLIN).query, context) as rows:
             await rows.settle()
             row, *_ = [row async for batch in rows for row in batch]
         return {one.standard_name: formatter(one.type, BERLIN.zone)(value) for one, value in zip(rows.columns, row, strict=True)}
 
-    return topics.run(work, functions=Functions(BERLIN.settings))
+    return topics.run(work, functions=Functions(BERLIN.settings), **options)
 
 
 @pytest.mark.parametrize("name", ["JSON", "JSON_SR", "AVRO", "PROTOBUF", "DELIMITED"])
@@ -49,6 +50,46 @@ def test_format_keeps_every_standard_type(name):
     write, read = (open_(FormatSpec(name), columns, "t", False) for open_ in (formats.writer, formats.reader))
     for row in [(1, NOON_US, -1, "1 mon -00:00:00.000001", Decimal("1.50"), '{"b":1,"a":2}', '{"a": [2.0]}'), (None,) * 7]:
         assert repr(read(write(row))) == repr(row)
+
+
+def record(name, fields):
+    """Return the schema and the value of an Avro record, from those of its fields."""
+    schema = {"type": "record", "name": name, "fields": [{"name": field, "type": one[0]} for field, one in fields.items()]}
+    return schema, {field: one[1] for field, one in fields.items()}
+
+
+def framed(formats, subject, schema, value):
+    fastavro.schemaless_writer(payload := io.BytesIO(), schema, value)
+    return b"\0" + formats.registry.register(subject, Schema(json.dumps(schema), SchemaType.AVRO)).to_bytes(4) + payload.getvalue()
+
+
+def test_debezium_table_infers_times_and_numerics(topics):
+    numeric, amount = record("N", {"scale": ("int", 2), "value": ("bytes", b"\x32")})
+    key = {"seenAt": ({"type": "long", "connect.name": "io.debezium.time.MicroTimestamp"}, NOON_US)}
+    row = key | {
+        "paid": ({"type": "string", "connect.name": "io.debezium.time.ZonedTimestamp"}, "2024-05-02T12:00:00Z"),
+        "amount": (numeric | {"connect.name": "io.debezium.data.VariableScaleDecimal"}, amount),
+    }
+    event = {
+        "after": record("V", row),
+        "before": (["null", "V"], None),
+        "source": record("S", {"ts_ms": ("long", 1)}),
+        "op": ("string", "c"),
+    }
+    engine = MemoryEngine()
+    topics.fill(
+        "cdc", [framed(engine.formats, "cdc-value", *record("E", event))], keys=[framed(engine.formats, "cdc-key", *record("K", key))]
+    )
+    engine.run("SET 'ksql.dialect' = 'standard'; CREATE TABLE c WITH (KAFKA_TOPIC = 'cdc', FORMAT = 'AVRO', ENVELOPE = 'DEBEZIUM')")
+    found = first_row(topics, "SELECT * FROM c", catalog=engine.catalog, formats=engine.formats)
+    assert found == {"seenAt": "2024-05-02 12:00:00.123456", "paid": "2024-05-02 14:00:00+02", "amount": "0.50"}
+
+
+def test_protobuf_timestamp_keeps_its_microseconds(topics):
+    text = 'syntax = "proto3"; import "google/protobuf/timestamp.proto"; message M { google.protobuf.Timestamp at = 1; }'
+    schema_id = topics.formats.registry.register("proto-value", Schema(text, SchemaType.PROTOBUF))
+    topics.fill("proto", [b"\0" + schema_id.to_bytes(4) + bytes.fromhex("00 0a05 0801 10e807")])
+    assert first_row(topics, "SELECT * FROM proto") == {"at": "1970-01-01 01:00:01.000001+01"}
 
 
 def test_avro_times_are_inferred_with_their_unit_and_zone(topics):
@@ -64,10 +105,7 @@ def test_avro_times_are_inferred_with_their_unit_and_zone(topics):
         "born": ({"type": "int", "connect.name": "io.debezium.time.Date"}, 1, "1970-01-02"),
         "zoned": ({"type": "string", "connect.name": "io.debezium.time.ZonedTimestamp"}, "2024-05-02T12:00:00Z", "2024-05-02 14:00:00+02"),
     }
-    schema = {"type": "record", "name": "R", "fields": [{"name": name, "type": one[0]} for name, one in fields.items()]}
-    schema_id = topics.formats.registry.register("times-value", Schema(json.dumps(schema), SchemaType.AVRO))
-    fastavro.schemaless_writer(payload := io.BytesIO(), schema, {name: one[1] for name, one in fields.items()})
-    topics.fill("times", [b"\0" + schema_id.to_bytes(4) + payload.getvalue()] * 50)
+    topics.fill("times", [framed(topics.formats, "times-value", *record("R", fields))] * 50)
     expected = {name: one[2] for name, one in fields.items()}
     assert first_row(topics, "SELECT * FROM times") == expected
     # These columns are decoded in bulk.
