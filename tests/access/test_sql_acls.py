@@ -271,6 +271,34 @@ def test_sql_allows_what_the_broker_allows_and_reveals_nothing_else(cluster, sql
     assert [one["state"] for one in sql.queries("zebra")] == ["RUNNING"] * 3
 
 
+def test_copy_and_truncate_need_write_and_delete(cluster, sql):
+    cluster.add_team("loader")
+    cluster.add_team("guest")
+
+    def copy(connection):
+        with connection.cursor().copy('COPY "loader-rows" FROM STDIN') as rows:
+            rows.write("1\n2\n")
+
+    def grant(operation):
+        cluster.admin.acls.create([acl("guest", operation, "loader-rows")])
+        sql.wait_for_acls(cluster)
+
+    grant("READ")
+    with sql.postgres("loader") as owner, sql.postgres("guest") as guest:
+        owner.execute('CREATE TABLE "loader-rows" (n int)')
+        guest.execute("SET ksql.dialect = standard")
+        with pytest.raises(psycopg.errors.InsufficientPrivilege):
+            copy(guest)
+        grant("WRITE")
+        copy(guest)
+        for text in ('TRUNCATE "loader-rows"', 'DROP TABLE "loader-rows"', 'CREATE TABLE "loader-other" (n int)'):
+            with pytest.raises(psycopg.errors.InsufficientPrivilege):
+                guest.execute(text)
+
+        assert owner.execute('SELECT n FROM "loader-rows"').fetchall() == [(1,), (2,)]
+        owner.execute('DROP TABLE "loader-rows"')
+
+
 def test_a_team_aggregates_by_a_registered_key_without_access_to_the_internal_topics(cluster, sql):
     cluster.add_team("avro")
     sql.run(

@@ -163,6 +163,14 @@ def test_sql_and_dry_runs_do_not_read_a_config_topic_of_any_name(pipeline):
     assert "Stream created" in session.post("sql/execute", {"sql": declaration.format("unused").replace("cfg.main", "unused")}).text
 
 
+def test_sql_editor_uses_the_chosen_dialect_and_zone(pipeline):
+    session, chosen = Session(pipeline.url), {"dialect": "standard", "zone": "Asia/Tokyo"}
+
+    assert "1970-01-01T09:00:08+09:00" in session.post("sql/run", {"sql": "SELECT to_timestamp(2 ^ 3);", **chosen}).text
+    review = session.post("sql/run", {"sql": "CREATE VIEW one AS SELECT 1 AS n;", **chosen}).text.replace("\\", "")
+    assert 'name="dialect" value="standard"' in review
+
+
 def test_dlq_page_and_sql_connector_statements_hide_secrets(pipeline, create_sink):
     session = Session(pipeline.url)
     failing = {"topics": "connect-configs", "value.converter.schemas.enable": "true", "errors.deadletterqueue.topic.name": "configs-dlq"}

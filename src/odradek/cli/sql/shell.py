@@ -82,7 +82,8 @@ def _connect(options: argparse.Namespace, *, is_interactive: bool) -> tuple[Conn
     from odradek.sql.client.remote import ServerUnreachable
 
     from_file, services, saved = read_settings(options.config), ContextServices(options), options.context_settings
-    from_file |= {name: value for name, value in (("ksql.dialect", options.dialect), ("ksql.timezone", options.time_zone)) if value}
+    chosen = {"ksql.dialect": options.dialect, "ksql.timezone": options.time_zone}
+    from_file = {**from_file, **{name: value for name, value in chosen.items() if value}}
     is_other_address = options.is_cluster_given and options.bootstrap != saved.get(BOOTSTRAP_SERVERS)
     wants_engine = options.local or is_other_address or bool(engine_flags(options)) or BOOTSTRAP_SERVERS in from_file
     if options.server is not None and wants_engine:
