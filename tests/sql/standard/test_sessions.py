@@ -58,6 +58,7 @@ QUERIES = [
     "SELECT * FROM unnest(ARRAY['a', 'b']) WITH ORDINALITY",
     "SELECT now() = now(), current_date = now()::date, E'a''\\n', $x$a$x$, -2 ^ 2, 1<-2, interval '3' day, make_interval(days => 2) AS end",
     "SELECT percentile_disc(0.07) WITHIN GROUP (ORDER BY n DESC) FROM generate_series(1, 100) AS n",
+    "SELECT sales.id, größe, extra, count(n) FROM sales LEFT JOIN events ON n > price GROUP BY sales.id ORDER BY seen",
     "SELECT NULL, price, seen FROM sales WHERE id = ANY('{1,3}')",
 ]
 

@@ -54,6 +54,7 @@ class DeclaredSource:
         run: Run,
     ) -> None:
         self.columns = query_columns(source)
+        self.primary_key = source.schema.keys if source.needs_every_key and source.view is None else ()
         self._source = source
         self._scan_state = scan_state
         self._topics = topics

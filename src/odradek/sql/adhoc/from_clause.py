@@ -87,6 +87,12 @@ class FromClause:
             leaf.origin.used[index] = self._program.name()
         return Sql(leaf.origin.used[index], column.type)
 
+    def is_determined(self, column: ColumnRef, keys: Collection[Expression]) -> bool:
+        """Whether the keys of a GROUP BY include the primary key of a column's table."""
+        origin = self.leaves[column.source].origin if column.source in self.leaves else None
+        primary = getattr(origin.source, "primary_key", ()) if isinstance(origin, SourceUse) else ()
+        return bool(primary) and all(ColumnRef(one.name, column.source) in keys for one in primary)
+
     def input_order(self, preferred: Collection[str | None]) -> list[str]:
         """Return the sort keys that restore the order of the records, first of those in the sources with these aliases."""
         keys = []

@@ -12,7 +12,7 @@ from odradek.sql.adhoc.from_clause import FromClause
 from odradek.sql.adhoc.names import unique_names
 from odradek.sql.adhoc.numeric_text import compared_operands
 from odradek.sql.adhoc.program import Program, Sql, Translated
-from odradek.sql.adhoc.scalars import Scalars
+from odradek.sql.adhoc.scalars import Scalars, is_comparable
 from odradek.sql.adhoc.text_times import distinct_rows
 from odradek.sql.adhoc.windows import window_call
 from odradek.sql.codegen.compiler import compile_predicate
@@ -58,6 +58,9 @@ class SelectTranslator:
         order, distinct_on = list(map(binder.order_item, select.order_by)), list(map(binder.order_key, select.distinct_on))
         selected = [output.expression for output in binder.outputs]
         needed = list(dict.fromkeys([*selected, *(item.expression for item in order), *distinct_on]))
+        if self._program.is_standard and not select.grouping_sets:
+            used = {column for one in (*needed, *having) for column in columns_in(one)}.difference(keys)
+            keys += [one for one in used if sources.is_determined(one, keys) and is_comparable(binder.column(one).type or STRING)]
         if select.distinct and (only_ordered := [one for one in needed if one not in selected]):
             raise SqlError("With SELECT DISTINCT, an ORDER BY expression must be selected too.", only_ordered[0].position)
 

@@ -109,7 +109,9 @@ def _bound(bound: FrameBound, over: Over, key: SqlType | None, scalars: Scalars)
     if isinstance(bound.distance, Interval):
         is_valid = over.unit == "RANGE" and key in (BIGINT, TIME, TIMESTAMP, TIMESTAMP_US, TIMESTAMP_TZ) and not bound.distance.months
         if key == TIMESTAMP_TZ and bound.distance.has_days and scalars.program.functions.dialect.zone is not UTC:
-            raise SqlError("A frame of days over a timestamptz needs the time zone UTC.", over.position, "Use hours, or sort by a date.")
+            raise SqlError(
+                "A frame of days over a timestamptz needs the time zone UTC.", over.position, "Write '24 hours', or sort by x::timestamp."
+            )
         text = literal(bound.distance.ms * frame_units_per_ms(key), BIGINT)
     else:
         text, kind = scalars.value(bound.distance)

@@ -126,6 +126,8 @@ class StandardRules:
                     return choose((one for one in values if one is not None), key=key, default=None)
 
                 return applied(name, sql_type, extreme, *nodes, accepts_null=True)
+            case "ROW", _:
+                raise SqlError("A row value is supported only in COUNT(DISTINCT), and as columns on the left of =, <> or an IN list.")
             case "NULLIF", [left, right]:
                 return shared(self._check(left), lambda value: self._null_if(left, value, right))
             case "ANY" | "ALL", [ast.Literal(str(sign)), operand, array]:

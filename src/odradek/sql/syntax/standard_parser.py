@@ -48,6 +48,7 @@ _CLOCKS: Final = {"CURRENT_TIMESTAMP": t.TIMESTAMP_TZ, "CURRENT_DATE": t.DATE, "
 _SYNONYMS: Final = {"EVERY": "BOOL_AND", "UNNEST": "EXPLODE", "TRANSACTION_TIMESTAMP": "NOW", "STATEMENT_TIMESTAMP": "NOW"}
 _INTERVAL_FIELDS: Final = ("YEAR", "MONTH", "DAY", "HOUR", "MINUTE", "SECOND")
 _INTERVAL_PARAMETERS: Final = ("YEARS", "MONTHS", "WEEKS", "DAYS", "HOURS", "MINS", "SECS")
+_UNSUPPORTED_CASTS: Final = {"float4": ("real", "double precision"), "bpchar": ("char", "varchar"), "uuid": ("uuid", "text")}
 _NOW: Final = FunctionCall("NOW", ())
 
 
@@ -248,7 +249,8 @@ class StandardParser(ExpressionParser):
         elif name == "int2" and target == t.INTEGER:
             result = FunctionCall("INT2", (result,), position=position)
         elif name in ("float4", "bpchar", "uuid") or (name != "numeric" and sizes not in ((), (6,))):
-            raise SqlError(f"This cast to {name} is not supported.", position, "Use double precision, text, or a type without a precision.")
+            what, instead = _UNSUPPORTED_CASTS.get(name, (f"{name} with a precision", "date_trunc"))
+            raise SqlError(f"A cast to {what} is not supported. Use {instead}.", position)
         if name == "interval" and cursor.peek().key in _INTERVAL_FIELDS:
             raise cursor.unexpected("Put the unit inside the quotes.")
         label, is_kept = self._label(operand)
