@@ -18,6 +18,7 @@ from odradek.client import ClientError, Producer
 from odradek.client.frames.json_rows import json_rows
 from odradek.schema.parsed_schema import SchemaType
 from odradek.serde import AvroSerde, FrameSerializer, Schema
+from odradek.serde.errors import SerdeError
 from tests.console.harness import Session, console
 from tests.values.test_across_tools import bootstrap, consumed, record, registry, run, url  # noqa: F401
 
@@ -137,6 +138,11 @@ def test_mistakes_and_failed_records_raise(send):
     run("topic create tiny --set max.message.bytes=100")
     with pytest.raises(ClientError):
         send("tiny", TABLE)
+
+
+def test_column_name_that_avro_rejects_is_named(send, address):
+    with pytest.raises(SerdeError, match="rename 'Net Sales'"):
+        send("spaced", pa.table({"Net Sales": [1]}), serializer=FrameSerializer(address))
 
 
 def test_export_with_java_keys_and_repeated_headers_is_restored():

@@ -56,13 +56,17 @@ class FrameSerializer:
 
 
 def avro_schema_of(columns: pa.Schema) -> Schema:
-    """Every field may be null. A type that Avro lacks is a string."""
+    """Every field may be null. A type that Avro lacks is a string. Raises SerdeError for a name that Avro does not allow."""
     names = (f"Row{number or ''}" for number in count())
 
     def of(kind: pa.DataType) -> Type:
         if pa.types.is_dictionary(kind):
             return of(kind.value_type)
         if pa.types.is_struct(kind):
+            if invalid := [repr(one.name) for one in kind if not one.name.isidentifier()]:
+                raise SerdeError(
+                    f"Avro allows only letters, digits and underscores in names: rename {', '.join(invalid)}, or omit the registry"
+                )
             return Type("struct", name=next(names), fields=[Field(one.name, of(one.type).nullable()) for one in kind])
         if pa.types.is_map(kind):
             return Type("map", parts=(model.STRING, of(kind.item_type).nullable()))

@@ -62,6 +62,7 @@ def test_header_line_can_be_given():
         ("(9.25)|9.25-", [-9.25, -9.25]),
         ("TRUE|false", [True, False]),
         ("01/02/2026|1/13/2026 1:05 PM", ["2026-01-02", "2026-01-13T13:05:00"]),
+        ("2024-01-01 10:00:00.5+02|", ["2024-01-01T10:00:00.5+02:00", None]),
         ("01.02.2026", ["2026-02-01"]),
         ("1-Feb-2026|Feb 1, 2026|2026/02/01", ["2026-02-01"] * 3),
         *[(text, text.split("|")) for text in ("7|007", "1|1234567890123456", "+420123", "12E3", "INF", "1|1e999", "NA|DE|", "1.2.10")],
@@ -131,3 +132,11 @@ def test_single_column_with_decimal_commas_names_the_cause_and_a_remedy():
 def test_last_row_of_totals_is_kept_and_named(last, is_total, infers_types):
     rows, notes = read(f"shop;city;amount\na;x;1\nb;y;2\n{last}\n;;\n", infers_types=infers_types)
     assert (len(rows), any(f"{last!r} in line 4, looks like a row of totals" in one for one in notes)) == (3, is_total)
+
+
+def test_long_integers_and_empty_text_cells_are_named():
+    _, notes = read("id,city,n\n1234567890123456,,\n2,Brno,1\n", infers_types=True)
+    assert notes == [
+        "f: the column 'id' stays text because of '1234567890123456' in line 2",
+        "f: empty cells and markers such as NA stay text in 'city'; in SQL, omit them with NULLIF",
+    ]

@@ -28,7 +28,7 @@ _MONTHS: Final = "january february march april may june july august september oc
 _MONTH_NUMBERS: Final = {name[:length]: number for number, name in enumerate(_MONTHS.split(), 1) for length in (3, 4, None)}
 _TIME: Final = (
     r"(?:(?:,?\s|T)(?P<hour>\d\d?):(?P<minute>\d\d)(?::(?P<second>\d\d)(?P<fraction>[.,]\d+)?)?"
-    r"\s?(?P<half>[AP]M)?\s?(?P<zone>Z|UTC|[+-]\d\d:?\d\d)?)?"
+    r"\s?(?P<half>[AP]M)?\s?(?P<zone>Z|UTC|[+-]\d\d(?::?\d\d)?)?)?"
 )
 _DATE: Final = re.compile(
     r"(\d{1,4}|[a-z]{3,9})(?:st|nd|rd|th)?[-/. ] ?(\d\d?|[a-z]{3,9})(?:st|nd|rd|th)?[-/., ] ?(\d{1,4})" + _TIME, re.IGNORECASE
@@ -78,6 +78,8 @@ def _time(found: re.Match[str]) -> str:
         return ""
     hour = int(found["hour"]) if found["half"] is None else int(found["hour"]) % 12 + 12 * (found["half"].upper() == "PM")
     zone = (found["zone"] or "").upper().replace("UTC", "Z")
+    # PostgreSQL omits the minutes of an offset.
+    zone += ":00" * (len(zone) == len("+02"))
     return f"T{time(hour, int(found['minute']), int(found['second'] or 0))}{(found['fraction'] or '').replace(',', '.')}{zone}"
 
 

@@ -32,7 +32,7 @@ class _Column:
     def __init__(self, possible: Mapping[str, Callable[[str], str | None]]) -> None:
         # The readings that fit all cells so far.
         self.possible = dict(possible)
-        self.has_values = False
+        self.has_values = self.has_null_markers = False
         self.has_only_addresses = self.has_only_codes = True
         self._all = possible
         # Among the first cells: how many have any type, less those that have none.
@@ -44,6 +44,7 @@ class _Column:
 
     def add(self, line: int, cell: str) -> None:
         if cell.lower() in _NULLS:
+            self.has_null_markers = True
             return
         if self._sample_count < _SAMPLE_CELLS_MAX:
             self._sample_count += 1
@@ -54,7 +55,7 @@ class _Column:
         results = {name: found for name, read in self.possible.items() if (found := read(cell)) is not None}
         if len(results) < len(self.possible):
             self.possible = {name: self.possible[name] for name in results}
-        if not results and not cell.isdigit():
+        if not results and not (cell.isdigit() and cell.startswith("0")):
             self.odd = line, cell
         if self.ambiguous is None and len(set(results.values())) > 1:
             self.ambiguous = line, cell
@@ -103,6 +104,8 @@ def typed_rows(rows: Iterable[Row], name: str, options: CsvOptions, on_note: Cal
                 line, cell = column.odd
                 remedy = "; if it is a date, set --date-order" if looks_like_date(cell) and options.date_order is None else ""
                 on_note(f"{name}: the column {title!r} stays text because of {cell[:40]!r} in line {line:,}{remedy}")
+        if with_markers := [repr(title) for title, one in columns.items() if one.has_null_markers and not one.possible]:
+            on_note(f"{name}: empty cells and markers such as NA stay text in {', '.join(with_markers)}; in SQL, omit them with NULLIF")
         waiting.seek(0)
         keys = {title: _encode(title) for title in columns}
         for cells in map(json.loads, waiting):
