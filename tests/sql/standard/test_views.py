@@ -7,6 +7,7 @@ from decimal import Decimal
 import pytest
 
 from odradek.sql.dialect import Dialect
+from odradek.sql.errors import SqlError
 from odradek.sql.functions.registry import Functions
 from tests.sampling import random_seed
 from tests.sql.views.circuits import NOW_MS, RunningView, plan_of
@@ -70,6 +71,12 @@ def test_a_table_function_can_have_ordinality_and_be_filtered_with_any():
     view = RunningView(query, functions=standard())
     view.send("a", 1, {"K": 3})
     assert view.rows() == [(7, 2)]
+
+
+def test_a_frame_of_months_is_rejected_with_its_position():
+    with pytest.raises(SqlError, match="does not fit") as raised:
+        plan_of("SELECT count(*) OVER (ORDER BY t::date RANGE interval '1 month' PRECEDING) FROM s", standard())
+    assert raised.value.position
 
 
 def test_a_retention_applies_to_a_bucket_with_a_time_zone():

@@ -121,5 +121,5 @@ def _bound(bound: FrameBound, over: Over, key: SqlType | None, scalars: Scalars)
         hint = (
             "ROWS and GROUPS need an integer. RANGE needs one sort key: a number with a number, or a time with an interval without months."
         )
-        raise SqlError("This distance does not fit the window's frame.", bound.distance.position, hint)
+        raise SqlError("This distance does not fit the window's frame.", bound.distance.position or over.position, hint)
     return f"{text} {bound.side}"
