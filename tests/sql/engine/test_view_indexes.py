@@ -55,3 +55,16 @@ def test_reads_equal_duckdb_across_pages_and_scans(monkeypatch):
         monkeypatch.setattr(tables, name, count)
 
     assert differences(random_seed(), 120, Counter()) == []
+
+
+def test_an_index_serves_comparisons_that_convert_its_column(server):
+    with psycopg.connect(host="127.0.0.1", port=server.postgres_port, user="test", dbname="standard", autocommit=True) as client:
+        client.execute("""
+            CREATE TABLE mixed (id int PRIMARY KEY, a numeric, b numeric(8, 2), c date, d int);
+            INSERT INTO mixed VALUES (1, 10.0, 2.55, '2024-01-02', 3), (2, 10.000000000000000000001, 2.56, '2024-01-01', 2)
+        """)
+        client.execute("CREATE MATERIALIZED VIEW m AS SELECT * FROM mixed;" + "".join(f"CREATE INDEX ON m ({one});" for one in "abcd"))
+        for condition in ("a = 10", "a <= 10.0", "b < 2.551", "c > timestamptz '2024-01-01 12:00'", "d > 2.5"):
+            query = f"SELECT id FROM m WHERE {condition}"
+            assert [client.execute(query + order).fetchall() for order in ("", " ORDER BY id")] == [[(1,)], [(1,)]]
+            assert "by index" in str(client.execute(f"EXPLAIN {query}").fetchall()), condition

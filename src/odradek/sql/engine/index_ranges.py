@@ -13,6 +13,7 @@ from odradek.sql.codegen.compiler import compile_value
 from odradek.sql.errors import SqlError
 from odradek.sql.expressions.checker import check_value
 from odradek.sql.expressions.scope import Scope
+from odradek.sql.expressions.standard_casts import exact_type, is_implicit
 from odradek.sql.expressions.typed import Constant
 from odradek.sql.functions.registry import Functions
 from odradek.sql.syntax import expressions as e
@@ -76,6 +77,12 @@ def _union(alternatives: Iterable[Ranges | None]) -> Ranges | None:
     return Ranges(parts, is_exact)
 
 
+def _keeps_digits(source: t.SqlType, target: t.SqlType) -> bool:
+    if isinstance(target, t.DecimalType):
+        return (exact := exact_type(source)) is not None and exact.scale <= target.scale
+    return is_implicit(source, target) and target not in (t.TIME, t.TIMESTAMP)
+
+
 def _has_null_rule(node: e.Expression) -> bool:
     return isinstance(node, e.Comparison | e.Between | e.InList) or (isinstance(node, e.Arithmetic) and node.operator == "||")
 
@@ -91,10 +98,10 @@ class ColumnRanges:
     def of(self, condition: e.Expression) -> Ranges | None:
         """Return None if the condition does not limit the column."""
         match condition:
+            case e.Comparison(operator, e.FunctionCall("SORT_KEY", (left,)), e.FunctionCall("SORT_KEY", (right,))):
+                return self.of(e.Comparison(operator, left, right))
             case e.Comparison(operator, left, right) if operator in _MIRRORED:
-                if self._is_column(left):
-                    return self._compared(operator, right)
-                return self._compared(_MIRRORED[operator], left) if self._is_column(right) else None
+                return self._of_side(left, operator, right) or self._of_side(right, _MIRRORED[operator], left)
             case e.Logical("OR", left, right):
                 return _union(map(self.of, (left, right)))
             case e.Logical("AND", left, right):
@@ -119,6 +126,14 @@ class ColumnRanges:
 
     def _is_column(self, expression: e.Expression) -> bool:
         return type(expression) is e.ColumnRef and expression.name == self._column.name and expression.source in (None, self._alias)
+
+    def _of_side(self, side: e.Expression, operator: str, other: e.Expression) -> Ranges | None:
+        """The binder of an ad hoc query writes out the cast of a column to the constant's type."""
+        if isinstance(side, e.Cast) and self._is_column(side.operand) and _keeps_digits(self._column.type, side.type):
+            constant = self._constant(other)
+            found = self._compared(operator, other) if constant and constant[1] == side.type else None
+            return found and Ranges(found.parts, False)
+        return self._compared(operator, other) if self._is_column(side) else None
 
     def _listed(self, values: Sequence[e.Expression]) -> Ranges | None:
         """A list has one type, so a double in it changes how the other values compare."""
@@ -178,7 +193,11 @@ class ColumnRanges:
         if given == t.DOUBLE:
             scale = own.scale if isinstance(own, t.DecimalType) else 0 if own in _INTEGERS else None
             return scale is not None and abs(value) < _EXACT_DOUBLE_MAX / 10**scale
-        return (t.is_number(own) and t.is_number(given)) or (own in _INSTANTS and given in _INSTANTS) or {own, given} == {t.TIME, t.TIME_US}
+        return (
+            all(t.is_number(one) or one == t.NUMERIC for one in (own, given))
+            or (own in _INSTANTS and given in _INSTANTS)
+            or {own, given} == {t.TIME, t.TIME_US}
+        )
 
     def _constant(self, expression: e.Expression) -> tuple[Any, t.SqlType | None] | None:
         """Return the value and the type, or None if the expression depends on the row or fails."""
