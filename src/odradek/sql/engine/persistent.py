@@ -117,7 +117,7 @@ class PersistentQueries:
         query_id = replacement.query.id
         if (runner := self.runners.get(query_id)) is not None and not runner.is_active:
             return str(runner.errors[-1]["errorMessage"]) if runner.status == "ERROR" else "it is paused."
-        return self._replacements[query_id][0].failure if query_id in self._replacements else None
+        return (self._replacements[query_id][0].failure if query_id in self._replacements else None) or replacement.switch_failure
 
     async def _await_replacements(self, view: str, permissions: Permissions) -> None:
         """Wait for the replacements of a view and of those that feed it. Only a failure of its own is an error."""

@@ -5,6 +5,7 @@ CATCHING_UP: the old query is paused until the new one has passed it, so that no
 SWITCHING: both have stopped. One transaction writes the difference to the view's topic, and the command that ends the replacement.
 
 Until that transaction commits, the view's topic and the old query's state are untouched.
+Writers of commands fence each other, so only the server with the new query's first compute task acts. Correctness does not depend on that.
 """
 
 from __future__ import annotations
@@ -28,6 +29,7 @@ from odradek.sql.engine.state import STORED_PLAN_RECORD_VERSION, CommandRecord, 
 from odradek.sql.engine.topic_difference import TopicDifference, topic_difference
 from odradek.sql.planner.replacing import check_input
 from odradek.sql.planner.view_query import view_plan_of
+from odradek.sql.views.publisher import ROWS
 
 if TYPE_CHECKING:
     from odradek.sql.engine.persistent import PersistentQueries
@@ -40,6 +42,8 @@ _IDLE_POLL_S: Final = 0.25
 _RETRIES_S: Final = Backoff(5.0, 300.0)
 # After another writer of commands has fenced this one.
 _FENCED_S: Final = Backoff(1.0, 30.0)
+# Another server takes over a switch that has written nothing for this long.
+_TAKEOVER_S: Final = 20.0
 # The longest pause of the old query, for each of the last two phases. A killed server leaves its groups within this time.
 _PHASE_S_MAX: Final = 120.0
 # The transaction's timeout grows with its records, up to the brokers' default limit.
@@ -50,7 +54,7 @@ _RECORDS_PER_MS: Final = 5
 
 @final
 class Replacement:
-    """`failure` is why the last attempt to switch has failed."""
+    """`failure` is why the last attempt to switch has failed, until a command has reported that to all servers."""
 
     def __init__(self, services: Services, queries: PersistentQueries, query_id: str, draw: Callable[[], float] = random.random) -> None:
         self.failure: str | None = None
@@ -73,19 +77,20 @@ class Replacement:
             except Exception as error:
                 self.failure = str(error) or f"it was {self._deployment.phase} for more than {_PHASE_S_MAX:g} s"
                 log.warning("a view cannot switch to its replacement; retrying", extra={"query": self._id, "reason": self.failure})
-            while self._deployment.phase != "BACKFILLING":
+            while self._deployment.phase != "BACKFILLING" or self._deployment.switch_failure is None:
                 with suppress(OdradekError, TimeoutError):
                     await self._enter("BACKFILLING", self._deployment)
                 await asyncio.sleep(_IDLE_POLL_S)
+            self.failure = None
             await asyncio.sleep(delay_s)
 
     async def _attempt(self) -> None:
-        while self._deployment.phase == "BACKFILLING" and not self._is_backfilled():
-            await asyncio.sleep(_IDLE_POLL_S)
+        await self._await_turn()
         await self._check_input()
-        self.failure, fenced_s = None, 0.0
+        fenced_s = 0.0
         async with topic_difference(self._cluster, self._topic, self._deployment.staging_topic) as difference:
             while True:
+                await self._await_turn()
                 try:
                     await self._step(self._deployment, difference)
                 except ClientError as error:
@@ -93,6 +98,23 @@ class Replacement:
                         raise
                     fenced_s = _FENCED_S.after(fenced_s)
                     await self._await_other_writer(fenced_s * (1 + self._draw()))
+
+    async def _await_turn(self) -> None:
+        """No tasks run during the switch. The server that has started it continues, and so does one that starts meanwhile."""
+        clock = asyncio.get_running_loop().time
+        deadline_s = clock() + _PHASE_S_MAX
+        while (phase := self._deployment.phase) != "SWITCHING":
+            runner = self._queries.runners.get(self._id)
+            if runner and self._is_backfilled() and any(await runner.call_unless_busy(lambda worker: 0 in worker.local_stores(ROWS))):
+                return
+            if phase == "BACKFILLING":
+                deadline_s = clock() + _PHASE_S_MAX
+            elif not (runner and runner.is_active) or clock() > deadline_s:
+                # A query without tasks must not keep the old one paused.
+                return
+            await asyncio.sleep(_IDLE_POLL_S)
+            if self._deployment.phase == "SWITCHING":
+                await self._await_other_writer(_TAKEOVER_S)
 
     async def _step(self, deployment: Deployment, difference: TopicDifference) -> None:
         # Most of the comparison happens while the old query still runs.
@@ -108,13 +130,11 @@ class Replacement:
             async with asyncio.timeout(_PHASE_S_MAX):
                 has_passed = await self._pass_old_query()
             await self._enter("SWITCHING" if has_passed else "BACKFILLING", deployment)
-        elif self._is_backfilled():
+        else:
             await self._queries.catch_up(deployment.query.sources)
             if await self._catch_up():
                 await self._check_input()
                 await self._enter("CATCHING_UP", deployment)
-        else:
-            await asyncio.sleep(_IDLE_POLL_S)
 
     def _is_backfilled(self) -> bool:
         runner = self._queries.runners.get(self._id)
@@ -169,6 +189,7 @@ class Replacement:
                 statement="",
                 owner=expected.record.owner,
                 transition=(self._id, phase),
+                failure=self.failure,
             )
             # It comes last, because an open transaction in the command topic delays that topic's readers.
             await append.send(f"replace/{self._id}/execute", msgspec.json.encode(record))

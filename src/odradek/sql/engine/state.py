@@ -65,8 +65,9 @@ class CommandRecord(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     # With Kafka's ACLs: the statement's `Caller.owner`, and the queries that ALL stands for.
     owner: str | None = None
     query_ids: list[str] | None = None
-    # In place of a statement: the query id of a replacement, and its next phase.
+    # In place of a statement: the query id of a replacement, and its next phase. `failure` is why it starts again.
     transition: tuple[str, Phase] | None = None
+    failure: str | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -84,6 +85,7 @@ class Deployment:
     is_repartitioned: bool = False
     phase: Phase = "LIVE"
     is_replacement: bool = False
+    switch_failure: str | None = None
 
     @property
     def staging_topic(self) -> str:
@@ -144,7 +146,7 @@ def replay(state: State, record: CommandRecord, environment: Environment, prefix
     if record.sequence != state.command_count:
         raise SqlError(f"it is command {record.sequence}, but {state.command_count} commands precede it, so the topic has lost records")
     if record.transition is not None:
-        return _transition(replace(state, command_count=state.command_count + 1), *record.transition)
+        return _transition(replace(state, command_count=state.command_count + 1), *record.transition, record.failure)
     if record.statement == TERMINATE_CLUSTER:
         ended = replace(_without(state, list(state.deployments)), is_terminated=True, command_count=state.command_count + 1)
         return Outcome(state=ended, command_id=TERMINATE_CLUSTER_ID, message="The KSQL server is being terminated.")
@@ -173,8 +175,8 @@ def decide(
     return Outcome(state=state, command_id=command.command_id, message=command.message, query_id=query_id, command=command)
 
 
-def _transition(state: State, query_id: str, phase: Phase) -> Outcome:
-    new = replace(state.deployments[query_id], phase=phase)
+def _transition(state: State, query_id: str, phase: Phase, failure: str | None) -> Outcome:
+    new = replace(state.deployments[query_id], phase=phase, switch_failure=failure)
     if phase == "LIVE" and new.query.sink is not None:
         old = state.replaced_by(new)
         state = _without(state, [old.query.id])
