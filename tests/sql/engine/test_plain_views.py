@@ -1,6 +1,7 @@
 """Plain views, RENAME and CASCADE on a server."""
 
 # ruff: noqa: F811
+import psycopg
 import pytest
 
 from odradek.sql import SqlError, connect
@@ -21,3 +22,14 @@ def test_views_are_swapped_repeatedly_and_survive_a_replay(broker, service, sql,
         assert list(replayed.execute("WITH m AS (SELECT 0 AS total) SELECT x, (SELECT MAX(n) FROM `raw`) FROM shown")) == [(14, 4)]
         assert [row[0] for row in replayed.execute("SHOW VIEWS")] == ["M", "RAW", "SHOWN"]
         assert next(iter(replayed.execute("DESCRIBE shown"))) == ("X", "BIGINT")
+
+
+def test_a_plain_view_keeps_its_instants_and_converts_in_the_zone_of_its_reader(server):
+    with psycopg.connect(host="127.0.0.1", port=server.postgres_port, user="test", dbname="standard", autocommit=True) as client:
+        client.execute("""
+            SET TIME ZONE 'Europe/Berlin';
+            CREATE VIEW p AS SELECT x >= '2024-01-01' AS is_new, x::date::text AS seen, '2024-01-01' AS label, COUNT(*) AS n
+              FROM (SELECT timestamptz '2024-01-01 00:30' AS x) one WHERE x = ANY('{2024-01-01 00:30}') GROUP BY x >= '2024-01-01', 2;
+            SET TIME ZONE 'America/Los_Angeles'
+        """)
+        assert client.execute("SELECT * FROM p").fetchall() == [(True, "2023-12-31", "2024-01-01", 1)]

@@ -21,10 +21,14 @@ _CATEGORIES: Final = ((t.INTEGER, t.BIGINT, t.NUMERIC, t.DOUBLE), (t.DATE, t.TIM
 _IN_MICROSECONDS: Final[dict[SqlType, SqlType]] = {t.TIME: t.TIME_US, t.TIMESTAMP: t.TIMESTAMP_US}
 
 
-class UntypedParameter(str):
-    """The text of a literal that stands for a parameter while its statement is described. It records the type that it is given."""
+class ObservedText(str):
+    """The text of a literal that records the type that it is given."""
 
     inferred: SqlType | None = None
+
+
+class UntypedParameter(ObservedText):
+    """Stands for a parameter while its statement is described."""
 
 
 def postgres_type(sql_type: SqlType) -> SqlType:
@@ -82,9 +86,10 @@ def type_for_all(nodes: Iterable[Typed], construct: str) -> SqlType:
 
 def convert(node: Typed, target: SqlType, zone: tzinfo) -> Typed:
     """Apply an explicit cast. Raises SqlError if there is none, or if a constant does not fit."""
-    if isinstance(node, Constant) and isinstance(node.value, UntypedParameter):
+    if isinstance(node, Constant) and isinstance(node.value, ObservedText):
         node.value.inferred = node.value.inferred or target
-        return Constant(target, None)
+        if isinstance(node.value, UntypedParameter):
+            return Constant(target, None)
     if node.type is None or node.type == target:
         if isinstance(node, Constant):
             return Constant(target, node.value)

@@ -9,23 +9,30 @@ from odradek.sql.catalog.catalog import Catalog, PlainView
 from odradek.sql.errors import SqlError
 from odradek.sql.planner.command import Command, command_id
 from odradek.sql.planner.environment import Facts
+from odradek.sql.planner.time_literals import texts_with_offsets, with_texts
 from odradek.sql.planner.view_sources import ViewSources
 from odradek.sql.syntax.parser import parse_type
+from odradek.sql.syntax.queries import Query
 from odradek.sql.syntax.statements import CreatePlainView
 from odradek.sql.types.schema import Column
 from odradek.sql.types.sql_types import backquoted
 from odradek.sql.views.planning import result_columns
 
 _COLUMNS: Final = "plan/columns"
+_TEXTS: Final = "plan/literals"
 
 
 def create_plain_view(statement: CreatePlainView, catalog: Catalog, facts: Facts) -> Command:
     name, identifier = statement.name, command_id("view", statement.name, "create")
     sources = ViewSources(catalog, facts)
-    query = sources.pin(statement.query)
+
+    def check(query: Query) -> tuple[Column, ...]:
+        return result_columns(sources.expand(query), sources.find, facts.functions)
+
     if _COLUMNS not in facts.recorded:
-        found = result_columns(sources.expand(statement.query), sources.find, facts.functions)
-        facts.recorded[_COLUMNS] = [[one.name, str(one.type), one.label] for one in found]
+        texts = facts.recorded[_TEXTS] = texts_with_offsets(statement.query, check, facts.dialect.zone)
+        facts.recorded[_COLUMNS] = [[one.name, str(one.type), one.label] for one in check(with_texts(statement.query, texts))]
+    query = sources.pin(with_texts(statement.query, facts.recorded.get(_TEXTS, {})))
     columns = tuple(Column(column, parse_type(text), label=label) for column, text, label in facts.recorded[_COLUMNS])
     view = PlainView(name, query, columns, tuple(sorted(sources.topics)), facts.dialect)
     if (old := catalog.plain_views.get(name)) is not None:

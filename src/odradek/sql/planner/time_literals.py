@@ -1,0 +1,49 @@
+"""Fixes the `timestamptz` literals of a plain view at its creation, as PostgreSQL does. The rest runs in the reader's time zone."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Mapping
+from dataclasses import fields, replace
+from datetime import tzinfo
+from typing import Any
+
+from odradek.sql.expressions.standard_casts import ObservedText
+from odradek.sql.functions.standard import text_forms
+from odradek.sql.syntax.expressions import Literal, Node
+from odradek.sql.syntax.queries import Query
+from odradek.sql.types.sql_types import STRING, TIMESTAMP_TZ, nested_types
+
+
+def texts_with_offsets(query: Query, check: Callable[[Query], object], zone: tzinfo) -> dict[str, str]:
+    """Return new texts for the string literals that `check` reads as instants, for `with_texts`."""
+    observed: dict[str, tuple[ObservedText, Node]] = {}
+    check(_map_texts(query, lambda key, text, parent: observed.setdefault(key, (ObservedText(text), parent))[0]))
+    # The binder checks only one of several equal expressions, such as those in SELECT and GROUP BY.
+    checked = [(text, parent) for text, parent in observed.values() if text.inferred and TIMESTAMP_TZ in nested_types(text.inferred)]
+    texts = {}
+    for key, (text, parent) in observed.items():
+        sql_type = text.inferred or next((other.inferred for other, around in checked if (other, around) == (text, parent)), None)
+        if sql_type and TIMESTAMP_TZ in nested_types(sql_type):
+            texts[key] = text_forms.formatter(sql_type, zone)(text_forms.parser(sql_type, zone)(text))
+    return texts
+
+
+def with_texts(query: Query, texts: Mapping[str, str]) -> Query:
+    return _map_texts(query, lambda key, text, _: texts.get(key, text)) if texts else query
+
+
+def _map_texts(query: Query, change: Callable[[str, str, Node], str]) -> Query:
+    """A literal's key has its text and counts the equal ones, because its position differs between a script and its replay."""
+    counts: Counter[str] = Counter()
+
+    def visit(value: Any, parent: Node) -> Any:
+        if isinstance(value, Literal) and value.type == STRING and isinstance(text := value.value, str):
+            counts[text] += 1
+            return replace(value, value=change(f"{counts[text]}:{text}", text, parent))
+        if isinstance(value, Node):
+            return replace(value, **{field.name: visit(getattr(value, field.name), value) for field in fields(value)})
+        return tuple([visit(item, parent) for item in value]) if type(value) is tuple else value
+
+    result: Query = visit(query, query)
+    return result
