@@ -17,7 +17,7 @@ EVENTS = [
         "day": "2024-03-01",
         "n": 0,
         "took": "PT9.5S",
-        "doc": {"USD": 1, "a": {"bC": "x"}},
+        "doc": {"USD": 1, "a": {"bC": "2024-01-01T10:00:00Z"}},
     },
     {
         "ID": 2,
@@ -26,7 +26,7 @@ EVENTS = [
         "day": "2024-02-29",
         "n": 7,
         "took": "PT100S",
-        "doc": {"USD": 2, "a": {"bC": "y"}},
+        "doc": {"USD": 2, "a": {"bC": "2024-01-02T10:00:00Z"}},
     },
     {"ID": 3, "userId": "12", "at": "2024-03-31 22:00:00+00", "day": None, "n": None, "took": "PT-1.5S", "doc": None},
 ]
@@ -41,7 +41,7 @@ MAINTAINED = [
     "SELECT *, paid::date AS day, extra -> 'a' AS a, paid + '1 day' AS later FROM sales",
 ]
 QUERIES = [
-    "SELECT doc ->> 'USD', doc -> 'a' ->> 'bC', doc -> 'a', doc #>> '{a,bC}', doc @> '{\"USD\": 1}' FROM events",
+    "SELECT doc ->> 'USD', doc -> 'a' ->> 'bC', doc -> 'a', doc #>> '{a,bC}', doc@>'{\"USD\": 1}' FROM events",
     "SELECT count(*), count(n), sum(14 / n) FILTER (WHERE n <> 0), stddev(n), string_agg(DISTINCT \"userId\", ',') FROM events",
     "SELECT n FROM events WHERE n <> 0 AND 14 / n = 2",
     'SELECT n FROM events WHERE "userId" ~ \'^\\d+$\' AND "userId"::int = 7',
@@ -59,6 +59,8 @@ QUERIES = [
     "SELECT now() = now(), current_date = now()::date, E'a''\\n', $x$a$x$, -2 ^ 2, 1<-2, interval '3' day, make_interval(days => 2) AS end",
     "SELECT percentile_disc(0.07) WITHIN GROUP (ORDER BY n DESC) FROM generate_series(1, 100) AS n",
     "SELECT sales.id, größe, extra, count(n) FROM sales LEFT JOIN events ON n > price GROUP BY sales.id ORDER BY seen",
+    "SELECT percentile_cont(.25) WITHIN GROUP (ORDER BY x) FROM unnest('{-3.5,0.1,NULL,2.5,1e15}'::float8[]) AS x",
+    "SELECT percentile_cont(.37) WITHIN GROUP (ORDER BY a * b) FROM generate_series(1, 30) a, generate_series(1, 300) b",
     "SELECT NULL, price, seen FROM sales WHERE id = ANY('{1,3}')",
 ]
 
@@ -147,6 +149,8 @@ def test_push_query_follows_the_dialect(session, oracle, source):
         ("SELECT price, count(*) FROM sales GROUP BY price EMIT CHANGES", "cannot group or join"),
         ("INSERT INTO sales (id, price) VALUES (9, 10000)", "numeric field overflow"),
         ("SELECT doc ->> 'usd' FROM events", "Could not find the key"),
+        ("SELECT doc ? 'USD' FROM events", "absent key"),
+        ("SELECT doc -> 'USD' IS NULL FROM events", "absent key"),
         ("WITH r AS (SELECT random()) SELECT * FROM r a, r b", "only once"),
     ],
 )
@@ -171,3 +175,10 @@ def test_documented_query_equals_postgresql(session, oracle):
     setting, query, _ = page.split("```")[1].removeprefix("sql").split(";")
     session.execute(setting)
     assert answer(session, query) == answer(oracle, query)
+
+
+def test_declaring_a_type_that_postgresql_rounds_warns(session):
+    notices = []
+    session.add_notice_handler(lambda notice: notices.append(notice.message_primary))
+    session.execute("CREATE STREAM wide (a TIMESTAMP(0), b REAL, c CHAR(3), d TIME, e UUID) WITH (KAFKA_TOPIC = 'events', FORMAT = 'JSON')")
+    assert [one.split()[2] for one in notices if "not rounded" in one] == ["a", "b", "c", "e"]

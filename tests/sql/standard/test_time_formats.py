@@ -13,6 +13,7 @@ from odradek.schema.parsed_schema import SchemaType
 from odradek.serde.registered_schema import Schema
 from odradek.sql.adhoc.running import run_query
 from odradek.sql.dialect import Dialect
+from odradek.sql.errors import FormatError
 from odradek.sql.formats.change_columns import ColumnRules
 from odradek.sql.formats.codecs import Formats
 from odradek.sql.formats.registry import MemoryRegistry
@@ -39,6 +40,7 @@ def first_row(topics, text, **options):
         async with await run_query(parse_statement(text, dialect=BERLIN).query, context) as rows:
             await rows.settle()
             row, *_ = [row async for batch in rows for row in batch]
+        topics.warnings = rows.warnings
         return {one.standard_name: formatter(one.type, BERLIN.zone)(value) for one, value in zip(rows.columns, row, strict=True)}
 
     return topics.run(work, functions=Functions(BERLIN.settings), **options)
@@ -117,6 +119,12 @@ def test_json_column_widens_to_a_time_that_the_sample_lacks(topics):
     topics.fill("late", [*usual, {"day": "2024-05-02T12:00:00Z", "rare": "2024-05-02T12:00:00Z"}, *usual])
     for column in ("day", "rare"):
         assert first_row(topics, f"SELECT max({column}) FROM late") == {"max": "2024-05-02 14:00:00+02"}
+        assert ["read as UTC" in one for one in topics.warnings] == [True] * (column == "day")
+
+
+def test_date_column_rejects_a_time_of_day():
+    with pytest.raises(FormatError):
+        Formats().reader(FormatSpec("JSON"), [Column("D", t.ISO_DATE)], "t", False)(b'{"d": "2024-01-01T23:30:00-05:00"}')
 
 
 @pytest.mark.parametrize("is_json", [True, False])

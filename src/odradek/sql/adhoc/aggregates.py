@@ -232,16 +232,26 @@ class AggregateWriter:
         match [*(item.expression for item in call.order_by), *call.arguments]:
             case [value, Literal(int() | float() | Decimal() as fraction)] if 0 <= fraction <= 1 and len(call.order_by) == is_standard:
                 argument = _argument(call, value, BATCH_AGGREGATES[call.name][0], self._scalars)
-                if call.name == "PERCENTILE_DISC" and self._scalars.program.is_standard:
-                    # PostgreSQL computes the position in floating point, where 100 * 0.07 exceeds 7.
-                    index = f"ceil({self._apply('count', argument.text)} * {literal(float(fraction), DOUBLE)})::BIGINT"
-                    values = self._apply("list", argument.text, is_ordered=True, where=[f"{argument.text} IS NOT NULL"])
-                    return Sql(f"({values})[greatest({index}, 1)]", argument.type)
+                if is_standard and self._scalars.program.is_standard:
+                    return Sql(self._postgres_percentile(argument.text, literal(float(fraction), DOUBLE)), argument.type)
                 # DuckDB counts a negative fraction from the end.
                 position = (-float(fraction) or 1.0) if is_standard and call.order_by[0].descending else float(fraction)
                 return Sql(self._quantile(self._scalars.ordered(value, argument), position), argument.type)
         usage = "(0.5) WITHIN GROUP (ORDER BY x)" if is_standard else "(x, 0.5)"
         raise SqlError(f"{call.name} needs one value and a literal fraction from 0 to 1.", call.position, f"Write {call.name}{usage}.")
+
+    def _postgres_percentile(self, value: str, fraction: str) -> str:
+        """PostgreSQL computes the position in floating point, where 100 * 0.07 exceeds 7."""
+        (item,) = self._call.order_by
+        needs_keys = has_spellings(self._scalars.type(item.expression))
+        present = self._apply("list", value, is_ordered=needs_keys, where=[f"{value} IS NOT NULL"])
+        values = present if needs_keys else f"list_sort({present}, '{'DESC' if item.descending else 'ASC'}')"
+        count = self._apply("count", value)
+        if self._call.name == "PERCENTILE_DISC":
+            return f"({values})[greatest(ceil({count} * {fraction})::BIGINT, 1)]"
+        position = f"({fraction} * ({count} - 1))"
+        low, high = (f"({values})[{side}({position})::BIGINT + 1]" for side in ("floor", "ceil"))
+        return f"CASE WHEN {position} % 1 = 0 THEN {low} ELSE {low} + {position} % 1 * ({high} - {low}) END"
 
     def _quantile(self, argument: Sql, position: float) -> str:
         def of(text: str) -> str:

@@ -23,6 +23,7 @@ class Tally:
     def __init__(self, depth: int = 1, *, is_standard: bool = False) -> None:
         self._is_standard = is_standard
         # How many strings have the form of each time type. Only the standard dialect counts them.
+        # A nested string stays text, because `->>` must return it as it was written.
         self._times: Counter[SqlType] = Counter()
         self._depth = depth
         # Integers count as floats.
@@ -44,7 +45,7 @@ class Tally:
                 self._lowest, self._highest = min(self._lowest, *found), max(self._highest, *found)
             elif kind is str:
                 self._float_name_count += sum(map(FLOAT_NAMES.__contains__, found))
-                self._times.update(filter(None, map(time_type, found if self._is_standard else ())))
+                self._times.update(filter(None, map(time_type, found if self._is_standard and self._depth == 1 else ())))
             elif kind is list and self._depth < INFERENCE.depth_max:
                 self._item().add(list(chain.from_iterable(found)))
             elif kind is dict and self._depth < INFERENCE.depth_max:
@@ -98,7 +99,7 @@ class Tally:
 
     def inferred(self) -> Type:
         if not self._counts:
-            return Type("null", properties={TIME_TYPE: None}) if self._is_standard else model.NULL
+            return Type("null", properties={TIME_TYPE: None}) if self._is_standard and self._depth == 1 else model.NULL
         ((kind, count),) = self._kinds().most_common(1)
         if count < INFERENCE.majority * self._counts.total():
             return model.ANY

@@ -31,6 +31,10 @@ def widest(types: Collection[SqlType | None]) -> SqlType | None:
     return next((one for one in reversed(TIME_TYPES) if one in types), None)
 
 
+def lacks_offsets(values: Collection[object], sql_type: SqlType) -> bool:
+    return sql_type == TIMESTAMP_TZ and any(isinstance(one, str) and time_type(one) in (DATE, TIMESTAMP_US) for one in values)
+
+
 def parsed(texts: pa.Array, sql_type: SqlType) -> pa.Array:
     """Convert a whole column of dates or timestamps, and leave any other unchanged. Raises ArrowInvalid for an unusual value."""
     if sql_type == DATE:

@@ -144,6 +144,11 @@ class JsonTopic:
                 self._add({field.key: column for field, column in zip(fields, parsed, strict=True)})
                 self._widen(indexes, has_new_keys=bool(keys))
             self._report(misfits, keys)
+            for field, column in zip(fields, parsed, strict=True):
+                if json_times.lacks_offsets(column, field.shape.type):
+                    self._run.warn(
+                        f"The field {field.key} of {self._topic} has times with and without an offset. The latter were read as UTC."
+                    )
             return list(map(Storage.array, storages, columns))
 
         return decode

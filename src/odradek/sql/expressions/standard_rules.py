@@ -32,6 +32,7 @@ COMPARISONS: Final[dict[str, tuple[Callable[[Any, Any], bool], str]]] = {
     ">": (operator.gt, ">"),
     ">=": (operator.ge, ">="),
 }
+_SEEING_ABSENT_KEYS: Final = ("?", "?|", "?&", "JSONB_OBJECT_KEYS", "JSONB_EACH", "JSONB_EACH_TEXT", "JSONB_TYPEOF", "JSON_TYPEOF")
 _VOLATILE: Final = ("RANDOM", "NOW")
 _POINTS_IN_TIME: Final = (t.DATE, t.TIMESTAMP, t.TIMESTAMP_US, t.TIMESTAMP_TZ)
 
@@ -63,6 +64,8 @@ class StandardRules:
                 return self._call(sign, [left, right])
             case ast.Comparison(sign, left, right):
                 return self._compare(sign, left, self._check(left), right)
+            case ast.IsNull(ast.Arithmetic("->" | "#>") as part):
+                _require_exact_keys(self._check(part))
             case ast.Between(operand, low, high):
                 return self._compare_each(operand, [(">=", low), ("<=", high)], is_and=True)
             case ast.InList(operand, values):
@@ -105,6 +108,8 @@ class StandardRules:
 
     def _resolved(self, name: str, resolved: Resolved) -> Typed:
         signature, function = resolved.signature, resolved.signature.implementation
+        if name in _SEEING_ABSENT_KEYS:
+            _require_exact_keys(resolved.arguments[0])
         if signature.is_factory:
             function = function(CallSite(tuple(one.type or STRING for one in resolved.arguments), settings=self._functions.settings))
         # A series is not folded, because a query is checked several times.
@@ -253,6 +258,14 @@ class StandardRules:
             raise SqlError("ANY and ALL need an operator that returns a boolean.")
         closure = typed.Closure(None, (left, right), test)
         return typed.call(BOOLEAN, _quantify, closure, Constant(None, decisive), operand, array, accepts_null=True, returns_null=True)
+
+
+def _require_exact_keys(document: Typed) -> None:
+    while isinstance(document, Applied) and document.name in ("CAST", "->", "#>"):
+        document = document.arguments[0]
+    if document.type is not None and any(isinstance(one, t.StructType) for one in t.nested_types(document.type)):
+        hint = "Test ->> 'key' IS NULL, read the exact document with rowvalue::jsonb, or declare a jsonb column."
+        raise SqlError("A struct does not distinguish an absent key from a null one.", hint=hint)
 
 
 def _comparison(sign: str, sql_type: SqlType, *nodes: Typed) -> Typed:

@@ -64,7 +64,7 @@ def text_parser(sql_type: SqlType) -> Convert:
 
     def integer(text: str) -> int:
         if not _INTEGER.fullmatch(text):
-            if isinstance(sql_type, Primitive) and sql_type.accepts_text:
+            if isinstance(sql_type, Primitive) and sql_type.accepts_text and len(text) <= len("2024-01-01"):
                 return int(from_text(sql_type)(text))
             raise mismatch()
         return in_range(int(text), sql_type.base)

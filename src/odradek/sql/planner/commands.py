@@ -44,7 +44,7 @@ from odradek.sql.syntax.statements import (
     Statement,
 )
 from odradek.sql.types.schema import Column, Schema
-from odradek.sql.types.sql_types import PRIMITIVES, backquoted
+from odradek.sql.types.sql_types import INTERVAL, PRIMITIVES, backquoted
 
 VIEW_STATEMENTS: Final = (CreateView, CreatePlainView, RenameView, CreateIndex, DropIndex)
 COMMAND_STATEMENTS: Final = (CreateSource, CreateAsSelect, *VIEW_STATEMENTS, InsertSelect, DropSource, AlterSource, CreateType, DropType)
@@ -155,7 +155,13 @@ def _create(statement: CreateSource, text: str, catalog: Catalog, facts: Facts, 
         query = PersistentQuery(query_id, "SOURCE_TABLE", text, (source.name,), None, plan_source_table(source))
     message = f"{source.kind.capitalize()} created" if query is None else f"Created query with ID {query.id}"
     identifier = command_id(source.kind, source.name, "create")
-    notices = (_TRUNCATE_NOTICE,) if source.value_format.is_debezium else ()
+    notices = (_TRUNCATE_NOTICE,) * source.value_format.is_debezium + tuple(
+        f"The column {one.label} has the type {one.type}. Unlike in PostgreSQL, its values are not rounded, padded or normalized."
+        for one in statement.columns
+        if one.is_widened
+    )
+    if source.value_format.is_debezium and any(one.type == INTERVAL for one in source.schema.columns):
+        notices += ("Unless the connector has interval.handling.mode=string, the months of an interval arrive as 30.4375 days each.",)
     return Command(catalog.with_source(source), identifier, message, create_topic=topic, start=query, created=source, notices=notices)
 
 

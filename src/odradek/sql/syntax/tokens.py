@@ -38,9 +38,10 @@ _TOKEN: Final = re.compile(
 )
 
 
-# PostgreSQL's escape strings and dollar quotes.
+# PostgreSQL's escape strings and dollar quotes. `@` is an operator there, and not a part of a name.
 _STANDARD_TOKEN: Final = re.compile(
-    r"(?P<escaped>[eE]'(?:[^'\\]++|''|\\.)*+')|(?P<dollars>(?P<tag>\$(?:[A-Za-z_]\w*+)?\$).*?(?:(?P=tag)|\Z))|" + _TOKEN.pattern,
+    r"(?P<escaped>[eE]'(?:[^'\\]++|''|\\.)*+')|(?P<dollars>(?P<tag>\$(?:[A-Za-z_]\w*+)?\$).*?(?:(?P=tag)|\Z))|"
+    + _TOKEN.pattern.replace("@", ""),
     _TOKEN.flags,
 )
 _ESCAPES: Final = {"b": "\b", "f": "\f", "n": "\n", "r": "\r", "t": "\t"}
