@@ -9,7 +9,7 @@ from __future__ import annotations
 import errno
 import os
 import posixpath
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from zlib import crc32
 
 USABLE_BYTES = 1 << 40
@@ -155,19 +155,20 @@ class MemoryFileSystem:
         self._files[target] = file
 
     def _rename_directory(self, source: str, target: str) -> None:
-        inside = source + "/"
-        self._directories = {
-            target + path[len(source) :] if path == source or path.startswith(inside) else path for path in self._directories
-        }
-        self._files = {target + path[len(source) :] if path.startswith(inside) else path: file for path, file in self._files.items()}
+        for path in _in_tree(self._directories, source):
+            self._directories.discard(path)
+            self._directories.add(target + path[len(source) :])
+        for path in _in_tree(self._files, source):
+            self._files[target + path[len(source) :]] = self._files.pop(path)
 
     def unlink(self, path: str) -> None:
         self._files.pop(path, None)
 
     def remove_tree(self, path: str) -> None:
-        inside = path + "/"
-        self._directories = {name for name in self._directories if name != path and not name.startswith(inside)}
-        self._files = {name: file for name, file in self._files.items() if not name.startswith(inside)}
+        self._directories.difference_update(_in_tree(self._directories, path))
+        for name in _in_tree(self._files, path):
+            if name != path:
+                self._files.pop(name, None)
 
     def fsync(self, path: str) -> None:
         self._file(path)
@@ -202,3 +203,9 @@ class MemoryFileSystem:
 
 def _no_such_file(path: str) -> FileNotFoundError:
     return FileNotFoundError(errno.ENOENT, os.strerror(errno.ENOENT), path)
+
+
+def _in_tree(paths: Iterable[str], root: str) -> list[str]:
+    """Housekeeping runs in another thread, so this iterates over a copy, and callers change the original in place."""
+    inside = root + "/"
+    return [path for path in list(paths) if path == root or path.startswith(inside)]
