@@ -140,9 +140,13 @@ def test_mistakes_and_failed_records_raise(send):
         send("tiny", TABLE)
 
 
-def test_column_name_that_avro_rejects_is_named(send, address):
-    with pytest.raises(SerdeError, match="rename 'Net Sales'"):
+def test_column_name_that_avro_rejects_is_named(send, address, request):
+    with pytest.raises(SerdeError, match="unlike 'Net Sales'"):
         send("spaced", pa.table({"Net Sales": [1]}), serializer=FrameSerializer(address))
+    request.getfixturevalue("registry").register("spaced-value", Schema('{"type": "object"}', SchemaType.JSON))
+    parquet.write_table(pa.table({"Net Sales": [1]}), "in.parquet")
+    run("produce spaced in.parquet --values schema")
+    assert consumed("spaced") == [(None, {"Net Sales": 1})]
 
 
 def test_export_with_java_keys_and_repeated_headers_is_restored():

@@ -34,7 +34,7 @@ class MissingLibrary(SerdeError):
 
 @final
 class SubjectError(SerdeError):
-    """A schema cannot be compared with the versions of its subject. `remedy` describes what to change."""
+    """A schema cannot be added to its subject, or compared with its versions. `remedy` describes what to change."""
 
     def __init__(self, what: str, *, remedy: str | None = None) -> None:
         super().__init__(what)

@@ -10,7 +10,7 @@ import pyarrow as pa
 
 from odradek.client.frames.json_rows import is_list, json_rows
 from odradek.serde.bounded_cache import BoundedCache
-from odradek.serde.errors import SerdeError
+from odradek.serde.errors import SerdeError, SubjectError
 from odradek.serde.registered_schema import Schema
 from odradek.serde.registry_client import RegistryClient
 from odradek.serde.writer import RecordWriter, latest_schema
@@ -64,9 +64,8 @@ def avro_schema_of(columns: pa.Schema) -> Schema:
             return of(kind.value_type)
         if pa.types.is_struct(kind):
             if invalid := [repr(one.name) for one in kind if not one.name.isidentifier()]:
-                raise SerdeError(
-                    f"Avro allows only letters, digits and underscores in names: rename {', '.join(invalid)}, or omit the registry"
-                )
+                what = f"Avro allows only letters, digits and underscores in names, unlike {', '.join(invalid)}"
+                raise SubjectError(f"{what}: rename such columns, or omit the registry")
             return Type("struct", name=next(names), fields=[Field(one.name, of(one.type).nullable()) for one in kind])
         if pa.types.is_map(kind):
             return Type("map", parts=(model.STRING, of(kind.item_type).nullable()))

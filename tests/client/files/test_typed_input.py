@@ -140,3 +140,7 @@ def test_long_integers_and_empty_text_cells_are_named():
         "f: the column 'id' stays text because of '1234567890123456' in line 2",
         "f: empty cells and markers such as NA stay text in 'city'; in SQL, omit them with NULLIF",
     ]
+
+
+def test_first_short_row_is_named():
+    assert read("a,b\n1,2\nx\ny\n")[1] == ["f: line 3 has only 1 of 2 cells; such rows are loaded"]

@@ -55,7 +55,8 @@ def _writer(options: argparse.Namespace, subject: str, *, is_key: bool) -> Recor
         raise CommandFailed("a schema needs a registry", help_line="add --registry http://127.0.0.1:8081", code=ExitCode.WRONG_USAGE)
     file, message, flag = (None, options.key_message, "--key-message") if is_key else (options.schema, options.message, "--message")
     try:
-        if not is_key and file is None and (columns := _parquet_schema(options)) and latest_schema(registry, subject) is None:
+        has_file_types = not is_key and file is None and (options.format or format_of(options.files[0])) == PARQUET
+        if has_file_types and latest_schema(registry, subject) is None and (columns := _parquet_schema(options)):
             registry.register(subject, columns)
             print(f"note: registered an Avro schema with the columns of {options.files[0]} as {subject}", file=sys.stderr)
         schema = registry.latest(subject).schema if file is None else with_versions(registry, read_schema_file(file))
@@ -81,9 +82,7 @@ def _writer(options: argparse.Namespace, subject: str, *, is_key: bool) -> Recor
 
 
 def _parquet_schema(options: argparse.Namespace) -> Schema | None:
-    """Return the Avro schema of the first file, if it is Parquet. A file that cannot be read is reported when it is sent."""
-    if (options.format or format_of(options.files[0])) != PARQUET:
-        return None
+    """Return the Avro schema of the first file. A file that cannot be read is reported when it is sent."""
     from odradek.client.files.parquet_rows import value_columns
     from odradek.serde.frame_serializer import avro_schema_of
 

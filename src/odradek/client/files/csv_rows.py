@@ -71,6 +71,7 @@ def rows_in(file: BufferedReader, name: str, header_line: int | None, on_note: C
         if len(set(names)) < len(names) or "" in names:
             what = f"the first row must name each column once, but is {head.strip()[:80]!r}"
             raise InvalidInput(f"{name}: {what}", "if the header is further down, set --header-line")
+        has_short_row = False
         for cells in rows:
             if len(cells) > len(names):
                 cells = cells[: max(len(names), len(without_empty_end(cells)))]
@@ -82,6 +83,11 @@ def rows_in(file: BufferedReader, name: str, header_line: int | None, on_note: C
                     _advice_for_extra_cells(cells, len(names), dialect.delimiter),
                 )
             if any(cell.strip() for cell in cells):
+                if len(cells) < len(names) and not has_short_row:
+                    has_short_row = True
+                    on_note(
+                        f"{name}: line {skipped_count + rows.line_num:,} has only {len(cells)} of {len(names)} cells; such rows are loaded"
+                    )
                 yield Row(skipped_count + rows.line_num, dict(zip(names, cells, strict=False)), dialect.delimiter)
     except csv.Error as error:
         raise invalid_line(

@@ -48,7 +48,7 @@ def warning_for(text: str, target: str = "DOUBLE") -> str:
 def duration_warning(text: str) -> str:
     return (
         f"{text} is text that holds durations, and was ordered alphabetically, so 'PT9S' comes after 'PT100S'. "
-        "Read it as an interval in the standard dialect."
+        "Cast it with ::interval in the standard dialect."
     )
 
 
