@@ -86,9 +86,10 @@ class Repairs:
         if self._has_old_warnings:
             await self._warnings.update({name: TableState(one.topic) for name, one in self._watch.states.items()})
             self._warnings.problem = ""
-        await self._watch.start()
         if self._unsettled:
+            # A view can be created as soon as the watch has created the topics of its tables.
             await self._unsettled.publish()
+        await self._watch.start()
 
     async def close(self) -> None:
         await self._cancel()

@@ -53,6 +53,7 @@ class ViewProgress:
             if not await pause():
                 return False
         changes = await self._ends(self._changes)
+        depth = self._plan.view.depth if self._plan.partitions > 1 else 1
         # The tasks send changes to each other, so each round can cause another. With busy sources that never ends.
         for rounds in count(1):
             if not await self._committed(changes, pause):
@@ -62,7 +63,7 @@ class ViewProgress:
             if sources == awaited:
                 # No record has arrived during the wait, so its length does not leave the view behind.
                 complete_s = checked_s
-            if changes == old_changes or (rounds >= self._plan.view.depth and (uses_clock or sources != old_sources)):
+            if changes == old_changes or (rounds >= depth and (uses_clock or sources != old_sources)):
                 break
         self._complete_s = max(complete_s, self._complete_s or complete_s)
         return True

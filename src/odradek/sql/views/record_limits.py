@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import reprlib
 from dataclasses import dataclass
 from hashlib import blake2b
 from typing import Final, final
@@ -15,6 +16,8 @@ from odradek.sql.views.state import Section
 # What a batch of one record takes apart from the key and the value.
 RECORD_OVERHEAD_BYTES: Final = 128
 DEFAULT_BYTES_MAX: Final = (1 << 20) - RECORD_OVERHEAD_BYTES
+_KEYS: Final = reprlib.Repr()
+_KEYS.maxstring = _KEYS.maxother = 100
 
 
 @dataclass
@@ -45,6 +48,6 @@ class OversizedRows:
             self._keys.writes[entry] = b"1" if is_oversized else None
             self._problems.count(OVERSIZED, 1 if is_oversized else -1)
             if is_oversized:
-                message = f"The row with the key {list(key)!r:.200} takes {size_bytes:,} bytes, but the limit is {self._bytes_max:,}."
+                message = f"The row with the key {_KEYS.repr(list(key))} takes {size_bytes:,} bytes, but the limit is {self._bytes_max:,}."
                 self._problems.log(ProcessingFailure("serialization", message, ()))
         return is_oversized

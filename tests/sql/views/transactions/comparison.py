@@ -44,7 +44,7 @@ class Platform:
     def has_topics(self, database, tables):
         with Admin(self.kafka.bootstrap) as admin:
             topics = admin.describe_topics(None).topics
-        return topics.keys() >= {f"{database}.transaction", *(self.database.topic(database, table) for table in tables)}
+        return topics.keys() >= {self.database.topic(database, table) for table in tables}
 
     def execute(self, statement, server=0):
         with odradek.sql.connect(self.servers[server].url) as sql:

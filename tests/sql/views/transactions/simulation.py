@@ -145,11 +145,11 @@ class Simulation:
             self.results.append(result(json.loads(value).values() for value in self._rows.values() if value))
         next(self._fence, None)
 
-    def settle(self):
+    def settle(self, refreshed_until=None):
         """Run until nothing has happened for a while. Return whether REFRESH would return, and the warnings."""
         idle_steps = 0
         while idle_steps < 30:
             idle_steps = 0 if self._lagging() else idle_steps + 1
             self.step()
         metadata = encode_offset_metadata(-1, self._tasks[COMPUTE].context.offset_metadata)
-        return not has_stored_work(metadata, self._ends[COMPUTE]), warnings_of([metadata])
+        return not has_stored_work(metadata, refreshed_until or self._ends[COMPUTE]), warnings_of([metadata])

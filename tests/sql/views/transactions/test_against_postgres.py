@@ -28,7 +28,7 @@ def test_documented_transfer_changes_the_view_once(services):
     script, transfer, *_ = re.findall(r"```\w+\n(.*?)```", section, re.DOTALL)
     services.database.run(["CREATE DATABASE bank"])
     services.database.run(["CREATE TABLE wallets (id int PRIMARY KEY, cents int)", "INSERT INTO wallets VALUES (1, 500), (2, 500)"], "bank")
-    config = services.database.connector("bank", "views") | {"provide.transaction.metadata": "true"}
+    config = services.database.connector("bank", "views") | {"topic.repair": "true"}
     services.worker.request("PUT", "/connectors/bank/config", config)
     wait_until(lambda: services.has_topics("bank", ["wallets"]))
     services.execute(script)

@@ -11,7 +11,7 @@ from odradek.sql.views import scheduling
 from odradek.sql.views.transactions import gate, queues, sequencer
 from tests.sampling import random_seed
 from tests.sql.views.transactions import workload
-from tests.sql.views.transactions.simulation import LOG, PARTITIONS, Simulation, capture
+from tests.sql.views.transactions.simulation import COMPUTE, LOG, PARTITIONS, Simulation, capture
 
 HISTORIES = int(os.environ.get("HISTORIES", "2"))
 TOTAL = "SELECT COUNT(*) AS n, SUM(x) AS x FROM accounts"
@@ -82,6 +82,25 @@ def test_view_names_the_record_that_it_waits_for(withheld, awaited):
     assert warning.startswith(f"The view shows an earlier commit of the database. It waits for {awaited}.")
     view.write([batch[withheld]])
     assert (view.settle(), view.results) == (CAUGHT_UP, results)
+
+
+def test_refresh_does_not_wait_for_a_later_transaction():
+    view, _, (first, batch) = started()
+    view.write(first)
+    view.settle()
+    end = len(view.logs[COMPUTE])
+    view.write(batch[:2] + batch[3:])
+    assert view.settle(refreshed_until=end)[0]
+
+
+def test_compacted_delete_waits_for_the_rest_of_its_transaction():
+    results, (snapshot, batch) = capture(TOTAL, [["DELETE FROM accounts WHERE id = 9", *RAISE]])
+    view = Simulation(TOTAL, random.Random(0))
+    view.write(snapshot + batch[:3])
+    view.compact()
+    view.settle()
+    view.write(batch[3:])
+    assert (view.settle(), view.results) == (CAUGHT_UP, results[1:])
 
 
 def test_view_is_empty_until_the_snapshot_ends():

@@ -54,6 +54,8 @@ class ArrivalState(msgspec.Struct, array_like=True):
     # The newest row of any snapshot or repair, and the newest change without transaction metadata.
     copied_ms: int = -1
     unmarked_ms: int = -1
+    # The newest tombstone without a delete event.
+    tombstone_ms: int = -1
 
 
 class Lane(NamedTuple):
@@ -90,6 +92,13 @@ class Arrivals:
         """A connector streams only after its snapshot, so a later transaction ends it too."""
         return any(one.snapshot_row_ms > max(one.snapshot_end_ms, self.state.boundary_ms) for one in self.state.tables.values())
 
+    def has_open_delete(self) -> bool:
+        """Whether a tombstone may be all that compaction has left of a delete in an unfinished transaction."""
+        state, commit = self.state, self.commits.first
+        if commit is None and not state.is_in_transaction:
+            return False
+        return commit.begin_ms <= state.tombstone_ms if commit else state.copied_ms <= state.boundary_ms <= state.tombstone_ms
+
     def note_gap(self, step: int, written_ms: int) -> None:
         table = self.state.tables[step]
         table.gap_ms = max(written_ms, table.gap_ms or 0)
@@ -121,7 +130,9 @@ class Arrivals:
         state, table, written_ms = self.state, self.state.tables[step], event.written_ms
         if event.kind == items.CHANGE:
             state.unmarked_ms = max(state.unmarked_ms, written_ms)
-        elif event.kind != items.TOMBSTONE:
+        elif event.kind == items.TOMBSTONE:
+            state.tombstone_ms = max(state.tombstone_ms, written_ms)
+        else:
             state.copied_ms = max(state.copied_ms, written_ms)
         if event.kind == items.SNAPSHOT:
             table.snapshot_row_ms = max(table.snapshot_row_ms, written_ms)

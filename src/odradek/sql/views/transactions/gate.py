@@ -105,7 +105,7 @@ class Gate:
         if (flags := pack((self._is_at_point, self._has_result))) != self._saved_flags:
             self._flags.writes[self._flags.prefix] = self._saved_flags = flags
         self._watch()
-        return not (self._sequencer.is_exact and self._is_at_point)
+        return self._sequencer.is_behind
 
     def _release(self) -> Iterator[bool]:
         stored, size_bytes = self._stored, 0

@@ -48,6 +48,8 @@ class _State(msgspec.Struct, array_like=True):
     source_ms: int = 0
     # The items that have left their queues, but were after the last point of their batch.
     taken: list[tuple[int, bytes, Any]] = []
+    # The number of the transaction after the last point.
+    point_number: int = 0
 
 
 _decode_state: Final = typed_decoder(_State)
@@ -84,6 +86,11 @@ class Sequencer:
     def is_exact(self) -> bool:
         """Whether the end of the current transaction will be a point."""
         return not (self._state.has_doubt or self._rewound)
+
+    @property
+    def is_behind(self) -> bool:
+        """Whether the last point lacks more than the transactions whose END records are still queued or to come."""
+        return not self.is_exact or self._state.point_number != self._state.number
 
     def take(self) -> Batch:
         """Return the next items, up to the last point among them if there is one."""
@@ -174,13 +181,16 @@ class Sequencer:
 
     def _doubt(self, arrival: int) -> None:
         self._state.has_doubt, self._doubted_at = True, max(arrival, self._doubted_at)
+        self._state.point_number = 0
         self._target = self._fence_end if self._doubted_at <= self._fenced else None
 
     def _is_at_point(self) -> bool:
         state = self._state
-        if state.has_doubt and self._target is not None and not self.arrivals.has_open_snapshot():
+        if state.has_doubt and self._target is not None and not (self.arrivals.has_open_snapshot() or self.arrivals.has_open_delete()):
             state.has_doubt = (oldest := self.arrivals.oldest()) is not None and oldest <= self._target
-        return self.is_exact and not state.counts
+        if is_at_point := self.is_exact and not state.counts:
+            state.point_number = state.number
+        return is_at_point
 
     def request_fence(self) -> None:
         """Also call this when the queues have stalled, because only a fence shows that a record is gone."""
