@@ -3,6 +3,7 @@
 # ruff: noqa: F811
 import asyncio
 import threading
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -11,6 +12,7 @@ from odradek.client.blocking import Admin
 from odradek.sql import SqlError, connect
 from odradek.sql.engine.replacement import Replacement
 from odradek.sql.engine.topic_difference import TopicDifference
+from odradek.sql.engine.view_progress import ViewProgress
 from tests.sql.engine.test_materialized_views import TOTALS, refreshed, server, sql, topic, warnings  # noqa: F401
 from tests.support.polling import eventually
 from tests.support.sql_server import sql_server
@@ -123,3 +125,18 @@ def test_a_replacement_needs_force_only_for_records_that_the_view_has_read(broke
         sql.execute(statement.format("", 100))
     sql.execute(statement.format("WITH (FORCE = TRUE)", 100))
     assert refreshed(sql, "v") == {(400,): 1}
+
+
+def test_show_views_does_not_wait_for_the_topics_of_a_query_that_has_ended(server, sql, monkeypatch):
+    async def never(self):
+        started.set()
+        await asyncio.Future()
+
+    started = threading.Event()
+    sql.execute(f"{TOTALS}; REFRESH MATERIALIZED VIEW totals")
+    monkeypatch.setattr(ViewProgress, "measure", never)
+    with connect(server.url) as other, ThreadPoolExecutor() as pool:
+        listing = pool.submit(states, other)
+        eventually(started.is_set, True)
+        sql.execute("DROP MATERIALIZED VIEW totals")
+        assert listing.result() == []

@@ -314,7 +314,9 @@ class Descriptions:
         runner, state = self._queries.runners.get(query.id), self._state_of(deployment)
         progress = (runner and runner.view) or ViewProgress(cluster, group, plan)
         topics = [one for one in plan.topics if query.id in self._state.deployments or self._permissions.sees_topic(one)]
-        lag, percent = await progress.measure()
+        if (measured := await self._queries.unless_retired(deployment, progress.measure())) is None:
+            return None
+        lag, percent = measured
         is_switching = self._services.state.phase_of(query.sink) == "SWITCHING"
         if state == "RUNNING" and runner is None and not is_switching and not await cluster.member_client_ids(group):
             state = "STOPPED"

@@ -9,7 +9,7 @@ import shutil
 from collections.abc import Collection, Coroutine, Iterable
 from contextlib import suppress
 from functools import partial
-from typing import Any, Final, final
+from typing import Any, Final, TypeVar, final
 
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import OdradekError
@@ -29,6 +29,8 @@ from odradek.streams.runtime.worker import Worker
 from odradek.streams.settings import StreamsSettings
 
 log = logging.getLogger("odradek.sql")
+
+T = TypeVar("T")
 
 _INTERNAL_SUFFIXES: Final = ("-changelog", "-repartition", "-subscription-registration-topic", "-subscription-response-topic")
 # The other servers must leave a terminated query's group before its topics go. A dead member expires after `session.timeout.ms`.
@@ -275,7 +277,7 @@ class PersistentQueries:
         ):
             await asyncio.sleep(_POLL_S)
         if runner.view is not None:
-            await runner.view.catch_up(pause)
+            await self.unless_retired(deployment, runner.view.catch_up(pause))
             return
         sources = set(deployment.query.plan.topics)
         inputs = {
@@ -290,6 +292,17 @@ class PersistentQueries:
                 if all(max(committed.get(one, 0), starts[one]) >= end for one, end in ends.items()):
                     break
                 await pause()
+
+    async def unless_retired(self, deployment: Deployment, work: Coroutine[Any, Any, T]) -> T | None:
+        """Return None if the query is dropped or replaced meanwhile. Requests for its deleted topics would retry until they time out."""
+        task = asyncio.create_task(work)
+        try:
+            while deployment.application_id not in self._services.state.retired:
+                if (await asyncio.wait([task], timeout=_VIEW_POLL_S))[0]:
+                    return task.result()
+            return None
+        finally:
+            task.cancel()
 
     async def cleaned_up(self, timeout_s: float) -> None:
         """Wait until the terminated queries are gone, or for `timeout_s`."""
