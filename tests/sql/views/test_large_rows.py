@@ -4,7 +4,8 @@ import random
 
 import pytest
 
-from odradek.sql.views.large_entries import HEAD, LargeEntries, restore_head
+from odradek.sql.views.large_entries import PIECE_BYTES, LargeEntries, restore
+from odradek.sql.views.operators.base import chunks
 from odradek.sql.views.record_limits import DEFAULT_BYTES_MAX
 from odradek.streams.stores.backend import MemoryBackend
 from tests.sampling import random_seed
@@ -64,9 +65,8 @@ def test_large_entries_are_restored_from_a_partly_compacted_changelog():
             expected[key] = rng.choice([None, b"small", rng.randbytes(rng.randrange(300_000))])
             log += LargeEntries(active, 100_000).records({key: expected[key]})
         latest = {key: offset for offset, (key, _) in enumerate(log)}
-        for offset, (key, value) in enumerate(log):
-            if offset == latest[key] or rng.random() < 0.7:
-                restored.put(key, value)
-                if key.startswith(HEAD):
-                    restore_head(restored, key, value)
+        kept = [record for offset, record in enumerate(log) if offset == latest[record[0]] or rng.random() < 0.7]
+        for batch in chunks(kept, rng.randint(1, 9)):
+            restore(restored, batch)
+        assert PIECE_BYTES not in [len(value) for backend in (active, restored) for _, value in backend.scan(b"\xff", None, 100)]
         assert {key: restored.get(key) for key in expected} == expected

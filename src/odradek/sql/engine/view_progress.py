@@ -144,6 +144,7 @@ class ViewProgress:
             return problems
         advice = f"REFRESH MATERIALIZED VIEW {self.name} waits until it has caught up."
         if self._complete_s is None:
-            return [f"the view is still backfilling{detail}, so its rows are incomplete. {advice}", *problems]
+            effect = "it may not show the latest commit" if self._plan.view.transactions else "its rows are incomplete"
+            return [f"the view is still backfilling{detail}, so {effect}. {advice}", *problems]
         is_behind = self._now_s() - self._complete_s > _BEHIND_S
         return [f"the view has not caught up for more than {_BEHIND_S:g} s. {advice}"] * is_behind + problems

@@ -1,12 +1,13 @@
 """Logs a state entry that exceeds the size of a record as several records.
 
 The pieces of its key and value come first, and then a head with their number and checksum. Their record keys have a hash of the entry's
-key, so compaction treats them like any entry. The backend has the pieces and the head in addition to the entry itself.
+key, so compaction treats them like any entry. The backend has the entry and its head.
+It has pieces only between two batches of a restoration, because SQLite reads a whole large entry for each comparison with it.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from hashlib import blake2b
 from typing import Final, final
 from zlib import crc32
@@ -17,8 +18,9 @@ from odradek.streams.stores.backend import Backend, iterate, prefix_end
 
 PIECE_BYTES: Final = 64 << 10
 # No section's prefix starts with END.
-HEAD: Final = END + b"h"
+_HEAD: Final = END + b"h"
 _PIECE: Final = END + b"p"
+_PIECES_END: Final = END + b"q"
 # The entry's key, which a restoration needs in order to delete it. This is not logged.
 _KEY: Final = END + b"k"
 
@@ -31,15 +33,33 @@ def _piece_key(digest: bytes, index: int) -> bytes:
     return _PIECE + digest + index.to_bytes(4)
 
 
-def restore_head(backend: Backend, head_key: bytes, head: bytes | None) -> None:
-    """Create or delete the entry of a restored head."""
-    digest = head_key.removeprefix(HEAD)
+def restore(backend: Backend, records: Iterable[Write]) -> None:
+    """Apply changelog records."""
+    writes: list[Write] = []
+    pieces: dict[bytes, bytes] = {}
+    for key, value in records:
+        if key < END:
+            writes.append((key, value))
+        elif key.startswith(_HEAD):
+            backend.write([*writes, (key, value)])
+            _restore_head(backend, key.removeprefix(_HEAD), value, pieces)
+            writes, pieces = [], {}
+        elif value is not None:
+            pieces[key] = value
+    backend.write([*writes, *pieces.items()])
+
+
+def _restore_head(backend: Backend, digest: bytes, head: bytes | None, latest_pieces: Mapping[bytes, bytes]) -> None:
+    """Create or delete an entry. Its pieces directly precede its head, so no others are needed any more."""
+    earlier_pieces = dict(iterate(backend, _PIECE, _PIECES_END))
+    if earlier_pieces:
+        backend.delete_range(_PIECE, _PIECES_END)
     if head is None:
         if (key := backend.get(_KEY + digest)) is not None:
             backend.write([(key, None), (_KEY + digest, None)])
         return
-    count, key_length, checksum = unpack(head)
-    data = b"".join(backend.get(_piece_key(digest, index)) or b"" for index in range(count))
+    (count, key_length, checksum), pieces = unpack(head), {**earlier_pieces, **latest_pieces}
+    data = b"".join(pieces.get(_piece_key(digest, index), b"") for index in range(count))
     # Otherwise compaction has removed some pieces, and a newer head follows.
     if crc32(data) == checksum:
         backend.write([(data[:key_length], data[key_length:]), (_KEY + digest, data[:key_length])])
@@ -51,7 +71,7 @@ class LargeEntries:
 
     def __init__(self, backend: Backend, bytes_max: int) -> None:
         self._backend, self._bytes_max = backend, bytes_max
-        self._piece_counts = {key.removeprefix(HEAD): unpack(head)[0] for key, head in iterate(backend, HEAD, prefix_end(HEAD))}
+        self._piece_counts = {key.removeprefix(_HEAD): unpack(head)[0] for key, head in iterate(backend, _HEAD, prefix_end(_HEAD))}
 
     def records(self, writes: Mapping[bytes, bytes | None]) -> Iterator[Write]:
         """Return the changelog records of these writes."""
@@ -71,13 +91,13 @@ class LargeEntries:
         return [(key, None), *records] if is_key_small and not old_count else records
 
     def _replace(self, digest: bytes, old_count: int, key: bytes | None, data: bytes) -> list[Write]:
-        """Store and return the pieces and the head. Without a key, they are deleted."""
+        """Return the pieces and the head. Without a key, they are deleted."""
         pieces, head = pieces_of(data), None
         records: list[Write] = [(_piece_key(digest, index), piece) for index, piece in enumerate(pieces)]
         records += [(_piece_key(digest, index), None) for index in range(len(pieces), old_count)]
         if key is not None:
             head = pack((len(pieces), len(key), crc32(data)))
             self._piece_counts[digest] = len(pieces)
-        records.append((HEAD + digest, head))
-        self._backend.write([*records, (_KEY + digest, key)])
+        records.append((_HEAD + digest, head))
+        self._backend.write([records[-1], (_KEY + digest, key)])
         return records

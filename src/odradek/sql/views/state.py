@@ -8,7 +8,7 @@ from enum import IntEnum
 from typing import Final, final
 
 from odradek.sql.views.encoding import END, pack, unpack
-from odradek.sql.views.large_entries import HEAD, LargeEntries, restore_head
+from odradek.sql.views.large_entries import LargeEntries, restore
 from odradek.streams.records import RawRecord
 from odradek.streams.stores.backend import Backend
 from odradek.streams.stores.store import StateStore, StoreContext, StoreSpec
@@ -102,15 +102,7 @@ class ViewState(StateStore):
         return self._sections[-1]
 
     def restore(self, records: Iterable[RawRecord]) -> None:
-        backend, writes = self._context.backend, []
-        for record in records:
-            if (key := record.key) is not None:
-                writes.append((key, record.value))
-                if key.startswith(HEAD):
-                    backend.write(writes)
-                    writes = []
-                    restore_head(backend, key, record.value)
-        backend.write(writes)
+        restore(self._context.backend, [(record.key, record.value) for record in records if record.key is not None])
         self._large = None
 
     def flush(self) -> bool:
