@@ -121,7 +121,7 @@ def test_a_replacement_needs_force_only_for_records_that_the_view_has_read(broke
     assert refreshed(sql, "v") == {(60,): 1}
     expire(2)
 
-    with pytest.raises(SqlError, match="no longer has 1 offsets"):
+    with pytest.raises(SqlError, match="no longer has 1 of the offsets"):
         sql.execute(statement.format("", 100))
     sql.execute(statement.format("WITH (FORCE = TRUE)", 100))
     assert refreshed(sql, "v") == {(400,): 1}

@@ -100,7 +100,7 @@ def _loss(before: TopicHistory | None, now: TopicHistory, *, is_table: bool) -> 
     if before is not None and before.id != now.id:
         return "was recreated after the view had started"
     if (deleted := now.deleted_offsets - (before.deleted_offsets if before else 0)) > 0:
-        return f"no longer has {deleted:,} offsets that the view has read"
+        return f"no longer has {deleted:,} of the offsets that the view has read"
     return "is compacted, but the view has read each of its records as a row" if now.is_compacted and not is_table else None
 
 
