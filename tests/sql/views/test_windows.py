@@ -131,6 +131,14 @@ def test_a_discrete_percentile_has_no_rounding_error():
     assert view.rows() == [(7,)]
 
 
+def test_an_entry_does_not_repeat_a_long_partition_key():
+    view = RunningView("SELECT id, COUNT(*) OVER (PARTITION BY t) FROM s")
+    for key, last in enumerate("aab"):
+        view.send("s", key, {"T": "x" * 5_000 + last})
+    assert sorted(view.rows()) == [(0, 2), (1, 2), (2, 1)]
+    assert max(len(key) for _, key in view.compacted(STATE)) < 6_000
+
+
 def test_a_late_record_merges_two_sessions():
     view = RunningView("SELECT k, WINDOWSTART, WINDOWEND, COUNT(*) FROM s WINDOW SESSION (10 SECONDS) GROUP BY k")
     for time_ms in (0, 20_000, 30_001):

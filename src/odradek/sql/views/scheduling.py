@@ -12,6 +12,8 @@ from odradek.sql.views.state import ViewState
 from odradek.streams.stores.backend import iterate
 
 ROWS_PER_RUN: Final = 20_000
+# Huge jobs come from huge rows, next to which each write to SQLite is slow.
+_JOB_PIECES_MAX: Final = 16
 # The numbers of the sections. Operators use those from 0.
 _JOBS: Final = -2
 _QUEUE: Final = -3
@@ -69,8 +71,7 @@ class Scheduler:
 
     def save(self) -> None:
         data = pack(list(self.operator.jobs)) if self.operator.jobs else b""
-        pieces = {
-            self._jobs.prefix + start.to_bytes(8): data[start : start + RECORD_BYTES_MAX] for start in range(0, len(data), RECORD_BYTES_MAX)
-        }
+        size = max(RECORD_BYTES_MAX, len(data) // _JOB_PIECES_MAX + 1)
+        pieces = {self._jobs.prefix + start.to_bytes(8): data[start : start + size] for start in range(0, len(data), size)}
         self._jobs.writes.update(dict.fromkeys(self._job_keys) | pieces)
         self._job_keys = list(pieces)

@@ -11,6 +11,7 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from collections.abc import Callable, Iterator, Sequence
+from hashlib import blake2b
 from typing import Any, Final, final
 
 from odradek.sql.types.sql_types import Row
@@ -18,7 +19,7 @@ from odradek.sql.views.encoding import END, Change, consolidator, key_getter, or
 from odradek.sql.views.operators.base import PAGE_ROWS, Operator, Resources, cost_of
 from odradek.sql.views.operators.frames import COPY_BYTES, Segment, row_of
 from odradek.sql.views.operators.window_functions import Results, Running, WindowFunction, implementation
-from odradek.sql.views.plan import WindowStep
+from odradek.sql.views.plan import ROW_BYTES, WindowStep
 from odradek.sql.views.problems import OVER_LIMIT
 from odradek.streams.stores.backend import iterate
 
@@ -76,8 +77,8 @@ class Window(Operator):
         self._mark, self._marked_key = (b"", b""), END
 
     def accept(self, side: int, items: list[Change]) -> None:
-        prefix, weights, key_of, order = self._entries.prefix, self._weights, self._key_of, self._order
-        deltas = {with_tail(prefix + pack(key_of(row)) + order(row), pack(row)): weight for row, weight in self._consolidate(items)}
+        weights, order = self._weights, self._order
+        deltas = {with_tail(self._partition_of(row) + order(row), pack(row)): weight for row, weight in self._consolidate(items)}
         stored, counted = (
             self._entries.get_many(one + _FIRST_COPY for one in deltas),
             weights.get_many(weights.prefix + one for one in deltas),
@@ -90,6 +91,11 @@ class Window(Operator):
             else:
                 weights.writes[weights.prefix + position] = None if old + delta in (0, 1) else pack(old + delta)
                 self.jobs.append(("copies", position, *sorted((max(old, 0), max(old + delta, 0)))))
+
+    def _partition_of(self, row: Row) -> bytes:
+        """Partitions need no order, so a hash replaces a long key."""
+        key = pack(self._key_of(row))
+        return self._entries.prefix + (key if len(key) <= ROW_BYTES else pack(blake2b(key, digest_size=16).digest()))
 
     def _toggle(self, key: bytes, value: bytes | None) -> None:
         """Add a missing entry, or delete an existing one. The sweep removes its row from the output, together with the other changes."""
@@ -133,7 +139,7 @@ class Window(Operator):
         while self._next or self._marked_key != END:
             if not self._next:
                 self._changed, self._distance = self._marked_key, 0
-            partition, count = self._entries.prefix + pack(self._key_of(self._decode(row_of(self._changed)))), 4 * MARGIN_ROWS
+            partition, count = self._partition_of(self._decode(row_of(self._changed))), 4 * MARGIN_ROWS
             yield from self._recompute(partition, count)
             while self._next:
                 yield from self._recompute(partition, count := min(8 * count, PAGE_ROWS))
