@@ -49,7 +49,7 @@ class Playback:
         self._facts = set() if history.has_repair else {"no repair"}
         # For each change of rows that was not a captured write, the index of the next event, and whether it altered a column.
         self._changes = []
-        self._compacted = set()
+        self._compacted, self._former_columns = set(), {}
 
     def run(self):
         """Return the verdict of each copy, and the statements that were run."""
@@ -134,6 +134,7 @@ class Playback:
     def _migrate(self, method, rng, early_events=0):
         table = self._table
         columns, key, rows = dict(table.columns), table.key, comparable_rows(table.rows(), table.columns)
+        self._former_columns |= columns
         getattr(table, method)(rng)
         is_gone = not columns.keys() <= table.columns.keys()
         if is_gone or rows != comparable_rows(table.rows(), table.columns):
@@ -286,7 +287,7 @@ class Playback:
             with suppress(SourceFailed):
                 self._await_source()
             failure = self._source.failure()
-        oracle.source_failure = failure
+        oracle.source_failure, oracle.former_columns = failure, self._former_columns
         if self._history.has_repair:
             # A repair for a new key type can start just after the wait above.
             _within(CATCH_UP_S, lambda: failure or is_repaired())

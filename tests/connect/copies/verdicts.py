@@ -57,9 +57,11 @@ class Oracle:
         # The tables that all events describe, and those that the topic still has.
         self.event_rows, self.remaining_rows = [], []
         self.source_failure = None
+        # The types of dropped and renamed columns, which old events still have.
+        self.former_columns = {}
 
     def judge(self, copy, reading, declared=None, *, is_stalled=False):
-        columns = (declared or {}) | self._columns
+        columns = self.former_columns | (declared or {}) | self._columns
         messages = tuple(one for one in reading.messages if not any(re.search(pattern, one) for pattern in RULES["not_reports"]))
         expected = comparable_rows(_as_declared(self._rows, declared, ("gone",)), columns)
         found = comparable_rows(reading.rows or [], columns)
