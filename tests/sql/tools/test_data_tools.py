@@ -51,6 +51,14 @@ def test_adbc_writes_lists_and_binds(same):
     same(work)
 
 
+def test_adbc_writes_narrow_numbers(same):
+    def work(uri):
+        pl.DataFrame({"x": [1.5], "n": [-2]}, {"x": pl.Float32, "n": pl.Int16}).write_database("narrow_numbers", uri, engine="adbc")
+        return pl.read_database_uri("SELECT * FROM narrow_numbers", uri).rows()
+
+    same(work)
+
+
 def test_ibis(same):
     def work(uri):
         backend = ibis.connect(uri)

@@ -88,10 +88,24 @@ def test_table_that_would_behave_differently_is_rejected(connection, columns):
     assert outcome(connection, f"CREATE TABLE rejected ({columns})") == "0A000"
 
 
-def test_truncate_fails_under_a_materialized_view(connection):
+def test_truncate_under_a_materialized_view_must_restore_the_same_rows(connection):
     connection.execute("CREATE TABLE viewed (n int); CREATE MATERIALIZED VIEW viewer AS SELECT count(*) AS n FROM viewed")
-    with pytest.raises(psycopg.Error, match="would keep its rows"):
-        connection.execute("TRUNCATE viewed")
+    connection.execute("INSERT INTO viewed VALUES (1), (2)")
+    for reload in ("", *(f"INSERT INTO viewed VALUES {rows}" for rows in ("(1)", "(1), (3)", "(1), (2), (3)"))):
+        with pytest.raises(psycopg.Error, match="would keep its rows"):
+            connection.execute(f"TRUNCATE viewed; {reload}")
+    connection.execute("TRUNCATE viewed; INSERT INTO viewed VALUES (1), (2); REFRESH MATERIALIZED VIEW viewer")
+
+    assert outcome(connection, "SELECT n FROM viewer") == [(2,)]
+
+
+def test_request_commits_early_only_to_read_its_own_writes(connection):
+    connection.execute("CREATE TABLE early (n int)")
+    outcome(connection, "INSERT INTO early VALUES (1); SELECT 1 / 0")
+    cursor = connection.execute("INSERT INTO early VALUES (2); SELECT sum(n) FROM early")
+    cursor.nextset()
+
+    assert cursor.fetchall() == [(2,)]
 
 
 def test_rollback_fails_if_a_definition_remains(connection):

@@ -10,6 +10,7 @@ import tempfile
 import uuid
 from collections.abc import AsyncIterator, Iterator, Sequence
 from contextlib import asynccontextmanager, suppress
+from itertools import chain
 from typing import Final, NamedTuple, final
 
 import msgspec
@@ -36,6 +37,10 @@ _POLL_S: Final = 0.005
 
 class NotRepeatable(SqlError):
     """A topic changed between two reads of a REPEATABLE READ transaction."""
+
+
+class UncommittedRows(SqlError):
+    """A statement depends on rows that wait for the commit."""
 
 
 class Savepoint(NamedTuple):
@@ -87,16 +92,32 @@ class Transaction:
     async def truncate(self, topic: str) -> None:
         """Delete a topic's earlier records at the commit."""
         self.check_unwritten(topic)
-        await self._check_truncation(topic)
+        self._permissions.require(AclOperation.DELETE, topic)
         await self._note_topic(topic)
         self.truncated |= {topic}
 
-    async def _check_truncation(self, topic: str) -> None:
-        self._permissions.require(AclOperation.DELETE, topic)
-        await self._services.commands.catch_up()
-        if any(topic in query.plan.topics for query in self._services.state.catalog.queries.values()):
-            message = f"Cannot truncate {topic}: a materialized view or a persistent query would keep its rows."
-            raise SqlError(message, hint="Drop the table with CASCADE instead. In dbt, set full_refresh to true for the seed.")
+    async def _changes_nothing(self) -> bool:
+        """A topic that a query has read cannot be truncated, unless it gets the same records again, as an unchanged dbt seed does."""
+        for topic in self.truncated:
+            self._permissions.require(AclOperation.DELETE, topic)
+            await self._services.commands.catch_up()
+            if any(topic in query.plan.topics for query in self._services.state.catalog.queries.values()):
+                if len(self._topic_ids) == 1 and await asyncio.wait_for(self._has_staged_records(topic), self._cluster.timeout_s):
+                    return True
+                message = f"Cannot truncate {topic}: a materialized view or a persistent query would keep its rows."
+                raise SqlError(message, hint="Drop the table with CASCADE instead. In dbt, add --full-refresh.")
+        return False
+
+    async def _has_staged_records(self, topic: str) -> bool:
+        await self._permissions.read(topic)
+        ends, staged = await self._ends(topic), chain.from_iterable(self._batches() if self.records else ())
+        async with self._cluster.new_consumer(extra={"isolation.level": "read_committed"}) as consumer:
+            await consumer.assign(ends)
+            while any([await consumer.position(partition) < end for partition, end in ends.items()]):
+                for record in await consumer.get_many(timeout_s=_POLL_S):
+                    if next(staged, None) != InsertRecord(topic, record.key, record.value, None):
+                        return False
+        return next(staged, None) is None
 
     async def _note_topic(self, topic: str) -> None:
         if topic not in self._topic_ids:
@@ -129,6 +150,8 @@ class Transaction:
         try:
             with as_sql_errors():
                 await self._check_topics()
+                if await self._changes_nothing():
+                    return []
                 old_ends = {topic: await self._ends(topic) for topic in self.truncated}
                 if self.records == 1:
                     delivery = await send_record(self._cluster.producer, next(self._batches())[0])
@@ -157,8 +180,6 @@ class Transaction:
             self._permissions.require(AclOperation.WRITE, topic)
             if current.get(topic) != topic_id:
                 raise SqlError(f"The topic {topic} was deleted or replaced during the transaction.")
-        for topic in self.truncated:
-            await self._check_truncation(topic)
 
     def _new_producer(self) -> Producer:
         timeout_ms = _TIMEOUT_MS_MIN + self._size_bytes // _BYTES_PER_TIMEOUT_MS
@@ -202,7 +223,7 @@ class Transaction:
         inputs = {topic, *(name for one in self._queries.upstream(names) for name in one.query.plan.topics)}
         if written := inputs & self._topic_ids.keys():
             message = f"This statement would miss the rows that its transaction has written to or truncated from {min(written)}."
-            raise SqlError(message, hint="Rows are written at COMMIT. Commit before this statement, or use autocommit.")
+            raise UncommittedRows(message, hint="Rows are written at COMMIT. Commit before this statement, or use autocommit.")
 
     @asynccontextmanager
     async def reading(self, *, is_repeatable: bool) -> AsyncIterator[None]:

@@ -9,6 +9,7 @@ from dataclasses import replace
 from typing import Final, final
 
 from odradek.sql.engine.session import EngineSession
+from odradek.sql.engine.transaction import UncommittedRows
 from odradek.sql.errors import SqlError
 from odradek.sql.expressions.standard_casts import UntypedParameter
 from odradek.sql.postgres import commands, messages
@@ -333,7 +334,7 @@ class Backend:
 
     async def _run_in_engine(self, command: EngineCommand, portal: Portal) -> Rows | Answer:
         transactions = self.transactions
-        if command.first_word != "INSERT" and not transactions.is_in_block:
+        if command.first_word not in ("INSERT", "SELECT", "WITH") and not transactions.is_in_block:
             await transactions.write_rows()
         if command.first_word in _DEFINITION_WORDS:
             if answer := await self._temporary.run(self._text_of(command)):
@@ -353,6 +354,11 @@ class Backend:
             ):
                 self.notify(notice, is_warning=False)
         if isinstance(statement, _READ_ONLY):
+            if not transactions.is_in_block:
+                # A request that reads its own writes has to commit them early.
+                with suppress(UncommittedRows):
+                    return await self._read(statement)
+                await transactions.write_rows()
             return await self._read(statement)
         answer = await self._change(statement)
         if isinstance(statement, statements.CreateView) and self._needs_complete_views:

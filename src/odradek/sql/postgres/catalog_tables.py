@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 
 from odradek.sql.duck.storage import literal
 from odradek.sql.functions.standard.text_forms import is_document
-from odradek.sql.postgres.result_values import SCALAR_TYPES, postgres_type, type_modifier
+from odradek.sql.postgres.result_values import SCALAR_TYPES, PostgresType, postgres_type, type_modifier
 from odradek.sql.types.schema import Column
 from odradek.sql.types.sql_types import STRING, DecimalType, Row
 
@@ -136,7 +136,9 @@ _EMPTY: Final = {
 }
 _NULL_TYPES: Final = {"": "TEXT", "#": "BIGINT", "?": "BOOLEAN", "[]": "TEXT[]", "#[]": "BIGINT[]"}
 TABLE_NAMES: Final = frozenset([*_FILLED, *_EMPTY])
-TYPES: Final = tuple(dict.fromkeys(SCALAR_TYPES.values()))
+# No column has these types, but ADBC looks them up before it writes such values.
+_NARROW_TYPES: Final = (PostgresType("int2", "smallint", 21, 1005, 2, "N"), PostgresType("float4", "real", 700, 1021, 4, "N"))
+TYPES: Final = (*dict.fromkeys(SCALAR_TYPES.values()), *_NARROW_TYPES)
 
 
 def catalog_rows(relations: Sequence[Relation], user: str, database: str, settings: Mapping[str, str]) -> dict[str, list[Row]]:

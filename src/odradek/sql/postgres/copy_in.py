@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from itertools import pairwise
 from typing import Any, final
 
 from odradek.sql.adhoc.names import matching
@@ -13,10 +14,11 @@ from odradek.sql.planner.environment import Environment
 from odradek.sql.planner.insert_values import InsertRecord, row_encoder
 from odradek.sql.postgres import messages
 from odradek.sql.postgres.catalog_relations import star_columns
-from odradek.sql.postgres.commands import CopyIn
+from odradek.sql.postgres.commands import CopyIn, stored_name
 from odradek.sql.postgres.copy_formats import BinaryReader, Fields, LineReader
 from odradek.sql.postgres.messages import PostgresError
 from odradek.sql.postgres.parameter_values import INVALID_VALUE_ERRORS, column_decoder
+from odradek.sql.syntax.tokens import scan
 from odradek.sql.types.schema import Column
 
 
@@ -28,7 +30,11 @@ class CopyLoader:
         self.columns = _target_columns(source, command.columns)
         self._source = source
         self._reader = BinaryReader() if command.options.is_binary else LineReader(command.options)
-        self._decoders = [column_decoder(one.type, dialect, is_binary=command.options.is_binary) for one in self.columns]
+        # A REAL column is a DOUBLE. In any other one, four bytes could as well be an integer.
+        reals = {stored_name(name) for name, kind in pairwise(scan(source.statement)) if kind.key in ("REAL", "FLOAT4")}
+        self._decoders = [
+            column_decoder(one.type, dialect, is_binary=command.options.is_binary, is_real=one.name in reals) for one in self.columns
+        ]
         self._encode = row_encoder(source, environment)
 
     def records(self, data: bytes, *, is_last: bool) -> list[InsertRecord]:

@@ -23,7 +23,6 @@ _CASTS: Final = {
     **dict.fromkeys(("TIME", "TIMESTAMP", "DATE"), _TIMES),
     "STRING": "a cast to text ignores a length, and formats doubles, times and arrays as Java does",
     "DECIMAL": "NUMERIC without a precision is DECIMAL(38, 12)",
-    "DOUBLE": "REAL is the same as DOUBLE",
     "BOOLEAN": "a cast of text to BOOLEAN accepts other words",
     "BYTES": "a cast to BYTES does not read PostgreSQL's escapes",
     "ARRAY": "a cast of an array uses ksqlDB's casts for its items",
@@ -42,6 +41,7 @@ _FUNCTIONS: Final = {
         "LPAD RPAD LEFT RIGHT SPLIT_PART REPLACE CHR": "treats empty, negative or invalid arguments differently",
         "REGEXP_LIKE REGEXP_SPLIT_TO_ARRAY": "uses Java's patterns",
         "TO_CHAR TO_DATE ENCODE SHA256 ARRAY_LENGTH JSON_ARRAY_LENGTH GENERATE_SERIES": "has other formats and edge cases",
+        "TRIM LTRIM RTRIM": "also removes tabs and line breaks",
         "ARRAY_AGG CORR": "of no rows is not NULL",
     }.items()
     for name in names.split()
@@ -53,7 +53,11 @@ _OPERANDS: Final = {
     "BYTES": "text that is used as BYTES is read as base64",
 }
 _NAMED_ALIKE: Final = ("COUNT", "SUM", "MIN", "MAX", "AVG")
-_CASE_SENSITIVE_ALIAS: Final = re.compile(r'\b(?i:as) +("[A-Z][A-Z0-9_ ]*"|"?\w*ß)')
+# The syntax tree does not keep these spellings.
+_SPELLINGS: Final = {
+    re.compile(r'\b(?i:as) +("[A-Z][A-Z0-9_ ]*"|"?\w*ß)'): "upper-case and unquoted names are shown in lower case, with ss for ß",
+    re.compile(r"(?i)(::|\bas )\s*(real|float4)\b"): "REAL is the same as DOUBLE",
+}
 _QUOTED_NUMBER: Final = re.compile(r"-?(\d*\.\d+|\d+e-?\d+|\d{10,})")
 
 
@@ -62,8 +66,9 @@ def difference_notices(statement: Statement, sources: Mapping[str, Source], text
     declared = [sources[node.name] for node in nodes if isinstance(node, q.SourceRef) and node.name in sources]
     types = {column.name: column.type.base for source in declared for column in source.visible_columns}
     found = dict.fromkeys(one for node in nodes for one in (_difference(node), *_operand_differences(node, types)) if one)
-    if _CASE_SENSITIVE_ALIAS.search(text):
-        found["upper-case and unquoted names are shown in lower case, with ss for ß"] = None
+    found |= dict.fromkeys(difference for pattern, difference in _SPELLINGS.items() if pattern.search(text))
+    if any(isinstance(node, q.AllColumns) for node in nodes) and len(declared) < sum(isinstance(node, q.SourceRef) for node in nodes):
+        found["the fields of a topic are shown in lower case"] = None
     return [f"Unlike in PostgreSQL, {one}. For PostgreSQL's rules, connect to the database standard." for one in found]
 
 

@@ -104,7 +104,7 @@ def _standard_binary(data: bytes, oid: int) -> Any:
     return _from_binary(data, _BASE_BY_OID[oid], oid)
 
 
-def column_decoder(sql_type: SqlType, dialect: Dialect, *, is_binary: bool) -> Callable[[bytes], Any]:
+def column_decoder(sql_type: SqlType, dialect: Dialect, *, is_binary: bool, is_real: bool) -> Callable[[bytes], Any]:
     """Return the function that reads a value of COPY. It raises one of INVALID_VALUE_ERRORS."""
     if text_forms.is_document(sql_type):
         from_json = json_values.value_from_json(sql_type)
@@ -113,7 +113,8 @@ def column_decoder(sql_type: SqlType, dialect: Dialect, *, is_binary: bool) -> C
     if is_binary:
         # The text form applies the column's scale and range.
         as_text = text_forms.formatter(_standard_type(oid), datetime.UTC)
-        return lambda data: parse(as_text(_standard_binary(data, _INT2_OID if sql_type == sql_types.INTEGER and len(data) == 2 else oid)))
+        narrow_oids = {2: _INT2_OID} if sql_type == sql_types.INTEGER else {4: _FLOAT4_OID} if is_real else {}
+        return lambda data: parse(as_text(_standard_binary(data, narrow_oids.get(len(data), oid))))
     if sql_type == sql_types.TIMESTAMP and not dialect.is_standard:
         # As in this dialect's literals, an offset converts the time to UTC.
         return lambda data: text_forms.whole_milliseconds(timestamps.parse_timestamp(data.decode(), datetime.UTC))

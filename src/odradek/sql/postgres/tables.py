@@ -7,6 +7,7 @@ topic is ever deleted or truncated here.
 from __future__ import annotations
 
 import asyncio
+import re
 from collections.abc import Sequence
 from typing import Final, final
 
@@ -25,6 +26,9 @@ from odradek.sql.types.sql_types import backquoted, unfolded
 # The stored statement of a plain table starts with this text, so it must not change.
 _CREATE: Final = "CREATE /* DROP TABLE deletes its topic */"
 _CONSTRAINT_WORDS: Final = ("NOT", "DEFAULT", "UNIQUE", "CHECK", "REFERENCES", "FOREIGN")
+_NARROW_TYPE: Final = re.compile(
+    r" (real|float4|float \( (1?\d|2[0-4]) \)|(char|character|varchar|varying|time\w*) \( \d+ \))(?!\w)", re.IGNORECASE
+)
 _DELETION_S_MAX: Final = 30
 _POLL_S: Final = 0.02
 
@@ -81,7 +85,9 @@ class PlainTables:
         kind, storage = ("TABLE", "FORMAT = 'JSON'") if has_key else ("STREAM", "VALUE_FORMAT = 'JSON', RETENTION_MS = -1")
         properties = f"KAFKA_TOPIC = {string_literal(topic)}, PARTITIONS = 1, {storage}"
         await self._execute(f"{_CREATE} {kind} {backquoted(name)} ({columns}) WITH ({properties});", f"CREATE TABLE {topic}")
-        return Answer(tag="CREATE TABLE", message="A row replaces any earlier row with the same primary key." * has_key)
+        widened = ["Lengths, the precision of times and REAL are not applied: values are stored without rounding or padding."]
+        message = "A row replaces any earlier row with the same primary key." * has_key
+        return Answer(tag="CREATE TABLE", message=message, warnings=widened if _NARROW_TYPE.search(columns) else [])
 
     async def _drop(self, cursor: Cursor) -> Answer | None:
         cursor.accept("IF", "EXISTS")

@@ -6,6 +6,7 @@ effect when it runs. Definitions always do, so a rollback reports the changes th
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Callable
 from typing import Final, NamedTuple, final
 
@@ -66,7 +67,12 @@ class Transactions:
 
     async def write_rows(self) -> None:
         count, truncated = self.rows.records, self.rows.truncated
-        for warning in await self.rows.commit():
+        try:
+            warnings = await self.rows.commit()
+        except asyncio.CancelledError:
+            self.note_change("possibly those of an interrupted commit")
+            raise
+        for warning in warnings:
             self._warn(warning)
         if truncated:
             self.note_change(f"TRUNCATE {', '.join(sorted(truncated))}")
