@@ -77,6 +77,7 @@ class Oracle:
             facts.add("column gone")
         outcome = "reported" if messages else "stalled" if is_stalled else "silent"
         if self.source_failure:
+            facts |= {"equals its events or warns"} if messages or "equals its events" in facts else set()
             outcome, messages = "source failed", (self.source_failure,)
         listed = "" if is_harmless else _listed(copy, outcome, facts, "\n".join(messages))
         return Verdict(copy, outcome, listed, _describe(expected, found), messages)
