@@ -57,6 +57,7 @@ _NAMED_ALIKE: Final = ("COUNT", "SUM", "MIN", "MAX", "AVG")
 _SPELLINGS: Final = {
     re.compile(r'\b(?i:as) +("[A-Z][A-Z0-9_ ]*"|"?\w*ß)'): "upper-case and unquoted names are shown in lower case, with ss for ß",
     re.compile(r"(?i)(::|\bas )\s*(real|float4)\b"): "REAL is the same as DOUBLE",
+    re.compile(r"(?<![\w'])\d++[eE][+-]?\d+\b"): "a number with an exponent is a double instead of a numeric",
 }
 _QUOTED_NUMBER: Final = re.compile(r"-?(\d*\.\d+|\d+e-?\d+|\d{10,})")
 
@@ -80,8 +81,8 @@ def _operand_differences(node: e.Node, types: Mapping[str, str]) -> Iterator[str
     yield from (_OPERANDS.get(base) for base in bases if base and not (base == "DECIMAL" and (compares or isinstance(node, e.Cast))))
     if isinstance(node, e.Arithmetic) and node.operator in "/%" and not {*bases} <= {"INTEGER", "BIGINT"}:
         yield "a quotient of decimals has fewer digits, and a double divided by zero is Infinity"
-    if isinstance(node, e.Arithmetic) and "DATE" in bases:
-        yield "date arithmetic has no range check"
+    if isinstance(node, e.Arithmetic) and node.operator != "||":
+        yield "an overflow or a division by zero does not fail the query"
     if {*bases} != {"STRING"}:
         if isinstance(node, e.Arithmetic) and node.operator == "||":
             yield "|| formats values as Java does"
