@@ -15,6 +15,7 @@ from odradek.sql.errors import FormatError
 from odradek.sql.formats.codecs import Formats
 from odradek.sql.formats.registry import MemoryRegistry
 from odradek.sql.formats.spec import FormatSpec
+from odradek.sql.functions.registry import Functions
 from odradek.sql.planner.environment import Environment, Facts
 from odradek.sql.syntax.parser import parse_type
 from odradek.sql.types.schema import Column
@@ -125,7 +126,7 @@ def test_time_keeps_its_unit_in_both_directions(kind, value, column, expected):
 def test_bigint_column_keeps_its_unit_when_its_statement_is_replayed_after_a_change():
     topic = Topic()
     topic.write(record(field("a", logical("timestamp-millis"))), {"a": AT})
-    facts = Facts(environment := Environment(topic.formats, None, None))
+    facts = Facts(environment := Environment(topic.formats, Functions(), None))
     facts.pinned(topic.spec, "t", False)
     topic.write(record(field("a", logical("timestamp-micros"))), {"a": AT})
     topic.spec = Facts(environment, facts.recorded).pinned(topic.spec, "t", False)
