@@ -33,7 +33,9 @@ class Offsets:
 @pytest.mark.parametrize("new_records", [0, 1])
 def test_a_long_refresh_leaves_a_warning_only_when_records_arrived_meanwhile(new_records):
     cluster = Offsets()
-    plan = SimpleNamespace(topics=["orders"], topic_ids={}, view=SimpleNamespace(depth=1), sink=SimpleNamespace(name="V"))
+    plan = SimpleNamespace(
+        topics=["orders"], topic_ids={}, view=SimpleNamespace(depth=1, uses_clock=False, transactions=None), sink=SimpleNamespace(name="V")
+    )
 
     async def commit_after_a_minute():
         cluster.ends[SOURCE] += new_records
