@@ -1,4 +1,6 @@
-"""Compares materialized views with DuckDB. A seed stands for one history and about ten queries. A rejected query counts as a difference.
+"""Compares materialized views with DuckDB. A seed stands for one history and about ten queries.
+
+A rejected query counts as a difference, unless `planning.DOCUMENTED_REJECTIONS` lists it.
 
 python -m tests.sql.views.comparison [--mode simulated] [--cases generated] [--seeds 200] [--first SEED]
 """
@@ -14,6 +16,7 @@ from collections import Counter, defaultdict
 from tests.sql.views.comparison import processes, replaced, shuffled, simulated
 from tests.sql.views.comparison.large import large_case
 from tests.sql.views.comparison.oracle import differences, expected_rows
+from tests.sql.views.comparison.planning import without_documented_rejections
 from tests.sql.views.comparison.queries import generate
 from tests.sql.views.comparison.shrinking import describe, shrink
 from tests.sql.views.comparison.tpch import tpch_case
@@ -50,7 +53,7 @@ def main():
     found, counts = defaultdict(list), Counter()
     for seed in range(options.first, options.first + options.seeds):
         case = CASES[options.cases](seed)
-        case = case.only(options.views) if options.views else case
+        case = without_documented_rejections(case.only(options.views) if options.views else case, counts)
         expected = expected_rows(case)
         # An empty result proves little, so a case keeps only one of them.
         case = case.only(expected.keys() - [name for name, rows in expected.items() if not rows][1:])

@@ -1,5 +1,7 @@
 """Plans a case's statements as a server does, for the modes that run without one."""
 
+import re
+
 from odradek.sql.catalog.catalog import Catalog
 from odradek.sql.catalog.model import Source
 from odradek.sql.engine.settings import VIEW_SETTINGS, SqlSettings
@@ -15,6 +17,8 @@ from odradek.sql.views.problems import warnings_of
 
 DEFAULTS = SqlSettings(VIEW_SETTINGS | {"auto.offset.reset": "earliest"})
 FUNCTIONS = Functions()
+# The forms that the generator draws and docs/views.md lists as rejected: a pattern of the query, and a part of the error.
+DOCUMENTED_REJECTIONS = {r"\bFULL (OUTER )?JOIN\b": "a comparison of NOW() with both sides of this join"}
 
 
 class Planned:
@@ -59,6 +63,19 @@ class Planned:
         read, indexes = record_reader(sink, self._environment.formats), list(map(source_columns(sink).index, sink.visible_columns))
         rows = map(read, {(one.partition, one.key): one for one in records}.values())
         return [tuple(row[index] for index in indexes) for row in rows if row is not None]
+
+
+def without_documented_rejections(case, counts):
+    """Remove and count the views that are rejected as documented, and those that read them."""
+    removed = set()
+    for pattern, message in DOCUMENTED_REJECTIONS.items():
+        names = [view.name for view in case.views if re.search(pattern, view.text)]
+        removed |= {name for name, error in Planned(case.only(names)).rejected.items() if name in names and message in str(error)}
+    for view in case.views:
+        if view.name in removed or any(map(view.reads, removed)):
+            counts["documented rejections" if view.name in removed else "readers of rejected views"] += 1
+            removed.add(view.name)
+    return case._replace(views=[view for view in case.views if view.name not in removed])
 
 
 def check_warnings(warnings):

@@ -9,6 +9,7 @@ from odradek.sql.views.state import ViewState
 from tests.sql.views.comparison import shuffled, simulated
 from tests.sql.views.comparison.cases import View
 from tests.sql.views.comparison.oracle import differences, expected_rows
+from tests.sql.views.comparison.planning import without_documented_rejections
 from tests.sql.views.comparison.queries import generate
 from tests.sql.views.comparison.shrinking import describe, shrink
 
@@ -35,6 +36,19 @@ def test_views_equal_duckdb_when_servers_are_killed():
 def test_a_rejected_query_is_a_difference():
     case = generate(0)[0]._replace(views=[View("v1", "SELECT RANDOM() AS c0 FROM items", "PARTITIONS=1")])
     assert [one.symptom[:25] for one in compare(case, shuffled)] == ["the view failed: SqlError"]
+
+
+def test_only_a_documented_rejection_is_removed_and_counted():
+    join = "SELECT a.id AS c0 FROM items a FULL JOIN items b ON a.id = b.id AND "
+    queries = [
+        f"{join}FROM_UNIXTIME(a.id + b.id) < NOW()",
+        "SELECT c0 FROM v0",
+        f"{join}FROM_UNIXTIME(a.id) < NOW()",
+        f"{join}RANDOM() < 1",
+    ]
+    views, counts = [View(f"v{number}", text, "PARTITIONS=1") for number, text in enumerate(queries)], Counter()
+    assert without_documented_rejections(generate(0)[0]._replace(views=views), counts).views == views[2:]
+    assert counts == {"documented rejections": 1, "readers of rejected views": 1}
 
 
 def test_a_forgotten_second_extreme_is_found_and_shrunk(monkeypatch):
