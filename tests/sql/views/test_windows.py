@@ -139,6 +139,18 @@ def test_an_entry_does_not_repeat_a_long_partition_key():
     assert max(len(key) for _, key in view.compacted(STATE)) < 6_000
 
 
+def test_an_oversized_row_is_omitted_with_a_warning_until_it_shrinks_or_is_deleted():
+    view = RunningView("SELECT id, RANK() OVER (ORDER BY t), COUNT(*) OVER (PARTITION BY t) FROM a")
+    for key, text in enumerate(("a", "b" * 140_000, "c" * 130_000, "é" * 70_000)):
+        view.send("a", key, {"T": text})
+    assert sorted(view.rows()) == [(0, 1, 1), (2, 2, 1)]
+    assert view.warnings() == ["Rows that are too large for a window and are missing from its results: 2"]
+    view.send("a", 1, {"T": "a"})
+    view.send("a", 3, None)
+    assert (sorted(view.rows()), view.warnings()) == ([(0, 1, 2), (1, 1, 2), (2, 3, 1)], [])
+    assert "128 KiB per row" in view.plan.explain()
+
+
 def test_a_late_record_merges_two_sessions():
     view = RunningView("SELECT k, WINDOWSTART, WINDOWEND, COUNT(*) FROM s WINDOW SESSION (10 SECONDS) GROUP BY k")
     for time_ms in (0, 20_000, 30_001):

@@ -23,6 +23,8 @@ RANK_MAX: Final = 10_000
 # The most rows that a window function reads for one result, and the most if that result is a collection.
 WINDOW_ROWS_MAX: Final = 100_000
 COLLECTED_ROWS_MAX: Final = 1_000
+# A window's state keys contain its rows, and SQLite reads a whole key for each comparison. Stored state depends on this value.
+WINDOW_ROW_BYTES_MAX: Final = 128 << 10
 # The most values in the collection of a group.
 COLLECTED_VALUES_MAX: Final = 20_000
 # A row or a value counts once more for each time that it has this size.
@@ -285,7 +287,8 @@ class WindowStep(Step):
         else:
             is_running = any(one.is_running for one in self.calls)
             work, unit = "the later rows that it affects" if is_running else "the nearby rows", "per moving frame or group of ties"
-        return f"one entry per row; {self._growth()} | a change recomputes {work}; limit: {self.rows_max:,} rows {unit}"
+        limits = f"{self.rows_max:,} rows {unit}, {WINDOW_ROW_BYTES_MAX >> 10} KiB per row"
+        return f"one entry per row; {self._growth()} | a change recomputes {work}; limit: {limits}"
 
 
 @dataclass(eq=False)

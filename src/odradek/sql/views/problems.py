@@ -18,6 +18,7 @@ FAILED: Final = "view:failed"
 UNREADABLE: Final = "view:unreadable"
 UNWRITABLE: Final = "view:unwritable"
 OVERSIZED: Final = "view:oversized"
+OVERSIZED_IN_WINDOW: Final = "view:oversized-in-window"
 LATE: Final = "view:late"
 REREAD: Final = "view:reread"
 ZONES_CHANGED: Final = "view:zones-changed"
@@ -44,6 +45,7 @@ _TEXTS: Final = {
     UNREADABLE: ("Records that cannot be read and were skipped", _SEE_LOG),
     UNWRITABLE: ("Changes that cannot be serialized and are missing from the view's topic", _SEE_LOG),
     OVERSIZED: ("Rows that are too large for a record and are missing from the view", _SEE_LOG),
+    OVERSIZED_IN_WINDOW: ("Rows that are too large for a window and are missing from its results", "EXPLAIN shows the limit."),
     SKIPPED: ("Offsets that were deleted before the view could read them", "Increase the retention of its source topics."),
     RESET: ("Partitions whose offsets were reset, so records may be missing or counted twice", _RECREATE),
     REREAD: ("Partitions that were read again after their offsets were deleted, so records may be counted twice", _RECREATE),

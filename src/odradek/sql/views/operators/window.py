@@ -19,8 +19,8 @@ from odradek.sql.views.encoding import END, Change, consolidator, key_getter, or
 from odradek.sql.views.operators.base import PAGE_ROWS, Operator, Resources, cost_of
 from odradek.sql.views.operators.frames import COPY_BYTES, Segment, row_of
 from odradek.sql.views.operators.window_functions import Results, Running, WindowFunction, implementation
-from odradek.sql.views.plan import ROW_BYTES, WindowStep
-from odradek.sql.views.problems import OVER_LIMIT
+from odradek.sql.views.plan import ROW_BYTES, WINDOW_ROW_BYTES_MAX, WindowStep
+from odradek.sql.views.problems import OVER_LIMIT, OVERSIZED_IN_WINDOW
 from odradek.streams.stores.backend import iterate
 
 # A segment starts with this many rows before a mark and a few times as many after it, and doubles as needed.
@@ -77,8 +77,7 @@ class Window(Operator):
         self._mark, self._marked_key = (b"", b""), END
 
     def accept(self, side: int, items: list[Change]) -> None:
-        weights, order = self._weights, self._order
-        deltas = {with_tail(self._partition_of(row) + order(row), pack(row)): weight for row, weight in self._consolidate(items)}
+        weights, deltas = self._weights, dict(self._positions(items))
         stored, counted = (
             self._entries.get_many(one + _FIRST_COPY for one in deltas),
             weights.get_many(weights.prefix + one for one in deltas),
@@ -91,6 +90,14 @@ class Window(Operator):
             else:
                 weights.writes[weights.prefix + position] = None if old + delta in (0, 1) else pack(old + delta)
                 self.jobs.append(("copies", position, *sorted((max(old, 0), max(old + delta, 0)))))
+
+    def _positions(self, changes: list[Change]) -> Iterator[tuple[bytes, int]]:
+        """An oversized row is only counted. Its removal has the same size, and so ends the warning."""
+        for row, weight in self._consolidate(changes):
+            if len(data := pack(row)) > WINDOW_ROW_BYTES_MAX:
+                self._problems.count(OVERSIZED_IN_WINDOW, weight)
+            else:
+                yield with_tail(self._partition_of(row) + self._order(row), data), weight
 
     def _partition_of(self, row: Row) -> bytes:
         """Partitions need no order, so a hash replaces a long key."""
