@@ -5,6 +5,7 @@ import asyncio
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
+import psycopg
 import pytest
 
 from odradek.client import TopicPartition
@@ -91,6 +92,38 @@ def test_a_replacement_can_be_cancelled_after_both_queries_have_stopped(sql, mon
 
     sql.execute("INSERT INTO t VALUES (4, 'b', 9)")
     assert refreshed(sql, "totals") == SUMS | {(9, "b"): 1}
+
+
+def test_statement_timeout_ends_the_wait_for_another_switch(server, sql, monkeypatch):
+    async def held_write(self, producer):
+        reached.set()
+        await asyncio.to_thread(released.wait, 60)
+        await write(self, producer)
+
+    reached, released, write = threading.Event(), threading.Event(), TopicDifference.write
+    monkeypatch.setattr(TopicDifference, "write", held_write)
+    sql.execute(f"{TOTALS}; {LARGEST}")
+    eventually(reached.is_set, True)
+    with psycopg.connect(host="127.0.0.1", port=server.postgres_port, user="test", dbname="standard", autocommit=True) as client:
+        client.execute("SET statement_timeout = 200")
+        with pytest.raises(psycopg.errors.QueryCanceled, match=r"statement timeout$"):
+            client.execute(LARGEST.replace("MAX", "MIN"))
+        released.set()
+        assert refreshed(sql, "totals") == MAXIMA
+        client.execute("RESET statement_timeout; DROP MATERIALIZED VIEW totals")
+
+
+def test_a_view_is_not_backfilling_after_its_switch(sql, monkeypatch):
+    async def write_and_stop_progress(self, producer):
+        monkeypatch.setattr(ViewProgress, "catch_up", lambda *_: asyncio.sleep(0, False))
+        await write(self, producer)
+
+    write = TopicDifference.write
+    monkeypatch.setattr(TopicDifference, "write", write_and_stop_progress)
+    sql.execute(f"{TOTALS}; {LARGEST}")
+    eventually(lambda: set(sql.execute("SELECT * FROM totals")), set(MAXIMA))
+    assert "backfilling" not in warnings(sql, "totals")
+    assert states(sql) == ["RUNNING"]
 
 
 def test_a_failing_switch_leaves_the_old_view_running(sql, monkeypatch):

@@ -1,15 +1,19 @@
 """Views with CONSISTENCY = 'TRANSACTION' on a server: their creation, their reads and their large commits."""
 
+import asyncio
 import json
 import os
+import threading
 from itertools import count
 
 import pytest
 
+from odradek import client
 from odradek.client import TopicPartition
 from odradek.client.blocking import Admin, Producer
 from odradek.sql import SqlError, connect
 from odradek.sql.engine import tables
+from odradek.sql.views.publisher import Publisher
 from odradek.sql.views.transactions import gate
 from tests.support.polling import eventually, wait_until
 from tests.support.sql_server import sql_server
@@ -133,6 +137,55 @@ def test_statement_sees_one_commit_while_the_view_advances(sql, connector, monke
         # An index read that needs several pages starts again after the first.
         updates += [10 * cents, 10 * cents + 1]
         assert (len(amounts(sql, f"SELECT cents FROM v {rest}")), updates) == (1, []), rest
+
+
+def test_replacement_adds_the_option_only_to_a_view_with_one_partition(sql, connector):
+    connector.broker.create_topic(connector.log)
+    connector.write(connector.transaction(1))
+    replace = CREATE.format("").replace("CREATE", "CREATE OR REPLACE")
+    for name, partitions in (("v", 1), ("wide", 2)):
+        sql.execute(f"CREATE MATERIALIZED VIEW {name} WITH (PARTITIONS = {partitions}) AS SELECT id, -cents AS cents FROM accounts")
+    with pytest.raises(SqlError, match=r"(?s)must have one partition.*create another view"):
+        sql.execute(replace.replace(" v ", " wide "))
+    sql.execute(f"{replace}; REFRESH MATERIALIZED VIEW v")
+    assert amounts(sql) == {1}
+
+
+def test_index_returns_only_committed_rows(sql, connector, monkeypatch):
+    def counts(cents):
+        """The rows of the result, and the rows that the store has returned for it."""
+        fetched.clear()
+        return len(list(sql.execute(f"SELECT id FROM v WHERE cents = {cents} AND id < 3"))), len(fetched)
+
+    async def held_commit(self):
+        while published and not released.is_set():
+            held.set()
+            await asyncio.sleep(0.01)
+        await commit(self)
+
+    fetched, published, held, released = [], [], threading.Event(), threading.Event()
+    decode, write, commit = tables._rows, Publisher._write, client.Producer.commit_transaction
+    monkeypatch.setattr(tables, "_rows", lambda running, entries: fetched.extend(entries) or decode(running, entries))
+    monkeypatch.setattr(gate, "_WARNING_AFTER_MS", 0)
+    start(sql, connector)
+    sql.execute("CREATE INDEX by_cents ON v (cents, id)")
+    eventually(lambda: counts(1), (3, 3))
+
+    *first, last, end = connector.transaction(2)
+    connector.write([*first, end])
+    wait_until(lambda: "waits for events of the transaction 2" in warnings(sql))
+    assert (counts(1), counts(2)) == ((3, 3), (0, 0))
+
+    # Now the store has the new rows, but their Kafka transaction is open.
+    monkeypatch.setattr(Publisher, "_write", lambda *arguments: published.append(write(*arguments)))
+    monkeypatch.setattr(client.Producer, "commit_transaction", held_commit)
+    try:
+        connector.write([last])
+        wait_until(held.is_set)
+        assert (counts(1), counts(2)) == ((3, 3), (0, 0))
+    finally:
+        released.set()
+    eventually(lambda: (counts(1), counts(2)), ((0, 0), (3, 3)))
 
 
 def test_size_limit_of_a_row_is_that_of_the_views_topic(sql, connector):

@@ -211,6 +211,9 @@ class Engine:
 
     async def _on_written(self, outcome: Outcome) -> None:
         """A topic is deleted only after its queries have stopped, because their producers could create it again."""
+        if outcome.command and outcome.command.start and outcome.command.start.kind == "REPLACEMENT":
+            # It deletes nothing, so the cleanup after an earlier switch must not delay it.
+            return
         await self.queries.cleaned_up(_CLEANUP_WAIT_S)
         if outcome.command is not None and outcome.command.indexed is not None:
             await self.queries.indexed(outcome.command.indexed, _INDEX_WAIT_S)

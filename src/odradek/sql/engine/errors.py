@@ -21,6 +21,10 @@ class Unavailable(SqlError):
     """The cluster, another server or a partition is not available now. A retry may succeed."""
 
 
+class Interrupted(SqlError):
+    """A PostgreSQL client has cancelled the statement, or its `statement_timeout` has passed."""
+
+
 class AssertionFailed(SqlError):
     """An ASSERT statement did not become true in time."""
 

@@ -54,6 +54,8 @@ class PersistentQueries:
         self._endpoint = endpoint
         self._runs_all = runs_all
         self._replacements: dict[str, tuple[Replacement, asyncio.Task[None]]] = {}
+        # When each replacement stopped for its switch. It had just caught up, so its next runner has no backfill.
+        self._switch_starts_s: dict[str, float] = {}
         self._demanded: set[str] = set()
         self._is_open = False
         self._cleaned: set[str] = set()
@@ -91,6 +93,9 @@ class PersistentQueries:
         is_healthy = self._services.failure is None
         wanted = {name: one for name, one in state.deployments.items() if is_healthy and (self._runs_all or name in self._demanded)}
         self._reconcile_replacements([name for name, one in wanted.items() if one.phase != "LIVE"])
+        starts_s, now_s = self._switch_starts_s, asyncio.get_running_loop().time()
+        switching = [name for name, one in wanted.items() if one.phase == "SWITCHING" and (name in self.runners or name in starts_s)]
+        self._switch_starts_s = {name: starts_s.get(name, now_s) for name in switching}
         wanted = {name: one for name, one in wanted.items() if state.phase_of(one.query.sink) != "SWITCHING"}
         for name, runner in list(self.runners.items()):
             old, new = runner.deployment, wanted.get(name)
@@ -101,6 +106,8 @@ class PersistentQueries:
         for name, deployment in wanted.items():
             if name not in self.runners:
                 runner = self.runners[name] = QueryRunner(self._services, deployment, self._endpoint, partial(self._is_paused, name))
+                if runner.view is not None and deployment.phase == "LIVE" and name in starts_s:
+                    runner.view.note_complete(starts_s[name])
                 self._spawn(deployment.application_id, self._run(runner))
         for application_id in state.retired.keys() - self._cleaned:
             self._cleaned.add(application_id)

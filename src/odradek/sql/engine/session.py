@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import re
 from collections.abc import Callable, Mapping, Sequence
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from dataclasses import dataclass, replace
 from itertools import takewhile
 from typing import final
@@ -31,7 +31,7 @@ from odradek.sql.engine.settings import DIALECT, HIDDEN_TOPICS, INSERTS_ENABLED,
 from odradek.sql.engine.state import Outcome, State, find_deployment
 from odradek.sql.engine.transaction import Transaction
 from odradek.sql.engine.visibility import visible_types
-from odradek.sql.engine.writer import Change, Writer, check_writable, plan_change
+from odradek.sql.engine.writer import Change, Interruptible, Writer, check_writable, plan_change
 from odradek.sql.errors import SqlError
 from odradek.sql.planner.commands import COMMAND_STATEMENTS
 from odradek.sql.planner.environment import TopicInfo
@@ -100,6 +100,7 @@ class EngineSession:
         self.variables: dict[str, str] = {}
         self.properties: dict[str, str] = {}
         self.on_progress: Callable[[str], None] | None = None
+        self.interruptible: Interruptible = nullcontext
         self._parts = parts
         self._services = parts.services
         self.permissions = Permissions(parts.services, caller)
@@ -235,7 +236,9 @@ class EngineSession:
                 if find_deployment(self.permissions.visible(), query_id) is None:
                     return await self._terminate_push(query_id)
         written = await parts.writer.write(
-            Change(statement=statement, text=text, settings=settings, permissions=self.permissions, overrides=self.properties)
+            Change(statement=statement, text=text, settings=settings, permissions=self.permissions, overrides=self.properties),
+            # Other statements can be one of several steps, as in TRUNCATE, which must not stop halfway.
+            self.interruptible if isinstance(statement, s.CreateView) else nullcontext,
         )
         if written.offset is None:
             return {"@type": "warning_entity", "message": written.outcome.message}

@@ -65,8 +65,11 @@ class ViewProgress:
                 complete_s = checked_s
             if changes == old_changes or (rounds >= depth and (uses_clock or sources != old_sources)):
                 break
-        self._complete_s = max(complete_s, self._complete_s or complete_s)
+        self.note_complete(complete_s)
         return True
+
+    def note_complete(self, time_s: float) -> None:
+        self._complete_s = max(time_s, self._complete_s or time_s)
 
     async def _clock_ms(self) -> int:
         """The time that NOW() has reached in all tasks."""

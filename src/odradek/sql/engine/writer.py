@@ -8,10 +8,11 @@ from __future__ import annotations
 import asyncio
 import random
 import uuid
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
+from contextlib import AbstractAsyncContextManager, AsyncExitStack, nullcontext
 from dataclasses import dataclass, field, replace
 from functools import partial
-from typing import TYPE_CHECKING, Final, final
+from typing import TYPE_CHECKING, Final, TypeAlias, final
 
 import msgspec
 
@@ -54,6 +55,9 @@ from odradek.sql.syntax.statements import ControlQuery, Statement
 
 if TYPE_CHECKING:
     from odradek.sql.engine.services import Services
+
+# Surrounds a wait during which a statement has had no effect yet, and may end it with an error.
+Interruptible: TypeAlias = Callable[[], AbstractAsyncContextManager[None]]
 
 _ATTEMPTS_MAX: Final = 20
 _BACKOFF_S: Final = 0.05
@@ -159,12 +163,14 @@ class Writer:
         self._services = services
         self._lock = services.commands.lock
 
-    async def write(self, change: Change) -> Written:
+    async def write(self, change: Change, interruptible: Interruptible = nullcontext) -> Written:
         """Return once this engine has applied the command. Raises SqlError."""
         services = self._services
         with as_sql_errors():
-            async with self._lock:
-                written = await self._write_with_retries(change)
+            async with AsyncExitStack() as stack:
+                async with interruptible():
+                    await stack.enter_async_context(self._lock)
+                written = await self._write_with_retries(change, interruptible)
             if written.offset is not None:
                 await services.on_written(written.outcome)
         return written
@@ -183,7 +189,7 @@ class Writer:
                 await services.cluster.delete_topics([topic])
                 await services.cluster.delete_subjects(subjects)
 
-    async def _write_with_retries(self, change: Change) -> Written:
+    async def _write_with_retries(self, change: Change, interruptible: Interruptible) -> Written:
         attempts: list[Written] = []
         for attempt in range(_ATTEMPTS_MAX):
             try:
@@ -191,7 +197,8 @@ class Writer:
                     return await self._attempt(change, attempts)
             except (ClientError, TimeoutError) as error:
                 if is_fenced(error) or isinstance(error, LogDiverged):
-                    await asyncio.sleep(random.uniform(0, _BACKOFF_S * (attempt + 1)))
+                    async with nullcontext() if attempts else interruptible():
+                        await asyncio.sleep(random.uniform(0, _BACKOFF_S * (attempt + 1)))
                 elif attempts:
                     hint = "It may still take effect: check with SHOW STREAMS or SHOW QUERIES before you repeat it."
                     raise Unavailable(f"Could not write the statement into the command topic: {error or 'timed out'}", hint=hint) from error

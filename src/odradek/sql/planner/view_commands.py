@@ -117,7 +117,8 @@ def _view_query(statement: CreateView, text: str, catalog: Catalog, facts: Facts
     layout = facts.topic(sink.topic) or TopicInfo(1, max((facts.existing_topic(one).replicas for one in view.topics), default=-1))
     topic = topic_to_create(sink, clause, facts, layout)
     if view.transactions and (topic or layout).partitions > 1:
-        raise SqlError("A view with CONSISTENCY = 'TRANSACTION' must have one partition.", hint="Its sources can have any number.")
+        hint = "PARTITIONS cannot change, so create another view." if name in catalog.sources else "Its sources can have any number."
+        raise SqlError("A view with CONSISTENCY = 'TRANSACTION' must have one partition.", hint=hint)
     shape = Shape(sink.schema.values, sink.schema.keys, sink.key_format, None, True)
     root = _Maintain("View", shape, tuple(plan_source_table(one).root for one in sources))
     topic_ids = facts.topic_ids([one.topic for one in sources if one.kind == "TABLE"])

@@ -10,6 +10,7 @@ from typing import Final, final
 
 from odradek.sql.engine.session import EngineSession
 from odradek.sql.engine.transaction import UncommittedRows
+from odradek.sql.engine.writer import Interruptible
 from odradek.sql.errors import SqlError
 from odradek.sql.expressions.standard_casts import UntypedParameter
 from odradek.sql.postgres import commands, messages
@@ -262,6 +263,9 @@ class Backend:
         if not portal.is_started and self.is_query(portal) and not isinstance(command, CopyOut | Declare):
             await self.start(portal)
         return None if portal.rows is None or isinstance(command, CopyOut) else portal.rows.columns
+
+    def interrupt_waits_with(self, interruptible: Interruptible) -> None:
+        self._session.interruptible = interruptible
 
     def is_query(self, portal: Portal) -> bool:
         """Return whether a portal only reads. Such a portal can be started early and interrupted."""

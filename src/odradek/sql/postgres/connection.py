@@ -1,7 +1,7 @@
 """The simple and extended query protocols on one authenticated connection.
 
 Rows are read from a query only as fast as the socket takes them, so a slow client uses no memory. A query stops when the client cancels
-it, when `statement_timeout` passes, or when the client disconnects. A statement that changes something is never interrupted.
+it, when `statement_timeout` passes, or when the client disconnects. A change is never interrupted while it is being written.
 """
 
 from __future__ import annotations
@@ -10,12 +10,13 @@ import asyncio
 import logging
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from contextlib import asynccontextmanager, contextmanager, suppress
+from functools import partial
 from typing import Final, final
 
 from odradek.base.errors import OdradekError
 from odradek.sql.adhoc.names import UnknownColumn
 from odradek.sql.adhoc.sources import UnknownSource
-from odradek.sql.engine.errors import Forbidden, Unauthenticated, Unavailable
+from odradek.sql.engine.errors import Forbidden, Interrupted, Unauthenticated, Unavailable
 from odradek.sql.engine.permissions import check_login
 from odradek.sql.engine.transaction import NotRepeatable
 from odradek.sql.errors import LimitExceeded, SqlError, SqlSyntaxError
@@ -43,6 +44,7 @@ _CODE_BY_ERROR: Final = {
     NullKey: messages.NOT_NULL_VIOLATION,
     NotRepeatable: messages.SERIALIZATION_FAILURE,
     SqlSyntaxError: messages.SYNTAX_ERROR,
+    Interrupted: messages.QUERY_CANCELLED,
     Forbidden: messages.INSUFFICIENT_PRIVILEGE,
     Unauthenticated: messages.INVALID_AUTHORIZATION,
     LimitExceeded: messages.LIMIT_EXCEEDED,
@@ -173,9 +175,11 @@ class Connection:
             self._is_changing = False
 
     @asynccontextmanager
-    async def _interruptible(self) -> AsyncIterator[None]:
+    async def _interruptible(self, started_s: float | None = None) -> AsyncIterator[None]:
+        """Several waits share one timeout if they pass the loop's time at the start of their statement."""
         self._is_cancelled = False
-        timeout = asyncio.timeout(self._backend.settings.statement_timeout_s)
+        limit_s = self._backend.settings.statement_timeout_s
+        timeout = asyncio.timeout(limit_s) if started_s is None or limit_s is None else asyncio.timeout_at(started_s + limit_s)
         try:
             async with timeout:
                 self._timeout = timeout
@@ -186,7 +190,7 @@ class Connection:
             if not timeout.expired():
                 raise
             cause = "user request" if self._is_cancelled else "statement timeout"
-            raise PostgresError(messages.QUERY_CANCELLED, f"canceling statement due to {cause}") from None
+            raise Interrupted(f"canceling statement due to {cause}") from None
         finally:
             self._timeout = None
 
@@ -306,6 +310,8 @@ class Connection:
             raise PostgresError(messages.SYNTAX_ERROR, "COPY needs a query")
         if isinstance(command, CopyIn) and not portal.is_started:
             portal.tag, portal.is_started = f"COPY {await self._receive_copy(command)}", True
+        interruptible = partial(self._interruptible, asyncio.get_running_loop().time())
+        self._backend.interrupt_waits_with(interruptible)
         with self._changing():
             await self._backend.start(portal)
             # The client must not see a row count before the error of the commit.
@@ -315,7 +321,7 @@ class Connection:
                 await transactions.write_rows()
         if portal.finish is not None:
             await self._channel.flush()
-            async with self._interruptible():
+            async with interruptible():
                 await portal.finish()
         self._channel.send(messages.command_complete(portal.tag or ""))
 
