@@ -62,6 +62,17 @@ def test_ad_hoc_query_takes_the_unit_from_the_schema(cluster, kind, scale):
     assert cluster.query(f"SELECT FROM_UNIXTIME(m) FROM (SELECT MAX(t) AS m FROM {name}) x", formats=topic.formats) == [(MS,)]
 
 
+@pytest.mark.parametrize(("kind", "scale"), UNITS)
+def test_range_frame_measures_its_interval_in_the_unit_of_the_sort_key(cluster, kind, scale):
+    topic, second = Topic(), 1_000 * scale
+    for elapsed in (0, second, 2 * second + 1):
+        topic.write(record(field("t", kind)), {"t": MS * scale + elapsed})
+    cluster.fill(f"framed{scale}", topic.records)
+
+    query = f"SELECT COUNT(*) OVER (ORDER BY t RANGE INTERVAL '1' SECOND PRECEDING) FROM framed{scale} ORDER BY t"
+    assert cluster.query(query, formats=topic.formats) == [(1,), (2,), (1,)]
+
+
 @pytest.mark.parametrize("columns", ["", DECLARED])
 @pytest.mark.parametrize(("kind", "scale"), UNITS)
 def test_unit_reaches_rowtime_and_derived_streams(kind, scale, columns):

@@ -2,7 +2,7 @@
 
 import math
 import random
-from datetime import UTC, datetime, timedelta
+from datetime import UTC, date, datetime, timedelta
 from decimal import Decimal
 
 import duckdb
@@ -102,3 +102,23 @@ def test_nested_decimals_are_exact_and_other_values_are_not_rounded(kafka, sql):
     result = sql.execute("SELECT lines FROM nested")
     assert [row[0] for row in result.fetchall()] == [[{"net": Decimal("0.10")}], [{"net": None}]]
     assert "0.125" in result.warnings[0]
+
+
+@pytest.mark.parametrize(
+    ("topic", "first", "later"),
+    [
+        ("days", date(2024, 1, 1), '"2024-01-02T23:30:00-05:00"'),
+        ("cents", Decimal("0.10"), "0.125"),
+        ("quoted_cents", Decimal("0.10"), '"0.125"'),
+    ],
+)
+def test_view_warns_of_a_value_that_is_finer_than_its_inferred_column(kafka, sql, topic, first, later):
+    with Producer(kafka.bootstrap) as producer:
+        producer.send_frame(topic, pa.table({"x": [first]}))
+        producer.flush()
+        sql.execute(f"CREATE MATERIALIZED VIEW of_{topic} AS SELECT x FROM {topic}")
+        producer.send(topic, f'{{"x": {later}}}')
+    sql.execute(f"REFRESH MATERIALIZED VIEW of_{topic}")
+    result = sql.execute(f"SELECT x FROM of_{topic} WHERE x IS NOT NULL")
+    assert [row[0] for row in result.fetchall()] == [first]
+    assert "were skipped: 1" in result.warnings[0]

@@ -164,3 +164,64 @@ def test_view_that_is_backfilling_is_not_read(kafka, ours, connection):
     connection.execute("RESET statement_timeout")
 
     assert outcome(connection, "SELECT * FROM waiting") == [(3,)]
+
+
+@pytest.fixture
+def notices(connection):
+    received = []
+    connection.add_notice_handler(lambda notice: received.append(notice.message_primary))
+    return received
+
+
+@pytest.mark.parametrize(
+    "query",
+    [
+        "SELECT current_user = session_user, 7/2, 2.5::int, 2.5::float8::int, 1/3.0",
+        "SELECT pg_catalog.round(2.5::float8), pg_catalog.round(2.345, 2), pg_catalog.substr('abc', -1, 3)",
+        "SELECT current_user <> shop, pg_catalog.round(amount / 2.0), amount / 2 FROM public.stock ORDER BY 2 DESC",
+        "SELECT current_schema, pg_catalog.current_schema(), pg_catalog.count(*) FROM stock GROUP BY 1",
+        "SELECT current_setting('TimeZone'), left(pg_catalog.version(), 10), pg_backend_pid() / 2 >= 0 FROM stock",
+        'SELECT "current_user", current_schema FROM (SELECT 1 AS "current_user") t',
+    ],
+)
+def test_query_without_catalog_tables_follows_the_dialect(same, query):
+    def work(uri):
+        with psycopg.connect(uri) as connection, connection.cursor("named") as named:
+            cursors = (connection.execute(query), named.execute(query))
+            return [([one.name for one in cursor.description], repr(cursor.fetchall())) for cursor in cursors]
+
+    same(work)
+
+
+def test_prepared_query_reads_the_current_session_values(connection):
+    query = "SELECT current_user, current_database(), current_setting('application_name'), %s / 2"
+    for name in ("a", "b"):
+        connection.execute(f"SET application_name = {name}")
+        assert connection.execute(query, [7], prepare=True).fetchall() == [("ada", "standard", name, 3)]
+
+
+@pytest.mark.parametrize(
+    ("query", "warns"),
+    [
+        ("SELECT pg_is_in_recovery(), substr('abc', -1, 3)", True),
+        ("SELECT count(*) / 2 FROM pg_namespace", True),
+        ("SELECT to_regclass('stock') IS NOT NULL, pg_catalog.format_type('23'::oid, -1)", False),
+        ("SELECT upper(nspname) FROM pg_catalog.pg_namespace", False),
+    ],
+)
+def test_catalog_query_warns_if_it_computes_values(connection, notices, query, warns):
+    connection.execute(query)
+    assert ["DuckDB's rules" in one for one in notices] == [True] * warns
+
+
+def test_plain_table_warns_of_each_widened_column(connection, notices):
+    connection.execute("CREATE TABLE widened (a smallint, b varchar(6), c varchar, d uuid, e real, f int, g timestamp(6))")
+    connection.execute("DROP TABLE widened")
+    assert [one.split()[2] for one in notices] == ["a", "b", "d", "e"]
+
+
+def test_cascade_reports_what_it_drops(connection, notices):
+    connection.execute("CREATE TABLE root (n int); CREATE VIEW branch AS SELECT n FROM root")
+    connection.execute("CREATE VIEW twig AS SELECT n FROM branch; CREATE VIEW leaf AS SELECT n FROM twig")
+    connection.execute("DROP VIEW twig CASCADE; DROP TABLE root CASCADE")
+    assert [one for one in notices if "CASCADE" in one] == ["CASCADE dropped the view LEAF.", "CASCADE dropped the view BRANCH."]

@@ -13,6 +13,7 @@ from odradek.sql.catalog.model import Source
 from odradek.sql.catalog.plan import Aggregate, Join, QueryPlan, first_source
 from odradek.sql.dialect import Dialect
 from odradek.sql.errors import SqlError
+from odradek.sql.planner.change_notices import change_type_notices
 from odradek.sql.planner.command import Command, command_id, id_part
 from odradek.sql.planner.declarations import check_column_names, declared_source
 from odradek.sql.planner.dropping import drop, listed_ids
@@ -44,7 +45,7 @@ from odradek.sql.syntax.statements import (
     Statement,
 )
 from odradek.sql.types.schema import Column, Schema
-from odradek.sql.types.sql_types import INTERVAL, PRIMITIVES, backquoted
+from odradek.sql.types.sql_types import PRIMITIVES, backquoted
 
 VIEW_STATEMENTS: Final = (CreateView, CreatePlainView, RenameView, CreateIndex, DropIndex)
 COMMAND_STATEMENTS: Final = (CreateSource, CreateAsSelect, *VIEW_STATEMENTS, InsertSelect, DropSource, AlterSource, CreateType, DropType)
@@ -156,12 +157,12 @@ def _create(statement: CreateSource, text: str, catalog: Catalog, facts: Facts, 
     message = f"{source.kind.capitalize()} created" if query is None else f"Created query with ID {query.id}"
     identifier = command_id(source.kind, source.name, "create")
     notices = (_TRUNCATE_NOTICE,) * source.value_format.is_debezium + tuple(
-        f"The column {one.label} has the type {one.type}. Unlike in PostgreSQL, its values are not rounded, padded or normalized."
+        f"The column {one.label} has the type {one.type}. Unlike in PostgreSQL, its values are not rounded, padded, limited or normalized."
         for one in statement.columns
         if one.is_widened
     )
-    if source.value_format.is_debezium and any(one.type == INTERVAL for one in source.schema.columns):
-        notices += ("Unless the connector has interval.handling.mode=string, the months of an interval arrive as 30.4375 days each.",)
+    if source.value_format.is_debezium:
+        notices += change_type_notices(source.schema.columns, is_standard=facts.functions.dialect.is_standard)
     return Command(catalog.with_source(source), identifier, message, create_topic=topic, start=query, created=source, notices=notices)
 
 

@@ -52,8 +52,8 @@ from odradek.sql.postgres.temporary_views import TemporaryViews
 from odradek.sql.postgres.transactions import Transactions
 from odradek.sql.results import Answer, Rows
 from odradek.sql.syntax import statements
-from odradek.sql.syntax.expressions import Expression, Literal
-from odradek.sql.syntax.parameters import bind, nodes_of
+from odradek.sql.syntax.expressions import Expression, FunctionCall, Literal
+from odradek.sql.syntax.parameters import bind, nodes_of, with_fixed_calls
 from odradek.sql.syntax.parser import StatementText
 from odradek.sql.syntax.queries import CommonTable, SourceRef
 from odradek.sql.types.schema import Column
@@ -106,7 +106,7 @@ class Backend:
     async def classify(self, piece: StatementText) -> commands.Command:
         command = await self.thread.parse(piece.text, commands.classify, piece, self._identity.database)
         self.transactions.admit(command)
-        return command
+        return commands.for_standard(command) if self.settings.dialect.is_standard else command
 
     # Prepared statements and portals
 
@@ -206,7 +206,22 @@ class Backend:
         statement = self._temporary.expanded(statement)
         if values is None:
             return statement
-        return bind(statement, values if self.settings.dialect.is_standard else widened(statement, values, oids))
+        if not self.settings.dialect.is_standard:
+            return bind(statement, widened(statement, values, oids))
+        if isinstance(statement, statements.QueryStatement):
+            fixed = with_fixed_calls(statement, self._session_value)
+            statement = statement if fixed is statement else replace(fixed, text="")
+        return bind(statement, values)
+
+    def _session_value(self, call: FunctionCall) -> tuple[object, SqlType] | None:
+        match call:
+            case FunctionCall("CURRENT_SETTING", (Literal(str(name)),)):
+                return self.settings.get(name), STRING
+            case FunctionCall(name, ()):
+                results = self._identity.function_results(searched_schemas(self.settings.get("search_path")))
+                if (key := name.lower()) in results:
+                    return results[key], INTEGER if isinstance(results[key], int) else STRING
+        return None
 
     def _check_search_path(self, statement: statements.Statement, command: EngineCommand) -> None:
         if "public" in searched_schemas(self.settings.get("search_path")):

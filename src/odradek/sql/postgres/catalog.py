@@ -23,9 +23,9 @@ from odradek.sql.duck.jobs import MEMORY_BYTES_MIN, Job, JobFailed, run_job
 from odradek.sql.engine.session import EngineSession
 from odradek.sql.postgres.catalog_dialect import CatalogTranslation
 from odradek.sql.postgres.catalog_functions import CatalogFunctions, Identity
-from odradek.sql.postgres.catalog_parsing import function_name, parse_catalog_query, required_relations, uncast, unsupported
+from odradek.sql.postgres.catalog_parsing import function_name, parse_catalog_query, required_relations, table_name, uncast, unsupported
 from odradek.sql.postgres.catalog_relations import list_relations
-from odradek.sql.postgres.catalog_tables import VECTOR_COLUMNS, catalog_rows, table_statement
+from odradek.sql.postgres.catalog_tables import TABLE_NAMES, VECTOR_COLUMNS, catalog_rows, table_statement
 from odradek.sql.postgres.commands import SetSetting, name_of
 from odradek.sql.postgres.messages import LIMIT_EXCEEDED, PostgresError
 from odradek.sql.postgres.temporary_views import TemporaryView
@@ -65,6 +65,8 @@ async def query_catalog(
         words = {name_of(token) for token in scan(text)} | {one.name for one in tree.find_all(exp.Literal)}
         if session.settings.dialect.zone_name != "UTC" and any(map(_ZONED_WORD.fullmatch, words)):
             raise unsupported("it uses the session's time zone. Select times in a separate query")
+        if session.settings.dialect.is_standard and _computes_values(tree):
+            warnings.append("This query uses the catalog, so its expressions follow DuckDB's rules. Compute values in a separate query.")
         needs_relations = any(map(_RELATION_WORD.fullmatch, words))
         relations = await list_relations(session, temporary, words, required_relations(tree), warnings) if needs_relations else []
         tables = catalog_rows(relations, identity.user, identity.database, settings)
@@ -76,6 +78,21 @@ async def query_catalog(
     finally:
         is_abandoned.set()
     return Answer(tag="SELECT", columns=columns, rows=rows, warnings=warnings), assignments
+
+
+def _computes_values(tree: exp.Query) -> bool:
+    """Whether a query does more than lookups. Tools format names in most queries of catalog tables, so only fractions count there."""
+    if tree.find(exp.Div, exp.Avg) or any(one.is_number and not one.is_int for one in tree.find_all(exp.Literal)):
+        return True
+    if any(table_name(one) in TABLE_NAMES for one in tree.find_all(exp.Table)):
+        return False
+    return not all(map(_is_lookup, tree.find_all(exp.Func, exp.Binary)))
+
+
+def _is_lookup(node: Any) -> bool:
+    if isinstance(node, exp.Cast):
+        return isinstance(node.to, exp.ObjectIdentifier) or node.to.is_type("text")
+    return isinstance(node, exp.Anonymous | exp.Is | exp.EQ | exp.Connector)
 
 
 def _take_assignments(tree: exp.Query) -> list[SetSetting]:

@@ -44,6 +44,16 @@ class Identity:
     database: str
     process_id: int
 
+    def function_results(self, schemas: Sequence[str]) -> dict[str, str | int | None]:
+        """Return the results of the functions that describe the connection. `schemas` is its search path."""
+        return {
+            **dict.fromkeys(("current_user", "session_user", "current_role", "user", "pg_get_userbyid"), self.user),
+            **dict.fromkeys(("current_database", "current_catalog"), self.database),
+            "current_schema": next(iter(schemas), None),
+            "version": f"PostgreSQL {SERVER_VERSION} (Odradek SQL)",
+            "pg_backend_pid": self.process_id,
+        }
+
 
 @final
 class CatalogFunctions:
@@ -54,11 +64,7 @@ class CatalogFunctions:
         self._constants: dict[str, object] = {
             **dict.fromkeys(_ALWAYS_TRUE, True),
             **dict.fromkeys(_ALWAYS_NULL),
-            **dict.fromkeys(("current_user", "session_user", "current_role", "user", "pg_get_userbyid"), identity.user),
-            **dict.fromkeys(("current_database", "current_catalog"), identity.database),
-            "current_schema": next(iter(schemas), None),
-            "version": f"PostgreSQL {SERVER_VERSION} (Odradek SQL)",
-            "pg_backend_pid": identity.process_id,
+            **identity.function_results(schemas),
             "pg_encoding_to_char": "UTF8",
             "pg_get_keywords": sorted(word.lower() for word in RESERVED),
             "pg_is_in_recovery": False,

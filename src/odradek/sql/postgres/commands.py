@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cached_property
 from itertools import pairwise
 from typing import Final, Literal, TypeAlias
@@ -18,6 +18,7 @@ from odradek.sql.postgres.copy_options import copy_options
 from odradek.sql.postgres.messages import NOT_SUPPORTED, SYNTAX_ERROR, PostgresError
 from odradek.sql.syntax.cursor import Cursor
 from odradek.sql.syntax.formatting import string_literal
+from odradek.sql.syntax.standard_parser import SESSION_WORDS
 from odradek.sql.syntax.tokens import StatementText, Token, scan, tokenize
 from odradek.sql.types.sql_types import backquoted
 
@@ -25,9 +26,13 @@ from odradek.sql.types.sql_types import backquoted
 _LISTINGS: Final = frozenset(
     ["STREAMS", "TABLES", "TOPICS", "QUERIES", "FUNCTIONS", "CONNECTORS", "CONNECTOR", "TYPES", "VARIABLES", "PROPERTIES", "SOURCE", "SINK"]
 ) | {"VIEWS", "MATERIALIZED", "INDEXES"}
-_SYSTEM_WORDS: Final = frozenset(["CURRENT_SCHEMA", "CURRENT_USER", "SESSION_USER", "CURRENT_CATALOG", "CURRENT_ROLE"])
 _SYSTEM_FUNCTIONS: Final = frozenset(
     ["VERSION", "CURRENT_DATABASE", "CURRENT_SCHEMAS", "CURRENT_SETTING", "TO_REGCLASS", "TO_REGTYPE", "SET_CONFIG"]
+)
+# The tables, functions and types that the catalog has and the standard dialect lacks.
+_CATALOG_ONLY: Final = re.compile(
+    r"information_schema|pg_(?!catalog$|backend_pid$)\w+|(to_)?reg(class|type|namespace|proc)|has_\w+_privilege"
+    r"|(col|obj|shobj)_description|(quote|parse)_ident|format_type|current_schemas|set_config"
 )
 _TRANSACTION_WORDS: Final = {
     "BEGIN": "BEGIN",
@@ -76,7 +81,10 @@ class EngineCommand:
 
 @dataclass(frozen=True, slots=True)
 class CatalogQuery:
+    """`in_standard` is the same query for the engine, if the standard dialect can answer it without the catalog."""
+
     text: str
+    in_standard: EngineCommand | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -177,6 +185,16 @@ def classify(piece: StatementText, database: str) -> Command:
     return _copy(piece, tokens, database) if first == "COPY" else _query(piece, tokens, database)
 
 
+def for_standard(command: Command) -> Command:
+    """Prefer the engine to the catalog, whose expressions follow DuckDB's rules."""
+    match command:
+        case CatalogQuery(in_standard=EngineCommand() as query):
+            return query
+        case Declare() | CopyOut() if isinstance(command.query, CatalogQuery) and command.query.in_standard:
+            return replace(command, query=command.query.in_standard)
+    return command
+
+
 def with_plain_strings(text: str) -> str:
     """Replace the standard dialect's E'' and dollar-quoted strings with ordinary ones, so that every later scan finds the same tokens."""
     if not re.search(r"\b[eE]'|\$\D", text):
@@ -213,7 +231,7 @@ def stored_name(token: Token) -> str:
 
 def _query(piece: StatementText, tokens: Sequence[Token], database: str) -> EngineCommand | CatalogQuery:
     if tokens and tokens[0].key in ("SELECT", "WITH", "(") and _reads_catalog(tokens):
-        return CatalogQuery(piece.text)
+        return CatalogQuery(piece.text, None if _needs_catalog(tokens) else _unqualified(piece, database))
     return _unqualified(piece, database)
 
 
@@ -247,10 +265,21 @@ def _reads_catalog(tokens: Sequence[Token]) -> bool:
         before, after = tokens[index - 1].key, tokens[index + 1].key if index + 1 < len(tokens) else ""
         if after == "." and (name == "information_schema" or (name == "pg_catalog" and before != "::")):
             return True
-        if (name in TABLE_NAMES and before in ("FROM", "JOIN")) or (token.key in _SYSTEM_WORDS and before not in (".", "->", "AS")):
+        if (name in TABLE_NAMES and before in ("FROM", "JOIN")) or (token.key in SESSION_WORDS and before not in (".", "->", "AS")):
             return True
         if after == "(" and (token.key in _SYSTEM_FUNCTIONS or name.startswith("pg_")):
             return True
+    return False
+
+
+def _needs_catalog(tokens: Sequence[Token]) -> bool:
+    for index, token in enumerate(tokens):
+        if token.kind in ("word", "quoted") and _CATALOG_ONLY.fullmatch(name_of(token)):
+            return True
+        if token.key == "CURRENT_SETTING":
+            arguments = ["string" if one.kind == "string" else one.key for one in tokens[index + 1 : index + 4]]
+            if arguments != ["(", "string", ")"]:
+                return True
     return False
 
 

@@ -62,14 +62,16 @@ class PlainTables:
         source = self._session.catalog.sources.get(stored_name(cursor.take()))
         return source if source is not None and source.statement.startswith(_CREATE) else None
 
-    async def _execute(self, text: str, description: str) -> None:
+    async def _execute(self, text: str, description: str) -> list[str]:
+        """Return the statement's warnings."""
         try:
-            await self._session.execute(await self._session.parsed(StatementText(text)))
+            answer = await self._session.execute(await self._session.parsed(StatementText(text)))
         except SqlError as error:
             # The position refers to a text that the client did not send.
             error.position = None
             raise
         self._transactions.note_change(description)
+        return list(answer.warnings)
 
     async def _create(self, cursor: Cursor) -> Answer | None:
         if_not_exists, name = cursor.accept("IF", "NOT", "EXISTS"), stored_name(cursor.take())
@@ -84,10 +86,11 @@ class PlainTables:
         columns, has_key = _columns(elements)
         kind, storage = ("TABLE", "FORMAT = 'JSON'") if has_key else ("STREAM", "VALUE_FORMAT = 'JSON', RETENTION_MS = -1")
         properties = f"KAFKA_TOPIC = {string_literal(topic)}, PARTITIONS = 1, {storage}"
-        await self._execute(f"{_CREATE} {kind} {backquoted(name)} ({columns}) WITH ({properties});", f"CREATE TABLE {topic}")
-        widened = ["Lengths, the precision of times and REAL are not applied: values are stored without rounding or padding."]
+        warnings = await self._execute(f"{_CREATE} {kind} {backquoted(name)} ({columns}) WITH ({properties});", f"CREATE TABLE {topic}")
+        if not self._session.settings.dialect.is_standard and _NARROW_TYPE.search(columns):
+            warnings.append("Lengths, the precision of times and REAL are not applied: values are stored without rounding or padding.")
         message = "A row replaces any earlier row with the same primary key." * has_key
-        return Answer(tag="CREATE TABLE", message=message, warnings=widened if _NARROW_TYPE.search(columns) else [])
+        return Answer(tag="CREATE TABLE", message=message, warnings=warnings)
 
     async def _drop(self, cursor: Cursor) -> Answer | None:
         cursor.accept("IF", "EXISTS")
@@ -95,7 +98,7 @@ class PlainTables:
         if source is None or cursor.peek().kind != "end":
             return None
         self._transactions.rows.check_unwritten(source.topic)
-        await self._execute(
+        warnings = await self._execute(
             f"DROP {source.kind} {backquoted(source.name)} DELETE TOPIC{' CASCADE' * cascades};",
             f"DROP TABLE {source.topic} (its rows are deleted)",
         )
@@ -105,9 +108,9 @@ class PlainTables:
                 while await self._session.has_topic(source.topic):
                     await asyncio.sleep(_POLL_S)
         except TimeoutError:
-            return Answer(tag="DROP TABLE", warnings=[f"The topic {source.topic} has not been deleted yet."])
+            return Answer(tag="DROP TABLE", warnings=[*warnings, f"The topic {source.topic} has not been deleted yet."])
         warning = f"The rows of {source.topic} are deleted, and ROLLBACK will not restore them. TRUNCATE would have waited for COMMIT."
-        return Answer(tag="DROP TABLE", warnings=[warning] * self._transactions.is_in_block)
+        return Answer(tag="DROP TABLE", warnings=warnings + [warning] * self._transactions.is_in_block)
 
     async def _truncate(self, cursor: Cursor) -> Answer:
         if not self._session.settings.dialect.is_standard:

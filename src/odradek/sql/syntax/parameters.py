@@ -3,14 +3,14 @@
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from typing import Any, TypeVar
 
 from odradek.sql.errors import SqlError
 from odradek.sql.syntax.expressions import Cast, Expression, FunctionCall, Literal, Node, Parameter
 from odradek.sql.syntax.queries import OrderItem, Select
 from odradek.sql.syntax.statements import Explain, InsertValues, QueryStatement, Statement
-from odradek.sql.types.sql_types import TIMESTAMP_TZ
+from odradek.sql.types.sql_types import TIMESTAMP_TZ, SqlType
 
 NodeT = TypeVar("NodeT", bound=Node)
 StatementT = TypeVar("StatementT", bound=Statement)
@@ -30,17 +30,23 @@ def nodes_of(root: Node) -> Iterator[Node]:
 
 def with_fixed_clock(tree: NodeT, now_us: int) -> NodeT:
     """Replace each `now()` of the standard dialect with the time of the statement."""
-    call = FunctionCall("NOW", ())
+    now = FunctionCall("NOW", ())
+    return with_fixed_calls(tree, lambda call: (now_us, TIMESTAMP_TZ) if call == now else None)
+
+
+def with_fixed_calls(tree: NodeT, result_of: Callable[[FunctionCall], tuple[Any, SqlType] | None]) -> NodeT:
+    """Replace each call for which `result_of` returns a value and its type. Return the same object if there is none."""
 
     def fixed(value: Any) -> Any:
-        if value == call:
+        if isinstance(value, FunctionCall) and (result := result_of(value)):
+            constant, sql_type = result
             # The cast keeps it from being read as a column position.
-            return Cast(Literal(now_us, TIMESTAMP_TZ), TIMESTAMP_TZ, position=value.position)
+            return Cast(Literal(constant, None if constant is None else sql_type), sql_type, position=value.position)
         if isinstance(value, Node):
             return dataclasses.replace(value, **{field.name: fixed(getattr(value, field.name)) for field in dataclasses.fields(value)})
         return tuple(map(fixed, value)) if type(value) is tuple else value
 
-    return fixed(tree) if call in nodes_of(tree) else tree
+    return fixed(tree) if any(isinstance(node, FunctionCall) and result_of(node) for node in nodes_of(tree)) else tree
 
 
 def bind(statement: StatementT, literals: Sequence[Expression]) -> StatementT:

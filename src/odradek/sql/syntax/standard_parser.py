@@ -45,6 +45,8 @@ SET_FUNCTIONS: Final = (
     *PAIR_FUNCTIONS,
 )
 _CLOCKS: Final = {"CURRENT_TIMESTAMP": t.TIMESTAMP_TZ, "CURRENT_DATE": t.DATE, "LOCALTIMESTAMP": t.TIMESTAMP_US, "LOCALTIME": t.TIME_US}
+# Functions without parentheses. The PostgreSQL port supplies their values.
+SESSION_WORDS: Final = frozenset(["CURRENT_SCHEMA", "CURRENT_USER", "SESSION_USER", "CURRENT_CATALOG", "CURRENT_ROLE"])
 _SYNONYMS: Final = {"EVERY": "BOOL_AND", "UNNEST": "EXPLODE", "TRANSACTION_TIMESTAMP": "NOW", "STATEMENT_TIMESTAMP": "NOW"}
 _INTERVAL_FIELDS: Final = ("YEAR", "MONTH", "DAY", "HOUR", "MINUTE", "SECOND")
 _INTERVAL_PARAMETERS: Final = ("YEARS", "MONTHS", "WEEKS", "DAYS", "HOURS", "MINS", "SECS")
@@ -282,6 +284,8 @@ class StandardParser(ExpressionParser):
             return result
         if token.key in _CLOCKS:
             return self._labelled(ast.Cast(_NOW, _CLOCKS[cursor.take().key], position=token.position), token.key.lower())
+        if token.key in SESSION_WORDS and cursor.peek(1).key != "(":
+            return FunctionCall(cursor.take().key, (), position=token.position)
         if token.key == "CURRENT_TIME":
             raise cursor.error("A time of day with a zone is not supported", "Use LOCALTIME.")
         cursor.accept("PG_CATALOG", ".")

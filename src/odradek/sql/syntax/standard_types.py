@@ -61,7 +61,9 @@ def declared_type(name: str, sizes: tuple[int, ...]) -> t.SqlType:
     return t.DecimalType(*(*sizes, 0)[:2]) if name == "numeric" and sizes else SPELLINGS[name.upper()][1]
 
 
-def at_rounding_type(cursor: Cursor) -> bool:
+def at_narrow_type(cursor: Cursor) -> bool:
     start, (name, sizes) = cursor.index, type_name(cursor) or ("", ())
     cursor.index = start
-    return name in ("float4", "bpchar", "uuid") or (name not in ("numeric", "varchar") and sizes not in ((), (6,)))
+    if name == "varchar":
+        return bool(sizes)
+    return name in ("int2", "float4", "bpchar", "uuid") or (name != "numeric" and sizes not in ((), (6,)))

@@ -14,7 +14,7 @@ from odradek.sql.syntax.cursor import Cursor
 from odradek.sql.syntax.expressions import Expression, Literal
 from odradek.sql.syntax.queries import AllColumns, Duration, Select, Subquery
 from odradek.sql.syntax.query_parser import QueryParser
-from odradek.sql.syntax.standard_types import at_rounding_type
+from odradek.sql.syntax.standard_types import at_narrow_type
 from odradek.sql.syntax.statements import SourceKind, Statement
 from odradek.sql.types import sql_types
 
@@ -103,7 +103,7 @@ class StatementParser:
     def _column(self) -> ast.ColumnDefinition:
         cursor = self._cursor
         position, name, label = cursor.position, cursor.name(), cursor.label() if cursor.is_standard else None
-        is_widened = cursor.is_standard and at_rounding_type(cursor)
+        is_widened = cursor.is_standard and at_narrow_type(cursor)
         return replace(self._constrained(name, cursor.sql_type(), position), label=label, is_widened=is_widened)
 
     def _constrained(self, name: str, sql_type: sql_types.SqlType, position: Position) -> ast.ColumnDefinition:

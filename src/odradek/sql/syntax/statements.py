@@ -30,7 +30,7 @@ class ColumnDefinition(Node):
     constraint: typing.Literal["KEY", "PRIMARY KEY", "HEADERS", "HEADER"] | None = None
     header_key: str | None = None
     label: str | None = field(default=None, compare=False, kw_only=True)
-    # Whether PostgreSQL would round or pad the values of the type that was written.
+    # Whether PostgreSQL would round, pad or limit the values of the type that was written.
     is_widened: bool = field(default=False, compare=False, kw_only=True)
 
 
