@@ -34,7 +34,11 @@ class Offsets:
 def test_a_long_refresh_leaves_a_warning_only_when_records_arrived_meanwhile(new_records):
     cluster = Offsets()
     plan = SimpleNamespace(
-        topics=["orders"], topic_ids={}, view=SimpleNamespace(depth=1, uses_clock=False, transactions=None), sink=SimpleNamespace(name="V")
+        topics=["orders"],
+        topic_ids={},
+        partitions=1,
+        view=SimpleNamespace(depth=1, uses_clock=False, transactions=None),
+        sink=SimpleNamespace(name="V"),
     )
 
     async def commit_after_a_minute():

@@ -55,11 +55,11 @@ def server(broker, tmp_path_factory):
 def test_a_lookup_is_answered_while_another_query_is_busy(server, monkeypatch, text, module, function):
     is_busy, may_finish, original = threading.Event(), threading.Event(), getattr(module, function)
 
-    def busy(*arguments):
+    def busy(*arguments, **options):
         if not is_busy.is_set():
             is_busy.set()
             may_finish.wait()
-        return original(*arguments)
+        return original(*arguments, **options)
 
     def first_row(query):
         return httpx.post(f"{server.url}/query", json={"ksql": query}, trust_env=False, timeout=TIMEOUT_S).json()[1]["row"]["columns"]
