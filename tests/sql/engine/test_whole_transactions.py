@@ -99,6 +99,13 @@ def test_creation_fails_without_usable_metadata(sql, connector):
     assert "over 2 partitions" in error_of(create)
 
 
+def test_creation_warns_of_a_store_that_the_view_cannot_use(sql, connector):
+    connector.broker.create_topic(connector.log)
+    connector.write(connector.transaction(1))
+    sql.execute("SET 'state.backend' = 'rocksdb'")
+    assert "always has state.backend=sqlite" in " ".join(sql.execute(CREATE.format("")).warnings)
+
+
 def test_large_transaction_is_published_in_one_commit_when_it_is_complete(sql, connector, monkeypatch):
     monkeypatch.setattr(gate, "STEP_BYTES", 1)
     monkeypatch.setattr(gate, "_WARNING_AFTER_MS", 0)

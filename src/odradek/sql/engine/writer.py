@@ -51,6 +51,7 @@ from odradek.sql.engine.state import (
 from odradek.sql.errors import LimitExceeded, SqlError
 from odradek.sql.planner.commands import VIEW_STATEMENTS
 from odradek.sql.planner.environment import EXACT_PLAN, Environment
+from odradek.sql.planner.view_query import view_plan_of
 from odradek.sql.syntax.statements import ControlQuery, Statement
 
 if TYPE_CHECKING:
@@ -238,6 +239,12 @@ async def perform(services: Services, before: State, outcome: Outcome, change: C
         await cluster.create_topic(topic.name, NewTopic(topic.partitions, topic.replicas or -1, topic.settings))
     await asyncio.to_thread(command.register_schemas, change.permissions.formats)
     warnings = [*command.notices, *_format_warnings(command.created)]
+    if is_view and command.start is not None and view_plan_of(command.start).view.transactions:
+        warnings += [
+            f"A view with CONSISTENCY = 'TRANSACTION' always has {name}={value}, although it is set to {settings.given[name]}."
+            for name, value in (("state.backend", "sqlite"), ("num.stream.threads", "1"))
+            if str(settings.given.get(name, value)) != value
+        ]
     if is_view:
         asks_for_latest = settings.starts_at_latest and "auto.offset.reset" in settings.given
         return warnings + ["A view reads its sources from the beginning, although auto.offset.reset is latest."] * asks_for_latest
