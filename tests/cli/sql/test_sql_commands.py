@@ -104,7 +104,7 @@ def test_control_characters_never_reach_the_terminal(output, capsys):
         return Result([Column(text, STRING)], iter([[(text,)]]))
 
     with pytest.raises(ScriptFailed) as failure:
-        ScriptRunner(Connection(SimpleNamespace(execute=execute)), output).run("SELECT 1; DROP x; SHOW x;")
+        ScriptRunner(Connection(SimpleNamespace(execute=execute, is_standard=False)), output).run("SELECT 1; DROP x; SHOW x;")
     out = capsys.readouterr().out
     assert (out + str(failure.value)).replace("\n", "").isprintable()
     assert output == "table" or json.loads(out) == {text: text}
