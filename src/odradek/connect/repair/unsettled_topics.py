@@ -72,7 +72,7 @@ class UnsettledTopics:
         if not capture.connection_count:
             return self._plan.config.get("snapshot.mode", "").lower() == "initial_only"
         if self._snapshot_end is None or self._snapshot_end[0] != capture.connection_count:
-            self._snapshot_end = await capture.in_thread(lambda: (capture.connection_count, capture.log_end()))
+            self._snapshot_end = await capture.in_thread(lambda: (capture.connection_count, capture.snapshot_end()))
         return capture.has_passed(self._snapshot_end[1])
 
     def _repaired_topics(self) -> str:

@@ -85,6 +85,10 @@ class Capture(ABC):
     def log_end(self) -> LogPosition:
         """A position after every transaction that a query has seen."""
 
+    def snapshot_end(self) -> LogPosition:
+        """A position after the commits that a finished snapshot has seen."""
+        return self.log_end()
+
     @abstractmethod
     def has_passed(self, position: LogPosition) -> bool:
         """Whether the polls have returned every change before the position, and no part of an unfinished transaction."""

@@ -25,6 +25,7 @@ if TYPE_CHECKING:
 _LOG_END: Final = """
     SELECT CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE pg_logical_emit_message(true, 'odradek', ''::text) END
         - '0/0'::pg_lsn, set_config('synchronous_commit', 'local', true)"""
+_FLUSHED_END: Final = "SELECT CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_flush_lsn() END - '0/0'"
 
 
 @final
@@ -59,6 +60,10 @@ class PostgresCapture(Capture):
 
     def log_end(self) -> LogPosition:
         return (int(self._replication.run(_LOG_END)[0][0]),)
+
+    def snapshot_end(self) -> LogPosition:
+        """Other connectors see the message that `log_end` writes, so only a source with repairs uses it."""
+        return self.log_end() if self.settings.topic_repair else (int(self._replication.run(_FLUSHED_END)[0][0]),)
 
     def has_passed(self, position: LogPosition) -> bool:
         if self.stream is None:
