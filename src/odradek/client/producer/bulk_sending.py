@@ -159,8 +159,8 @@ class BulkSending(RecordSending):
                         raise
                     raise Misuse(f"row {count + taken - 1} of the frame (counted from 0): {error}") from error
                 size_bytes += block.size_bytes
-                if block.oldest_ms is not None:
-                    oldest_times.append(block.oldest_ms)
+                if (oldest_ms := block.oldest_ms) is not None:
+                    oldest_times.append(oldest_ms)
         await self.flush()
         _raise_failed(sent.batches)
         _raise_first([delivery.error for delivery in sent.late])
