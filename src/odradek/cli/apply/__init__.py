@@ -1,0 +1,1 @@
+"""`odradek apply` and `odradek export`: a cluster's definitions as a folder of files."""
