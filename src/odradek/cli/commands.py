@@ -20,6 +20,8 @@ _DECLARATIONS: Final = {
     "console": ("console", "COMMAND"),
     "rest": ("rest", "COMMAND"),
     "demo": ("demo", "COMMAND"),
+    "apply": ("apply", "APPLY"),
+    "export": ("apply", "EXPORT"),
     "schema": ("schema", "COMMAND"),
     "produce": ("records", "PRODUCE"),
     "consume": ("records", "CONSUME"),

@@ -125,7 +125,7 @@ class CommandParser(argparse.ArgumentParser):
         if action.metavar == "COMMAND" and action.choices is not None and value not in action.choices:
             what = f"{self.prog} has no command {value}"
             ours = EQUIVALENT_COMMANDS.get(f"{self.prog} {value}".removeprefix("odradek "))
-            hint = f"; use `odradek {ours}`" if ours else _did_you_mean(str(value), map(str, action.choices))
+            hint = f"; use `odradek {ours}`" if ours else did_you_mean(str(value), map(str, action.choices))
             raise argparse.ArgumentError(None, what + hint)
         super()._check_value(action, value)
 
@@ -135,7 +135,7 @@ class CommandParser(argparse.ArgumentParser):
         mistyped = next((name for name in self._options_given if name not in known), None)
         if mistyped is not None:
             # Report the mistyped option first, because it may have caused the other errors.
-            message = f"{self.prog} has no option {mistyped}{_did_you_mean(mistyped, known)}"
+            message = f"{self.prog} has no option {mistyped}{did_you_mean(mistyped, known)}"
         self.exit(ExitCode.WRONG_USAGE, described(message, help_line=f"{self.prog} --help") + "\n")
 
 
@@ -184,7 +184,7 @@ def examples(lines: Sequence[str]) -> str:
     return "examples:\n" + "\n".join(f"  {line}" for line in lines) if lines else ""
 
 
-def _did_you_mean(word: str, known: Iterable[str]) -> str:
+def did_you_mean(word: str, known: Iterable[str]) -> str:
     from difflib import get_close_matches
 
     (best,) = get_close_matches(word, list(known), n=1) or (None,)

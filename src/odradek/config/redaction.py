@@ -33,11 +33,24 @@ _EMBEDDED: Final = tuple(
 SECRET_LENGTH_MIN: Final = 4
 # A reference to a config provider, which names a secret without containing it.
 _REFERENCE: Final = re.compile(r"\$\{[^}]*\}")
+# A webhook's URL is its credential, and a request can have one under any name.
+HTTP_URL: Final = re.compile(r"(https?://)([^/?#\s]*@)?([^/?#,\s]*/?)((?:(?!,\s*http)\S)*)", re.IGNORECASE)
+REQUEST_PARTS: Final = ("http.request.params", "http.request.body", "batch.prefix", "batch.suffix")
+SALT: Final = re.compile(r"(?<=\.with\.salt\.)\S+")
 
 
 def redacted_config(config: Mapping[str, object], secret_names: Collection[str] = ()) -> dict[str, str]:
     """The configuration for display. `secret_names` are the settings that the plugin declares as passwords."""
     return {name: _redacted(name, "" if value is None else str(value), secret_names) for name, value in config.items()}
+
+
+def reader_config(config: Mapping[str, object], secret_names: Collection[str]) -> dict[str, str]:
+    """Like `redacted_config`, but also without salts, request bodies, and the paths and queries of HTTP URLs."""
+    return {SALT.sub(HIDDEN, name): origins_only(text) for name, text in redacted_config(config, {*secret_names, *REQUEST_PARTS}).items()}
+
+
+def origins_only(text: str) -> str:
+    return HTTP_URL.sub(lambda url: url[1] + (f"{HIDDEN}@" if url[2] else "") + url[3] + (HIDDEN if url[4] else ""), text)
 
 
 def _redacted(name: str, value: str, secret_names: Collection[str]) -> str:

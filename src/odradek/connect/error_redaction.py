@@ -6,17 +6,23 @@ import re
 from collections.abc import Callable
 from typing import Final, final
 
-from odradek.config.redaction import HIDDEN, redacted_config, redacted_text, secrets_of, without_secrets
+from odradek.config.redaction import (
+    HIDDEN,
+    HTTP_URL,
+    REQUEST_PARTS,
+    SALT,
+    origins_only,
+    reader_config,
+    redacted_text,
+    secrets_of,
+    without_secrets,
+)
 from odradek.config.value_text import SettingType
 from odradek.connect.config_providers import ConfigProviders
 from odradek.connect.core.configs import Config
 from odradek.connect.plugin.catalog import Catalog, ConnectorClass
 from odradek.connect.plugin.settings import definitions_of
 
-# A webhook's URL is its credential, and a request can have one under any name.
-_URL: Final = re.compile(r"(https?://)([^/?#\s]*@)?([^/?#,\s]*/?)((?:(?!,\s*http)\S)*)", re.IGNORECASE)
-_REQUEST_PARTS: Final = ("http.request.params", "http.request.body", "batch.prefix", "batch.suffix")
-_SALT: Final = re.compile(r"(?<=\.with\.salt\.)\S+")
 _HEADER_VALUE: Final = re.compile(r"[^\s:,|]{8,}(?=\s*(?:[,|]|$))")
 # Response fields without secrets. A password such as `postgres` must not be revealed by a gap in a connector's name.
 _IDENTIFIERS: Final = frozenset({"name", "connector", "state", "type", "worker_id", "topics", "topic", "kafka_topic", "level"})
@@ -48,19 +54,19 @@ class ReaderView:
 
     def __init__(self, catalog: Catalog, providers: ConfigProviders, config: Config) -> None:
         self._providers = providers
-        self._names = {*_password_names(catalog.of(config)), *_REQUEST_PARTS}
+        self._names = {*_password_names(catalog.of(config)), *REQUEST_PARTS}
         self._secrets = secrets_of(config, self._names)
         self._secrets += [one for name, text in config.items() if "headers" in name for one in _HEADER_VALUE.findall(text)]
         # A server's error can quote the path without the host.
         self._secrets += [
-            f"/{path}" for text in config.values() for url in _URL.findall(text) for path in {url[3], url[3].partition("?")[0]} if path
+            f"/{path}" for text in config.values() for url in HTTP_URL.findall(text) for path in {url[3], url[3].partition("?")[0]} if path
         ]
 
     def config(self, config: Config) -> dict[str, str]:
-        return {_SALT.sub(HIDDEN, name): _origins_only(text) for name, text in redacted_config(config, self._names).items()}
+        return reader_config(config, self._names)
 
     def text(self, text: str) -> str:
-        return _SALT.sub(HIDDEN, _origins_only(redacted_text(self._providers.hidden(text), self._secrets)))
+        return SALT.sub(HIDDEN, origins_only(redacted_text(self._providers.hidden(text), self._secrets)))
 
     def response(self, data: object, field: str = "") -> object:
         """`field` is the key under which `data` appears. A DLQ record's key and value are the topic's data, and stay unchanged."""
@@ -72,10 +78,6 @@ class ReaderView:
         if isinstance(data, list):
             return [self.response(one, field) for one in data]
         return self.text(data) if isinstance(data, str) and field not in _IDENTIFIERS else data
-
-
-def _origins_only(text: str) -> str:
-    return _URL.sub(lambda url: url[1] + (f"{HIDDEN}@" if url[2] else "") + url[3] + (HIDDEN if url[4] else ""), text)
 
 
 def _password_names(connector: ConnectorClass | None) -> frozenset[str]:

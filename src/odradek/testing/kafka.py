@@ -10,8 +10,10 @@ import time
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from datetime import timedelta
 from itertools import count
+from os import PathLike
+from pathlib import Path
 from types import TracebackType
-from typing import Final, Self, final
+from typing import TYPE_CHECKING, Final, Self, final
 
 from odradek.base.identifiers import random_uuid, uuid_to_text
 from odradek.broker.formatting import FormatRequest, InitialQuorum, format_directories
@@ -26,6 +28,9 @@ from odradek.testing.fillable_disk import FillableDisk
 from odradek.testing.moved_time import MovedClock, TimeShift
 from odradek.testing.node_thread import CLIENT_LISTENER, CONTROLLER_LISTENER, INNER_LISTENER, NodeThread
 from odradek.testing.topics import Group, Topic, create_topic
+
+if TYPE_CHECKING:
+    from odradek.testing.services import Services
 
 HOST: Final = "127.0.0.1"
 NODES_DEFAULT: Final = 3
@@ -124,6 +129,7 @@ class KafkaCluster:
             shift, node_id = TimeShift(), int(properties["node.id"])
             self.nodes[node_id] = Node(properties, shift, self.faults)
         self._is_formatted = False
+        self._services: Services | None = None
 
     def _properties(self, nodes: int, settings: Mapping[str, str]) -> Iterator[dict[str, str]]:
         first = free_node_ports(3 * nodes)
@@ -174,6 +180,7 @@ class KafkaCluster:
         return self.start()
 
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None) -> None:
+        self.stop_services()
         self.stop()
 
     # Test API
@@ -188,6 +195,20 @@ class KafkaCluster:
         name = name or f"topic-{next(self._topic_numbers)}"
         create_topic(self._inner_addresses(), name, partitions, settings or {})
         return self.topic(name)
+
+    def apply(self, folder: str | PathLike[str], variables: Mapping[str, object] | None = None) -> Mapping[str, str]:
+        """Apply a folder as `odradek apply` does. Returns the URLs of the services that it needs: `registry`, `connect` and `sql`."""
+        from odradek.testing.services import Services
+
+        self._services = self._services or Services(",".join(self._inner_addresses()))
+        self._services.apply(Path(folder), {name: given_text(name, value) for name, value in (variables or {}).items()})
+        return dict(self._services.urls)
+
+    def stop_services(self) -> None:
+        """Stop the services that `apply` has started. Leaving the `with` block does this too."""
+        services, self._services = self._services, None
+        if services is not None:
+            services.stop()
 
     def topic(self, name: str) -> Topic:
         """Return a handle for a topic, which must exist by the time it is used."""

@@ -43,7 +43,7 @@ async def topic_kind(admin: AdminClient, topic: str) -> Literal["config", "statu
     """Raises ClientError."""
     described = (await admin.describe_topics([topic])).topics.get(topic)
     partitions = [TopicPartition(topic, index) for index in (described.partitions if described else ())]
-    records = await _first_records(admin, partitions) if partitions else []
+    records = await first_records(admin, partitions) if partitions else []
     # Connect requires its config topic to have one partition.
     if not records:
         return "config" if len(partitions) <= 1 and USUAL_CONFIG_NAME.search(topic) else "empty"
@@ -52,7 +52,7 @@ async def topic_kind(admin: AdminClient, topic: str) -> Literal["config", "statu
     return "status" if all(one.key and one.key.startswith(STATUS_KEYS) for one in records) else "other"
 
 
-async def _first_records(admin: AdminClient, partitions: list[TopicPartition]) -> list[Record]:
+async def first_records(admin: AdminClient, partitions: list[TopicPartition]) -> list[Record]:
     reader = PartitionReader(admin.requester, _TIMEOUT_S)
     try:
         starts, ends = (await admin.offsets_at(partitions, EARLIEST_TIMESTAMP, timeout_s=_TIMEOUT_S)).all(), await reader.ends(partitions)

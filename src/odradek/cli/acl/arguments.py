@@ -50,8 +50,8 @@ def add_who_arguments(parser: argparse.ArgumentParser, *, is_required: bool) -> 
     """Add the principal and host options."""
     names = parser.add_mutually_exclusive_group(required=is_required)
     names.add_argument("--user", dest="principal", type=_user, metavar="NAME", help="the user; '*' means all users")
-    names.add_argument("--principal", type=_principal, metavar="TYPE:NAME", help="a principal of a type other than User")
-    parser.add_argument("--host", type=_host, metavar="ADDRESS", help="only from this IP address")
+    names.add_argument("--principal", type=acl_principal, metavar="TYPE:NAME", help="a principal of a type other than User")
+    parser.add_argument("--host", type=acl_host, metavar="ADDRESS", help="only from this IP address")
 
 
 def add_action_arguments(parser: argparse.ArgumentParser) -> None:
@@ -97,14 +97,14 @@ def _user(text: str) -> str:
     return f"User:{name}"
 
 
-def _principal(text: str) -> str:
+def acl_principal(text: str) -> str:
     kind, _, name = text.partition(":")
     if not kind or not name:
         raise argparse.ArgumentTypeError(f"{text!r} is not TYPE:NAME, such as User:alice")
     return text
 
 
-def _host(text: str) -> str:
+def acl_host(text: str) -> str:
     try:
         return text if text == WILDCARD else host_text(text)
     except Misuse as error:

@@ -32,7 +32,7 @@ def run(options: argparse.Namespace) -> int:
         if not is_wanted(options, "\n".join([*map(sentence, found), "Delete this?"])):
             return not_wanted()
         # Delete by exact match, because the user did not confirm ACLs that were added after the listing.
-        deleted = [one for entry in found for one in await of_authorizer(admin.acls.delete(_exactly(entry)))]
+        deleted = [one for entry in found for one in await of_authorizer(admin.acls.delete(exact_filter(entry)))]
         return entries_report(options.output, deleted, result="deleted", none="no ACL matches")
 
     return change(options, effect)
@@ -42,7 +42,7 @@ def _filters(options: argparse.Namespace) -> list[AclFilter]:
     if options.actions:
         if options.principal is None or options.resource is not None:
             raise CommandFailed("an operation option requires --user and takes the resource as its value", code=ExitCode.WRONG_USAGE)
-        return [_exactly(one) for one in entries_of(options)]
+        return [exact_filter(one) for one in entries_of(options)]
     if options.principal is None and options.resource is None:
         raise CommandFailed("no ACLs selected; specify --user, a topic, or the options of `acl create`", code=ExitCode.WRONG_USAGE)
     permission = Permission.DENY if options.deny else Permission.ANY
@@ -60,7 +60,7 @@ def _filters(options: argparse.Namespace) -> list[AclFilter]:
     ]
 
 
-def _exactly(entry: Acl) -> AclFilter:
+def exact_filter(entry: Acl) -> AclFilter:
     return AclFilter(
         resource=entry.resource,
         name=entry.name,

@@ -2,11 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass, field
-from typing import Literal
+from typing import Final, Literal, TypeVar
 
-from odradek.cli.problems import CommandFailed
+from odradek.cli.problems import CommandFailed, described
+from odradek.client.errors import Refused
+from odradek.schema.parsed_schema import InvalidSchema
+from odradek.serde.errors import RegistryRefused, SubjectError
+
+SHOWN_MAX: Final = 20
+
+T = TypeVar("T")
 
 
 @dataclass(frozen=True)
@@ -18,6 +26,11 @@ class Change:
     details: Sequence[str] = ()
     costs: Sequence[str] = ()
     loses_records: bool = False
+    # A change to the caller's own credentials or permissions runs last.
+    affects_caller: bool = False
+
+    def __str__(self) -> str:
+        return f"{self.action} {self.kind} {self.name}"
 
 
 @dataclass
@@ -25,6 +38,36 @@ class Plan:
     changes: list[Change] = field(default_factory=list)
     problems: list[CommandFailed] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
+    prune: bool = False
 
     def reject(self, what: str, why: str | None = None, help_line: str | None = None) -> None:
         self.problems.append(CommandFailed(what, why=why, help_line=help_line))
+
+    @contextmanager
+    def checking(self, location: str = "cannot plan") -> Iterator[None]:
+        """Record a rejection and continue, so that one run reports all problems. `location` precedes a server's message."""
+        try:
+            yield
+        except CommandFailed as failure:
+            self.problems.append(failure)
+        except (Refused, RegistryRefused, SubjectError, InvalidSchema) as error:
+            self.reject(f"{location}: {error}")
+
+    def raise_problems(self) -> None:
+        if len(self.problems) == 1:
+            raise self.problems[0]
+        if self.problems:
+            listed = "\n".join(described(one.what, one.why, one.help_line) for one in self.problems[:SHOWN_MAX])
+            raise CommandFailed(f"{len(self.problems):,} problems, so nothing was changed\n{listed}", code=self.problems[0].code)
+
+    def pruned(self, kind: str, unlisted: list[T], name_of: Callable[[T], str] = str) -> list[T]:
+        """Which of the resources to delete that are within the folder's prefixes but not in the folder: all of them, or none."""
+        if self.prune or not unlisted:
+            return unlisted
+        more = f" and {len(unlisted) - SHOWN_MAX:,} more" if len(unlisted) > SHOWN_MAX else ""
+        self.notes.append(f"not in the folder, and kept without --prune: {kind} {', '.join(map(name_of, unlisted[:SHOWN_MAX]))}{more}")
+        return []
+
+
+def transition(name: str, old: object, new: object, *, unset: str = "removed") -> str:
+    return f"{name}: {'' if old is None else f'{old} -> '}{unset if new is None else new}"

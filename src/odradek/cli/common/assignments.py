@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import argparse
 from collections.abc import Iterable
+from pathlib import Path
 
 from odradek.cli.problems import CommandFailed, ExitCode
 
@@ -22,3 +24,9 @@ def parse_assignments(assignments: Iterable[str], *, option: str) -> dict[str, s
             )
         parsed[name.strip()] = value.strip()
     return parsed
+
+
+def add_variable_arguments(parser: argparse.ArgumentParser) -> None:
+    """The options that set the variables of a folder for `apply`."""
+    parser.add_argument("--var", action="append", default=[], metavar="NAME=VALUE", help="the value of ${NAME}; can be repeated")
+    parser.add_argument("--var-file", type=Path, action="append", default=[], metavar="FILE", help="a YAML file of such values")

@@ -54,7 +54,7 @@ class ContextServices:
             return None
         from odradek.client.connection.secure_connector import http_login
 
-        return http_login(self._security)
+        return http_login(self.security)
 
     def certificates(self, service: str, urls: str) -> str | None:
         """The CAs of the context and the system as PEM, because a service may have a public certificate. None means the system's."""
@@ -77,13 +77,13 @@ class ContextServices:
         return settings
 
     @cached_property
-    def _security(self) -> Settings:
+    def security(self) -> Settings:
         table = {one.name: one for one in setting.SECURITY_SETTINGS}
         return load_client_settings(table, {name: text for name, text in self._saved.items() if name in table})
 
     @cached_property
     def _certificates(self) -> str:
-        return truststore_certificates(self._security)
+        return truststore_certificates(self.security)
 
     def _default_url(self, service: str) -> str | None:
         if self._saved.get(setting.SECURITY_PROTOCOL.name, "").upper() != "SASL_SSL":

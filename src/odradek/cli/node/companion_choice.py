@@ -152,10 +152,7 @@ def check_companions(options: argparse.Namespace) -> None:
         _check_postgres_port(host, options.postgres_port, [options.port, *(port for kind, port in ports.items() if kind is not REST)])
     taken = (options.port, options.postgres_port, *ports.values())
     for kind, port in ports.items():
-        if kind is CONNECT:
-            registry.require_libraries("--connect", connect_run.EXTRA)
-        else:
-            import_module(kind.options_module).require_libraries(f"--{kind.name}")
+        require_server_libraries(kind, f"--{kind.name}")
         try:
             refuse_ports_in_use([Endpoint(kind.listener, HOST_DEFAULT if kind is REST else host, port)])
             if kind is REST and port and taken.count(port) > 1:
@@ -167,6 +164,13 @@ def check_companions(options: argparse.Namespace) -> None:
             fallback = next((one for one in candidates if not is_port_in_use(host, one)), 0)
             setattr(options, f"{kind.name}_port", fallback)
             log.warning(f"the {kind.title} uses another port; give its clients the address printed below", extra={"reason": failure.what})
+
+
+def require_server_libraries(kind: ServerKind, what: str) -> None:
+    if kind is CONNECT:
+        registry.require_libraries(what, connect_run.EXTRA)
+    else:
+        import_module(kind.options_module).require_libraries(what)
 
 
 def _check_postgres_port(host: str, port: int, taken: list[int]) -> None:

@@ -54,6 +54,7 @@ class ServerPlan:
     kind: ServerKind
     words: list[str]
     client_settings: dict[str, str] = field(repr=False)
+    url: str
 
 
 def plan_servers(options: argparse.Namespace, settings: Settings, logins: SecurityFolder | None, data: Path) -> list[ServerPlan]:
@@ -80,7 +81,7 @@ def plan_servers(options: argparse.Namespace, settings: Settings, logins: Securi
         tls = None if kind is CONNECT and not is_connect_exposed else logins
         takes_passwords = bool(access) or "sasl.mechanism" in login
         host = HOST_DEFAULT if kind is REST or (takes_passwords and tls is None) else options.host or HOST_DEFAULT
-        if port == 0 and ports.keys() & {SQL, CONSOLE, REST}:
+        if port == 0 and (options.apply or ports.keys() & {SQL, CONSOLE, REST}):
             # Other servers need this one's URL before it starts, and the URL must survive a restart.
             port = free_server_port(host, taken)
             taken.add(port)
@@ -103,6 +104,8 @@ def plan_servers(options: argparse.Namespace, settings: Settings, logins: Securi
             client_settings |= _sql_settings(options, logins, login, is_connect_exposed=is_connect_exposed)
         elif kind is CONNECT and has_acls and REGISTRY in urls:
             client_settings |= {"schema.registry.url": urls[REGISTRY], **_registry_as_node("", logins, login)}
+        elif kind is CONNECT and not access and ports.get(REGISTRY):
+            client_settings["schema.registry.url"] = urls[REGISTRY]
         elif kind is CONSOLE:
             words += _console_access(host, is_open=not takes_passwords)
             words += [word for url in options.streams for word in ("--streams", url)]
@@ -112,7 +115,7 @@ def plan_servers(options: argparse.Namespace, settings: Settings, logins: Securi
                 words += ["--registry", urls[REGISTRY]]
                 client_settings |= {"schema.registry.url": urls[REGISTRY], **({} if has_acls else _registry_login("", options, logins))}
         urls[kind] = _url(host, port, tls)
-        plans.append(ServerPlan(kind, words, client_settings))
+        plans.append(ServerPlan(kind, words, client_settings, urls[kind]))
     return plans
 
 

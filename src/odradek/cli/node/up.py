@@ -13,7 +13,7 @@ from pathlib import Path
 
 from odradek.broker.formatting import format_if_empty
 from odradek.broker.ready_report import ReadyReport
-from odradek.cli.common.assignments import parse_assignments
+from odradek.cli.common.assignments import add_variable_arguments, parse_assignments
 from odradek.cli.node.client_listener import HOST_DEFAULT, PORT_DEFAULT
 from odradek.cli.node.cluster_folder import refuse_cluster
 from odradek.cli.node.companion_choice import add_companion_arguments, check_companions, chosen_ports
@@ -56,6 +56,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--config", type=Path, metavar="FILE", help="a Kafka server.properties")
     parser.add_argument("--set", action="append", default=[], metavar="NAME=VALUE", help="a Kafka setting; can be repeated")
     parser.add_argument("--secure", action="store_true", help="require TLS and SASL; prints how clients connect")
+    parser.add_argument("--apply", type=Path, metavar="DIR", help="apply this folder, and run the servers that it needs")
+    add_variable_arguments(parser)
     add_companion_arguments(parser)
     add_metrics_argument(parser)
     add_log_arguments(parser, level_default="WARN")
@@ -67,6 +69,10 @@ def run(options: argparse.Namespace) -> int:
     assignments = parse_assignments(options.set, option="--set")
     if options.nodes > 1 and options.join is not None:
         raise CommandFailed("--nodes starts a new cluster and --join joins an existing one: use only one", code=ExitCode.WRONG_USAGE)
+    if options.apply or options.var or options.var_file:
+        from odradek.cli.node.up_folder import prepare_folder
+
+        prepare_folder(options)
     check_companions(options)
     if options.nodes > 1:
         # This imports the broker before the checks, so that every forked node starts with it loaded.
@@ -99,7 +105,7 @@ def run(options: argparse.Namespace) -> int:
         membership.remember()
     if membership.prepare is not None:
         membership.prepare(settings)
-    if chosen_ports(options):
+    if chosen_ports(options) or options.apply:
         from odradek.cli.node.up_companions import run_with_companions
 
         _warn(notice)

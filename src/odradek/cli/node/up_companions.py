@@ -22,12 +22,14 @@ from odradek.broker.metrics.address import MetricsAddress
 from odradek.broker.ready_report import ReadyReport
 from odradek.broker.supervision import restart_delays_ms
 from odradek.cli.node.cluster_run import ClusterRun, ServingNode
-from odradek.cli.node.companion_choice import REGISTRY
+from odradek.cli.node.companion_choice import CONNECT, REGISTRY, SQL
 from odradek.cli.node.companion_plan import ServerPlan, plan_servers
 from odradek.cli.node.node_process import NodePlan
+from odradek.cli.node.properties import read_properties_file
 from odradek.cli.node.run import log_options, print_line, ready_line, start_logging
 from odradek.cli.node.secured_node import how_clients_connect
 from odradek.cli.node.security_folder import SecurityFolder
+from odradek.cli.node.up_folder import FolderRun
 from odradek.config.broker.listeners import broker_listeners
 from odradek.config.broker.node_settings import NODE_ID
 from odradek.config.broker.own_listener import own_address
@@ -97,7 +99,8 @@ class ServerBeside:
 class Companions:
     """All servers that run alongside the nodes (`cluster_run.Companion`)."""
 
-    def __init__(self, servers: Sequence[ServerBeside]) -> None:
+    def __init__(self, servers: Sequence[ServerBeside], folder: FolderRun | None = None) -> None:
+        self._folder = folder
         self._servers = servers
 
     def start(self, bootstrap: str, line: tuple[str, str]) -> None:
@@ -107,15 +110,19 @@ class Companions:
         for one in self._servers:
             text = one.kind.ready_text
             one.start(bootstrap, (f"{line[0]}   {text}", line[1]) if one.kind == REGISTRY else (text, ""))
+        if self._folder is not None:
+            self._folder.start(bootstrap)
 
     @property
     def deadline_ms(self) -> int | None:
         return min((one.restart_at_ms for one in self._servers if one.restart_at_ms is not None), default=None)
 
     def look_after(self, now_ms: int) -> bool:
-        return all(one.look_after(now_ms) for one in self._servers)
+        return all(one.look_after(now_ms) for one in self._servers) and not (self._folder and self._folder.has_failed)
 
     def stop(self) -> None:
+        if self._folder is not None:
+            self._folder.stop()
         for one in self._servers:
             one.ask_to_stop()
         for one in self._servers:
@@ -128,7 +135,13 @@ def companions_of(options: argparse.Namespace, settings: Settings, logins: Secur
     Raises:
         CommandFailed: the node restricts access, and the servers would not.
     """
-    servers = [ServerBeside(plan) for plan in plan_servers(options, settings, logins, data)]
+    plans = plan_servers(options, settings, logins, data)
+    servers = [ServerBeside(plan) for plan in plans]
+    if options.apply is not None:
+        urls = {plan.kind.name: plan.url for plan in plans if plan.kind in (REGISTRY, CONNECT, SQL)}
+        # The administrator, and not the node, then owns the connectors and queries.
+        login = own_client_settings(settings) if logins is None else read_properties_file(logins.properties).properties
+        return Companions(servers, FolderRun(options, urls, dict(login)))
     return Companions(servers) if servers else None
 
 

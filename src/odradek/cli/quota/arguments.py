@@ -50,6 +50,7 @@ _QUOTAS: Final[Mapping[str, tuple[str, str, Callable[[str], float], str]]] = {
     CONTROLLER_MUTATION_RATE: ("--partitions", "N", _limit, "partitions created and deleted per second"),
     CONNECTION_CREATION_RATE: ("--connections", "N", _limit, "new connections per second from an IP address"),
 }
+QUOTA_TYPES: Final = {quota: of_text for quota, (_, _, of_text, _) in _QUOTAS.items()}
 
 
 def add_whom_arguments(parser: argparse.ArgumentParser) -> None:

@@ -1,0 +1,144 @@
+"""Plans the changes to users, ACLs and quotas."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from functools import partial
+
+from odradek.cli.acl.arguments import of_authorizer
+from odradek.cli.acl.delete import exact_filter
+from odradek.cli.apply.cluster import Cluster
+from odradek.cli.apply.definitions import User
+from odradek.cli.apply.folder import Folder
+from odradek.cli.apply.plan import Change, Plan, transition
+from odradek.cli.problems import CommandFailed
+from odradek.cli.user.arguments import MECHANISM_BY_NAME
+from odradek.client.admin.core.quota_calls import QuotaEntity
+from odradek.security.acl import Acl, AclOperation, Permission, ResourceKind
+from odradek.security.quota_keys import USER
+from odradek.security.quota_sentences import number, subject
+from odradek.security.sentences import sentence
+from odradek.web.kafka_credentials import Credentials, connector_as, rejection
+
+
+def mechanisms_by_user(cluster: Cluster) -> dict[str, list[str]]:
+    users = cluster.run(cluster.admin.users.list())
+    return {user: [name for name, one in MECHANISM_BY_NAME.items() if one in found] for user, found in sorted(users.items())}
+
+
+def plan_users(plan: Plan, cluster: Cluster, folder: Folder) -> None:
+    existing = mechanisms_by_user(cluster)
+    for name, user in folder.users.items():
+        cluster.progress.show(f"planning user {name}")
+        with plan.checking():
+            _plan_user(plan, cluster, name, user, existing.get(name, []))
+    for name in plan.pruned("user", [name for name in existing if name not in folder.users and folder.covers("users", name)]):
+        if name == cluster.user:
+            raise CommandFailed(f"pruning would delete {name}, the user of this command", help_line="add the user to the folder")
+        plan.changes.append(Change("delete", "user", name, partial(_alter_user, cluster, name, "", [], existing[name])))
+
+
+def _plan_user(plan: Plan, cluster: Cluster, name: str, user: User, present: list[str]) -> None:
+    password, details = user.password.value, []
+    written = [one for one in user.mechanisms if one not in present]
+    if written and password is None:
+        raise user.node.error(f"{user.password.source} is missing, and {name} has no {written[0]} password to keep")
+    if present != user.mechanisms:
+        details.append(transition("mechanisms", ", ".join(present) or None, ", ".join(user.mechanisms)))
+    if password is not None and (kept := [one for one in user.mechanisms if one in present]):
+        accepted = {one: False if cluster.options.reset_passwords else _accepts(cluster, Credentials(one, name, password)) for one in kept}
+        if False in accepted.values():
+            # The mechanisms that can be checked come last, so that the next run notices an interruption.
+            written += sorted(kept, key=lambda one: accepted[one] is not None)
+            details.append(f"password: from {user.password.source}")
+        elif True not in accepted.values():
+            plan.notes.append(f"the password of {name} was not compared, because this listener lacks SCRAM; --reset-passwords sets it")
+    if details:
+        run = partial(_alter_user, cluster, name, password or "", written, [one for one in present if one not in user.mechanisms])
+        plan.changes.append(Change("update" if present else "create", "user", name, run, details, affects_caller=name == cluster.user))
+
+
+def _accepts(cluster: Cluster, credentials: Credentials) -> bool | None:
+    """Kafka never returns a password's hash, so only authenticating can compare it. None means that the listener cannot."""
+    if not cluster.options.client_settings.get("security.protocol", "").upper().startswith("SASL"):
+        return None
+    broker = next(iter(cluster.run(cluster.admin.describe_topics([])).brokers.values()))
+    error = cluster.run(rejection(connector_as(credentials, cluster.options.client_settings), broker.address))
+    return None if "does not support" in str(error) else error is None
+
+
+def _alter_user(cluster: Cluster, name: str, password: str, written: list[str], removed: list[str]) -> None:
+    cluster.run(cluster.admin.users.set_password(name, password, mechanism=[MECHANISM_BY_NAME[one] for one in written]))
+    cluster.run(cluster.admin.users.delete_password(name, [MECHANISM_BY_NAME[one] for one in removed]))
+
+
+def plan_acls(plan: Plan, cluster: Cluster, folder: Folder) -> None:
+    """Denials are added first and removed last, so that no step allows what both the old and the new ACLs deny."""
+    try:
+        existing = set(cluster.run(of_authorizer(cluster.admin.acls.list())))
+    except CommandFailed as failure:
+        if not cluster.options.allow_no_authorizer:
+            raise CommandFailed(
+                f"cannot apply ACLs: {failure.what}", help_line=f"add --allow-no-authorizer, or {failure.help_line}"
+            ) from None
+        plan.notes.append(f"THE ACLS ARE NOT APPLIED: {failure.what}")
+        return
+
+    def create(acl: Acl) -> None:
+        cluster.run(cluster.admin.acls.create([acl]))
+
+    def delete(acl: Acl) -> None:
+        cluster.run(cluster.admin.acls.delete(exact_filter(acl)))
+
+    for acl in sorted(folder.acls, key=lambda one: one.permission is Permission.ALLOW):
+        if acl not in existing:
+            plan.changes.append(Change("create", "acl", _acl_name(acl), partial(create, acl)))
+    unlisted = [acl for acl in existing - folder.acls.keys() if _covers_acl(folder, acl)]
+    for acl in plan.pruned("acl", sorted(unlisted, key=lambda one: (one.permission is Permission.DENY, sentence(one))), _acl_name):
+        is_denial = acl.permission is Permission.DENY
+        administers = acl.resource is ResourceKind.CLUSTER and acl.operation in (AclOperation.ALTER, AclOperation.ALL)
+        is_own = administers and not is_denial and acl.principal == f"User:{cluster.user}"
+        costs = ["other ACLs may then allow this"] * is_denial + ["you may lose the permission to run this command"] * is_own
+        plan.changes.append(Change("delete", "acl", _acl_name(acl), partial(delete, acl), (), costs, affects_caller=is_own))
+
+
+def _acl_name(acl: Acl) -> str:
+    return sentence(acl).removesuffix(".")
+
+
+def _covers_acl(folder: Folder, acl: Acl) -> bool:
+    """A prefix with a colon selects principals, and any other selects resources."""
+    resource = "" if acl.resource is ResourceKind.CLUSTER else acl.name
+    return any((acl.principal if ":" in prefix else resource).startswith(prefix) for prefix in folder.prefixes["acls"])
+
+
+def plan_quotas(plan: Plan, cluster: Cluster, folder: Folder) -> None:
+    existing = cluster.run(cluster.admin.quotas.list())
+    for entity, quota in folder.quotas.items():
+        with plan.checking(quota.node.location):
+            _plan_quota(plan, cluster, entity, existing.get(entity, {}), quota.limits)
+    unlisted = [one for one in existing if one not in folder.quotas and folder.covers("quotas", dict(one).get(USER, one[0][1]) or "")]
+    for entity in plan.pruned("quota", sorted(unlisted, key=_quota_name), _quota_name):
+        _plan_quota(plan, cluster, entity, existing[entity], {})
+
+
+def _quota_name(entity: QuotaEntity) -> str:
+    return subject(dict(entity))
+
+
+def _plan_quota(plan: Plan, cluster: Cluster, entity: QuotaEntity, old: Mapping[str, float], new: Mapping[str, float]) -> None:
+    changes = {key: new.get(key) for key in sorted({*old, *new}) if old.get(key) != new.get(key)}
+    if not changes:
+        return
+    alter = partial(cluster.admin.quotas.alter, {entity: changes})
+    cluster.validate(alter(is_dry_run=True))
+    details = [transition(key, number(old[key]) if key in old else None, number(new[key]) if key in new else None) for key in changes]
+    plan.changes.append(
+        Change(
+            "delete" if not new else "update" if old else "create",
+            "quota",
+            _quota_name(entity),
+            lambda: cluster.run(alter()).all(),
+            details,
+        )
+    )

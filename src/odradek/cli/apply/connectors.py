@@ -1,0 +1,127 @@
+"""Plans the changes to connectors. A plan never shows a former value, because nothing records whether it was a secret."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+from functools import partial
+from typing import Any, Final
+
+from odradek.cli.apply.cluster import Cluster
+from odradek.cli.apply.definitions import Connector, Secret, setting_node
+from odradek.cli.apply.folder import Folder
+from odradek.cli.apply.plan import Change, Plan
+from odradek.cli.connect.client import ConnectClient
+from odradek.cli.problems import CommandFailed
+from odradek.config.redaction import HIDDEN, reader_config, redacted_text, secrets_of
+
+_DATA_TOPICS: Final = ("topics", "topic", "kafka.topic")
+_STATE_TOPICS: Final = (
+    "offsets.storage.topic",
+    "errors.deadletterqueue.topic.name",
+    "schema.history.internal.kafka.topic",
+    "signal.kafka.topic",
+)
+
+
+@dataclass
+class ConnectorTopics:
+    """The connectors that name a topic as their input or output, and the topics that connectors create on their own."""
+
+    named: dict[str, list[str]] = field(default_factory=dict)
+    created: set[str] = field(default_factory=set)
+    prefixes: tuple[str, ...] = ()
+
+    def add(self, name: str, config: Mapping[str, object]) -> None:
+        for topic in (one.strip() for key in _DATA_TOPICS if key in config for one in str(config[key]).split(",")):
+            self.named.setdefault(topic, []).append(f"connector {name}")
+        self.created |= {str(config[key]) for key in (*_STATE_TOPICS, "topic.prefix") if key in config}
+        # A JDBC source appends the table to its prefix, and a CDC source a dot first.
+        separator = "" if "connection.url" in config else "."
+        self.prefixes += tuple(f"{config[key]}{separator}" for key in ("topic.prefix", "topic.heartbeat.prefix") if config.get(key))
+
+    def owns(self, topic: str) -> bool:
+        return topic in self.created or topic.startswith(self.prefixes)
+
+
+def connector_configs(worker: ConnectClient) -> dict[str, dict[str, str]]:
+    return {name: one["info"]["config"] for name, one in sorted(worker.ask("GET", "connectors", query="expand=info").items())}
+
+
+def plan_connectors(plan: Plan, cluster: Cluster, folder: Folder) -> ConnectorTopics:
+    """Return the topics of the connectors that remain."""
+    worker, topics = cluster.connect, ConnectorTopics()
+    existing = connector_configs(worker)
+    for name, connector in folder.connectors.items():
+        cluster.progress.show(f"planning connector {name}")
+        topics.add(name, connector.config)
+        with plan.checking():
+            _plan_connector(plan, worker, name, connector, existing.get(name, {}))
+    for name in plan.pruned("connector", [one for one in existing if one not in folder.connectors and folder.covers("connectors", one)]):
+        costs = ["its offsets and any replication slot remain, and a later connector of this name resumes from them"]
+        plan.changes.append(Change("delete", "connector", name, partial(worker.ask, "DELETE", "connectors", name), (), costs))
+        del existing[name]
+    for name, config in existing.items():
+        if name not in folder.connectors:
+            topics.add(name, config)
+        # Only the worker knows where transformations and templates send the records.
+        if plan.prune and (config.get("transforms") or any("${" in config.get(key, "") for key in _DATA_TOPICS)):
+            topics.created.update(worker.ask("GET", "connectors", name, "topics")[name]["topics"])
+    for name, found in worker.ask("GET", "connectors", query="expand=status").items():
+        states = {one["state"] for one in (found["status"]["connector"], *found["status"]["tasks"])} & {"FAILED", "PAUSED", "STOPPED"}
+        if name in folder.connectors and states:
+            plan.notes.append(f"connector {name} is {min(states)}; see `odradek connect status`")
+    return topics
+
+
+def _plan_connector(plan: Plan, worker: ConnectClient, name: str, connector: Connector, old: Mapping[str, str]) -> None:
+    new = {key: _value(connector, key, old) for key in connector.config}
+    if new == old:
+        return
+    if any(HIDDEN in (value or "") for value in old.values()):
+        raise connector.node.error(f"cannot compare connector {name}, because the worker hides its secrets from a read-only user")
+    changed = {key: value for key, value in new.items() if old.get(key) != value and key != "name"}
+    secret_names = {key for key, value in connector.config.items() if isinstance(value, Secret)}
+    with _hiding(secrets_of(new, secret_names), f"{connector.node.location}: "):
+        result = worker.validate(new["connector.class"], new)
+    secret_names |= password_names([one["definition"] for one in result["configs"] if one["definition"]])
+    secrets = secrets_of(new, secret_names)
+    errors = [(one["value"]["name"], text) for one in result["configs"] if one["value"] for text in one["value"]["errors"]]
+    for warning in result.get("warnings", ()):
+        if warning["name"] in changed and "is not a known setting" in warning["message"]:
+            errors.append((warning["name"], warning["message"]))
+        else:
+            plan.notes.append(f"connector {name}: {redacted_text(warning['message'], secrets)}")
+    plan.problems += [setting_node(connector, key).error(f"connector {name}: {redacted_text(text, secrets)}") for key, text in errors]
+
+    def put() -> None:
+        with _hiding(secrets):
+            worker.ask("PUT", "connectors", name, "config", body=new)
+
+    details = [f"{key}: {value}" for key, value in reader_config(changed, secret_names).items()]
+    details += [f"{key}: removed" for key in reader_config({key: "" for key in old if key not in new}, ())]
+    costs = ["its tasks restart from their offsets, so earlier records are not copied again"] if old else []
+    plan.changes.append(Change("update" if old else "create", "connector", name, put, details, costs))
+
+
+def password_names(definitions: list[dict[str, Any]]) -> set[str]:
+    return {one["name"] for one in definitions if one["type"] == "PASSWORD"}
+
+
+def _value(connector: Connector, key: str, old: Mapping[str, str]) -> str:
+    value = connector.config[key]
+    if not isinstance(value, Secret):
+        return value
+    if value.value is None and key not in old:
+        raise setting_node(connector, key).error(f"{value.source} is missing, and the connector has no value to keep")
+    return value.value or old[key]
+
+
+@contextmanager
+def _hiding(secrets: list[str], prefix: str = "") -> Iterator[None]:
+    try:
+        yield
+    except CommandFailed as failure:
+        what, why = (redacted_text(text or "", secrets) for text in (failure.what, failure.why))
+        raise CommandFailed(prefix + what, why=why, help_line=failure.help_line) from None

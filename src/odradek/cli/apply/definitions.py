@@ -1,0 +1,161 @@
+"""The resources that a folder's YAML can define. Each function reads one, and raises CommandFailed if it is invalid."""
+
+from __future__ import annotations
+
+import argparse
+import os
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Final, TypeVar
+
+from odradek.base.secret_sources import SECRET_FILE_BYTES_MAX
+from odradek.cli.acl.arguments import acl_host, acl_principal
+from odradek.cli.apply.document import Node
+from odradek.cli.common.text_file import read_text
+from odradek.cli.quota.arguments import EVERY_OTHER, QUOTA_TYPES
+from odradek.cli.user.arguments import MECHANISM_BY_NAME
+from odradek.client.admin.core.quota_calls import QuotaEntity
+from odradek.security.acl import CLUSTER_NAME, OPERATIONS, WILDCARD, Acl, PatternType, Permission, ResourceKind
+from odradek.security.quota_keys import CLIENT_ID, IP, USER
+
+RESOURCES: Final = {kind.name.lower(): kind for kind in OPERATIONS}
+PATTERNS: Final = {"literal": PatternType.LITERAL, "prefixed": PatternType.PREFIXED}
+PERMISSIONS: Final = {"allow": Permission.ALLOW, "deny": Permission.DENY}
+ENTITIES: Final = {"user": USER, "client_id": CLIENT_ID, "ip": IP}
+_BOOLEANS: Final = {"true": True, "false": False}
+# The ranges of the protocol's fields.
+_PARTITIONS_MAX: Final = 2**31 - 1
+_REPLICAS_MAX: Final = 2**15 - 1
+
+T = TypeVar("T")
+
+
+@dataclass(frozen=True)
+class Secret:
+    """`value` is None if the cluster's current value is kept. `source` names the variable or file."""
+
+    source: str
+    value: str | None = field(repr=False)
+
+
+@dataclass(frozen=True)
+class Topic:
+    node: Node
+    partitions: int
+    replicas: int | None
+    config: dict[str, str]
+
+
+@dataclass(frozen=True)
+class User:
+    node: Node
+    password: Secret
+    mechanisms: list[str]
+
+
+@dataclass(frozen=True)
+class Quota:
+    node: Node
+    entity: QuotaEntity
+    limits: dict[str, float]
+
+
+@dataclass(frozen=True)
+class Connector:
+    node: Node
+    config: dict[str, str | Secret]
+
+
+def setting_node(resource: Topic | Connector, name: str) -> Node:
+    """The line to blame for a setting."""
+    return resource.node.entries()["config"].entries().get(name, resource.node)
+
+
+def read_topic(node: Node) -> Topic:
+    fields = node.fields(("partitions", "replicas", "config"), required=["partitions"])
+    replicas = fields["replicas"].count(_REPLICAS_MAX) if "replicas" in fields else None
+    config = {name: _setting(value) for name, value in fields["config"].entries().items()} if "config" in fields else {}
+    return Topic(node, fields["partitions"].count(_PARTITIONS_MAX), replicas, config)
+
+
+def read_user(name: str, node: Node, folder: Path) -> User:
+    if name.startswith("User:"):
+        raise node.error("a user's name has no type", "remove `User:`")
+    fields = node.fields(("password", "mechanisms"), required=["password"])
+    mechanisms = _choices(fields["mechanisms"], {one: one for one in MECHANISM_BY_NAME}) if "mechanisms" in fields else MECHANISM_BY_NAME
+    return User(node, _secret(fields["password"], folder), sorted(mechanisms))
+
+
+def read_acls(node: Node) -> Iterator[Acl]:
+    fields = node.fields(("principal", *RESOURCES, "operations", "pattern", "permission", "host"), required=("principal", "operations"))
+    keys = [key for key in RESOURCES if key in fields]
+    if len(keys) != 1:
+        raise node.error(f"an ACL needs exactly one of {', '.join(RESOURCES)}")
+    kind = RESOURCES[keys[0]]
+    name = fields["cluster"].choice({"true": CLUSTER_NAME}) if kind is ResourceKind.CLUSTER else fields[keys[0]].name()
+    pattern = PatternType.LITERAL
+    if "pattern" in fields:
+        pattern = fields["pattern"].choice(PATTERNS)
+    elif name != WILDCARD and name.endswith(WILDCARD):
+        name, pattern = name[:-1], PatternType.PREFIXED
+    principal = _parsed(fields["principal"], acl_principal)
+    host = _parsed(fields["host"], acl_host) if "host" in fields else WILDCARD
+    permission = fields["permission"].choice(PERMISSIONS) if "permission" in fields else Permission.ALLOW
+    for operation in _choices(fields["operations"], {operation_name(one.name): one for one in sorted(OPERATIONS[kind])}):
+        yield Acl(resource=kind, name=name, pattern=pattern, principal=principal, host=host, operation=operation, permission=permission)
+
+
+def operation_name(constant: str) -> str:
+    return constant.title().replace("_", "")
+
+
+def read_quota(node: Node) -> Quota:
+    fields = node.fields((*ENTITIES, *QUOTA_TYPES))
+    names = {kind: fields[key].name() for key, kind in ENTITIES.items() if key in fields}
+    limits = {key: _parsed(fields[key], parse) for key, parse in QUOTA_TYPES.items() if key in fields}
+    if not names or not limits:
+        raise node.error(f"a quota needs one of {', '.join(QUOTA_TYPES if names else ENTITIES)}")
+    return Quota(node, tuple((kind, None if name == EVERY_OTHER else name) for kind, name in sorted(names.items())), limits)
+
+
+def read_connector(name: str, node: Node, folder: Path) -> Connector:
+    settings = node.fields(["config"], required=["config"])["config"].entries()
+    config = {key: _secret(one, folder) if isinstance(one.value, dict) else _setting(one) for key, one in settings.items()}
+    if not isinstance(config.get("connector.class"), str):
+        raise node.error("the setting 'connector.class' is missing")
+    if config.setdefault("name", name) != name.strip():
+        raise node.error("the connector's name has spaces around it, or differs from its setting 'name'")
+    return Connector(node, config)
+
+
+def _setting(node: Node) -> str:
+    return ",".join(one.text() for one in node.value) if isinstance(node.value, list) else node.text()
+
+
+def _secret(node: Node, folder: Path) -> Secret:
+    fields = node.fields(("env", "file", "or_keep")) if isinstance(node.value, dict) else {}
+    if ("env" in fields) == ("file" in fields):
+        raise node.error("a secret comes from either the environment or a file", "write {env: NAME} or {file: PATH}")
+    if "env" in fields:
+        source, value = f"the environment variable {fields['env'].name()}", os.environ.get(fields["env"].name())
+    else:
+        path = folder / Path(fields["file"].name()).expanduser()
+        source, value = f"the file {path}", read_text(path, SECRET_FILE_BYTES_MAX, "secret").rstrip("\r\n") if path.exists() else None
+    may_keep = "or_keep" in fields and fields["or_keep"].choice(_BOOLEANS)
+    if not value and not may_keep:
+        raise node.error(f"{source} is missing or empty", "provide it, or add `or_keep: true` to keep the cluster's value")
+    return Secret(source, value or None)
+
+
+def _choices(node: Node, choices: Mapping[str, T]) -> list[T]:
+    if not node.elements():
+        raise node.error("the list is empty", f"choose from {', '.join(choices)}")
+    return list(dict.fromkeys(one.choice(choices) for one in node.elements()))
+
+
+def _parsed(node: Node, parse: Callable[[str], T]) -> T:
+    try:
+        return parse(node.text())
+    except argparse.ArgumentTypeError as error:
+        raise node.error(str(error)) from None

@@ -1,0 +1,196 @@
+"""`odradek export`: writes a cluster's definitions, without secrets, to a folder whose plan is empty."""
+
+from __future__ import annotations
+
+import argparse
+import json
+import re
+from collections.abc import Callable
+from dataclasses import replace
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Final
+
+import yaml
+
+from odradek.base.error_codes import ErrorCode
+from odradek.cli.apply.access import mechanisms_by_user
+from odradek.cli.apply.cluster import Cluster, add_connection_arguments, open_cluster
+from odradek.cli.apply.connectors import connector_configs, password_names
+from odradek.cli.apply.definitions import ENTITIES, operation_name
+from odradek.cli.apply.folder import SCHEMAS
+from odradek.cli.apply.json_schema import folder_schema
+from odradek.cli.apply.planning import topic_of
+from odradek.cli.apply.schemas import call, subject_config
+from odradek.cli.apply.service_topics import has_internal_name, internal_topics
+from odradek.cli.apply.topics import overrides, replica_counts
+from odradek.cli.apply.variables import escaped
+from odradek.cli.output.report import listing
+from odradek.cli.problems import CommandFailed, ExitCode
+from odradek.cli.quota.arguments import EVERY_OTHER
+from odradek.cli.schema.folder import texts_of
+from odradek.cli.sql.serve import require_libraries
+from odradek.client.errors import Refused
+from odradek.config.redaction import reader_config
+from odradek.security.acl import OPERATIONS, WILDCARD, PatternType, Permission, ResourceKind
+from odradek.security.quota_sentences import number
+from odradek.security.sentences import sentence
+from odradek.serde.subjects.versions import LATEST, versions_of
+
+_SCHEMA_FILE: Final = "odradek.schema.json"
+_HEADER: Final = f"# yaml-language-server: $schema={_SCHEMA_FILE}\n"
+
+
+def add_arguments(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("folder", type=Path, metavar="DIR", help="a new or empty folder")
+    add_connection_arguments(parser)
+
+
+def run(options: argparse.Namespace) -> int:
+    folder: Path = options.folder.resolve()
+    if folder.exists() and not (folder.is_dir() and all(one.name.startswith(".") for one in folder.iterdir())):
+        raise CommandFailed(f"{options.folder} is not an empty folder", help_line="export to a new one", code=ExitCode.WRONG_USAGE)
+    with open_cluster(options) as cluster:
+        export = _Export(cluster)
+        export.read()
+    _write(folder, export.files)
+    report = listing(options.output, ("kind", "count"), [{"kind": kind, "count": count} for kind, count in export.counts.items()], none="")
+    report.notes = [f"note: {one}" for one in export.notes]
+    return report.show()
+
+
+def _write(folder: Path, files: dict[str, str]) -> None:
+    """The files appear only when all are written, because pruning with half an export would delete the other half."""
+    folder.mkdir(parents=True, exist_ok=True)
+    with TemporaryDirectory(dir=folder, prefix=".export") as staging:
+        for name, text in files.items():
+            Path(staging, name).parent.mkdir(exist_ok=True)
+            # On some file systems, two names that differ in case are one file.
+            with Path(staging, name).open("x", encoding="utf-8", newline="\n") as file:
+                file.write(text)
+        for path in list(Path(staging).iterdir()):
+            path.rename(folder / path.name)
+
+
+class _Export:
+    def __init__(self, cluster: Cluster) -> None:
+        self.files = {_SCHEMA_FILE: json.dumps(folder_schema(), indent=2) + "\n"}
+        self.counts: dict[str, int] = {}
+        self.notes: list[str] = []
+        self._cluster = cluster
+        self._secret_names: set[str] = set()
+        self._is_sql_topic: Callable[[str], bool] = lambda topic: False
+
+    def read(self) -> None:
+        cluster = self._cluster
+        if cluster.has("sql"):
+            require_libraries("exporting SQL")
+            from odradek.cli.apply.sql import export_sql
+
+            scripts, footprint = export_sql(cluster.sql)
+            self.files |= {name: escaped(text) for name, text in scripts.items()}
+            self.counts["sql"], self._is_sql_topic = len(scripts), footprint.owns
+        self._add("topics", self._topics())
+        for kind, read in (("users", self._users), ("acls", self._acls), ("quotas", self._quotas)):
+            try:
+                self._add(kind, read())
+            except Refused as error:
+                if error.code == ErrorCode.CLUSTER_AUTHORIZATION_FAILED:
+                    self.notes.append(f"the {kind} are missing, because you may not list them")
+                elif error.code != ErrorCode.SECURITY_DISABLED:
+                    raise
+        if cluster.has("registry"):
+            self._add_subjects()
+        if cluster.has("connect"):
+            self._add("connectors", self._connectors())
+
+    def _add(self, kind: str, section: dict[str, object] | list[object]) -> None:
+        self.counts[kind] = len(section)
+        if section or kind == "topics":
+            text = yaml.safe_dump({kind: section}, sort_keys=False, allow_unicode=True, width=1 << 30)
+            self.files[f"{kind}.yaml"] = _HEADER + escaped(text)
+
+    def _topics(self) -> dict[str, object]:
+        cluster = self._cluster
+        topics = {name: one for name, one in sorted(cluster.topics().items()) if not self._is_sql_topic(name)}
+        internal = internal_topics(cluster, topics.values()) & topics.keys()
+        if shown := [name for name in sorted(internal) if not name.startswith("__")]:
+            self.notes.append(f"omitted, because they look like internal topics: {', '.join(shown)}")
+        section: dict[str, object] = {}
+        for name, settings in sorted(cluster.run(cluster.admin.topic_settings(topics.keys() - internal)).all().items()):
+            # The partitions have different numbers of replicas during a reassignment.
+            replicas = counts[0] if len(counts := replica_counts(topics[name])) == 1 else None
+            fields = {"partitions": len(topics[name].partitions), "replicas": replicas, "config": overrides(settings)}
+            section[name] = {key: value for key, value in fields.items() if value}
+        return section
+
+    def _users(self) -> dict[str, object]:
+        users = mechanisms_by_user(self._cluster)
+        return {name: {"password": self._secret(name, "password"), "mechanisms": mechanisms} for name, mechanisms in users.items()}
+
+    def _acls(self) -> list[object]:
+        operations: dict[tuple[tuple[str, object], ...], list[str]] = {}
+        for acl in sorted(self._cluster.run(self._cluster.admin.acls.list()), key=sentence):
+            if acl.operation not in OPERATIONS[acl.resource]:
+                self.notes.append(f"omitted, because it has no effect: {sentence(acl)}")
+                continue
+            fields: dict[str, object] = {
+                "principal": acl.principal,
+                acl.resource.name.lower(): acl.resource is ResourceKind.CLUSTER or acl.name,
+            }
+            fields |= {"pattern": acl.pattern.name.lower()} if acl.pattern is PatternType.PREFIXED or WILDCARD in acl.name[1:] else {}
+            fields |= {"host": acl.host} if acl.host != WILDCARD else {}
+            fields |= {"permission": "deny"} if acl.permission is Permission.DENY else {}
+            operations.setdefault(tuple(fields.items()), []).append(operation_name(acl.operation.name))
+        return [{**dict(fields), "operations": names} for fields, names in operations.items()]
+
+    def _quotas(self) -> list[object]:
+        return [
+            {key: dict(entity)[kind] or EVERY_OTHER for key, kind in ENTITIES.items() if kind in dict(entity)}
+            | {key: number(value) for key, value in sorted(limits.items())}
+            for entity, limits in sorted(self._cluster.run(self._cluster.admin.quotas.list()).items(), key=str)
+        ]
+
+    def _add_subjects(self) -> None:
+        registry = self._cluster.registry
+        subjects = [
+            one for one in call(registry, "GET", "subjects") if not (has_internal_name(topic_of(one)) or self._is_sql_topic(topic_of(one)))
+        ]
+        latest = {subject: versions_of(registry, subject)[-1] for subject in sorted(subjects)}
+        levels: dict[str, object] = {}
+        for subject, version in latest.items():
+            self._cluster.progress.show(f"reading subject {subject}")
+            found = registry.version(subject, version)
+            # Another registry gives the versions other numbers.
+            references = tuple(
+                replace(one, version=LATEST) if latest.get(one.subject) == one.version else one for one in found.schema.references
+            )
+            self.files |= {
+                f"{SCHEMAS}/{name}": text for name, text in texts_of(subject, replace(found.schema, references=references)).items()
+            }
+            config = subject_config(registry, subject)
+            if level := config.pop("compatibilityLevel", None):
+                levels[subject] = {"compatibility": level}
+            if omitted := [*config, *(["rules"] if found.rule_set else [])]:
+                self.notes.append(f"subject {subject} has settings that a folder cannot define: {', '.join(omitted)}")
+        self._add("subjects", levels)
+        self.counts["subjects"] = len(latest)
+
+    def _connectors(self) -> dict[str, object]:
+        worker = self._cluster.connect
+        section: dict[str, object] = {}
+        for name, config in connector_configs(worker).items():
+            shown = reader_config(config, password_names(worker.ask("GET", "connector-plugins", config["connector.class"], "config")))
+            if shown.keys() != config.keys():
+                self.notes.append(f"connector {name} is omitted, because the name of a setting contains a secret salt")
+                continue
+            settings = {key: value if shown[key] == value else self._secret(name, key) for key, value in config.items() if key != "name"}
+            section[name] = {"config": settings}
+        return section
+
+    def _secret(self, owner: str, key: str) -> dict[str, object]:
+        name = re.sub(r"[^A-Z0-9]+|^(?=\d)", "_", f"{owner}_{key}".upper())
+        while name in self._secret_names:
+            name += "_"
+        self._secret_names.add(name)
+        return {"env": name, "or_keep": True}

@@ -1,0 +1,137 @@
+"""Builds the whole plan for a folder, and puts its changes in dependency order."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
+from typing import Final
+
+from odradek.cli.apply.access import plan_acls, plan_quotas, plan_users
+from odradek.cli.apply.cluster import Cluster
+from odradek.cli.apply.connectors import plan_connectors
+from odradek.cli.apply.folder import Folder
+from odradek.cli.apply.plan import Change, Plan
+from odradek.cli.apply.schemas import call, plan_schemas, plan_subject_deletions
+from odradek.cli.apply.service_topics import has_internal_name, internal_topics
+from odradek.cli.apply.topics import plan_topic_deletion, plan_topics
+from odradek.cli.problems import CommandFailed
+from odradek.cli.sql.serve import require_libraries
+from odradek.client.connection.core.cluster import TopicDescription
+from odradek.serde.registered_schema import Schema
+
+# Each kind may depend on the earlier ones, and deletions run in reverse. SQL runs between the two, in its own order.
+_ORDER: Final = ("user", "acl", "quota", "topic", "compatibility", "subject", "connector")
+
+
+@dataclass
+class _Uses:
+    """What the connectors and SQL objects need after the plan: the users of each topic, and tests for the topics that they create."""
+
+    users: dict[str, list[str]] = field(default_factory=dict)
+    owners: list[Callable[[str], bool]] = field(default_factory=list)
+
+    def add(self, users: Mapping[str, list[str]], owns: Callable[[str], bool]) -> None:
+        self.owners.append(owns)
+        for topic, names in users.items():
+            self.users.setdefault(topic, []).extend(names)
+
+    def owns(self, topic: str) -> bool:
+        return any(owns(topic) for owns in self.owners)
+
+
+def make_plan(cluster: Cluster, folder: Folder) -> Plan:
+    """Raises CommandFailed with every problem that it found. Changes nothing."""
+    plan = Plan(prune=cluster.options.prune)
+    _check_folder(plan, folder)
+    existing = cluster.topics()
+    for kind, planner in (("users", plan_users), ("acls", plan_acls), ("quotas", plan_quotas)):
+        if getattr(folder, kind) or folder.prefixes[kind]:
+            with plan.checking(f"cannot plan the {kind}"):
+                planner(plan, cluster, folder)
+    if any(change.kind in ("user", "acl") for change in plan.changes):
+        cluster.require_administrator("change users and ACLs")
+    plan_topics(plan, cluster, folder, existing)
+    schemas = plan_schemas(plan, cluster, folder) if folder.schemas else {}
+    topics = [one for name, one in sorted(existing.items()) if name not in folder.topics and folder.covers("topics", name)]
+    subjects = call(cluster.registry, "GET", "subjects") if folder.prefixes["subjects"] else []
+    subjects = [name for name in sorted(subjects) if name not in folder.schemas and folder.covers("subjects", name)]
+    with plan.checking():
+        uses = _plan_services(plan, cluster, folder, schemas, needs_uses=plan.prune and bool(topics or subjects))
+        if not plan.problems:
+            _prune_topics(plan, cluster, [one for one in topics if not uses.owns(one.name)], uses)
+            _prune_subjects(plan, cluster, folder, subjects, uses)
+    cluster.progress.clear()
+    plan.raise_problems()
+    plan.changes.sort(key=_position)
+    return plan
+
+
+def topic_of(subject: str) -> str:
+    return re.sub(r"-(key|value)$", "", subject)
+
+
+def _check_folder(plan: Plan, folder: Folder) -> None:
+    plan.notes += [f"{file} is ignored, because it is not YAML, SQL or in `schemas`" for file in folder.ignored] + folder.doubts
+    if plan.prune and folder.doubts:
+        raise CommandFailed(
+            "cannot prune, because the folder may be incomplete",
+            why="; ".join(folder.doubts),
+            help_line="restore or remove the file; write {} or [] for a section that is meant to be empty",
+        )
+    if plan.prune and not any(folder.prefixes.values()):
+        raise CommandFailed(
+            "--prune deletes only within the folder's prefixes, and it has none", help_line="add `prefixes: {topics: [shop-]}`"
+        )
+    defined = {kind: getattr(folder, "schemas" if kind == "subjects" else kind) for kind in folder.prefixes}
+    if plan.prune and (unscoped := [kind for kind, found in defined.items() if found and not folder.prefixes[kind]]):
+        plan.notes.append(f"not pruned, because they have no prefixes: {', '.join(unscoped)}")
+
+
+def _plan_services(plan: Plan, cluster: Cluster, folder: Folder, schemas: Mapping[str, Schema], *, needs_uses: bool) -> _Uses:
+    uses = _Uses()
+    if "connect" in folder.services or (needs_uses and cluster.has("connect")):
+        connected = plan_connectors(plan, cluster, folder)
+        uses.add(connected.named, connected.owns)
+    if "sql" in folder.services or (needs_uses and cluster.has("sql")):
+        require_libraries("planning SQL")
+        from odradek.cli.apply.sql import plan_sql
+
+        footprint = plan_sql(
+            plan,
+            cluster.sql,
+            folder.sql,
+            prefixes=folder.prefixes["sql"],
+            prune=plan.prune,
+            topics={name: one.partitions for name, one in folder.topics.items()},
+            schemas=schemas,
+            compacted=[name for name, one in folder.topics.items() if one.config.get("cleanup.policy") == "compact"],
+        )
+        uses.add(footprint.readers, footprint.owns)
+    return uses
+
+
+def _prune_topics(plan: Plan, cluster: Cluster, topics: list[TopicDescription], uses: _Uses) -> None:
+    internal = internal_topics(cluster, topics) if plan.prune and topics else {one.name for one in topics if has_internal_name(one.name)}
+    if plan.prune and (kept := [one.name for one in topics if one.name in internal and not one.name.startswith("_")]):
+        plan.notes.append(f"kept, because they look like internal topics: {', '.join(kept)}")
+    for topic in plan.pruned("topic", [one for one in topics if one.name not in internal], lambda one: one.name):
+        if users := uses.users.get(topic.name):
+            plan.reject(f"cannot prune topic {topic.name}: {', '.join(users)} uses it", help_line="add the topic to the folder")
+        else:
+            with plan.checking(f"cannot prune topic {topic.name}"):
+                plan_topic_deletion(plan, cluster, topic)
+
+
+def _prune_subjects(plan: Plan, cluster: Cluster, folder: Folder, subjects: list[str], uses: _Uses) -> None:
+    """Connectors and SQL register the subjects of their topics themselves."""
+    unowned = [one for one in subjects if not has_internal_name(topic_of(one)) and not uses.owns(topic_of(one))]
+    if plan.prune and (kept := [one for one in unowned if topic_of(one) in uses.users]):
+        plan.notes.append(f"kept, because a connector or SQL uses their topics: {', '.join(kept)}")
+    if pruned := plan.pruned("subject", [one for one in unowned if topic_of(one) not in uses.users]):
+        plan_subject_deletions(plan, cluster.registry, folder, pruned)
+
+
+def _position(change: Change) -> tuple[bool, int]:
+    distance = len(_ORDER) - _ORDER.index(change.kind) if change.kind in _ORDER else 0
+    return change.affects_caller, distance if change.action == "delete" else -distance

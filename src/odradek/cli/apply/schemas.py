@@ -1,0 +1,141 @@
+"""Plans the changes to subjects, on top of the plan of `odradek schema sync`."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import replace
+from functools import partial
+from graphlib import CycleError, TopologicalSorter
+from typing import Any
+
+from odradek.cli.apply.cluster import Cluster
+from odradek.cli.apply.folder import Folder
+from odradek.cli.apply.plan import Change, Plan, transition
+from odradek.cli.problems import CommandFailed
+from odradek.schema.compatibility import CompatibilityLevel, incompatibilities
+from odradek.schema.formats import parse, under_policy
+from odradek.serde.registered_schema import Refusal, Schema
+from odradek.serde.registry_client import RegistryClient, registry_path
+from odradek.serde.subjects.plan import SAME, Step, planned
+from odradek.serde.subjects.rejection import Reason, reasons_of
+from odradek.serde.subjects.versions import LATEST, NOT_FOUND, earlier_schemas, settings_of_subject, versions_of, with_versions
+
+
+def call(registry: RegistryClient, method: str, *path: str, body: object = None) -> Any:
+    response = registry.ask(method, registry_path(*path), body)
+    if isinstance(response, Refusal):
+        raise CommandFailed(f"the registry rejected {method} {registry_path(*path)}: {response}")
+    return response
+
+
+def subject_config(registry: RegistryClient, subject: str) -> dict[str, Any]:
+    """The subject's own settings, without the registry's defaults."""
+    response = registry.ask("GET", registry_path("config", subject))
+    if not isinstance(response, Refusal):
+        return {name: value for name, value in response.items() if value is not None}
+    if response.status != NOT_FOUND:
+        raise CommandFailed(f"cannot read the settings of subject {subject}: {response}")
+    return {}
+
+
+def plan_schemas(plan: Plan, cluster: Cluster, folder: Folder) -> dict[str, Schema]:
+    """Return the schemas that the plan registers."""
+    registry = cluster.registry
+    new_subjects = folder.schemas.keys() - call(registry, "GET", "subjects")
+    coming: dict[str, Schema] = {}
+    for step in planned(registry, {name: (file, _unpinned(one, new_subjects)) for name, (file, one) in folder.schemas.items()}):
+        cluster.progress.show(f"planning subject {step.subject}")
+        with plan.checking(str(step.file)):
+            new_level = _plan_level(plan, registry, step.subject, folder.compatibility.get(step.subject))
+            if step.result != SAME:
+                costs = _check(registry, step, new_level, coming)
+                details = [f"{one.change} {one.path}" for one in step.changes] + [f"uses the new {one}" for one in step.waits_for]
+                register = partial(_register, registry, step)
+                plan.changes.append(
+                    Change("create" if step.subject in new_subjects else "update", "subject", step.subject, register, details, costs)
+                )
+                coming[step.subject] = step.schema
+    return coming
+
+
+def _unpinned(schema: Schema, new_subjects: set[str]) -> Schema:
+    """Version 1 of a new subject is the folder's file, which the registry cannot look up yet."""
+    references = (replace(one, version=LATEST) if one.version == 1 and one.subject in new_subjects else one for one in schema.references)
+    return replace(schema, references=tuple(references))
+
+
+def _register(registry: RegistryClient, step: Step) -> None:
+    registry.register(step.subject, with_versions(registry, step.schema))
+
+
+def _plan_level(plan: Plan, registry: RegistryClient, subject: str, level: str | None) -> str | None:
+    """Return the effective compatibility level if it changes."""
+    config = subject_config(registry, subject)
+    old = config.pop("compatibilityLevel", None)
+    if old == level:
+        return None
+    if level is None and config:
+        raise CommandFailed(f"resetting the level of {subject} would also remove {', '.join(config)}", help_line="set it under `subjects`")
+    run = partial(call, registry, "PUT" if level else "DELETE", "config", subject, body={"compatibility": level} if level else None)
+    plan.changes.append(Change("update", "compatibility", subject, run, [transition("level", old, level, unset="the registry's default")]))
+    return level or str(call(registry, "GET", "config")["compatibilityLevel"])
+
+
+def _check(registry: RegistryClient, step: Step, new_level: str | None, coming: Mapping[str, Schema]) -> list[str]:
+    """Return the incompatibilities that the level allows. The registry's own check knows neither a new level nor new references."""
+    _reject(step, [one for one in step.reasons if new_level is None or one.version is None])
+    level, policy = settings_of_subject(registry, step.subject)
+    new = under_policy(parse(step.schema.schema_type, step.schema.text, _referenced(registry, step.schema, coming), is_new=True), policy)
+    earlier = earlier_schemas(registry, step.subject, policy)
+
+    def reasons(under: str) -> list[Reason]:
+        return [reason for one in incompatibilities(new, earlier, CompatibilityLevel(under)) for reason in reasons_of(one)]
+
+    if new_level is not None or step.waits_for:
+        _reject(step, reasons(new_level or level))
+    return [str(one) for one in reasons("FULL")]
+
+
+def _reject(step: Step, reasons: list[Reason]) -> None:
+    if reasons:
+        raise CommandFailed(f"{step.file}: subject {step.subject} would reject the schema", why="; ".join(map(str, reasons)))
+
+
+def _referenced(
+    registry: RegistryClient, schema: Schema, coming: Mapping[str, Schema], texts: dict[str, str] | None = None
+) -> dict[str, str]:
+    """The texts of all references after the plan, dependencies first."""
+    texts = {} if texts is None else texts
+    for one in (one for one in schema.references if one.name not in texts):
+        if one.version == LATEST and one.subject in coming:
+            _referenced(registry, coming[one.subject], coming, texts)
+            texts[one.name] = coming[one.subject].text
+        else:
+            registered = registry.referenced(with_versions(registry, replace(schema, references=(one,))))
+            texts |= {name: found.text for name, found in registered.items()}
+    return texts
+
+
+def plan_subject_deletions(plan: Plan, registry: RegistryClient, folder: Folder, subjects: list[str]) -> None:
+    """Soft deletion keeps the schema ids, so existing records stay readable."""
+    users = {subject: _referring_subjects(registry, subject) - {subject} for subject in subjects}
+    for name, (_, schema) in folder.schemas.items():
+        for reference in schema.references:
+            users.get(reference.subject, set()).add(name)
+    for subject, names in users.items():
+        if remaining := [name for name in sorted(names) if name not in users]:
+            raise CommandFailed(f"cannot prune subject {subject}: {', '.join(remaining)} refers to it", help_line="add it to the folder")
+    try:
+        for subject in TopologicalSorter(users).static_order():
+            plan.changes.append(Change("delete", "subject", subject, partial(call, registry, "DELETE", "subjects", subject)))
+    except CycleError as error:
+        raise CommandFailed(f"cannot prune subjects whose versions refer to each other: {', '.join(error.args[1])}") from error
+
+
+def _referring_subjects(registry: RegistryClient, subject: str) -> set[str]:
+    return {
+        found["subject"]
+        for version in versions_of(registry, subject)
+        for schema_id in call(registry, "GET", "subjects", subject, "versions", str(version), "referencedby")
+        for found in call(registry, "GET", "schemas", "ids", str(schema_id), "versions")
+    }

@@ -1,0 +1,85 @@
+"""Works out which existing records a change to a topic's settings would remove."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Iterator, Mapping
+from typing import Final
+
+from odradek.base.identifiers import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP, TopicPartition
+from odradek.cli.apply.cluster import Cluster
+from odradek.cli.output.recovery_line import bytes_text
+from odradek.client.admin.admin_client import wall_clock_ms
+from odradek.client.admin.core.offset_calls import UNKNOWN_OFFSET
+from odradek.client.connection.core.cluster import TopicDescription
+from odradek.client.errors import Refused
+from odradek.protocol.messages.create_topics import CreatableTopic, CreateTopicsRequest, CreateTopicsResponse
+
+_COMPACTION_DELAYS: Final = ("min.compaction.lag.ms", "delete.retention.ms")
+_REMOTE: Final = "remote.storage.enable"
+_CLEANUP_SETTINGS: Final = ("cleanup.policy", "retention.ms", "retention.bytes", _REMOTE, *_COMPACTION_DELAYS)
+
+
+def record_count(cluster: Cluster, topic: TopicDescription, before_ms: int | None = None) -> int:
+    """An upper bound, because compaction and transactions leave gaps in the offsets."""
+    partitions = [TopicPartition(topic.name, index) for index in topic.partitions]
+
+    def offsets(timestamp_ms: int) -> dict[TopicPartition, int]:
+        return cluster.run(cluster.admin.offsets_at(partitions, timestamp_ms, timeout_s=cluster.timeout_s)).all()
+
+    starts, ends = offsets(EARLIEST_TIMESTAMP), offsets(LATEST_TIMESTAMP)
+    if before_ms is not None:
+        ends |= {partition: offset for partition, offset in offsets(max(before_ms, 0)).items() if offset != UNKNOWN_OFFSET}
+    return sum(max(ends[one] - starts[one], 0) for one in partitions)
+
+
+def setting_losses(cluster: Cluster, topic: TopicDescription, old: Mapping[str, str], changes: Mapping[str, str | None]) -> Iterator[str]:
+    """`old` has the effective settings. None in `changes` restores the cluster's default."""
+    changes = {name: value for name, value in changes.items() if name in _CLEANUP_SETTINGS}
+    if not changes or not (count := record_count(cluster, topic)):
+        return
+    defaults = _defaults(cluster, topic.name) if None in changes.values() else {}
+    if unknown := [name for name, value in changes.items() if value is None and name not in defaults]:
+        yield f"may delete up to {count:,} records, because the cluster's default of {', '.join(unknown)} cannot be read"
+        return
+    new = {**old, **{name: defaults[name] if value is None else value for name, value in changes.items()}}
+    retention_ms, retention_bytes = _limit(new, "retention.ms"), _limit(new, "retention.bytes")
+    if retention_ms < _limit(old, "retention.ms") and (expired := record_count(cluster, topic, wall_clock_ms() - int(retention_ms))):
+        yield f"deletes up to {expired:,} of {count:,} records, which are older than the new retention"
+    if retention_bytes < _limit(old, "retention.bytes"):
+        sizes = None if _is_tiered(old) else _partition_sizes(cluster, topic)
+        if sizes is None:
+            yield f"may delete up to {count:,} records, because the topic's size is not known"
+        elif excess := sum(max(size - int(retention_bytes), 0) for size in sizes):
+            yield f"deletes up to {bytes_text(excess)} of the oldest records"
+    compacts_sooner = any(int(new[name]) < int(old[name]) for name in _COMPACTION_DELAYS if name in changes)
+    if "compact" in new["cleanup.policy"] and (compacts_sooner or "compact" not in old["cleanup.policy"]):
+        yield f"compaction deletes the earlier records of each key, among {count:,} records"
+    if _is_tiered(old) and not _is_tiered(new):
+        yield "deletes the records that are only in remote storage"
+
+
+def _limit(settings: Mapping[str, str], name: str) -> float:
+    return int(settings[name]) if "delete" in settings["cleanup.policy"] and int(settings[name]) >= 0 else math.inf
+
+
+def _is_tiered(settings: Mapping[str, str]) -> bool:
+    return settings.get(_REMOTE, "").strip().lower() == "true"
+
+
+def _defaults(cluster: Cluster, topic: str) -> dict[str, str]:
+    """Validating a new topic returns its settings, and needs only the ACLs of the team's prefix. Empty if that is denied."""
+    probe = CreatableTopic(name=f"{topic[:200]}-apply-defaults", num_partitions=1, replication_factor=-1)
+    (found,) = cluster.request(CreateTopicsRequest(topics=[probe], validate_only=True), CreateTopicsResponse).topics
+    return {one.name: one.value for one in found.configs or () if one.value is not None}
+
+
+def _partition_sizes(cluster: Cluster, topic: TopicDescription) -> list[int] | None:
+    sizes: dict[TopicPartition, int] = {}
+    for leader_id in {one.leader_id for one in topic.partitions.values()}:
+        led = [TopicPartition(topic.name, index) for index, one in topic.partitions.items() if one.leader_id == leader_id]
+        try:
+            sizes |= cluster.run(cluster.admin.replica_sizes(leader_id, led, timeout_s=cluster.timeout_s))
+        except Refused:
+            return None
+    return list(sizes.values()) if len(sizes) == len(topic.partitions) else None

@@ -1,0 +1,154 @@
+"""Plans the changes to topics. The controller validates each one in a dry run."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Mapping
+from functools import cache, partial
+from typing import Final
+
+from odradek.base.errors import SettingError
+from odradek.cli.apply.cluster import Cluster
+from odradek.cli.apply.definitions import Topic, setting_node
+from odradek.cli.apply.folder import Folder
+from odradek.cli.apply.plan import Change, Plan, transition
+from odradek.cli.apply.topic_costs import record_count, setting_losses
+from odradek.cli.cluster.replica_moves import as_command_failure, cost_text, executed
+from odradek.cli.common.partition_arguments import refuse_undescribed
+from odradek.cli.parser import did_you_mean
+from odradek.cli.problems import CommandFailed
+from odradek.cli.topic.stateful_readers import growth_warnings
+from odradek.client.admin.core.topic_calls import DEFAULT, NewTopic, TopicSetting
+from odradek.client.connection.core.cluster import TopicDescription
+from odradek.client.errors import Refused
+from odradek.config.topic.table import TOPIC_SETTINGS
+from odradek.reassignment.operations import ChangeReplicationFactor
+from odradek.security.acl import AclOperation
+
+# A running reassignment sets and removes these.
+_THROTTLES: Final = ("leader.replication.throttled.replicas", "follower.replication.throttled.replicas")
+
+
+def overrides(settings: Mapping[str, TopicSetting]) -> dict[str, str]:
+    return {name: one.value or "" for name, one in sorted(settings.items()) if one.is_own and name not in _THROTTLES}
+
+
+def replica_counts(topic: TopicDescription) -> list[int]:
+    return sorted({len(one.replica_ids) for one in topic.partitions.values()})
+
+
+def plan_topics(plan: Plan, cluster: Cluster, folder: Folder, existing: Mapping[str, TopicDescription]) -> None:
+    settings = cluster.run(cluster.admin.topic_settings([name for name in folder.topics if name in existing]))
+    name_by_metric: dict[str, str] = {}
+    moved: dict[int, list[TopicDescription]] = {}
+    for name, topic in folder.topics.items():
+        cluster.progress.show(f"planning topic {name}")
+        with plan.checking():
+            if name in settings.refused:
+                raise topic.node.error(f"cannot read the settings of topic {name}: {settings.refused[name]}")
+            if name not in existing and (twin := name_by_metric.setdefault(name.replace(".", "_"), name)) != name:
+                raise topic.node.error(f"Kafka does not allow both {twin} and {name}, which differ only in . and _")
+            try:
+                if name not in existing:
+                    _plan_creation(plan, cluster, name, topic)
+                    continue
+                refuse_undescribed(name, existing[name].error_code)
+                _plan_settings(plan, cluster, existing[name], topic, settings.done[name])
+                _plan_partitions(plan, cluster, existing[name], topic)
+            except Refused as error:
+                raise _rejection(name, topic, error) from error
+            if topic.replicas is not None and replica_counts(existing[name]) != [topic.replicas]:
+                moved.setdefault(topic.replicas, []).append(existing[name])
+    for replicas, topics in moved.items():
+        with plan.checking(), as_command_failure():
+            _plan_replicas(plan, cluster, folder, topics, replicas)
+
+
+def _rejection(name: str, topic: Topic, error: Refused) -> CommandFailed:
+    setting = max((one for one in topic.config if one in str(error)), key=len, default=None)
+    if setting is None:
+        return topic.node.error(f"topic {name}: {error}")
+    hint = "" if setting in TOPIC_SETTINGS else did_you_mean(setting, TOPIC_SETTINGS)
+    return setting_node(topic, setting).error(f"topic {name}: {error}{hint}")
+
+
+def _plan_creation(plan: Plan, cluster: Cluster, name: str, topic: Topic) -> None:
+    create = partial(cluster.admin.create_topics, {name: NewTopic(topic.partitions, topic.replicas or DEFAULT, topic.config)})
+    created = cluster.validate(create(is_dry_run=True))
+    replicas = topic.replicas or (created and created.replication_factor) or "the cluster's default"
+    details = [f"{key}: {value}" for key, value in {"partitions": topic.partitions, "replicas": replicas, **topic.config}.items()]
+    plan.changes.append(Change("create", "topic", name, lambda: cluster.run(create()).all(), details))
+
+
+def _plan_settings(plan: Plan, cluster: Cluster, found: TopicDescription, topic: Topic, settings: Mapping[str, TopicSetting]) -> None:
+    effective = {name: one.value or "" for name, one in settings.items()}
+    own = {name: _parsed(name, effective[name]) for name, one in settings.items() if one.is_own}
+    changes: dict[str, str | None] = {name: value for name, value in topic.config.items() if own.get(name) != _parsed(name, value)}
+    changes |= {name: None for name in overrides(settings) if name not in topic.config}
+    if not changes:
+        return
+    alter = partial(cluster.admin.alter_topic_settings, [found.name], changes)
+    cluster.validate(alter(is_dry_run=True))
+    details = [transition(name, effective.get(name), value, unset="the cluster's default") for name, value in changes.items()]
+    losses = list(setting_losses(cluster, found, effective, changes))
+    plan.changes.append(Change("update", "topic", found.name, lambda: cluster.run(alter()).all(), details, losses, bool(losses)))
+
+
+def _parsed(name: str, text: str) -> object:
+    """Brokers return a value in its canonical form, such as `0.5` for `.50`."""
+    try:
+        return TOPIC_SETTINGS[name].parse(text)
+    except (KeyError, SettingError):
+        return text.strip()
+
+
+def _plan_partitions(plan: Plan, cluster: Cluster, found: TopicDescription, topic: Topic) -> None:
+    name, old, new = found.name, len(found.partitions), topic.partitions
+    if new < old:
+        raise topic.node.error(
+            f"topic {name} has {old} partitions, and cannot shrink to {new}", "`odradek topic copy` fills a smaller topic"
+        )
+    if new == old:
+        return
+    grow = partial(cluster.admin.add_partitions, {name: new})
+    cluster.validate(grow(is_dry_run=True))
+    costs = [f"about {1 - math.gcd(old, new) / new:.0%} of keys move to another partition, and their earlier records stay behind"]
+    if record_count(cluster, found):
+        costs += [one.removeprefix("warning: ") for one in cluster.run(growth_warnings(cluster.admin, name))]
+    plan.changes.append(Change("update", "topic", name, lambda: cluster.run(grow()).all(), [transition("partitions", old, new)], costs))
+
+
+def _plan_replicas(plan: Plan, cluster: Cluster, folder: Folder, topics: list[TopicDescription], replicas: int) -> None:
+    """One reassignment moves all these topics, because planning it reads the whole cluster."""
+    partitions = {one.name: folder.topics[one.name].partitions for one in topics}
+    cluster.require_administrator("change a replication factor")
+    moves = cluster.run(ChangeReplicationFactor(partitions, replicas).plan(cluster.admin))
+    for partition, reason in moves.blocked.items():
+        plan.reject(f"cannot move {partition}: {reason}")
+
+    @cache
+    def move() -> None:
+        operation = ChangeReplicationFactor(partitions, replicas, partitions)
+        outcome = cluster.run(executed(cluster.admin, cluster.options, operation, cluster.run(operation.plan(cluster.admin))))
+        if error := outcome.error or next(iter(outcome.failed.values()), None):
+            raise error
+
+    costs = [f"all moves to {replicas} replicas have {cost_text(moves, cluster.options.throttle)}"]
+    plan.notes += moves.warnings
+    for topic in topics:
+        old = ", ".join(map(str, replica_counts(topic)))
+        plan.changes.append(Change("update", "topic", topic.name, move, [transition("replicas", old, replicas)], costs))
+
+
+def plan_topic_deletion(plan: Plan, cluster: Cluster, topic: TopicDescription) -> None:
+    name = topic.name
+    refuse_undescribed(name, topic.error_code)
+    cluster.require_on_topic(AclOperation.DELETE, name)
+    count = record_count(cluster, topic)
+
+    def delete() -> None:
+        if not cluster.options.allow_data_loss and record_count(cluster, topic):
+            raise CommandFailed("it has received records since the plan")
+        cluster.run(cluster.admin.delete_topics([name])).all()
+
+    plan.changes.append(Change("delete", "topic", name, delete, (), [f"deletes up to {count:,} records"] if count else (), count > 0))

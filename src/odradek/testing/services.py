@@ -1,0 +1,54 @@
+"""The registry, Connect worker and SQL server that an applied folder needs. They run in child processes, as under `odradek up`."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from tempfile import TemporaryDirectory
+
+from odradek.base.errors import Misuse
+from odradek.cli.apply.folder import read_folder
+from odradek.cli.apply.startup import apply_when_ready
+from odradek.cli.node.client_listener import HOST_DEFAULT
+from odradek.cli.node.companion_choice import CONNECT, KINDS, REGISTRY, SQL, ServerKind, require_server_libraries
+from odradek.cli.node.companion_plan import ServerPlan
+from odradek.cli.node.free_ports import free_server_port
+from odradek.cli.node.up_companions import Companions, ServerBeside
+from odradek.cli.problems import CommandFailed, described
+
+
+class Services:
+    def __init__(self, bootstrap: str) -> None:
+        self.urls: dict[str, str] = {}
+        self._bootstrap = bootstrap
+        self._ports: list[int] = []
+        self._servers: list[ServerBeside] = []
+        self._state = TemporaryDirectory(prefix="odradek-sql-")
+
+    def apply(self, folder: Path, variables: Mapping[str, str]) -> None:
+        arguments = [*(f"--var={name}={value}" for name, value in variables.items()), "--", str(folder)]
+        try:
+            needed = read_folder(folder, variables).services_to_start
+            for kind in (one for one in KINDS if one.name in needed and one.name not in self.urls):
+                self._start(kind)
+            # The test may have a running event loop.
+            with ThreadPoolExecutor(1) as thread:
+                thread.submit(apply_when_ready, arguments, self._bootstrap, self.urls, {}).result()
+        except CommandFailed as failure:
+            raise Misuse(described(failure.what, failure.why, failure.help_line)) from None
+
+    def _start(self, kind: ServerKind) -> None:
+        require_server_libraries(kind, "the folder")
+        self._ports.append(port := free_server_port(HOST_DEFAULT, self._ports))
+        words = ["--host", HOST_DEFAULT, "--port", str(port), "--log-level", "WARN"]
+        if kind is SQL:
+            words += ["--state-dir", self._state.name, *(f"--{name}={url}" for name, url in self.urls.items())]
+        settings = {"schema.registry.url": self.urls[REGISTRY.name]} if kind is CONNECT else {}
+        self.urls[kind.name] = f"http://{HOST_DEFAULT}:{port}"
+        self._servers.append(ServerBeside(ServerPlan(kind, words, settings, self.urls[kind.name])))
+        self._servers[-1].start(self._bootstrap, (kind.ready_text, ""))
+
+    def stop(self) -> None:
+        Companions(self._servers).stop()
+        self._state.cleanup()

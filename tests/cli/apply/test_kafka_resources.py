@@ -1,0 +1,151 @@
+"""`odradek apply` for topics, users, ACLs and quotas, on Odradek and on Apache Kafka."""
+
+import sys
+import time
+from itertools import count
+from types import SimpleNamespace
+
+import pytest
+
+from odradek.client import ResourceKind
+from tests.access.cluster import BROKERS, acl
+from tests.cli.apply.harness import running_platform, write
+
+HOUR_MS = 3_600_000
+NUMBERS = count()
+
+
+@pytest.fixture(scope="module", params=BROKERS)
+def platform(request, tmp_path_factory):
+    with running_platform(tmp_path_factory.mktemp(request.param), request.param, services=()) as started:
+        yield started
+
+
+@pytest.fixture
+def team():
+    return f"team{next(NUMBERS)}"
+
+
+@pytest.fixture
+def topics(tmp_path, team):
+    """Writes a folder with the team's topics and their settings."""
+
+    def folder(partitions=1, **configs):
+        section = {f"{team}-{name}": {"partitions": partitions, "config": config} for name, config in configs.items()}
+        return write(tmp_path, {"topics.yaml": {"topics": section}, "prefixes.yaml": {"prefixes": {"topics": [f"{team}-"]}}})
+
+    return folder
+
+
+def test_check_reports_drift_and_changes_nothing(platform, topics, team):
+    folder = topics(a={"min.cleanable.dirty.ratio": ".50", "cleanup.policy": "compact, delete", "preallocate": "FALSE"})
+    (row,) = platform.apply(folder, "--check", "-o", "json", code=1).rows
+    assert (row["action"], row["kind"], row["name"]) == ("create", "topic", f"{team}-a")
+    assert "add --yes" in platform.run("apply", folder).err
+    assert not platform.topics(f"{team}-")
+    platform.apply(folder)
+    assert platform.apply(folder, "--check").out == "no changes\n"
+
+
+def test_one_rejected_setting_prevents_every_change(platform, topics, team):
+    result = platform.apply(topics(a={}, b={"retension.ms": 1}), code=2)
+    assert "topics.yaml:7" in result.err
+    assert "did you mean retention.ms?" in result.err
+    assert not platform.topics(f"{team}-")
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "loss"),
+    [
+        ({"retention.ms": -1}, {"retention.ms": 24 * HOUR_MS}, "deletes up to 5 of 9 records"),
+        ({"retention.ms": -1}, {}, "deletes up to 2 of 9 records"),
+        ({"cleanup.policy": "compact"}, {}, "deletes up to 2 of 9 records"),
+        ({"retention.ms": -1}, {"retention.ms": -1, "cleanup.policy": "compact"}, "compaction deletes"),
+        ({"retention.ms": -1}, {"retention.ms": -1, "retention.bytes": 10}, "of the oldest records"),
+        ({"retention.ms": -1}, {"retention.ms": 1000 * HOUR_MS, "retention.bytes": 1 << 20}, None),
+    ],
+)
+def test_losing_records_needs_its_flag(platform, topics, team, old, new, loss):
+    platform.apply(topics(a=old))
+    for records, age_hours in ((2, 500), (3, 50), (4, 0)):
+        platform.produce(f"{team}-a", records, timestamp=int(time.time() * 1000) - age_hours * HOUR_MS)
+    result = platform.apply(topics(a=new, b={}), code=1 if loss else 0)
+    assert (f"{team}-b" in platform.topics(team)) == (loss is None)
+    if loss:
+        assert loss in result.out
+        platform.apply(topics(a=new), "--allow-data-loss")
+
+
+def test_partitions_grow_with_their_cost_and_never_shrink(platform, topics):
+    platform.apply(topics(4, a={}))
+    moved = sum(key % 4 != key % 6 for key in range(1200)) / 1200
+    assert f"about {moved:.0%} of keys move" in platform.apply(topics(6, a={})).out
+    assert "cannot shrink" in platform.apply(topics(4, a={}), code=2).err
+
+
+def test_pruning_spares_other_prefixes_and_internal_topics(platform, topics, team, tmp_path_factory):
+    compact = {"cleanup.policy": "compact"}
+    kept = {"a": {}, "app-counts-changelog": compact, "worker-offsets": compact, "positions": compact, "types": compact}
+    platform.apply(topics(**kept, old=compact))
+    platform.apply(write(tmp_path_factory.mktemp("other"), {"a.yaml": {"topics": {f"{team}x": {"partitions": 1}}}}))
+    platform.produce(f"{team}-positions", 1, key='["files",{"filename":"a"}]')
+    platform.produce(f"{team}-types", 1, key='{"keytype":"NOOP","magic":0}')
+    platform.produce(f"{team}-old", 3)
+    folder = topics(a={})
+    assert "kept without --prune" in platform.apply(folder).err
+    assert "DATA LOSS: deletes up to 3 records" in platform.apply(folder, "--prune", code=1).out
+    platform.apply(folder, "--prune", "--allow-data-loss")
+    assert set(platform.topics(f"{team}-")) == {f"{team}-{name}" for name in kept}
+    assert platform.topics(f"{team}x")
+
+
+@pytest.mark.parametrize(
+    "files", [{"b.yaml": ""}, {"b.yaml": "topics:"}, {"b.yaml.txt": "x"}, {"b.yaml": "\0"}, {"topics.yaml": "topics: {}"}]
+)
+def test_incomplete_folder_never_prunes(platform, topics, team, files):
+    platform.apply(topics(a={}, b={}))
+    platform.apply(write(topics(a={}), files), "--prune", "--allow-data-loss", code=1)
+    assert len(platform.topics(f"{team}-")) == 2
+
+
+def test_missing_permission_prevents_every_change(platform, topics, team):
+    allowed = [acl(team, one, f"{team}-*") for one in ("CREATE", "DESCRIBE", "DESCRIBE_CONFIGS")]
+    platform.cluster.add_user(team, *allowed)
+    platform.apply(topics(a={}), user=team)
+    assert "retention.ms" in platform.apply(topics(a={"retention.ms": 1}), "--check", user=team, code=1).out
+    assert "may not delete" in platform.apply(topics(b={}), "--prune", user=team, code=1).err
+    folder = write(topics(b={}), {"acls.yaml": {"acls": [{"principal": "User:x", "topic": team, "operations": "Read"}]}})
+    assert "cannot plan the acls" in platform.apply(folder, user=team, code=1).err
+    platform.cluster.set_acls(team, *allowed, acl(team, "DESCRIBE", "kafka-cluster", ResourceKind.CLUSTER))
+    assert "may not change users and ACLs" in platform.apply(folder, user=team, code=1).err
+    assert set(platform.topics(f"{team}-")) == {f"{team}-a"}
+
+
+def test_plan_is_checked_again_after_the_prompt(platform, topics, team, monkeypatch):
+    def confirm_after_a_write():
+        platform.produce(f"{team}-b", 1)
+        return "y\n"
+
+    monkeypatch.setattr(sys, "stdin", SimpleNamespace(isatty=lambda: True, readline=lambda: "y\n"))
+    assert platform.run("apply", topics(a={}, b={})).code == 0
+    sys.stdin.readline = lambda: "\n"
+    assert platform.run("apply", topics(a={}), "--prune").code == 1
+    sys.stdin.readline = confirm_after_a_write
+    assert "has changed since the plan" in platform.run("apply", topics(a={}), "--prune").err
+    assert len(platform.topics(f"{team}-")) == 2
+
+
+def test_changed_password_is_drift_and_stays_hidden(platform, team, tmp_path, monkeypatch):
+    write(tmp_path, {"users.yaml": {"users": {team: {"password": {"env": "PASSWORD"}}}}})
+    for password, sign in (("first-secret", "+"), ("second-secret", "~")):
+        monkeypatch.setenv("PASSWORD", password)
+        result = platform.apply(tmp_path)
+        assert result.out.startswith(f"{sign} user {team}")
+        assert "-secret" not in result.out + result.err
+        platform.apply(tmp_path, "--check")
+
+
+def test_caller_cannot_prune_itself(platform, topics, team):
+    platform.cluster.add_user(f"{team}-ci", acl(f"{team}-ci", "ALL", "kafka-cluster", ResourceKind.CLUSTER))
+    folder = write(topics(a={}), {"users.yaml": {"prefixes": {"users": [f"{team}-"]}}})
+    assert "the user of this command" in platform.apply(folder, "--prune", user=f"{team}-ci", code=1).err

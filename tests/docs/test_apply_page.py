@@ -1,0 +1,32 @@
+"""The examples of docs/apply.md."""
+
+import re
+from pathlib import Path
+
+import jsonschema
+import yaml
+
+from odradek.cli.apply.folder import read_folder
+from odradek.cli.apply.json_schema import folder_schema
+from tests.cli.apply.harness import command, write
+
+PAGE = (Path(__file__).parents[2] / "docs/apply.md").read_text(encoding="utf-8")
+
+
+def blocks(language):
+    return re.findall(rf"^```{language}\n(.*?)^```", PAGE, re.MULTILINE | re.DOTALL)
+
+
+def test_first_folder_prints_what_the_page_shows(kafka, tmp_path, monkeypatch):
+    monkeypatch.chdir(write(tmp_path, {"platform/topics.yaml": blocks("yaml")[0]}))
+    for step in blocks("console")[0].split("$ odradek ")[1:]:
+        line, shown = step.split("\n", 1)
+        result = command(*line.split(), "-b", kafka.bootstrap)
+        assert (result.code, result.out) == (0, shown)
+
+
+def test_reference_example_is_valid(tmp_path, monkeypatch):
+    monkeypatch.setenv("SHOP_PASSWORD", "secret")
+    write(tmp_path, {"a.yaml": blocks("yaml")[1], ".secrets/webhook": "url", "schemas/shop-customers-value.avsc": '"string"'})
+    assert len(read_folder(tmp_path, {}).acls) == 3
+    jsonschema.validate(yaml.safe_load(blocks("yaml")[1]), folder_schema())
