@@ -67,6 +67,7 @@ def world(cluster):
                 assert worker(f"PUT /connectors/{name}/config", config, auth=login("payments"))[0] == 201
             wait_until(lambda: len(delivered(target)) == 2)
             routes = [f"{min(one.methods - {'HEAD'})} {one.path_format}" for one in applications[-1].routes]
+            routes.remove("GET /health/ready")
             yield SimpleNamespace(worker=worker, routes=routes, url=target.url)
 
 
@@ -126,6 +127,10 @@ def test_every_route_has_an_expectation_and_needs_credentials(world):
     assert set(world.routes) == set(NEEDS)
     for route in world.routes:
         assert call(world, None, route, THEIRS, {}).status_code == (400 if "signature" in NEEDS[route] else 401), route
+
+
+def test_load_balancer_probe_needs_no_credentials_and_names_nothing(world):
+    assert call(world, None, "GET /health/ready", THEIRS, {}).json() == {"ready": True}
 
 
 def test_no_route_shows_or_changes_another_teams_connector(cluster, world):

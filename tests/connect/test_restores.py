@@ -134,7 +134,7 @@ def test_a_worker_with_stalled_tasks_is_live_but_not_ready(broker, monkeypatch):
         for name in ("Hanging", "Retrying"):
             worker(f"PUT /connectors/{name}/config", {"connector.class": name, "topics": "input"})
         eventually(lambda: [one.split()[1] for one in worker("GET /readyz")[1]["problems"]], ["Hanging-0", "Retrying-0"])
-        assert (worker("GET /readyz")[0], worker("GET /livez")[0]) == (503, 200)
+        assert (worker("GET /readyz")[0], worker("GET /livez")[0], worker("GET /health/ready")[0]) == (503, 200, 200)
         assert 'odradek_service_stalled{component="connect",part="task Hanging-0"} 1' in httpx.get(f"{worker.url}/metrics").text
         IS_UP.set()
         wait_until(lambda: worker("GET /readyz")[0] == 200)

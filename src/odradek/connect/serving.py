@@ -65,7 +65,7 @@ from odradek.connect.worker.status_writer import StatusWriter
 from odradek.connect.worker.worker import Worker
 from odradek.web.access.caller import Need
 from odradek.web.access.settings import AccessSettings, open_access
-from odradek.web.application import JsonApplication
+from odradek.web.application import JsonApplication, Reply, json_route
 from odradek.web.host import HostSettings, hosting
 from odradek.web.metrics import HttpMetrics
 from odradek.web.refusal import HttpRefusal
@@ -261,6 +261,11 @@ async def _assembled(
             problems = membership_problems() if now_s - started_s > STALL_S else []
             return problems + retrying_tasks(tasks, now_s) + hanging_tasks(tasks, client, now_s)
 
+        async def accepts_requests(_: object) -> Reply:
+            """Unlike /readyz, this ignores tasks: a load balancer must keep the route by which a stalled connector is repaired."""
+            is_ready = health.has_brokers and not membership_problems()
+            return Reply(compact_json({"ready": is_ready}), 200 if is_ready else 503)
+
         started_s = time.monotonic()
         admin = await stack.enter_async_context(Admin(settings=client.admin()))
         health = await stack.enter_async_context(ServiceHealth("connect", admin.requester, positions, other_problems=other_problems))
@@ -272,7 +277,7 @@ async def _assembled(
             *ServerRoutes(connectors, logs, worker.log_levels, fencing).routes(),
         ]
         application = JsonApplication(
-            list(map(Guard(connectors).route, endpoints)),
+            [*map(Guard(connectors).route, endpoints), json_route("GET", "/health/ready", accepts_requests, Need.NOTHING)],
             problems=lambda: health.problems() or membership_problems(),
             metrics=HttpMetrics(
                 metrics.PREFIX,
