@@ -87,6 +87,11 @@ def settings_of_context(name: str | None, environment: Mapping[str, str]) -> dic
     settings = contexts.settings(found)
     if not settings.get(BOOTSTRAP_SERVERS):
         raise CommandFailed(f"the context {found} has no {BOOTSTRAP_SERVERS}", help_line=f"add it below [{found}] in {path}")
+    if "config.providers" in settings:
+        from odradek.cli.common.provided_settings import resolved_settings
+
+        # The providers' own settings stay, because a Connect worker uses them for its connectors.
+        settings |= resolved_settings(settings, environment)
     return settings
 
 

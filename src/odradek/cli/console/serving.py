@@ -6,6 +6,7 @@ import argparse
 import asyncio
 import os
 from collections.abc import Callable, Mapping
+from contextlib import suppress
 from dataclasses import replace
 
 from odradek.base.errors import Misuse, SettingError
@@ -13,6 +14,7 @@ from odradek.cli.common.assignments import parse_assignments
 from odradek.cli.common.chosen_cluster import BOOTSTRAP_SERVERS, CONNECT_URL, ENVIRONMENT, SQL_URL
 from odradek.cli.common.cluster_registry import PREFIX, URL, is_of_registry
 from odradek.cli.common.context_services import ContextServices
+from odradek.cli.common.provided_settings import resolved_settings
 from odradek.cli.common.service_options import audit_log, peer_tls, tls_files
 from odradek.cli.console.oidc_options import oidc_settings
 from odradek.cli.context.store import Contexts, contexts_path, read_contexts
@@ -53,7 +55,7 @@ def console_settings(options: argparse.Namespace, environment: Mapping[str, str]
     # Saved contexts are personal, so a console that others can reach does not offer them by accident.
     is_personal = is_loopback(options.host) and not options.allowed_host
     others = [
-        _cluster(name, settings[BOOTSTRAP_SERVERS], settings, context=name)
+        _other_cluster(name, settings, environment)
         for name in (contexts.body_by_name if is_personal or options.all_contexts else ())
         if name != chosen.name and "/" not in name and (settings := contexts.settings(name)).get(BOOTSTRAP_SERVERS)
     ]
@@ -66,6 +68,13 @@ def console_settings(options: argparse.Namespace, environment: Mapping[str, str]
         allowed_hosts=options.allowed_host,
         base_path=options.base_path.rstrip("/"),
     )
+
+
+def _other_cluster(name: str, settings: Mapping[str, str], environment: Mapping[str, str]) -> ClusterSettings:
+    # One context with an unset variable must not stop the console. Its pages report the error if they need that setting.
+    with suppress(SettingError):
+        settings = resolved_settings(settings, environment)
+    return _cluster(name, settings[BOOTSTRAP_SERVERS], settings, context=name)
 
 
 def _chosen_cluster(options: argparse.Namespace, contexts: Contexts, environment: Mapping[str, str]) -> ClusterSettings:

@@ -36,6 +36,7 @@ def chosen_plan(options: argparse.Namespace) -> MirrorPlan:
         CommandFailed: the options name no flow, or the file cannot be read.
         SettingError: a setting is invalid.
     """
+    from odradek.cli.common.provided_settings import resolved_settings
     from odradek.cli.connect.connector_file import read_configuration
     from odradek.config.properties import parse_properties
     from odradek.mirror.core.properties import read_plan
@@ -61,7 +62,7 @@ def chosen_plan(options: argparse.Namespace) -> MirrorPlan:
     if options.groups is not None:
         properties |= {"groups": options.groups, "sync.group.offsets.enabled": "true"}
     properties |= dict(_pair("--set", one) for one in options.set)
-    return read_plan(properties, [alias.strip() for alias in (options.clusters or "").split(",") if alias.strip()])
+    return read_plan(resolved_settings(properties), [alias.strip() for alias in (options.clusters or "").split(",") if alias.strip()])
 
 
 def _pair(option: str, text: str) -> tuple[str, str]:

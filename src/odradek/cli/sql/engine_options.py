@@ -44,10 +44,11 @@ def engine_flags(options: argparse.Namespace) -> dict[str, str]:
 
 
 def read_settings(path: Path | None) -> Mapping[str, str]:
+    from odradek.cli.common.provided_settings import resolved_settings
     from odradek.config.properties_file import parse_properties_file
 
     try:
-        return {} if path is None else parse_properties_file(str(path), path.read_bytes()).properties
+        return {} if path is None else resolved_settings(parse_properties_file(str(path), path.read_bytes()).properties)
     except OSError as error:
         raise CommandFailed(f"{path} cannot be read: {error.strerror}", code=ExitCode.WRONG_USAGE) from error
 
