@@ -122,6 +122,8 @@ ROUTES = {
     **dict.fromkeys(("/internal/read", "/internal/statuses", "/ksql/terminate"), ("NEVER:orders", "{}")),
     **dict.fromkeys(("/internal/stop", "/close-query"), ("NEVER:orders", '{"queryId": "OPEN"}')),
     "/ksql": ("", '{"ksql": "SHOW STREAMS; SHOW TABLES;"}'),
+    "/definitions/export": ("", "{}"),
+    "/definitions/plan": ("", '{"files": {"a.sql": "CREATE VIEW plain AS SELECT * FROM cards"}, "prefixes": [""], "prune": true}'),
     "/metrics": ("DESCRIBE:cluster", None),
     "/inserts-stream": ("WRITE:orders", '{"target": "orders"}\n{"k": "c", "n": 3}\n'),
 }

@@ -92,18 +92,18 @@ def _connect(options: argparse.Namespace, *, is_interactive: bool) -> tuple[Conn
     default = SERVER_DEFAULT if options.bootstrap == BOOTSTRAP_DEFAULT and not options.context else None
     if not wants_engine and (server := named or services.url(SQL_URL) or default):
         with suppress(*(() if named or options.user else (ServerUnreachable,))):
-            return _remote(options, services, server, {**from_file, **dict(options.set)}), server
+            return remote_connection(options, services, server, {**from_file, **dict(options.set)}), server
     if options.user or options.tls_ca:
         raise CommandFailed("--user and --tls-ca need --server", code=ExitCode.WRONG_USAGE)
     settings = engine_settings(options, from_file)
     if settings[BOOTSTRAP_SERVERS] == options.bootstrap:
-        settings = _with_context_services(options, services, settings)
+        settings = with_context_services(options, services, settings)
     if settings[BOOTSTRAP_SERVERS] == BOOTSTRAP_DEFAULT and "ksql.schema.registry.url" not in settings:
         settings = _LOCAL_REGISTRY | settings
     return connect(settings=settings, run_all_queries=is_interactive), None
 
 
-def _remote(options: argparse.Namespace, services: ContextServices, url: str, properties: Mapping[str, str]) -> Connection:
+def remote_connection(options: argparse.Namespace, services: ContextServices, url: str, properties: Mapping[str, str]) -> Connection:
     from odradek.sql.client.connection import Connection
     from odradek.sql.client.remote import Remote
 
@@ -115,7 +115,7 @@ def _remote(options: argparse.Namespace, services: ContextServices, url: str, pr
     return Connection(remote)
 
 
-def _with_context_services(options: argparse.Namespace, services: ContextServices, given: dict[str, str]) -> dict[str, str]:
+def with_context_services(options: argparse.Namespace, services: ContextServices, given: dict[str, str]) -> dict[str, str]:
     """An engine in this process calls the context's registry and worker with the context's login."""
     prefix = f"ksql.{PREFIX}"
     own = {name.removeprefix(prefix): text for name, text in given.items() if name.startswith(prefix)}

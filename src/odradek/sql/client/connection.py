@@ -11,6 +11,7 @@ from odradek.config.value_text import given_text
 from odradek.sql.client.result import Result
 from odradek.sql.dialect import DIALECT_SETTING, TIME_ZONE_SETTING
 from odradek.sql.errors import SqlError
+from odradek.sql.folders.messages import Export, Folder, FolderPlan
 from odradek.sql.syntax.tokens import split_statements
 
 
@@ -26,6 +27,10 @@ class Backend(Protocol):
     def is_standard(self) -> bool: ...
 
     def execute(self, text: str) -> Result: ...
+
+    def plan_folder(self, folder: Folder) -> FolderPlan: ...
+
+    def export_folder(self) -> Export: ...
 
     def close(self) -> None: ...
 

@@ -13,6 +13,10 @@ from odradek.sql.engine.cluster import as_sql_errors
 from odradek.sql.engine.engine import Engine
 from odradek.sql.engine.settings import CATCH_UP_MS, QUERIES_FILE, SqlSettings
 from odradek.sql.errors import SqlError
+from odradek.sql.folders.export import export_folder
+from odradek.sql.folders.messages import Export, Folder, FolderPlan
+from odradek.sql.folders.planning import plan_folder
+from odradek.sql.folders.trial import with_trial
 from odradek.sql.results import Answer, Rows
 from odradek.sql.types.sql_types import Row
 
@@ -88,6 +92,12 @@ class Embedded:
             use_arrow=outcome.use_arrow,
             zone=outcome.dialect.zone,
         )
+
+    def plan_folder(self, folder: Folder) -> FolderPlan:
+        return self._run(with_trial(self._engine.services, self._session.permissions, folder, plan_folder))
+
+    def export_folder(self) -> Export:
+        return self._run(with_trial(self._engine.services, self._session.permissions, Folder({}), export_folder))
 
     async def _execute(self, text: str) -> Rows | Answer:
         with as_sql_errors():

@@ -20,6 +20,7 @@ from odradek.sql.answers import answer_of
 from odradek.sql.client.result import Result
 from odradek.sql.dialect import Dialect, zone_named
 from odradek.sql.errors import Position, SqlError
+from odradek.sql.folders.messages import Export, Folder, FolderPlan
 from odradek.sql.json_values import decode, encode, row_from_json
 from odradek.sql.results import ARROW_BATCHES, EARLY_PROGRESS, FEATURES_HEADER, Answer, Tombstone
 from odradek.sql.syntax.parser import parse_statement
@@ -80,6 +81,20 @@ class Remote:
     def info(self) -> dict[str, Any]:
         found: dict[str, Any] = self._call("/info", None)["KsqlServerInfo"]
         return found
+
+    def plan_folder(self, folder: Folder) -> FolderPlan:
+        return msgspec.convert(self._call_definitions("plan", msgspec.to_builtins(folder)), FolderPlan)
+
+    def export_folder(self) -> Export:
+        return msgspec.convert(self._call_definitions("export", {}), Export)
+
+    def _call_definitions(self, action: str, body: object) -> Any:
+        try:
+            return self._call(f"/definitions/{action}", body)
+        except SqlError as error:
+            if error.message == "HTTP 404 Not Found":
+                error.hint = f"The SQL server at {self.url} cannot {action} definitions. It must run this release of Odradek."
+            raise
 
     def execute(self, text: str) -> Result:
         keyword = next((token.text.upper() for token in scan(text) if token.kind != "comment"), "")

@@ -91,9 +91,9 @@ class Permissions(TopicGuard):
             return await self._services.secret_topics.behind(topics, self._services.state) is None
         return reads_all(self.caller, topics)
 
-    def environment(self, settings: SqlSettings) -> Environment:
+    def environment(self, settings: SqlSettings, formats: Formats | None = None) -> Environment:
         """The planner's environment. Its lookups wait for the event loop, so they work only in another thread."""
-        whole, formats, loop = self._services.environment(settings), self.formats, asyncio.get_running_loop()
+        whole, formats, loop = self._services.environment(settings), formats or self.formats, self._services.loop
 
         def topic(name: str) -> TopicInfo | None:
             self.require(AclOperation.DESCRIBE, name)

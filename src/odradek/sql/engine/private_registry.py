@@ -7,7 +7,7 @@ behind, need the permission to write, and make the schemas of different queries 
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import Final, final
+from typing import Final
 from uuid import UUID
 
 from odradek.serde.registered_schema import RegisteredSchema, Schema
@@ -17,7 +17,6 @@ from odradek.sql.formats.registry import SchemaRegistry
 _FIRST_ID: Final = (1 << 31) - 1
 
 
-@final
 class PrivateRegistry:
     """Implements `SchemaRegistry`. Equal schemas get the same id, so the keys on both sides of a join have the same bytes."""
 

@@ -67,7 +67,7 @@ class Services:
         # Clients repeat the same properties with every request, and validating them costs more than a pull query.
         self.overridden = lru_cache(_OVERRIDES_CACHED)(lambda pairs: settings.with_overrides(dict(pairs)))
         self._on_change = on_change
-        self._loop = asyncio.get_running_loop()
+        self.loop = asyncio.get_running_loop()
 
     def reset(self) -> None:
         """Forget all commands. Cached schemas go too, because a restored registry may have reused their ids."""
@@ -95,15 +95,15 @@ class Services:
         return Environment(
             self.formats,
             self.functions,
-            lambda name: self._blocking(self.cluster.topic(name)),
+            lambda name: self.blocking(self.cluster.topic(name)),
             settings.planning,
-            topic_ids=lambda names: self._blocking(self.cluster.topic_ids([*names, self.commands.topic])),
-            topic_histories=lambda names: self._blocking(self.cluster.topic_histories(names)),
+            topic_ids=lambda names: self.blocking(self.cluster.topic_ids([*names, self.commands.topic])),
+            topic_histories=lambda names: self.blocking(self.cluster.topic_histories(names)),
         )
 
-    def _blocking(self, lookup: Coroutine[Any, Any, T]) -> T:
+    def blocking(self, lookup: Coroutine[Any, Any, T]) -> T:
         with as_sql_errors():
-            return asyncio.run_coroutine_threadsafe(lookup, self._loop).result(self.cluster.timeout_s)
+            return asyncio.run_coroutine_threadsafe(lookup, self.loop).result(self.cluster.timeout_s)
 
     def check_health(self) -> None:
         if self.failure is not None:

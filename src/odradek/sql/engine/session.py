@@ -48,7 +48,7 @@ from odradek.streams.query.model import StoreUnavailable
 from odradek.web.access.caller import Caller
 
 # Query ids in a trial run use numbers that no real command has.
-_TRIAL_NUMBERS = 1 << 40
+TRIAL_NUMBERS = 1 << 40
 _REFRESH_TIMEOUT_S = 300
 _CHANGING = (*COMMAND_STATEMENTS, s.InsertValues, s.ControlQuery, s.AlterSystem, s.CreateConnector, s.DropConnector)
 # A statement that is in neither list is rejected.
@@ -363,7 +363,7 @@ class EngineSession:
                     change = Change(statement=statement, text=statement.text, settings=trial.settings, permissions=permissions)
                     with as_sql_errors():
                         _, outcome = await permissions.thread.run(
-                            plan_change, state, change, _TRIAL_NUMBERS + state.command_count, environment
+                            plan_change, state, change, TRIAL_NUMBERS + state.command_count, environment
                         )
                     state, is_planning = outcome.state, is_planning and _note_effects(outcome, created)
                 is_planning &= not isinstance(statement, s.ControlQuery)

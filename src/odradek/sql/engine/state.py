@@ -25,7 +25,7 @@ from odradek.sql.planner.environment import Environment
 from odradek.sql.planner.replacing import switched
 from odradek.sql.planner.upgrades import outgrown_sources
 from odradek.sql.syntax.parser import parse_statement
-from odradek.sql.syntax.statements import ControlQuery, Statement
+from odradek.sql.syntax.statements import ControlQuery, CreateAsSelect, CreatePlainView, CreateSource, CreateView, Statement
 
 RECORD_VERSION: Final = 1
 # The version of a command with an exact plan. An older server would plan it differently, so it must not run it.
@@ -104,6 +104,8 @@ class State:
     type_owners: Mapping[str, str | None] = field(default_factory=dict)
     # For each topic that a query has ever written, the topics that it read.
     origins: Mapping[str, frozenset[str]] = field(default_factory=dict)
+    # What last defined each ("relation", name), and each ("query", id) of INSERT INTO. The tree has the custom types of that time.
+    statements: Mapping[tuple[str, str], tuple[Statement, CommandRecord]] = field(default_factory=dict)
     command_count: int = 0
     is_terminated: bool = False
 
@@ -146,7 +148,7 @@ def replay(state: State, record: CommandRecord, environment: Environment, prefix
     if record.sequence != state.command_count:
         raise SqlError(f"it is command {record.sequence}, but {state.command_count} commands precede it, so the topic has lost records")
     if record.transition is not None:
-        return _transition(replace(state, command_count=state.command_count + 1), *record.transition, record.failure)
+        return transition(replace(state, command_count=state.command_count + 1), *record.transition, record.failure)
     if record.statement == TERMINATE_CLUSTER:
         ended = replace(_without(state, list(state.deployments)), is_terminated=True, command_count=state.command_count + 1)
         return Outcome(state=ended, command_id=TERMINATE_CLUSTER_ID, message="The KSQL server is being terminated.")
@@ -166,6 +168,7 @@ def decide(
         return Outcome(state=state, command_id=command.command_id, message=command.warning, command=command)
     query, state = command.start, _with_provenance(state, command, record.owner)
     state = replace(_without(state, [one for one in command.stop if query is None or one != query.id]), catalog=command.catalog)
+    state = _with_statement(state, command, statement, record)
     if command.renamed is not None:
         renamed = {name: replace(one, query=state.catalog.queries[name]) for name, one in state.deployments.items()}
         state = replace(state, deployments=renamed)
@@ -175,7 +178,7 @@ def decide(
     return Outcome(state=state, command_id=command.command_id, message=command.message, query_id=query_id, command=command)
 
 
-def _transition(state: State, query_id: str, phase: Phase, failure: str | None) -> Outcome:
+def transition(state: State, query_id: str, phase: Phase, failure: str | None) -> Outcome:
     new = replace(state.deployments[query_id], phase=phase, switch_failure=failure)
     if phase == "LIVE" and new.query.sink is not None:
         old = state.replaced_by(new)
@@ -185,6 +188,20 @@ def _transition(state: State, query_id: str, phase: Phase, failure: str | None) 
         new = replace(new, query=state.catalog.queries[query_id], is_paused=old.is_paused)
     state = replace(state, deployments={**state.deployments, query_id: new})
     return Outcome(state=state, command_id=f"replace/{query_id}/execute", message=f"The replacement is {phase}.")
+
+
+def _with_statement(state: State, command: Command, statement: Statement, record: CommandRecord) -> State:
+    statements = dict(state.statements)
+    if isinstance(statement, CreateSource | CreateAsSelect | CreateView | CreatePlainView):
+        statements["relation", statement.name] = statement, record
+    elif command.start is not None:
+        statements["query", command.start.id] = statement, record
+    elif command.renamed is not None:
+        old_name, new_name = command.renamed
+        statements["relation", new_name] = statements.pop(("relation", old_name))
+    else:
+        statements = {key: one for key, one in statements.items() if state.catalog.noun(key[1]) or key[1] in state.deployments}
+    return replace(state, statements=statements)
 
 
 def _with_provenance(state: State, command: Command, owner: str | None) -> State:

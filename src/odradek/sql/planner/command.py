@@ -47,7 +47,8 @@ class Command:
 
     def register_schemas(self, formats: Formats, dry_run: bool = False) -> None:
         """Register the schemas of a new source. Declaring an existing topic never adds a version to its subjects."""
-        if (source := self.created) is None:
+        # Only the connector knows the schema of its change events.
+        if (source := self.created) is None or source.value_format.is_debezium:
             return
         values = source.view.columns if source.view else source.schema.values
         for spec, columns, is_key in ((source.key_format, source.schema.keys, True), (source.value_format, values, False)):

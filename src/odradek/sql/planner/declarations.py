@@ -106,7 +106,8 @@ def _change_part(
     if format_name not in ("JSON", "AVRO"):
         raise clause.error("ENVELOPE", f"ENVELOPE needs the {part_name(is_key)}_FORMAT JSON or AVRO, not {format_name}.")
     spec = FormatSpec(format_name, is_debezium=True)
-    if spec.can_infer:
+    # A table that lists its columns can be declared before its connector has registered a schema.
+    if spec.can_infer and not (columns and facts.lacks_schema(topic, is_key)):
         struct = next((one.type for one in facts.infer(spec, topic, is_key)[0] if is_key or one.name == "AFTER"), None)
         if not isinstance(struct, StructType):
             raise clause.error("ENVELOPE", f"The {part_name(is_key).lower()} schema of {topic} is not that of Debezium's change events.")

@@ -128,6 +128,12 @@ class Facts:
         found = self._answer(f"schema/{'key' if is_key else 'value'}/{topic}", read)
         return tuple(_column(found, name, text, "key" if is_key else "value") for name, text in found["columns"]), found["properties"]
 
+    def lacks_schema(self, topic: str, is_key: bool) -> bool:
+        """Call `infer` if this returns False, because a replay looks for its answer."""
+        if self.is_replay:
+            return f"schema/{'key' if is_key else 'value'}/{topic}" not in self.recorded
+        return self.formats.registry is not None and self.formats.latest_id(topic, is_key) is None
+
     def inferred_stream(self, name: str) -> Source | None:
         """Return an undeclared topic as a stream, with the columns that it had when the statement first ran."""
 

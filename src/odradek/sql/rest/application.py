@@ -24,6 +24,10 @@ from odradek.sql.engine.session import EngineSession, status_entity
 from odradek.sql.engine.settings import CATCH_UP_MS, IDLE_TIMEOUT_S, SERVICE_ID, is_overridable
 from odradek.sql.engine.visibility import sees_query
 from odradek.sql.errors import SqlError
+from odradek.sql.folders.export import export_folder
+from odradek.sql.folders.messages import Folder
+from odradek.sql.folders.planning import plan_folder
+from odradek.sql.folders.trial import with_trial
 from odradek.sql.json_values import encode, field_json, row_to_json
 from odradek.sql.rest.exchange import DELIMITED, JSON, KSQL_JSON, PROTOBUF, Disconnected, Exchange, decoded
 from odradek.sql.rest.http_errors import BAD_REQUEST, COMMAND_TIMEOUT, QUERY_ENDPOINT, error_json, refusal
@@ -91,6 +95,8 @@ class Application:
                 ("POST", "/inserts-stream"): (Need.WRITE, partial(insert_stream, engine)),
                 ("POST", "/close-query"): (Need.READ, self._close_query),
                 ("POST", "/ksql/terminate"): (Need.ADMIN, self._terminate),
+                ("POST", "/definitions/export"): (Need.READ, self._export_folder),
+                ("POST", "/definitions/plan"): (Need.READ, self._plan_folder),
                 ("GET", "/status"): (Need.READ, self._status),
                 ("GET", "/clusterStatus"): (Need.READ, self._cluster_status),
                 ("GET", "/is_valid_property"): (Need.READ, self._is_valid_property),
@@ -177,6 +183,14 @@ class Application:
             await _respond_with_error(exchange, error, text, entities)
             return None
         return entities
+
+    async def _plan_folder(self, exchange: Exchange) -> object:
+        permissions = self._engine.session(exchange.caller).permissions
+        return msgspec.json.encode(await with_trial(self._engine.services, permissions, await exchange.body(Folder), plan_folder))
+
+    async def _export_folder(self, exchange: Exchange) -> object:
+        permissions = self._engine.session(exchange.caller).permissions
+        return msgspec.json.encode(await with_trial(self._engine.services, permissions, Folder({}), export_folder))
 
     async def _rows(self, session: EngineSession, text: str) -> Rows:
         # Splitting scans the text a second time, so it is skipped if only the end can have a semicolon.

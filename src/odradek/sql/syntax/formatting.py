@@ -220,15 +220,15 @@ def format_statement(statement: s.Statement, quote: Quote = quoted_if_needed) ->
             return (
                 _create(statement, "SOURCE " * statement.is_source, quote)
                 + (columns and f" ({columns})")
-                + _with(statement.properties)
+                + format_properties(statement.properties)
                 + ";"
             )
         case s.CreateAsSelect():
-            return f"{_create(statement, '', quote)}{_with(statement.properties)} AS {format_query(statement.query, quote)};"
+            return f"{_create(statement, '', quote)}{format_properties(statement.properties)} AS {format_query(statement.query, quote)};"
         case s.CreateView(name, query, properties):
-            return f"CREATE MATERIALIZED VIEW {quote(name)}{_with(properties)} AS {format_query(query, quote)};"
+            return f"CREATE MATERIALIZED VIEW {quote(name)}{format_properties(properties)} AS {format_query(query, quote)};"
         case s.InsertSelect(name, query, properties):
-            return f"INSERT INTO {quote(name)}{_with(properties)} {format_query(query, quote)};"
+            return f"INSERT INTO {quote(name)}{format_properties(properties)} {format_query(query, quote)};"
     return statement.text
 
 
@@ -242,6 +242,6 @@ def _column(column: s.ColumnDefinition, quote: Quote) -> str:
     return " ".join(filter(None, (quote(column.name), column.type.format(quote), constraint)))
 
 
-def _with(properties: s.Properties) -> str:
+def format_properties(properties: s.Properties) -> str:
     listed = ", ".join(f"{quoted_if_needed(name)}={_literal(properties[name].value)}" for name in sorted(properties))
     return listed and f" WITH ({listed})"

@@ -1,0 +1,95 @@
+"""The SQL part of a plan. The engine compares the files with its catalog and tries each change (`sql.folders`); this module runs them."""
+
+from __future__ import annotations
+
+import argparse
+import sys
+import threading
+from collections.abc import Collection, Mapping, Sequence
+from contextlib import ExitStack, suppress
+from functools import partial
+from pathlib import Path
+from typing import Final
+
+from odradek.cli.apply.plan import Change, Plan
+from odradek.cli.common.context_services import ContextServices
+from odradek.cli.output.status_line import status_line
+from odradek.cli.sql.engine_options import engine_settings
+from odradek.cli.sql.shell import remote_connection, with_context_services
+from odradek.serde.registered_schema import Schema
+from odradek.sql.client.connection import Connection, connect
+from odradek.sql.client.remote import Remote
+from odradek.sql.errors import SqlError
+from odradek.sql.folders.messages import Folder, Footprint, Step
+from odradek.sql.syntax.formatting import string_literal
+
+_PROGRESS_S: Final = 2.0
+
+
+def open_sql(options: argparse.Namespace, server: str | None, registry: str | None) -> Connection:
+    """Without a server, an engine in this process reads and writes the same command topic."""
+    shell = argparse.Namespace(**vars(options) | {"user": None, "tls_ca": None, "set": [], "registry": registry})
+    services = ContextServices(options)
+    if server is not None:
+        return remote_connection(shell, services, server, {})
+    return connect(settings=with_context_services(shell, services, engine_settings(shell, {})))
+
+
+def plan_sql(
+    plan: Plan,
+    connection: Connection,
+    files: Mapping[Path, str],
+    *,
+    prefixes: Sequence[str],
+    prune: bool,
+    topics: Mapping[str, int],
+    schemas: Mapping[str, Schema],
+    compacted: Collection[str] = (),
+) -> Footprint:
+    """Return the footprint after the plan. `topics` are those that the folder declares, and `schemas` those that the plan registers."""
+    texts = {str(path): text for path, text in files.items()}
+    found = connection.backend.plan_folder(Folder(texts, list(prefixes), prune, dict(topics), list(compacted), dict(schemas)))
+    for message, hint in found.problems:
+        what, _, why = message.partition("\n")
+        plan.reject(what, " ".join(why.split()) or None, hint)
+    for step in found.steps:
+        details = "\n".join(step.statements).splitlines() if step.action == "update" or step.kind == "query" else []
+        plan.changes.append(
+            Change(step.action, step.kind, step.name, partial(_run, connection, step), details, step.costs, step.loses_records)
+        )
+    plan.notes += found.notes
+    if found.steps and not isinstance(connection.backend, Remote):
+        plan.notes.append("no SQL server was used, so queries and views run only while `odradek sql serve` does")
+    return found.footprint
+
+
+def export_sql(connection: Connection) -> tuple[dict[str, str], Footprint]:
+    export = connection.backend.export_folder()
+    return export.files, export.footprint
+
+
+def _run(connection: Connection, step: Step) -> None:
+    with ExitStack() as stack:
+        for name, value in step.settings.items():
+            connection.execute(f"SET {string_literal(name)} = {string_literal(value)}")
+            stack.callback(connection.execute, f"UNSET {string_literal(name)}")
+        if (step.action, step.kind) == ("update", "materialized view"):
+            done = threading.Event()
+            reporter = threading.Thread(target=_report_backfill, args=(connection, step.name, done), daemon=True)
+            reporter.start()
+            stack.callback(reporter.join, _PROGRESS_S)
+            stack.callback(done.set)
+        for text in step.statements:
+            for warning in connection.backend.execute(text).warnings:
+                print(f"warning: {step.kind} {step.name}: {warning}", file=sys.stderr)
+
+
+def _report_backfill(connection: Connection, view: str, done: threading.Event) -> None:
+    progress = status_line()
+    while not done.wait(_PROGRESS_S):
+        # The statement that waits for the replacement reports any failure.
+        with suppress(SqlError):
+            for row in connection.execute("SHOW VIEWS").dicts():
+                if row["NAME"] == view and row["STATE"].startswith("REPLACEMENT"):
+                    progress.show(f"{view}: {row['STATE'].lower()}, {row['BACKFILL_PERCENT']}%")
+    progress.clear()

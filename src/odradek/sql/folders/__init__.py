@@ -1,0 +1,1 @@
+"""The server's part of `odradek apply` and `odradek export`: compares SQL files with the catalog, and changes nothing."""

@@ -1,0 +1,202 @@
+"""Reads definitions from files and from the catalog."""
+
+from __future__ import annotations
+
+import zlib
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from typing import Final, NamedTuple, TypeAlias
+
+from odradek.sql.catalog.references import map_references
+from odradek.sql.dialect import Dialect
+from odradek.sql.engine.settings import LOG_STREAM, SqlSettings, normalized
+from odradek.sql.engine.state import CommandRecord, State
+from odradek.sql.errors import LimitExceeded, SqlError
+from odradek.sql.planner.view_query import view_plan_of
+from odradek.sql.syntax import statements as s
+from odradek.sql.syntax.cursor import MAX_NESTING
+from odradek.sql.syntax.formatting import format_properties, format_query, quoted_if_needed
+from odradek.sql.syntax.parser import parse_statement
+from odradek.sql.syntax.queries import Query
+from odradek.sql.syntax.tokens import StatementText, scan, split_statements, tokenize
+from odradek.sql.types.sql_types import SqlType
+
+STATEMENTS_MAX: Final = 2_000
+Relation: TypeAlias = s.CreateSource | s.CreateAsSelect | s.CreateView | s.CreatePlainView
+Defining: TypeAlias = Relation | s.CreateIndex | s.CreateType | s.InsertSelect
+# Streams, tables and views share the namespace "relation".
+Key: TypeAlias = tuple[str, str]
+_KINDS: Final = {
+    s.CreateView: "materialized view",
+    s.CreatePlainView: "view",
+    s.CreateIndex: "index",
+    s.CreateType: "type",
+    s.InsertSelect: "query",
+}
+
+
+@dataclass(frozen=True)
+class Definition:
+    """`settings` are those that its file sets, or that its command recorded."""
+
+    statement: Defining
+    settings: dict[str, str] = field(default_factory=dict)
+    file: str = ""
+    line: int = 0
+    query_id: str | None = None
+
+    @property
+    def kind(self) -> str:
+        statement = self.statement
+        return statement.kind.lower() if isinstance(statement, s.CreateSource | s.CreateAsSelect) else _KINDS[type(statement)]
+
+    @property
+    def name(self) -> str:
+        """INSERT INTO has no name, so its query identifies it."""
+        if isinstance(statement := self.statement, s.InsertSelect):
+            return f"{statement.name}#{zlib.crc32(format_query(without_spelling(statement.query)).encode()):08x}"
+        return statement.name
+
+    @property
+    def key(self) -> Key:
+        return "relation" if isinstance(self.statement, Relation) else self.kind, self.name
+
+
+class Piece(NamedTuple):
+    """A statement that is not parsed yet, because it can use the types of later files."""
+
+    file: str
+    text: StatementText
+    settings: dict[str, str]
+    dialect: Dialect
+
+    def parse(self, types: Mapping[str, SqlType]) -> Definition:
+        statement = parse_statement(self.text, types=types, dialect=self.dialect)
+        if not isinstance(statement, Defining):
+            hint = "Use CREATE, INSERT INTO ... SELECT and SET. Connectors and variables belong in YAML, and --prune drops definitions."
+            raise SqlError("A folder cannot have this statement, because it does not define a SQL object.", hint=hint)
+        if isinstance(statement, Relation):
+            statement = replace(statement, or_replace=False, if_not_exists=False)
+        elif isinstance(statement, s.CreateType):
+            statement = s.CreateType(statement.name, statement.type)
+        elif isinstance(statement, s.CreateIndex):
+            name = statement.name or f"{statement.view}_{'_'.join(statement.columns)}_IDX".upper()
+            statement = replace(statement, name=name, if_not_exists=False)
+        return Definition(statement, self.settings, self.file, self.text.line)
+
+
+def located(error: SqlError, file: str, line: int) -> SqlError:
+    return SqlError(f"{file}:{max(line, error.position.line) if error.position else line}: {error.message}", hint=error.hint)
+
+
+def read_files(files: Mapping[str, str], server: SqlSettings, types: Mapping[str, SqlType]) -> tuple[dict[Key, Definition], list[SqlError]]:
+    """Return the definitions and the invalid statements. `types` are the existing types that the files may use."""
+    if sum(len(split_statements(text)) for text in files.values()) > STATEMENTS_MAX:
+        raise LimitExceeded(f"A folder can have at most {STATEMENTS_MAX:,} SQL statements.", hint="Split it into several folders.")
+    found: dict[Key, Definition] = {}
+    errors: list[SqlError] = []
+    pieces = [piece for name, text in files.items() for piece in _pieces(name, text, server, errors)]
+    types = _with_declared_types(types, pieces)
+    for piece in pieces:
+        try:
+            definition = piece.parse(types)
+            if (first := found.setdefault(definition.key, definition)) is not definition:
+                raise SqlError(f"{definition.name} is already defined at {first.file}:{first.line}.")
+        except SqlError as error:
+            errors.append(located(error, piece.file, piece.text.line))
+    return found, errors
+
+
+def _words(piece: StatementText) -> list[str]:
+    return [token.key for token in scan(piece.text) if token.kind != "comment"]
+
+
+def _pieces(file: str, text: str, server: SqlSettings, errors: list[SqlError]) -> Iterator[Piece]:
+    settings, dialect = dict[str, str](), server.dialect
+    remaining = split_statements(text, is_standard=dialect.is_standard)
+    while remaining:
+        if _words(piece := remaining.pop(0))[0] not in ("SET", "UNSET"):
+            yield Piece(file, piece, settings, dialect)
+            continue
+        try:
+            statement = parse_statement(piece)
+            assert isinstance(statement, s.SetProperty)
+            (name,) = normalized({statement.name: ""})
+            settings = normalized({**settings, name: statement.value})
+            previous, dialect = dialect, server.with_overrides(settings).dialect
+        except SqlError as error:
+            errors.append(located(error, file, piece.line))
+            return
+        if dialect.is_standard != previous.is_standard:
+            # The dialects have different quotes, so the rest of the file is split again.
+            rest = text.split("\n", piece.line - 1)[-1][piece.column - 1 :]
+            remaining = split_statements("\n" * (piece.line - 1) + " " * (piece.column - 1) + rest, is_standard=dialect.is_standard)[1:]
+
+
+def _with_declared_types(existing: Mapping[str, SqlType], pieces: list[Piece]) -> dict[str, SqlType]:
+    """Each round resolves one more level of nested types."""
+    types, declarations = dict(existing), [piece for piece in pieces if _words(piece.text)[:2] == ["CREATE", "TYPE"]]
+    for _ in declarations[:MAX_NESTING]:
+        before = dict(types)
+        for piece in declarations:
+            with suppress(SqlError):
+                if isinstance(statement := piece.parse(types).statement, s.CreateType):
+                    types[statement.name] = statement.type
+        if types == before:
+            break
+    return types
+
+
+def read_catalog(state: State, server: SqlSettings) -> dict[Key, Definition]:
+    """Return the definitions that one user's `state` shows. A pending replacement counts as its view's definition."""
+
+    def recorded(statement: s.Statement, record: CommandRecord, query_id: str | None) -> Definition:
+        assert isinstance(statement, Defining)
+        settings = Dialect().settings | record.original_properties | record.streams_properties
+        return Definition(statement, settings, query_id=query_id)
+
+    catalog = state.catalog
+    found = [Definition(s.CreateType(name, one)) for name, one in catalog.types.items()]
+    writers = {query.sink: query for query in catalog.queries.values() if query.kind != "INSERT"}
+    sources = [name for name, one in catalog.sources.items() if one.statement and name != server[LOG_STREAM]]
+    for name in (*sources, *catalog.plain_views):
+        statement, record = state.statements["relation", name]
+        if (query := writers.get(name)) and isinstance(statement, s.CreateView):
+            statement, record = view_plan_of(query).statement, state.deployments[query.id].record
+        assert isinstance(statement, Relation)
+        found.append(recorded(replace(statement, name=name, or_replace=False, if_not_exists=False), record, query.id if query else None))
+    found += [recorded(*state.statements["query", one.id], one.id) for one in catalog.queries.values() if one.kind == "INSERT"]
+    found += [Definition(s.CreateIndex(one.name, one.view, one.columns, one.is_unique)) for one in catalog.indexes.values()]
+    by_key: dict[Key, Definition] = {}
+    for one in found:
+        by_key[("query", str(one.query_id)) if one.key in by_key else one.key] = one
+    return by_key
+
+
+def without_spelling(query: Query) -> Query:
+    """A persistent query reads only declared sources, whose unquoted names have no case."""
+    return map_references(query, lambda reference: replace(reference, written=""))
+
+
+def text_of(statement: s.Statement, dialect: Dialect) -> str:
+    """Format a statement's name, options and properties. Its columns and its query stay as they were written."""
+    if isinstance(statement, s.CreateType):
+        return f"CREATE TYPE {quoted_if_needed(statement.name)} AS {statement.type.format(quoted_if_needed)};"
+    if isinstance(statement, s.CreateIndex):
+        name, view, *columns = map(quoted_if_needed, (statement.name, statement.view, *statement.columns))
+        return f"CREATE {'UNIQUE ' * statement.is_unique}INDEX {name} ON {view} ({', '.join(columns)});"
+    if not isinstance(statement, Relation):
+        return statement.text
+    text, tokens = statement.text, tokenize(StatementText(statement.text), is_standard=dialect.is_standard)
+    keys = [token.key for token in tokens]
+    noun_at = next(index for index, key in enumerate(keys) if key in ("STREAM", "TABLE", "VIEW"))
+    columns_at = noun_at + (5 if keys[noun_at + 1 : noun_at + 3] == ["IF", "NOT"] else 2)
+    query_at = keys.index(";" if isinstance(statement, s.CreateSource) else "AS")
+    properties_at = next((index for index in range(query_at) if keys[index : index + 2] == ["WITH", "("]), query_at)
+    noun = " ".join(key for key in keys[1 : noun_at + 1] if key not in ("OR", "REPLACE"))
+    head = f"CREATE {'OR REPLACE ' * statement.or_replace}{noun} {quoted_if_needed(statement.name)}"
+    if columns_at < properties_at:
+        head += " " + text[tokens[columns_at].start : tokens[properties_at - 1].start + 1]
+    head += format_properties(getattr(statement, "properties", {}))
+    return f"{head};" if isinstance(statement, s.CreateSource) else f"{head} {text[tokens[query_at].start :]}"

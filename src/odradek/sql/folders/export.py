@@ -1,0 +1,75 @@
+"""Writes each definition as a file. A statement stays as it was written, unless it would now create something else."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator
+from contextlib import suppress
+from dataclasses import replace
+
+from odradek.sql.dialect import KSQLDB
+from odradek.sql.engine.settings import SERVICE_ID, SqlSettings
+from odradek.sql.errors import SqlError
+from odradek.sql.folders.comparison import DEFAULT_SETTINGS, difference, unstated_properties
+from odradek.sql.folders.definitions import Defining, Definition, Piece, read_catalog, text_of
+from odradek.sql.folders.messages import Export
+from odradek.sql.folders.trial import Trial
+from odradek.sql.syntax import statements as s
+from odradek.sql.syntax.expressions import Literal
+from odradek.sql.syntax.formatting import format_statement, string_literal
+from odradek.sql.syntax.tokens import StatementText
+from odradek.sql.types.schema import Column
+from odradek.sql.types.sql_types import STRING
+
+_DIFFERS = "-- This statement no longer gives the existing definition, because its sources have changed. `odradek apply` shows how.\n"
+
+
+def export_folder(trial: Trial) -> Export:
+    files: dict[str, str] = {}
+    for existing in read_catalog(trial.visible, trial.services.settings).values():
+        stem = re.sub(r"[^a-z0-9_-]", "-", existing.name.lower())[:100]
+        while f"sql/{stem}.sql" in files:
+            stem += "_"
+        files[f"sql/{stem}.sql"] = _file(existing, trial)
+    return Export(files, trial.footprint())
+
+
+def _file(existing: Definition, trial: Trial) -> str:
+    server = KSQLDB.settings | trial.services.settings.planning
+    overrides = {
+        name: value
+        for name, value in existing.settings.items()
+        if name != SERVICE_ID.name and not value == DEFAULT_SETTINGS.get(name) == server.get(name)
+    }
+    settings = trial.settings(overrides)
+    head = "".join(f"SET {string_literal(name)} = {string_literal(value)};\n" for name, value in sorted(overrides.items()))
+    texts = [text_of(one, settings.dialect) for one in _spellings(existing.statement, trial, settings)]
+    for text in texts:
+        with suppress(SqlError):
+            parsed = Piece("", StatementText(text), overrides, settings.dialect).parse(trial.visible.catalog.types)
+            if difference(parsed, existing, trial) is None:
+                return f"{head}{text}\n"
+    return f"{_DIFFERS}{head}{texts[0]}\n"
+
+
+def _spellings(statement: Defining, trial: Trial, settings: SqlSettings) -> Iterator[s.Statement]:
+    """The second spelling follows renames and ALTER, and depends on neither custom types nor the latest schema."""
+    catalog = trial.visible.catalog
+    if isinstance(statement, s.CreateAsSelect | s.CreateView):
+        added = unstated_properties(statement, catalog.sources[statement.name], settings)
+        kept = {name: one for name, one in statement.properties.items() if name != "FORCE"}
+        statement = replace(statement, properties=kept | {name: Literal(value, STRING) for name, value in added.items()})
+    yield statement
+    if isinstance(statement, s.CreatePlainView):
+        statement = replace(statement, text=f"CREATE VIEW v AS {catalog.plain_views[statement.name].definition};")
+    elif isinstance(statement, s.CreateSource):
+        columns = tuple(_declared(one, statement.kind) for one in catalog.sources[statement.name].schema.columns)
+        kept = {name: one for name, one in statement.properties.items() if name not in ("PARTITIONS", "REPLICAS", "RETENTION_MS")}
+        statement = replace(statement, columns=columns, properties=kept)
+    yield replace(statement, text=format_statement(statement))
+
+
+def _declared(column: Column, kind: str) -> s.ColumnDefinition:
+    if column.part == "headers":
+        return s.ColumnDefinition(column.name, column.type, "HEADERS", column.header_key)
+    return s.ColumnDefinition(column.name, column.type, None if column.part == "value" else "KEY" if kind == "STREAM" else "PRIMARY KEY")

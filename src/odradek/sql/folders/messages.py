@@ -1,0 +1,55 @@
+"""The requests and responses of the routes under /definitions. A client imports them without the engine."""
+
+from __future__ import annotations
+
+from typing import Literal
+
+from msgspec import Struct
+
+from odradek.serde.registered_schema import Schema
+
+
+class Folder(Struct, forbid_unknown_fields=True):
+    """`topics` (with their partition counts) and `schemas` will exist when the steps run. `compacted` names some of those topics."""
+
+    files: dict[str, str]
+    prefixes: list[str] = []
+    prune: bool = False
+    topics: dict[str, int] = {}
+    compacted: list[str] = []
+    schemas: dict[str, Schema] = {}
+
+
+class Step(Struct):
+    action: Literal["create", "update", "delete"]
+    kind: str
+    name: str
+    settings: dict[str, str] = {}
+    statements: list[str] = []
+    costs: list[str] = []
+    loses_records: bool = False
+
+
+class Footprint(Struct):
+    """The topics that SQL manages, and for each topic the definitions that need it."""
+
+    internal_prefix: str
+    owned: set[str]
+    readers: dict[str, list[str]]
+
+    def owns(self, topic: str) -> bool:
+        return topic in self.owned or topic.startswith(self.internal_prefix)
+
+
+class FolderPlan(Struct):
+    """A problem is a message and its hint. The footprint is that after the steps."""
+
+    steps: list[Step]
+    problems: list[tuple[str, str | None]]
+    notes: list[str]
+    footprint: Footprint
+
+
+class Export(Struct):
+    files: dict[str, str]
+    footprint: Footprint

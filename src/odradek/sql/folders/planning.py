@@ -1,0 +1,239 @@
+"""Finds the statements that make the catalog match a folder. Each has succeeded in a trial, and its result was compared with the folder."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import replace
+from graphlib import CycleError, TopologicalSorter
+from typing import Final, final
+
+from odradek.security.acl import AclOperation
+from odradek.sql.catalog.catalog import PersistentQuery
+from odradek.sql.catalog.references import map_references
+from odradek.sql.engine.errors import Unavailable
+from odradek.sql.engine.state import transition
+from odradek.sql.engine.writer import check_view_topic
+from odradek.sql.errors import SqlError
+from odradek.sql.folders.comparison import OFFSET_RESET, difference
+from odradek.sql.folders.definitions import Definition, Key, Relation, located, read_catalog, read_files, text_of
+from odradek.sql.folders.messages import FolderPlan, Step
+from odradek.sql.folders.trial import Trial
+from odradek.sql.planner.commands import plan_command
+from odradek.sql.planner.replacing import check_input
+from odradek.sql.planner.view_query import view_plan_of
+from odradek.sql.syntax import statements as s
+from odradek.sql.syntax.expressions import Literal
+from odradek.sql.syntax.formatting import quoted_if_needed
+from odradek.sql.syntax.parser import parse_statement
+from odradek.sql.syntax.queries import SourceRef
+from odradek.sql.types.sql_types import BOOLEAN
+
+_NEW_NAME_HINT: Final = "If it cannot change in place, give it a new name and topic. Or remove it, apply with --prune, and add it again."
+
+
+def plan_folder(trial: Trial) -> FolderPlan:
+    return _Planner(trial).plan()
+
+
+@final
+class _Planner:
+    def __init__(self, trial: Trial) -> None:
+        self._trial, self._folder, self._server = trial, trial.folder, trial.services.settings
+        self._steps: list[Step] = []
+        self._existing = read_catalog(trial.visible, self._server)
+        types = {name: one for name, one in trial.visible.catalog.types.items() if not (self._folder.prune and self._has_prefix(name))}
+        self._wanted, self._errors = read_files(self._folder.files, self._server, types)
+        self._undeclared = [one for key, one in reversed(self._existing.items()) if key not in self._wanted]
+        statements = (one.statement for one in self._wanted.values())
+        declarations = [one.properties for one in statements if isinstance(one, s.CreateSource) and "KAFKA_TOPIC" in one.properties]
+        self._declared_topics = {*self._folder.topics, *(str(one["KAFKA_TOPIC"].value) for one in declarations)}
+        self._created_topics = {str(one["KAFKA_TOPIC"].value) for one in declarations if "PARTITIONS" in one}
+
+    def _has_prefix(self, *names: str) -> bool:
+        return any(name.upper().startswith(prefix.upper()) for name in names for prefix in self._folder.prefixes)
+
+    def plan(self) -> FolderPlan:
+        extra = [one for one in self._undeclared if self._has_prefix(one.name, getattr(one.statement, "view", one.name))]
+        errors = self._errors or self._converge(extra if self._folder.prune else [])
+        notes = [f"the {one.kind} {one.name} is not in the folder; --prune drops it" for one in extra if not (self._folder.prune or errors)]
+        notes += [
+            f"the query of {one.name} was terminated, or is another user's; apply does not start it"
+            for key, one in self._existing.items()
+            if key in self._wanted and isinstance(one.statement, s.CreateAsSelect) and one.query_id is None
+        ]
+        footprint = self._trial.footprint()
+        footprint.owned |= self._created_topics
+        return FolderPlan([] if errors else self._steps, [(one.message, one.hint) for one in errors], notes, footprint)
+
+    def _converge(self, unwanted: list[Definition]) -> list[SqlError]:
+        """A drop can need an earlier update and the reverse, and topics link definitions too. So rounds repeat until one has no step."""
+        needs = {key: [one for one in _references(wanted) if one in self._wanted and one != key] for key, wanted in self._wanted.items()}
+        try:
+            order = sorted(TopologicalSorter(needs).static_order(), key=lambda key: key[0] != "type")
+        except CycleError as error:
+            cycle = [self._wanted[key] for key in error.args[1]]
+            return [SqlError("These definitions read each other: " + ", ".join(f"{one.name} ({one.file}:{one.line})" for one in cycle[1:]))]
+        for _ in range(len(order) + len(unwanted) + 2):
+            step_count, errors, failed = len(self._steps), list[SqlError](), set[Key]()
+            for one in list(unwanted):
+                if problem := self._attempt(Step("delete", one.kind, one.name), [self._drop(one)]):
+                    errors.append(SqlError(f"The {one.kind} {one.name} is not in the folder, but cannot be pruned: {problem.message}"))
+                else:
+                    unwanted.remove(one)
+            for key in order:
+                if not failed.isdisjoint(needs[key]):
+                    failed.add(key)
+                elif problem := self._define(wanted := self._wanted[key]):
+                    failed.add(key)
+                    errors.append(located(problem, wanted.file, wanted.line))
+            if len(self._steps) == step_count:
+                return errors
+        return [SqlError(f"The columns of {self._steps[-1].name} depend on themselves.", hint="List them in its statement.")]
+
+    def _define(self, wanted: Definition) -> SqlError | None:
+        # Otherwise the results would depend on how soon after its connector a query is created.
+        is_query = isinstance(wanted.statement, s.CreateAsSelect | s.InsertSelect)
+        settings = ({OFFSET_RESET: "earliest"} if is_query and OFFSET_RESET not in self._server.given else {}) | wanted.settings
+        if (existing := self._existing.get(wanted.key)) is None:
+            return self._attempt(Step("create", wanted.kind, wanted.name, settings), [wanted.statement], wanted)
+        try:
+            with self._trial.undoing_on_error():
+                ways = list(self._ways_to_change(wanted, existing))
+        except SqlError as error:
+            return error
+        errors = []
+        for statements in ways:
+            if (problem := self._attempt(Step("update", wanted.kind, wanted.name, settings), statements, wanted)) is None:
+                return None
+            errors.append(problem)
+        for first in errors[:1]:
+            hint = _NEW_NAME_HINT if first.hint is None or "Drop" in first.hint or "ALTER" in first.hint else first.hint
+            return SqlError(f"The {existing.kind} {existing.name} cannot be changed: {first.message}", first.position, hint)
+        return None
+
+    def _ways_to_change(self, wanted: Definition, existing: Definition) -> Iterator[list[s.Statement]]:
+        """Yield nothing if there is nothing to do. A definition with state or records is never dropped."""
+        new, trial, catalog = wanted.statement, self._trial, self._trial.visible.catalog
+        if (part := difference(wanted, existing, trial)) is None:
+            if isinstance(new, s.CreateView) and catalog.replacement(new.name):
+                yield []
+            return
+        is_stateless = not isinstance(existing.statement, s.CreateAsSelect | s.CreateView | s.InsertSelect)
+        if isinstance(new, Relation) and part != "kind":
+            yield [replace(new, or_replace=True)]
+        elif not is_stateless:
+            raise SqlError(f"The {existing.kind} {existing.name} cannot change its {part}.", hint=_NEW_NAME_HINT)
+        if isinstance(new, s.CreateView) and part != "kind":
+            # The engine skips a view's statement if only its settings or its sources have changed.
+            yield [replace(new, or_replace=True, properties={"FORCE": Literal(False, BOOLEAN), **new.properties})]
+        if isinstance(new, s.CreateSource) and part != "kind":
+            fresh = plan_command(new, "", catalog.without_source(new.name), trial.environment(trial.settings(wanted.settings)), 0).catalog
+            if added := fresh.sources[new.name].schema.values[len(catalog.sources[new.name].schema.values) :]:
+                columns = ", ".join(f"ADD COLUMN {quoted_if_needed(one.name)} {one.type.format(quoted_if_needed)}" for one in added)
+                yield [parse_statement(f"ALTER {new.kind} {quoted_if_needed(new.name)} {columns};")]
+        if is_stateless:
+            yield [self._drop(existing), new]
+
+    def _drop(self, existing: Definition) -> s.Statement:
+        """A sink's topic is deleted with it, unless the folder or another query needs that topic."""
+        if existing.kind == "query":
+            return parse_statement(f"TERMINATE {quoted_if_needed(str(existing.query_id))};")
+        text = f"DROP {existing.kind.upper()} {quoted_if_needed(existing.name)}"
+        if isinstance(existing.statement, s.CreateAsSelect):
+            topic = self._trial.state.catalog.sources[existing.name].topic
+            text += " DELETE TOPIC" * (topic not in self._declared_topics and self._sinks(topic) == [existing.name])
+        return parse_statement(text)
+
+    def _sinks(self, topic: str) -> list[str]:
+        return [name for name, one in self._trial.state.catalog.sources.items() if one.is_derived and one.topic == topic]
+
+    def _attempt(self, step: Step, statements: Sequence[s.Statement], wanted: Definition | None = None) -> SqlError | None:
+        """Add the step if its statements succeed and give the `wanted` definition."""
+        trial = self._trial
+        try:
+            with trial.undoing_on_error():
+                for statement in statements:
+                    self._run(step, statement)
+                if step.kind == "materialized view" and (pending := trial.visible.catalog.replacement(step.name)):
+                    trial.permissions.require(AclOperation.READ, view_plan_of(pending).sink.topic)
+                    step.statements.append(f"REFRESH MATERIALIZED VIEW {quoted_if_needed(step.name)} TIMEOUT 365 DAYS;")
+                    step.costs.append("apply waits for the replacement; readers see the previous result until then")
+                    trial.state = transition(trial.state, pending.id, "LIVE", None).state
+                existing = read_catalog(trial.visible, self._server)
+                if wanted and (part := difference(wanted, existing[wanted.key], trial) if wanted.key in existing else "definition"):
+                    raise SqlError(f"{wanted.name} would keep its current {part}.")
+        except Unavailable:
+            raise
+        except SqlError as error:
+            return error
+        self._existing = existing
+        self._steps.append(step)
+        return None
+
+    def _run(self, step: Step, statement: s.Statement) -> None:
+        trial, before = self._trial, self._trial.visible.catalog
+        if isinstance(statement, s.DropSource) and (statement.delete_topic or statement.is_view):
+            if (topic := before.sources[statement.name].topic) in self._declared_topics:
+                raise SqlError(f"Its topic {topic} would be deleted, but the folder still declares that topic.")
+            count, query = trial.record_count([topic]), before.materializing(statement.name)
+            step.costs.append(f"deletes the topic {topic} with up to {count:,} records")
+            step.loses_records = count > 0 and not (statement.is_view and query and self._can_recompute(query))
+        command = trial.run(statement, step.settings)
+        step.statements.append(text_of(statement, trial.settings(step.settings).dialect))
+        if command is None or (query := command.start) is None:
+            return
+        if query.id in before.queries:
+            step.costs.append("applies to new records only; earlier results are not recomputed")
+            return
+        self._check_sink(query, step)
+        if count := trial.record_count(query.plan.topics):
+            skips = query.kind in ("CREATE_AS", "INSERT") and trial.settings(step.settings).starts_at_latest
+            step.costs.append(f"{'may skip' if skips else 'backfills from'} up to {count:,} records of {', '.join(query.plan.topics)}")
+        if query.kind == "REPLACEMENT" and not self._can_recompute(query):
+            step.costs.append("loses the results of the records that its sources no longer have")
+            step.loses_records = True
+
+    def _can_recompute(self, view: PersistentQuery) -> bool:
+        trial, unforced = self._trial, replace(view, plan=replace(view_plan_of(view), is_forced=False))
+        histories = trial.services.environment(self._server).topic_histories(view.plan.topics)
+        try:
+            check_input(unforced, trial.state.catalog, histories)
+        except SqlError:
+            return False
+        return True
+
+    def _check_sink(self, query: PersistentQuery, step: Step) -> None:
+        """The results of a new query must not mix with those of a predecessor."""
+        if query.sink is None or query.kind == "REPLACEMENT":
+            return
+        trial, topic = self._trial, self._trial.state.catalog.sources[query.sink].topic
+        count, others = trial.record_count([topic]), [name for name in self._sinks(topic) if name != query.sink]
+        if query.kind == "INSERT":
+            for old in self._undeclared:
+                if old.kind == "query" and old.statement.name == query.sink:
+                    hint = "If this query replaces it, remove both and apply with --prune first. Otherwise add it to the folder."
+                    raise SqlError(f"{old.query_id} also writes to {query.sink}, so records could be written twice.", hint=hint)
+        elif any(("relation", name) not in self._wanted for name in others) or (count and not others):
+            hint = "Delete that topic, or set another KAFKA_TOPIC."
+            raise SqlError(f"The topic {topic} already has records or another writer, which would mix with the results.", hint=hint)
+        if count:
+            step.costs.append(f"adds its results to up to {count:,} records in {topic}")
+        if query.kind == "VIEW" and topic in self._folder.topics:
+            if topic not in self._folder.compacted:
+                raise SqlError(f"The view's topic {topic} needs cleanup.policy=compact.", hint="Set that, or let the view create it.")
+        elif query.kind == "VIEW" and trial.is_real(topic):
+            trial.services.blocking(check_view_topic(trial.services.cluster, topic, trial.state.deployments[query.id]))
+
+
+def _references(definition: Definition) -> list[Key]:
+    statement, names = definition.statement, []
+
+    def note(reference: SourceRef) -> SourceRef:
+        names.append(reference.name)
+        return reference
+
+    if isinstance(statement, s.CreateIndex | s.InsertSelect):
+        names.append(statement.view if isinstance(statement, s.CreateIndex) else statement.name)
+    if query := getattr(statement, "query", None):
+        map_references(query, note)
+    return [("relation", name) for name in names]
