@@ -17,7 +17,7 @@ from odradek.cli.main import main
 from tests.soak.database import Database
 from tests.support.certificates import Authority
 from tests.support.odradek_node import free_port
-from tests.support.pipeline import BROKER, DATABASE, PROJECT, REGISTRY
+from tests.support.pipeline import BROKER, DATABASE, EXAMPLE, REGISTRY, connector_config
 from tests.support.polling import wait_until
 
 NODES = ("node-1", "node-2", "node-3")
@@ -59,10 +59,11 @@ class Deployment:
         self.run(f"topic create {CHANGES} ledger-dlq --partitions 3")
         self.run(f"topic create {ENTRIES} --partitions 3 --set odradek.iceberg.enable=true")
         self.start_services()
-        connector = json.loads((self.directory / "orders-cdc.json").read_text()) | {"snapshot.mode": "when_needed", "topic.repair": "false"}
+        connector = connector_config(self.ports["database"]) | {"snapshot.mode": "when_needed", "topic.repair": "false"}
+        connector["value.converter.schema.registry.url"] = self.url("registry")
         wait_until(lambda: self.http.put(f"{self.url('connect')}/connectors/orders/config", json=connector).is_success, "the connector")
         wait_until(lambda: "entries-value" in self.http.get(f"{self.url('registry')}/subjects").text, "an entry", timeout_s=TIMEOUT_S)
-        self.sql((self.directory / "revenue.sql").read_text())
+        self.sql((EXAMPLE / "platform/revenue.sql").read_text())
 
     def close(self):
         self.kill(*self.processes)
@@ -158,7 +159,7 @@ class Deployment:
 
     def _write_files(self):
         ports = {DATABASE: "database", REGISTRY: "registry", BROKER: NODES[0]}
-        for path in (PROJECT / "examples/pipeline").glob("*.*"):
+        for path in EXAMPLE.glob("*.*"):
             text = re.sub(r"\b\d{4}\b", lambda found: str(self.ports.get(ports.get(int(found[0])), found[0])), path.read_text())
             self._replace(path.name, text)
         token = {"username": "soak", "sha256": hashlib.sha256(self._token.encode()).hexdigest()}

@@ -11,12 +11,21 @@ import tempfile
 from contextlib import suppress
 from pathlib import Path
 
+import yaml
+
 from tests.support.odradek_node import free_port
 from tests.support.polling import eventually
 
 PROJECT = Path(__file__).resolve().parents[2]
+EXAMPLE = PROJECT / "examples/pipeline"
 DATABASE, BROKER, CONSOLE, REGISTRY, CONNECT, SQL, STREAMS, POSTGRES = 5544, 9092, 8080, 8081, 8083, 8088, 8090, 5433
 TIMEOUT_S = 120
+
+
+def connector_config(database_port):
+    """The settings of the example's connector, for tests that vary them."""
+    document = yaml.load((EXAMPLE / "platform/orders-cdc.yaml").read_text(), yaml.BaseLoader)
+    return document["connectors"]["orders-cdc"]["config"] | {"database.hostname": "127.0.0.1", "database.port": str(database_port)}
 
 
 class Pipeline:
@@ -26,16 +35,17 @@ class Pipeline:
         self.directory.chmod(0o755)
         self.ports = {port: free_port() for port in (DATABASE, BROKER, CONSOLE, REGISTRY, CONNECT, SQL, STREAMS, POSTGRES)}
         self._processes = {}
-        for path in (PROJECT / "examples/pipeline").glob("*.*"):
-            (self.directory / path.name).write_text(self.localized(path.read_text()))
+        for path in (*EXAMPLE.glob("*.*"), *EXAMPLE.glob("platform/**/*.*")):
+            copy = self.directory / path.relative_to(EXAMPLE)
+            copy.parent.mkdir(parents=True, exist_ok=True)
+            copy.write_text(self.localized(path.read_text()))
         self._environment = os.environ | {
             "PATH": f"{Path(sys.executable).parent}{os.pathsep}{os.environ['PATH']}",
-            "ODRADEK_CONNECT": self.url(CONNECT),
-            "ODRADEK_SQL_SERVER": self.url(SQL),
             "PSQLRC": os.devnull,
             **dict.fromkeys(("XDG_CONFIG_HOME", "XDG_STATE_HOME", "XDG_DATA_HOME"), str(self.directory)),
         }
-        self.run(f"odradek context add pipeline -b 127.0.0.1:{BROKER}")
+        services = f"--registry {self.url(REGISTRY)} --connect {self.url(CONNECT)} --sql {self.url(SQL)}"
+        self.run(f"odradek context add pipeline -b 127.0.0.1:{BROKER} {services}")
         return self
 
     def __exit__(self, *_):

@@ -18,7 +18,7 @@ SERVERS = {
     DATABASE: "sh database.sh",
     BROKER: f"odradek up --data data/odradek --port {BROKER}",
     REGISTRY: f"odradek registry --port {REGISTRY}",
-    CONNECT: f"odradek connect run --port {CONNECT}",
+    CONNECT: f"odradek connect run --port {CONNECT} --set schema.registry.url=http://127.0.0.1:{REGISTRY}",
     SQL: f"odradek sql serve --port {SQL} --postgres-port {POSTGRES} {REGISTRY_OPTION} --state-dir data/sql",
     STREAMS: f"odradek streams run ledger.py --listen {STREAMS}",
 }
@@ -57,12 +57,9 @@ def test_totals_equal_the_database_after_kills_and_column_changes():
         for port in (DATABASE, BROKER, REGISTRY, CONNECT, SQL):
             pipeline.start(SERVERS[port], port)
         pipeline.run(f"{SOURCE} -f orders.sql")
-        pipeline.run("odradek topic create shop.public.orders entries ledger-dlq --partitions 3")
-        pipeline.run("odradek connect create orders-cdc.json")
+        pipeline.run("odradek apply platform --yes")
         pipeline.start(SERVERS[STREAMS], STREAMS)
         pipeline.run("odradek consume entries -n 3 -f %o")
-        pipeline.run("odradek sql -f revenue.sql")
-        pipeline.run("odradek sql -f sales.sql")
 
         victims = rng.sample(list(SERVERS), len(SERVERS))
         writer = pool.submit(change_orders, pipeline.ports[DATABASE], rng, stop)

@@ -1,6 +1,5 @@
 """Views over PostgreSQL's changes equal PostgreSQL's own results: in psql, and in the tables that the JDBC sink writes."""
 
-import json
 import re
 
 import httpx
@@ -8,7 +7,7 @@ import pytest
 
 from tests.docs.test_pipeline_page import PORTS
 from tests.support.database_server import missing_reason
-from tests.support.pipeline import BROKER, CONNECT, CONSOLE, DATABASE, POSTGRES, PROJECT, REGISTRY, SQL, Pipeline
+from tests.support.pipeline import BROKER, CONNECT, CONSOLE, DATABASE, POSTGRES, PROJECT, REGISTRY, SQL, Pipeline, connector_config
 from tests.support.polling import wait_until
 
 SOURCE = f"psql -h 127.0.0.1 -p {DATABASE} -U postgres -At -c"
@@ -51,7 +50,7 @@ def test_views_follow_the_database():
             properties = f"KAFKA_TOPIC='shop.public.{name}', PARTITIONS=2, FORMAT='JSON', ENVELOPE='DEBEZIUM'"
             pipeline.run(f'{TARGET} "CREATE TABLE {name} ({columns}) WITH ({properties})"')
         pipeline.run(f'{SOURCE} "{ROWS}"')
-        source = json.loads((pipeline.directory / "orders-cdc.json").read_text())
+        source = connector_config(pipeline.ports[DATABASE])
         source = {name: value for name, value in source.items() if "converter" not in name}
         source |= dict.fromkeys(("key.converter", "value.converter"), "org.apache.kafka.connect.json.JsonConverter")
         create_connector(pipeline, "source", source | {"table.include.list": "public.orders,public.customers"})
