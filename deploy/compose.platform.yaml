@@ -10,6 +10,16 @@ x-service: &service
   depends_on:
     kafka: {condition: service_healthy}
 
+# The image has no curl. The argument is the service's port.
+x-readyz: &readyz |
+  import http.client, sys
+  connection = http.client.HTTPConnection("127.0.0.1", int(sys.argv[1]))
+  connection.request("GET", "/readyz")
+  response = connection.getresponse()
+  print(response.read().decode())
+  sys.exit(response.status != 200)
+x-healthcheck: &healthcheck {interval: 5s, timeout: 5s, start_period: 1m}
+
 services:
   kafka:
     extends: {file: compose.yaml, service: kafka}
@@ -21,14 +31,18 @@ services:
     command: odradek registry -b kafka:19092 --host 0.0.0.0 --port 8081 --advertised-host registry
     ports: [127.0.0.1:8081:8081]
     healthcheck:
-      test: [CMD, bash, -c, ": </dev/tcp/127.0.0.1/8081"]
+      <<: *healthcheck
+      test: [CMD, python, -c, *readyz, "8081"]
 
   connect:
     <<: *service
-    command: odradek connect run -b kafka:19092 --host 0.0.0.0 --port 8083 --set rest.advertised.host.name=connect
+    command: >-
+      odradek connect run -b kafka:19092 --host 0.0.0.0 --port 8083 --set rest.advertised.host.name=connect
+      --set schema.registry.url=http://registry:8081
     ports: [127.0.0.1:8083:8083]
     healthcheck:
-      test: [CMD, bash, -c, ": </dev/tcp/127.0.0.1/8083"]
+      <<: *healthcheck
+      test: [CMD, python, -c, *readyz, "8083"]
 
   sql:
     <<: *service
@@ -39,7 +53,8 @@ services:
     volumes:
       - sql-state:/var/lib/odradek
     healthcheck:
-      test: [CMD, bash, -c, ": </dev/tcp/127.0.0.1/8088"]
+      <<: *healthcheck
+      test: [CMD, python, -c, *readyz, "8088"]
 
   console:
     <<: *service
@@ -48,14 +63,16 @@ services:
       --registry http://registry:8081 --connect http://connect:8083 --sql http://sql:8088
     ports: [127.0.0.1:8080:8080]
     healthcheck:
-      test: [CMD, bash, -c, ": </dev/tcp/127.0.0.1/8080"]
+      <<: *healthcheck
+      test: [CMD, python, -c, *readyz, "8080"]
 
   rest:
     <<: *service
     command: odradek rest -b kafka:19092 --host 0.0.0.0 --port 8082 --allow-anonymous --allowed-host rest --registry http://registry:8081
     ports: [127.0.0.1:8082:8082]
     healthcheck:
-      test: [CMD, bash, -c, ": </dev/tcp/127.0.0.1/8082"]
+      <<: *healthcheck
+      test: [CMD, python, -c, *readyz, "8082"]
 
 volumes:
   data:

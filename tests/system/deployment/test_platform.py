@@ -4,6 +4,7 @@ import re
 import shutil
 import ssl
 import subprocess
+import sys
 import time
 
 import httpx
@@ -11,10 +12,17 @@ import pytest
 import yaml
 
 from tests.support.odradek_node import free_port
-from tests.support.polling import Deadline
+from tests.support.polling import Deadline, wait_until
 from tests.system.deployment.containers import LOOPBACK, REPOSITORY, START_S, Container, launched, move_to_loopback
 
 PATHS = {"registry": "/subjects", "connect": "/connectors", "sql": "/info", "console": "/", "rest": "/topics"}
+SERVICES = yaml.safe_load((REPOSITORY / "deploy/compose.platform.yaml").read_text())["services"]
+
+
+def is_healthy(name, url):
+    """Run a compose service's health check against the port of `url`."""
+    words = [sys.executable, *SERVICES[name]["healthcheck"]["test"][2:-1], url.rpartition(":")[2]]
+    return subprocess.run(words, check=False).returncode == 0
 
 
 def printed_urls(container, count):
@@ -38,7 +46,8 @@ def test_command_of_a_compose_service_serves(name, tmp_path):
     kafka = yaml.safe_load((REPOSITORY / "deploy/compose.yaml").read_text())["services"]["kafka"]
     node = Container(tmp_path / "kafka", {variable: str(value) for variable, value in kafka["environment"].items()})
     move_to_loopback([node])
-    command = yaml.safe_load((REPOSITORY / "deploy/compose.platform.yaml").read_text())["services"][name]["command"]
+    command = SERVICES[name]["command"]
+    assert f"--port {SERVICES[name]['healthcheck']['test'][-1]} " in command
     command = command.replace("kafka:19092", node.address("INTERNAL")).replace("/var/lib/odradek", str(tmp_path))
     command = re.sub(rf"0\.0\.0\.0|(?<=host ){name}|(?<=name=){name}", LOOPBACK, re.sub(r"--port \d+", "--port 0", command))
     command = re.sub(r"http://\w+:\d+", lambda _: f"http://{LOOPBACK}:{free_port()}", command)
@@ -48,6 +57,15 @@ def test_command_of_a_compose_service_serves(name, tmp_path):
         with launched([server]):
             (url,) = printed_urls(server, 1)
             assert httpx.get(url + PATHS[name], follow_redirects=True, trust_env=False, timeout=START_S).status_code == 200
+            wait_until(lambda: is_healthy(name, url))
+
+
+def test_compose_health_check_fails_while_a_listening_service_has_no_broker(tmp_path):
+    server = Container(tmp_path, {}, ["odradek", "rest", "--port=0", f"--bootstrap={LOOPBACK}:{free_port()}"])
+    with launched([server]):
+        (url,) = printed_urls(server, 1)
+        wait_until(lambda: not is_healthy("rest", url))
+        assert httpx.get(f"{url}/livez", trust_env=False, timeout=START_S).status_code == 200
 
 
 @pytest.mark.parametrize("name", ["sql", "console"])
