@@ -1,6 +1,6 @@
 apiVersion: v2
 name: odradek
-description: An Odradek cluster, a Kafka-compatible broker with a KRaft quorum
+description: A Kafka-compatible cluster with a schema registry, Connect, SQL, a REST proxy, a console and a mirror
 type: application
 version: 0.3.0
 appVersion: "0.3.0"

@@ -22,6 +22,7 @@ auth:
   # Requires SASL on every listener and enables ACLs. The super user `admin` uses PLAIN, and the users that it creates use SCRAM.
   enabled: true
   # A Secret with the keys admin-password and node-password, which must not contain " or \. By default the chart generates one.
+  # Each enabled service needs a key too, such as registry-password.
   existingSecret: ""
 
 tls:
@@ -44,6 +45,17 @@ metrics:
   podMonitor:
     enabled: false
     labels: {}
+
+serviceAccount:
+  # Creates an account for the nodes. Otherwise they use the account `name`, or the namespace's default.
+  create: false
+  name: ""
+  annotations: {}
+
+rack:
+  # Sets broker.rack to this label of the pod's Kubernetes node. It requires a service account, which gets a ClusterRole to read nodes.
+  enabled: false
+  topologyKey: topology.kubernetes.io/zone
 
 storage:
   # An upgrade alone cannot change this; see docs/deployment.md.
@@ -68,7 +80,51 @@ nodeSelector: {}
 tolerations: []
 # By default, pods prefer separate Kubernetes nodes.
 affinity: {}
+# The nodes and the services each spread over zones. A constraint without a labelSelector gets that of its workload.
+topologySpreadConstraints:
+  - {maxSkew: 1, topologyKey: topology.kubernetes.io/zone, whenUnsatisfiable: ScheduleAnyway}
+priorityClassName: ""
 # For example, credentials that `config` refers to as ${env:NAME} or ${dir:/path:file}.
 extraEnv: []
 extraVolumes: []
 extraVolumeMounts: []
+
+# The services. With auth.enabled, the registry, Connect and SQL require tls.existingSecret. Each service takes these values:
+#
+#   replicas: 1          # not the console or the mirror
+#   config: {}           # its settings, with ${env:NAME} or ${dir:/path:file} for secrets. The registry has only options
+#   extraArgs: []        # options of its command, such as --read-only
+#   tlsSecret: ""        # its own certificate, with the entries and the CA of tls.existingSecret
+#   allowedHosts: []     # further DNS names, such as that of an Ingress; not the mirror
+#   service: {type: ClusterIP, annotations: {}}   # other types require auth and tls; not the mirror
+#   serviceAccount: {create: true, name: "", annotations: {}}
+#   resources: {requests: {cpu: 100m, memory: 256Mi}}
+#
+# It inherits these from above, and can override them:
+#   image, podSecurityContext, nodeSelector, tolerations, topologySpreadConstraints, priorityClassName, terminationGracePeriodSeconds
+# It takes these, and does not inherit them:
+#   affinity, podLabels, podAnnotations, extraEnv, extraVolumes, extraVolumeMounts
+registry:
+  enabled: false
+connect:
+  enabled: false
+sql:
+  enabled: false
+  # Each server's local state. An upgrade alone cannot change this.
+  storage:
+    size: 10Gi
+    className: ""
+rest:
+  enabled: false
+console:
+  enabled: false
+mirror:
+  enabled: false
+  # This cluster's name in `config`. The chart supplies its address and credentials.
+  alias: local
+  # MirrorMaker 2's settings, such as {clusters: "east,local", east.bootstrap.servers: "east:9092", east->local.enabled: true}.
+  config: {}
+
+# The Job that creates the services' users and ACLs. It inherits what a service does, and also takes resources and podLabels.
+usersJob:
+  podAnnotations: {}

@@ -1,60 +1,30 @@
 """The Helm chart passes `helm lint`, and its commands and environment run a real cluster."""
 
-import base64
-import re
-import shutil
 import ssl
-import subprocess
 
 import pytest
-import yaml
 
 from odradek.client.errors import ClientError
 from tests.support.certificates import Authority
 from tests.support.polling import wait_until
-from tests.system.deployment.containers import REPOSITORY, Container, launched, move_to_loopback, read, write
+from tests.system.deployment.chart import CHART, environment_of, helm, needs_helm, of_kind, pod_manifests, render
+from tests.system.deployment.containers import Container, launched, move_to_loopback, read, write
 
-CHART = REPOSITORY / "deploy/helm/odradek"
 EVERYTHING = "brokers=1,tls.existingSecret=tls,external.enabled=true,external.domain=example.com,metrics.enabled=true"
 
-pytestmark = pytest.mark.skipif(shutil.which("helm") is None, reason="helm is not installed")
-
-
-def helm(*words):
-    return subprocess.run(["helm", *map(str, words)], capture_output=True, text=True, check=False)
-
-
-def render(*words):
-    result = helm("template", "shop", CHART, "--namespace", "data", "--kube-version", "1.31.0", *words)
-    assert result.returncode == 0, result.stderr
-    return list(filter(None, yaml.safe_load_all(result.stdout)))
-
-
-def of_kind(objects, kind):
-    return [one for one in objects if one["kind"] == kind]
+pytestmark = needs_helm
 
 
 def pods(objects):
-    """Yield each pod's name, command and environment, which is resolved as the kubelet does."""
-    secrets = {one["metadata"]["name"]: one["data"] for one in of_kind(objects, "Secret")}
-    for spec, name in [(one["spec"], one["metadata"]["name"]) for one in of_kind(objects, "StatefulSet")]:
-        (container,) = spec["template"]["spec"]["containers"]
-        for ordinal in range(spec["ordinals"]["start"], spec["ordinals"]["start"] + spec["replicas"]):
-            fields = {"metadata.name": f"{name}-{ordinal}", "metadata.labels['apps.kubernetes.io/pod-index']": str(ordinal)}
-            environment = {}
-            for variable in container["env"]:
-                match variable:
-                    case {"valueFrom": {"fieldRef": {"fieldPath": path}}}:
-                        value = fields[path]
-                    case {"valueFrom": {"secretKeyRef": reference}}:
-                        value = base64.b64decode(secrets[reference["name"]][reference["key"]]).decode()
-                    case _:
-                        value = re.sub(r"\$\((\w+)\)", lambda found, known=environment: known[found[1]], variable["value"])
-                environment[variable["name"]] = value
-            yield f"{name}-{ordinal}", container["command"], environment
+    """Yield each pod's name, command and environment."""
+    for pod in pod_manifests(objects):
+        (container,) = pod["spec"]["containers"]
+        yield pod["metadata"]["name"], container["command"], environment_of(container, pod, objects)
 
 
-@pytest.mark.parametrize("values", ["controllers=3", "controllers=1,auth.enabled=false", EVERYTHING])
+@pytest.mark.parametrize(
+    "values", ["controllers=3", "controllers=1,auth.enabled=false", f"{EVERYTHING},sql.enabled=true,console.enabled=true"]
+)
 def test_chart_passes_lint(values):
     result = helm("lint", "--strict", "--kube-version", "1.31.0", CHART, "--set", values)
     assert result.returncode == 0, result.stdout

@@ -26,6 +26,11 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 {{ if .Values.auth.enabled }}SASL_{{ end }}{{ if .Values.tls.existingSecret }}SSL{{ else }}PLAINTEXT{{ end }}
 {{- end }}
 
+{{/* Empty for the namespace's default account. */}}
+{{- define "odradek.nodeAccount" -}}
+{{- with .Values.serviceAccount }}{{ if .name }}{{ .name }}{{ else if .create }}{{ include "odradek.name" $ }}{{ end }}{{ end }}
+{{- end }}
+
 {{/* The StatefulSets. A pod's ordinal is its node id. */}}
 {{- define "odradek.pools" -}}
 controller: {name: {{ include "odradek.name" . }}, first: 0, count: {{ int .Values.controllers }}}
@@ -93,9 +98,39 @@ ssl.keystore.certificate.chain: ${dir:/etc/kafka/secrets:tls.crt}
 ssl.truststore.type: PEM
 ssl.truststore.location: /etc/kafka/secrets/ca.crt
 {{- end }}
+{{- if ($values.rack).enabled }}
+broker.rack: ${dir:/var/lib/odradek:rack}
+{{- end }}
+{{- /* A registry that the operator has named must not receive the nodes' password. */}}
+{{- if not (regexMatch "(?i)confluent.schema.registry.url" (toJson (list $values.config $values.extraEnv))) }}
+{{- with (include "odradek.services" .root | fromYaml).registry }}
+confluent.schema.registry.url: {{ .url }}
+{{- if $values.tls.existingSecret }}
+confluent.ssl.truststore.location: /etc/kafka/secrets/ca.crt
+{{- end }}
+{{- if $values.auth.enabled }}
+confluent.basic.auth.user.info: node:${env:NODE_PASSWORD}
+{{- end }}
+{{- end }}
+{{- end }}
 {{- end }}
 
 {{/* Helm reads every number as a float, and would print a large one as 1e+09. */}}
 {{- define "odradek.value" -}}
 {{- if and (kindIs "float64" .) (eq (floor .) .) }}{{ int64 . }}{{ else }}{{ toString . | replace "\\" "\\\\" }}{{ end }}
+{{- end }}
+
+{{- define "odradek.account" -}}
+{{- if .values.create }}
+---
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: {{ .name }}
+  labels: {{- .labels | nindent 4 }}
+  annotations: {{ .values.annotations | default dict | toJson }}
+automountServiceAccountToken: false
+{{- else if .values.annotations }}
+{{- fail "serviceAccount.annotations requires serviceAccount.create" }}
+{{- end }}
 {{- end }}

@@ -7,7 +7,7 @@ metadata:
   name: {{ include "odradek.secret" . }}
   labels: {{- include "odradek.labels" . | nindent 4 }}
 data:
-  {{- range list "admin-password" "node-password" }}
-  {{ . }}: {{ get $stored . | default (randAlphaNum 32 | b64enc) | quote }}
+  {{- range concat (list "admin" "node") (include "odradek.services" . | fromYaml | keys | sortAlpha) }}
+  {{ . }}-password: {{ get $stored (print . "-password") | default (randAlphaNum 32 | b64enc) | quote }}
   {{- end }}
 {{- end }}

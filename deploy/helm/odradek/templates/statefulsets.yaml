@@ -46,39 +46,32 @@ spec:
         app.kubernetes.io/component: {{ $role }}
       annotations: {{- toYaml $.Values.podAnnotations | nindent 8 }}
     spec:
-      automountServiceAccountToken: false
-      enableServiceLinks: false
-      terminationGracePeriodSeconds: {{ $.Values.terminationGracePeriodSeconds }}
-      imagePullSecrets: {{- toYaml $.Values.image.pullSecrets | nindent 8 }}
-      nodeSelector: {{- toYaml $.Values.nodeSelector | nindent 8 }}
-      tolerations: {{- toYaml $.Values.tolerations | nindent 8 }}
-      affinity:
-        {{- if $.Values.affinity }}
-        {{- toYaml $.Values.affinity | nindent 8 }}
-        {{- else }}
-        podAntiAffinity:
-          preferredDuringSchedulingIgnoredDuringExecution:
-            - weight: 100
-              podAffinityTerm:
-                topologyKey: kubernetes.io/hostname
-                labelSelector:
-                  matchLabels: {{- include "odradek.selector" $ | nindent 20 }}
-        {{- end }}
-      securityContext:
-        {{- if $.Values.podSecurityContext }}
-        {{- toYaml $.Values.podSecurityContext | nindent 8 }}
-        {{- else }}
-        runAsNonRoot: true
-        runAsUser: 1000
-        runAsGroup: 1000
-        fsGroup: 1000
-        fsGroupChangePolicy: OnRootMismatch
-        seccompProfile: {type: RuntimeDefault}
-        {{- end }}
+      {{- $selector := set (include "odradek.selector" $ | fromYaml) "app.kubernetes.io/component" $role }}
+      {{- include "odradek.pod" (dict "root" $ "own" $.Values "spread" $selector "apart" (include "odradek.selector" $ | fromYaml)) | nindent 6 }}
+      {{- with include "odradek.nodeAccount" $ }}
+      serviceAccountName: {{ . }}
+      {{- end }}
+      {{- if ($.Values.rack).enabled }}
+      initContainers:
+        - name: rack
+          {{- include "odradek.container" (dict "root" $ "own" $.Values) | nindent 10 }}
+          command: [python, -m, odradek.cli.node.container.rack]
+          args:
+            - --node=$(NODE_NAME)
+            - --label={{ $.Values.rack.topologyKey | default "topology.kubernetes.io/zone" }}
+            - --credentials=/var/run/rack
+            - --output=/var/lib/odradek/rack
+          env:
+            - name: NODE_NAME
+              valueFrom:
+                fieldRef: {fieldPath: spec.nodeName}
+          volumeMounts:
+            - {name: home, mountPath: /var/lib/odradek}
+            - {name: rack-token, mountPath: /var/run/rack, readOnly: true}
+      {{- end }}
       containers:
         - name: odradek
-          image: {{ printf "%s:%s" $.Values.image.repository (toString ($.Values.image.tag | default $.Chart.AppVersion)) | quote }}
-          imagePullPolicy: {{ $.Values.image.pullPolicy }}
+          {{- include "odradek.container" (dict "root" $ "own" $.Values) | nindent 10 }}
           command:
             - odradek
             - start
@@ -124,25 +117,7 @@ spec:
             {{- if $.Values.metrics.enabled }}
             - {name: metrics, containerPort: 9404}
             {{- end }}
-          startupProbe:
-            httpGet: {path: /livez, port: health}
-            periodSeconds: 5
-            timeoutSeconds: 5
-            failureThreshold: 120
-          livenessProbe:
-            httpGet: {path: /livez, port: health}
-            periodSeconds: 10
-            timeoutSeconds: 10
-            failureThreshold: 6
-          readinessProbe:
-            httpGet: {path: /readyz, port: health}
-            periodSeconds: 5
-            timeoutSeconds: 5
-          resources: {{- toYaml $.Values.resources | nindent 12 }}
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities: {drop: [ALL]}
+          {{- include "odradek.probes" (dict "port" "health" "scheme" "HTTP" "ready" "/readyz") | nindent 10 }}
           volumeMounts:
             - {name: data, mountPath: /var/lib/kafka/data}
             - {name: tmp, mountPath: /tmp}
@@ -161,6 +136,13 @@ spec:
         {{- if $.Values.tls.existingSecret }}
         - name: tls
           secret: {secretName: {{ $.Values.tls.existingSecret }}, defaultMode: 288} # 0440
+        {{- end }}
+        {{- if ($.Values.rack).enabled }}
+        - name: rack-token
+          projected:
+            sources:
+              - serviceAccountToken: {path: token, expirationSeconds: 600}
+              - configMap: {name: kube-root-ca.crt}
         {{- end }}
         {{- with $.Values.extraVolumes }}
         {{- toYaml . | nindent 8 }}
