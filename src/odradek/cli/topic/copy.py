@@ -120,6 +120,17 @@ async def _prepared_target(options: argparse.Namespace, there: Mapping[str, str]
         return count
 
 
+async def _send(producer: Producer, topic: str, record: ConsumerRecord, *, keeps_partition: bool) -> Delivery:
+    partition, headers = record.partition if keeps_partition else None, [(header.key, header.value) for header in record.headers]
+    while True:
+        try:
+            return producer.send(
+                topic, record.value, key=record.key, partition=partition, headers=headers, timestamp_ms=record.timestamp_ms
+            )
+        except BufferFull:
+            await producer.wait_for_buffer_space()
+
+
 async def _pump(
     options: argparse.Namespace,
     consumer: Consumer,
@@ -141,20 +152,7 @@ async def _pump(
             records = [one for one in polled if one.offset < ends[TopicPartition(one.topic, one.partition)]]
             read += len(records)
             for record in records if select is None else await asyncio.to_thread(select, records):
-                while True:
-                    try:
-                        sent = producer.send(
-                            options.target,
-                            record.value,
-                            key=record.key,
-                            partition=record.partition if keeps_partitions else None,
-                            headers=[(header.key, header.value) for header in record.headers],
-                            timestamp_ms=record.timestamp_ms,
-                        )
-                        break
-                    except BufferFull:
-                        await producer.wait_for_buffer_space()
-                under_way.append(sent)
+                under_way.append(await _send(producer, options.target, record, keeps_partition=keeps_partitions))
                 copied += 1
                 if record.timestamp_ms >= 0 and (oldest_ms is None or record.timestamp_ms < oldest_ms):
                     oldest_ms = record.timestamp_ms
