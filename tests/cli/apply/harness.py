@@ -16,7 +16,7 @@ from odradek.cli.main import main
 from odradek.cli.node.companion_choice import CONNECT, REGISTRY, SQL
 from odradek.cli.node.companion_plan import ServerPlan
 from odradek.cli.node.up_companions import Companions, ServerBeside
-from tests.access.cluster import secured_cluster
+from tests.access.cluster import login, secured_cluster
 from tests.cli.conftest import CommandResult
 from tests.support.odradek_node import free_port
 from tests.support.polling import wait_until
@@ -56,9 +56,9 @@ class Platform:
         with patch.dict(os.environ, XDG_CONFIG_HOME=str(home)):
             if not home.exists():
                 write(home, {"client.properties": "".join(f"{key}={value}\n" for key, value in self.cluster.client(user).items())})
-                added = command("context", "add", user, "-b", self.cluster.bootstrap, "--config", home / "client.properties")
+                added = command("context", "add", user, "-b", self.cluster.bootstrap, "--config", home / "client.properties", *urls)
                 assert added.code == 0, added.err
-            return command(words[0], "--context", user, *urls, *words[1:])
+            return command(words[0], "--context", user, *words[1:])
 
     def apply(self, folder, *words, code=0, user="admin"):
         result = self.run("apply", folder, "--yes", *words, user=user)
@@ -86,16 +86,17 @@ class Platform:
 
 @contextmanager
 def running_platform(directory, broker="odradek", services=(REGISTRY, CONNECT, SQL)):
-    with secured_cluster(directory, broker) as cluster, httpx.Client(timeout=60) as http:
+    with secured_cluster(directory, broker) as cluster, httpx.Client(timeout=60, auth=login("admin")) as http:
         platform, servers = Platform(cluster, directory, http), []
-        login = {key: value for key, value in cluster.client("service").items() if key != "bootstrap.servers"}
+        client = {key: value for key, value in cluster.client("service").items() if key != "bootstrap.servers"}
         try:
             for kind in services:
                 port = free_port()
-                words = ["--port", str(port), "--log-level", "ERROR"]
+                words = ["--port", str(port), "--log-level", "ERROR", "--kafka-acls"]
                 words += ["--state-dir", str(directory / "sql"), "--registry", platform.urls["registry"]] if kind is SQL else []
+                settings = client | ({"ksql.schema.registry.basic.auth.user.info": ":".join(login("service"))} if kind is SQL else {})
                 platform.urls[kind.name] = f"http://127.0.0.1:{port}"
-                servers.append(ServerBeside(ServerPlan(kind, words, login, platform.urls[kind.name])))
+                servers.append(ServerBeside(ServerPlan(kind, words, settings, platform.urls[kind.name])))
                 servers[-1].start(cluster.bootstrap)
             wait_until(platform.is_ready, timeout_s=180)
             yield platform

@@ -84,7 +84,7 @@ def _plan_connector(plan: Plan, worker: ConnectClient, name: str, connector: Con
     changed = {key: value for key, value in new.items() if old.get(key) != value and key != "name"}
     secret_names = {key for key, value in connector.config.items() if isinstance(value, Secret)}
     with _hiding(secrets_of(new, secret_names), f"{connector.node.location}: "):
-        result = worker.validate(new["connector.class"], new)
+        result = worker.validate(new["connector.class"], new, with_permissions=plan.checks_permissions)
     secret_names |= password_names([one["definition"] for one in result["configs"] if one["definition"]])
     secrets = secrets_of(new, secret_names)
     errors = [(one["value"]["name"], text) for one in result["configs"] if one["value"] for text in one["value"]["errors"]]

@@ -39,6 +39,8 @@ class Plan:
     problems: list[CommandFailed] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
     prune: bool = False
+    # Whether to ask the registry and Connect if the current ACLs allow each change.
+    checks_permissions: bool = False
 
     def reject(self, what: str, why: str | None = None, help_line: str | None = None) -> None:
         self.problems.append(CommandFailed(what, why=why, help_line=help_line))

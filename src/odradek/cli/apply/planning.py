@@ -51,6 +51,10 @@ def make_plan(cluster: Cluster, folder: Folder) -> Plan:
                 planner(plan, cluster, folder)
     if any(change.kind in ("user", "acl") for change in plan.changes):
         cluster.require_administrator("change users and ACLs")
+    # The services cannot know the ACLs that this plan adds.
+    plan.checks_permissions = not cluster.options.check and not any(
+        one.kind in ("user", "acl") and one.action == "create" for one in plan.changes
+    )
     plan_topics(plan, cluster, folder, existing)
     schemas = plan_schemas(plan, cluster, folder) if folder.schemas else {}
     topics = [one for name, one in sorted(existing.items()) if name not in folder.topics and folder.covers("topics", name)]

@@ -6,7 +6,8 @@ from collections.abc import Mapping
 from dataclasses import replace
 from functools import partial
 from graphlib import CycleError, TopologicalSorter
-from typing import Any
+from http import HTTPStatus
+from typing import Any, Final
 
 from odradek.cli.apply.cluster import Cluster
 from odradek.cli.apply.folder import Folder
@@ -16,9 +17,11 @@ from odradek.schema.compatibility import CompatibilityLevel, incompatibilities
 from odradek.schema.formats import parse, under_policy
 from odradek.serde.registered_schema import Refusal, Schema
 from odradek.serde.registry_client import RegistryClient, registry_path
-from odradek.serde.subjects.plan import SAME, Step, planned
+from odradek.serde.subjects.plan import CHANGED, SAME, Step, planned
 from odradek.serde.subjects.rejection import Reason, reasons_of
 from odradek.serde.subjects.versions import LATEST, NOT_FOUND, earlier_schemas, settings_of_subject, versions_of, with_versions
+
+_UNUSED_VERSION: Final = str(2**31 - 1)
 
 
 def call(registry: RegistryClient, method: str, *path: str, body: object = None) -> Any:
@@ -26,6 +29,13 @@ def call(registry: RegistryClient, method: str, *path: str, body: object = None)
     if isinstance(response, Refusal):
         raise CommandFailed(f"the registry rejected {method} {registry_path(*path)}: {response}")
     return response
+
+
+def _require_permission(plan: Plan, registry: RegistryClient, method: str, *path: str, body: object = None) -> None:
+    """A registry has no dry run. It authorizes a request before it validates it, so this takes a request that cannot succeed."""
+    response = registry.ask(method, registry_path(*path), body) if plan.checks_permissions else None
+    if isinstance(response, Refusal) and response.status in (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN):
+        raise CommandFailed(f"you may not change subject {path[1]}: {response}")
 
 
 def subject_config(registry: RegistryClient, subject: str) -> dict[str, Any]:
@@ -43,11 +53,13 @@ def plan_schemas(plan: Plan, cluster: Cluster, folder: Folder) -> dict[str, Sche
     registry = cluster.registry
     new_subjects = folder.schemas.keys() - call(registry, "GET", "subjects")
     coming: dict[str, Schema] = {}
-    for step in planned(registry, {name: (file, _unpinned(one, new_subjects)) for name, (file, one) in folder.schemas.items()}):
+    for found in planned(registry, {name: (file, _unpinned(one, new_subjects)) for name, (file, one) in folder.schemas.items()}):
+        step = _following(found, coming)
         cluster.progress.show(f"planning subject {step.subject}")
         with plan.checking(str(step.file)):
             new_level = _plan_level(plan, registry, step.subject, folder.compatibility.get(step.subject))
             if step.result != SAME:
+                _require_permission(plan, registry, "POST", "subjects", step.subject, "versions", body={"schema": "{"})
                 costs = _check(registry, step, new_level, coming)
                 details = [f"{one.change} {one.path}" for one in step.changes] + [f"uses the new {one}" for one in step.waits_for]
                 register = partial(_register, registry, step)
@@ -56,6 +68,12 @@ def plan_schemas(plan: Plan, cluster: Cluster, folder: Folder) -> dict[str, Sche
                 )
                 coming[step.subject] = step.schema
     return coming
+
+
+def _following(step: Step, coming: Mapping[str, Schema]) -> Step:
+    """A new level can admit a referenced schema that `planned` expected to be rejected."""
+    waits_for = sorted({one.subject for one in step.schema.references if one.version == LATEST and one.subject in coming})
+    return replace(step, result=CHANGED, waits_for=waits_for, reasons=()) if waits_for else step
 
 
 def _unpinned(schema: Schema, new_subjects: set[str]) -> Schema:
@@ -76,6 +94,7 @@ def _plan_level(plan: Plan, registry: RegistryClient, subject: str, level: str |
         return None
     if level is None and config:
         raise CommandFailed(f"resetting the level of {subject} would also remove {', '.join(config)}", help_line="set it under `subjects`")
+    _require_permission(plan, registry, "PUT", "config", subject, body={"compatibility": "INVALID"})
     run = partial(call, registry, "PUT" if level else "DELETE", "config", subject, body={"compatibility": level} if level else None)
     plan.changes.append(Change("update", "compatibility", subject, run, [transition("level", old, level, unset="the registry's default")]))
     return level or str(call(registry, "GET", "config")["compatibilityLevel"])
@@ -123,6 +142,7 @@ def plan_subject_deletions(plan: Plan, registry: RegistryClient, folder: Folder,
         for reference in schema.references:
             users.get(reference.subject, set()).add(name)
     for subject, names in users.items():
+        _require_permission(plan, registry, "DELETE", "subjects", subject, "versions", _UNUSED_VERSION)
         if remaining := [name for name in sorted(names) if name not in users]:
             raise CommandFailed(f"cannot prune subject {subject}: {', '.join(remaining)} refers to it", help_line="add it to the folder")
     try:

@@ -41,15 +41,16 @@ def apply_when_ready(arguments: Sequence[str], bootstrap: str, urls: Mapping[str
     for name, url in urls.items():
         address, tls = urlsplit(url), ContextServices(options).tls(SETTING_BY_SERVICE[name], url)
         client = HttpClient(address.hostname or "", address.port, is_tls=address.scheme == "https", timeout_s=READY_S_MAX, tls=tls)
-        _wait_until_ready(client, url)
+        # A stalled connector fails Connect's /readyz, and the folder may be what repairs it.
+        _wait_until_ready(client, url, "/health/ready" if name == "connect" else "/readyz")
     run(options)
 
 
-def _wait_until_ready(client: HttpClient, url: str) -> None:
+def _wait_until_ready(client: HttpClient, url: str, probe: str) -> None:
     deadline = time.monotonic() + READY_S_MAX
     while time.monotonic() < deadline:
         with suppress(OSError, HTTPException):
-            if client.request("GET", "/readyz", None, {})[0] == HTTPStatus.OK:
+            if client.request("GET", probe, None, {})[0] == HTTPStatus.OK:
                 return
         time.sleep(_RETRY_S)
     raise CommandFailed(f"{url} was not ready after {READY_S_MAX:g} s")

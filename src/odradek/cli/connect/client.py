@@ -80,9 +80,10 @@ class ConnectClient:
             raise refused(status, data)
         return json.loads(data) if data else None
 
-    def validate(self, connector_class: str, config: Mapping[str, str]) -> Any:
+    def validate(self, connector_class: str, config: Mapping[str, str], *, with_permissions: bool = False) -> Any:
         """The worker's validation result, with `warnings`. Raises CommandFailed."""
-        return self.ask("PUT", "connector-plugins", connector_class, "config", "validate", query="warnings=true", body=config)
+        query = "warnings=true&permissions=true" if with_permissions else "warnings=true"
+        return self.ask("PUT", "connector-plugins", connector_class, "config", "validate", query=query, body=config)
 
 
 def warning_lines(infos: Any) -> list[str]:

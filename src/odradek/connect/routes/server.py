@@ -117,6 +117,9 @@ class ServerRoutes:
         config = texts_in(body_of(request))
         config.setdefault(CLASS, canonical_name(connector))
         owned = self._connectors.admission.owned(caller_of(request), config)
+        if request.query_params.get("permissions") == "true" and "name" in owned:
+            self._connectors.admission.require_place(caller_of(request), owned)
+            await self._connectors.admission.require_rights(caller_of(request), owned)
         found = await validated(self._connectors.catalog, owned, self._connectors.defaults, self._connectors.providers)
         if found.connector is not connector:
             raise HttpRefusal(400, f"Included connector type {config[CLASS]} does not match request type {request.path_params['plugin']}")

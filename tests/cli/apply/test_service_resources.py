@@ -1,0 +1,120 @@
+"""`odradek apply` and `export` for subjects and connectors, and a sample of the generated pairs."""
+
+import json
+
+import pytest
+
+from odradek.client import ResourceKind
+from tests.access.cluster import acl, login
+from tests.cli.apply.harness import command, running_platform, write
+from tests.cli.apply.pairs import check_pair, record
+from tests.sampling import random_seed
+from tests.support.polling import wait_until
+
+SINK = {"connector.class": "FileStreamSink", "file": "/dev/null"}
+
+
+@pytest.fixture(scope="module")
+def platform(tmp_path_factory):
+    with running_platform(tmp_path_factory.mktemp("platform")) as started:
+        yield started
+
+
+def test_schema_is_checked_against_its_new_reference_and_level(platform, tmp_path):
+    files = {
+        "schemas/ref-part.avsc": record("Part", id="int"),
+        "schemas/ref-whole.avsc": record("Whole", part="Part"),
+        "schemas/ref-whole.references.json": json.dumps([{"name": "Part", "subject": "ref-part"}]),
+    }
+    platform.apply(write(tmp_path, files))
+    levels = {"ref-part": {"compatibility": "NONE"}}
+    write(tmp_path, {"schemas/ref-part.avsc": record("Part", id="string"), "subjects.yaml": {"subjects": levels}})
+    assert "subject ref-whole would reject" in platform.apply(tmp_path, code=1).err
+    assert platform.get("registry", "/subjects/ref-part/versions") == [1]
+    write(tmp_path, {"subjects.yaml": {"subjects": {**levels, "ref-whole": {"compatibility": "NONE"}}}})
+    assert "cost: cannot read version 1" in platform.apply(tmp_path).out
+    assert platform.get("registry", "/subjects/ref-whole/versions/2")["references"][0]["version"] == 2
+
+
+def test_misspelled_connector_setting_is_an_error(platform, tmp_path):
+    write(tmp_path, {"a.yaml": {"connectors": {"typo": {"config": {**SINK, "topics": "typo", "task.max": 2}}}}})
+    error = platform.apply(tmp_path, code=2).err
+    assert "a.yaml:6" in error
+    assert "did you mean tasks.max?" in error
+
+
+def test_topic_of_another_folders_connector_is_not_pruned(platform, tmp_path):
+    used = {"topics": {"used-a": {"partitions": 1}}, "connectors": {"reader": {"config": {**SINK, "topics": "used-a"}}}}
+    platform.apply(write(tmp_path, {"a.yaml": used}))
+    write(tmp_path, {"a.yaml": {"prefixes": {"topics": "used-"}, "topics": {"used-b": {"partitions": 1}}}})
+    assert "connector reader uses it" in platform.apply(tmp_path, "--prune", code=1).err
+    assert set(platform.topics("used-")) == {"used-a"}
+
+
+def test_permissions_are_checked_before_the_first_change(platform, tmp_path):
+    platform.apply(write(tmp_path / "admin", {"schemas/shared-value.avsc": record("A", id="int")}))
+    platform.cluster.add_user(
+        "shop", acl("shop", "ALL", "shop-*"), acl("shop", "ALL", "shop-*", ResourceKind.GROUP), acl("shop", "READ", "shared")
+    )
+    wait_until(lambda: platform.http.get(f"{platform.urls['registry']}/subjects", auth=login("shop")).json() == ["shared-value"])
+    denied = [
+        {"schemas/shared-value.avsc": record("A", id="long")},
+        {"schemas/shared-value.avsc": record("A", id="int"), "b.yaml": "subjects: {shared-value: {compatibility: NONE}}"},
+        {"b.yaml": "prefixes: {subjects: shared}"},
+        {"b.yaml": "connectors: {shop-feed: {config: {connector.class: sample-source, kafka.topic: shared}}}"},
+    ]
+    for index, files in enumerate(denied):
+        folder = write(tmp_path / str(index), {"a.yaml": "prefixes: {topics: shop-}\ntopics: {shop-a: {partitions: 1}}", **files})
+        assert "may not" in platform.apply(folder, "--prune", user="shop", code=1).err
+    assert not platform.topics("shop-")
+
+
+def test_service_of_another_cluster_is_rejected(platform, kafka, tmp_path):
+    write(tmp_path, {"a.yaml": {"connectors": {"elsewhere": {"config": {**SINK, "topics": "a"}}}}})
+    assert "URL is not known" in command("apply", tmp_path, "-b", kafka.bootstrap).err
+    assert (
+        "serves the cluster"
+        in command(
+            "apply", tmp_path, "-b", kafka.bootstrap, "--connect", platform.urls["connect"].replace("//", "//admin:admin-password@")
+        ).err
+    )
+
+
+def test_export_has_no_secrets_and_an_empty_plan(platform, tmp_path, monkeypatch):
+    monkeypatch.setenv("SECRET", "hunter22")
+    config = {
+        "connector.class": "http-sink",
+        "topics": "010",
+        "http.url": f"{platform.urls['registry']}/hook/hunter22",
+        "http.headers.additional": "X-Key:hunter22",
+        "transforms": "route",
+        "transforms.route.type": "org.apache.kafka.connect.transforms.TimestampRouter",
+        "transforms.route.topic.format": "$${topic}-$${timestamp}",
+    }
+    definitions = {
+        "topics": {"010": {"partitions": 2, "config": {"retention.ms": 5}}},
+        "users": {"no": {"password": {"env": "SECRET"}}},
+        "acls": [{"principal": "User:no", "group": "a*", "pattern": "literal", "operations": "Read", "host": "::1", "permission": "deny"}],
+        "quotas": [{"user": "*", "client_id": "slow: yes", "request_percentage": 12.5}],
+        "connectors": {"hook": {"config": {**config, "tasks.max": {"env": "SECRET"}}}},
+    }
+    printed = platform.apply(write(tmp_path / "in", {"a.yaml": definitions}), code=2).err
+    definitions["connectors"]["hook"]["config"] = config
+    sql = "CREATE STREAM exported (id INT) WITH (KAFKA_TOPIC='010', VALUE_FORMAT='JSON');"
+    printed += platform.apply(
+        write(tmp_path / "in", {"a.yaml": definitions, "a.sql": sql, "schemas/a%2Fb.avsc": record("A", id="int")})
+    ).out
+
+    result = platform.run("export", tmp_path / "out")
+
+    assert result.code == 0, result.err
+    assert "hunter22" not in printed + "".join(path.read_text() for path in (tmp_path / "out").rglob("*.*"))
+    everything = dict.fromkeys(("topics", "users", "acls", "quotas", "subjects", "connectors", "sql"), "*")
+    platform.apply(write(tmp_path / "out", {"prefixes.yaml": {"prefixes": everything}}), "--check", "--prune")
+    assert "not an empty folder" in platform.run("export", tmp_path / "out").err
+
+
+def test_generated_pairs(platform):
+    first = random_seed()
+    for seed in range(first, first + 3):
+        assert check_pair(platform, seed) in ("applied", "resumed", "refused")
