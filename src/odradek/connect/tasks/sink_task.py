@@ -20,9 +20,11 @@ from odradek.base.errors import CorruptRecords
 from odradek.base.identifiers import TopicPartition
 from odradek.base.java.regex import compile_subscription
 from odradek.base.restored_history import is_restored_between
+from odradek.client import Admin
 from odradek.client.consumer.consumer import Consumer
 from odradek.client.consumer.core.fetched_part import ConsumerRecord
 from odradek.client.consumer.core.offsets import OffsetAndMetadata
+from odradek.client.consumer.newest_records import newest_records
 from odradek.client.errors import ClientError
 from odradek.client.history.core.divergence import LogDiverged
 from odradek.client.history.core.position import LogPosition
@@ -35,7 +37,6 @@ from odradek.connect.data.record import ConnectRecord
 from odradek.connect.plugin.connector import SinkConnector
 from odradek.connect.plugin.errors import ConnectError, RetriableError, ToleranceExceeded
 from odradek.connect.tasks.host import Host, Signals, TaskPlan
-from odradek.connect.tasks.newest_records import read_newest
 from odradek.connect.tasks.record_errors import RecordErrors
 from odradek.connect.tasks.sink_completeness import SinkCompleteness, watching, without_findings
 from odradek.connect.tasks.stall import Stall
@@ -53,6 +54,7 @@ QUIET_POLL_S: Final = 1.0
 QUIET_FETCH_WAIT_MS: Final = 3_000
 # A copy of a table lacks the changes in a new partition until it finds that partition.
 COPY_METADATA_AGE_MS: Final = 5_000
+PREVIEW_S: Final = 15.0
 REPORT_S: Final = 1.0
 # How often the pattern of a connector with an owner is matched against the topics.
 MATCH_S: Final = 5.0
@@ -340,7 +342,9 @@ class SinkTask:
         if new_topics and self._sink.copies_tables:
             # Without a preview, the sink learns of a migration when it reaches its records.
             with suppress(ClientError, TimeoutError):
-                await read_newest(self._plan.client.consumer({}), new_topics, self._preview)
+                async with asyncio.timeout(PREVIEW_S), Admin(None, self._plan.client.admin_of_consumer()) as admin:
+                    async for newest in newest_records(admin, new_topics, PREVIEW_S):
+                        self._preview(newest)
         ready = self._intake.plain(records)
         for index in range(len(ready), len(records)):
             record = records[index]

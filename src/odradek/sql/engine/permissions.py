@@ -8,13 +8,13 @@ from dataclasses import replace
 from typing import Final, final
 
 from odradek.client import ConsumerRecord
+from odradek.client.consumer.newest_records import newest_records
 from odradek.security.acl import AclOperation, ResourceKind
 from odradek.security.sentences import action, who
 from odradek.sql.adhoc.running import TopicGuard, infer_stream
 from odradek.sql.catalog.model import Source
 from odradek.sql.engine.cluster import as_sql_errors
 from odradek.sql.engine.errors import Forbidden, Unauthenticated, Unavailable
-from odradek.sql.engine.newest_records import newest_records
 from odradek.sql.engine.services import Services
 from odradek.sql.engine.settings import INTERNAL_PREFIX, USER_PERCENT_MAX, SqlSettings
 from odradek.sql.engine.state import State
@@ -104,10 +104,14 @@ class Permissions(TopicGuard):
             with as_sql_errors():
                 return infer_stream(name, self._services.cluster.admin, formats.with_dialect(settings.dialect), loop, self)
 
+        async def read_newest(name: str) -> list[ConsumerRecord]:
+            await self.read(name)
+            cluster = self._services.cluster
+            return [record async for record in newest_records(cluster.admin, [name], cluster.timeout_s)]
+
         def newest(name: str) -> list[ConsumerRecord]:
             with as_sql_errors():
-                asyncio.run_coroutine_threadsafe(self.read(name), loop).result()
-                return asyncio.run_coroutine_threadsafe(newest_records(self._services.cluster, name), loop).result()
+                return asyncio.run_coroutine_threadsafe(read_newest(name), loop).result()
 
         return replace(whole, formats=formats, topic=topic, infer_stream=inferred, newest_records=newest)
 
