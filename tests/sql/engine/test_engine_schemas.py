@@ -99,3 +99,10 @@ def test_every_kind_of_query_reads_a_schema_id_from_a_header(broker, registry, s
     assert '"age":36' in sql.execute(f"PRINT '{topic}' FROM BEGINNING LIMIT 1").fetchall()[2][0]
     client.delete_subject(f"{topic}-value")
     assert sql.execute(f'SELECT * FROM "{topic}"').fetchall() == [("ada", 36, "HIGH", Decimal("1.50"))]
+
+
+def test_an_undeclared_topic_with_a_primitive_schema_has_one_column(sql):
+    sql.execute("CREATE STREAM s (v STRING) WITH (KAFKA_TOPIC='primitive', PARTITIONS=1, VALUE_FORMAT='AVRO', WRAP_SINGLE_VALUE=false)")
+    sql.execute("INSERT INTO s VALUES ('a'); DROP STREAM s")
+
+    assert list(sql.execute("SELECT * FROM `primitive`").dicts()) == [{"ROWVAL": "a"}]

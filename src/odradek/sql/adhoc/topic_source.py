@@ -26,7 +26,7 @@ from odradek.sql.catalog.model import Source
 from odradek.sql.duck.storage import storage_of
 from odradek.sql.errors import SqlError
 from odradek.sql.formats.codecs import Formats
-from odradek.sql.formats.registered_formats import FORMAT_NAMES, subject_of
+from odradek.sql.formats.registered_formats import FORMAT_NAMES, AnonymousSchema, subject_of
 from odradek.sql.formats.spec import FormatSpec, format_spec
 from odradek.sql.types.schema import Column, Schema
 from odradek.sql.types.sql_types import BIGINT, BYTES, HEADERS_TYPE, INTEGER, STRING
@@ -185,7 +185,10 @@ class TopicSource:
         if schema is None:
             return None
         spec = format_spec(FORMAT_NAMES[schema.schema_type], is_key=is_key)
-        columns, spec = self._formats.infer(spec, self._topic, is_key, None if latest else schema)
+        try:
+            columns, spec = self._formats.infer(spec, self._topic, is_key, None if latest else schema)
+        except AnonymousSchema:
+            columns, spec = self._formats.infer(replace(spec, unwrap=True), self._topic, is_key, None if latest else schema)
         if latest is None:
             spec = replace(spec, reader_id=newest if isinstance(newest, int) else None)
         reader = partial(RegisteredColumns, self._formats, spec, columns, self._topic, is_key=is_key, on_misfit=self._on_misfit)

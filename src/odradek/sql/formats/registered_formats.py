@@ -41,6 +41,10 @@ class SchemaUnavailable(RegistryError):
     """The output schema cannot be registered or found. It is not a fault of one record, so the query must fail instead of skipping it."""
 
 
+class AnonymousSchema(SqlError):
+    """A value's schema is not a record, so it describes one unwrapped column."""
+
+
 def subject_of(topic: str, is_key: bool) -> str:
     return f"{topic}-{'key' if is_key else 'value'}"
 
@@ -102,7 +106,7 @@ class RegisteredFormat:
         if sql_type and self._spec.unwrap:
             return (Column("ROWKEY" if self._is_key else "ROWVAL", sql_type, part),)
         if sql_type and not isinstance(sql_type, StructType):
-            raise SqlError(
+            raise AnonymousSchema(
                 "Schema returned from schema registry is anonymous type. "
                 "To use this schema with ksqlDB, set 'WRAP_SINGLE_VALUE=false' in the WITH clause properties."
             )
