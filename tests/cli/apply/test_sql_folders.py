@@ -144,9 +144,10 @@ def test_invalid_folders_are_rejected_with_file_and_line(site):
 def test_settings_apply_to_the_rest_of_their_file(site):
     standard = "SET 'ksql.dialect' = 'standard'; CREATE VIEW @a AS SELECT $$it's;$$ AS t; UNSET 'ksql.dialect';"
     files = {"a.sql": standard + "CREATE VIEW @b AS SELECT 1 AS n; SET 'ksql.dialect' = 'standard';", "b.sql": EVENTS + TOTALS}
+    files["a.sql"] += "CREATE TYPE @times AS timestamp[];"
     site.apply(files)
 
-    assert ["standard" in text for _, text in sorted(site.export().items())] == [True, False, False, False]
+    assert ["standard" in text for _, text in sorted(site.export().items())] == [True, False, False, False, False]
     assert site.apply(files | {"b.sql": f"SET 'ksql.arithmetic' = 'ksqldb'; {EVENTS}{TOTALS}"}) == ["update @TOTALS"]
 
 

@@ -6,10 +6,10 @@ import zlib
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple, TypeAlias, TypeVar
 
 from odradek.sql.catalog.references import map_references
-from odradek.sql.dialect import Dialect
+from odradek.sql.dialect import KSQLDB, Dialect
 from odradek.sql.engine.settings import LOG_STREAM, SqlSettings, normalized
 from odradek.sql.engine.state import CommandRecord, State
 from odradek.sql.errors import LimitExceeded, SqlError
@@ -21,6 +21,8 @@ from odradek.sql.syntax.parser import parse_statement
 from odradek.sql.syntax.queries import Query
 from odradek.sql.syntax.tokens import StatementText, scan, split_statements, tokenize
 from odradek.sql.types.sql_types import SqlType
+
+V = TypeVar("V")
 
 STATEMENTS_MAX: Final = 2_000
 Relation: TypeAlias = s.CreateSource | s.CreateAsSelect | s.CreateView | s.CreatePlainView
@@ -79,7 +81,9 @@ class Piece(NamedTuple):
         if isinstance(statement, Relation):
             statement = replace(statement, or_replace=False, if_not_exists=False)
         elif isinstance(statement, s.CreateType):
-            statement = s.CreateType(statement.name, statement.type)
+            # `text_of` writes types in ksqlDB's dialect.
+            settings = KSQLDB.settings if self.dialect.is_standard else self.settings
+            return Definition(s.CreateType(statement.name, statement.type), settings, self.file, self.text.line)
         elif isinstance(statement, s.CreateIndex):
             name = statement.name or f"{statement.view}_{'_'.join(statement.columns)}_IDX".upper()
             statement = replace(statement, name=name, if_not_exists=False)
@@ -148,28 +152,33 @@ def _with_declared_types(existing: Mapping[str, SqlType], pieces: list[Piece]) -
     return types
 
 
-def read_catalog(state: State, server: SqlSettings) -> dict[Key, Definition]:
-    """Return the definitions that one user's `state` shows. A pending replacement counts as its view's definition."""
+def read_catalog(state: State, server: SqlSettings, only: str | None = None) -> dict[Key, Definition]:
+    """Return the definitions that one user's `state` shows, or those with one name. A pending replacement counts as its view's."""
+
+    def chosen(entries: Mapping[str, V]) -> Mapping[str, V]:
+        return entries if only is None else {only: entries[only]} if only in entries else {}
 
     def recorded(statement: s.Statement, record: CommandRecord, query_id: str | None) -> Definition:
         assert isinstance(statement, Defining)
-        settings = Dialect().settings | record.original_properties | record.streams_properties
+        settings = KSQLDB.settings | record.original_properties | record.streams_properties
         return Definition(statement, settings, query_id=query_id)
 
     catalog = state.catalog
-    found = [Definition(s.CreateType(name, one)) for name, one in catalog.types.items()]
+    found = [Definition(s.CreateType(name, one), KSQLDB.settings) for name, one in chosen(catalog.types).items()]
     writers = {query.sink: query for query in catalog.queries.values() if query.kind != "INSERT"}
-    sources = [name for name, one in catalog.sources.items() if one.statement and name != server[LOG_STREAM]]
-    for name in (*sources, *catalog.plain_views):
+    sources = [name for name, one in chosen(catalog.sources).items() if one.statement and name != server[LOG_STREAM]]
+    for name in (*sources, *chosen(catalog.plain_views)):
         statement, record = state.statements["relation", name]
         if (query := writers.get(name)) and isinstance(statement, s.CreateView):
             statement, record = view_plan_of(query).statement, state.deployments[query.id].record
         assert isinstance(statement, Relation)
         found.append(recorded(replace(statement, name=name, or_replace=False, if_not_exists=False), record, query.id if query else None))
-    found += [recorded(*state.statements["query", one.id], one.id) for one in catalog.queries.values() if one.kind == "INSERT"]
-    found += [Definition(s.CreateIndex(one.name, one.view, one.columns, one.is_unique)) for one in catalog.indexes.values()]
+    inserts = [one.id for one in catalog.queries.values() if one.kind == "INSERT" and only in (None, one.sink)]
+    found += [recorded(*state.statements["query", query_id], query_id) for query_id in inserts]
+    found += [Definition(s.CreateIndex(one.name, one.view, one.columns, one.is_unique)) for one in chosen(catalog.indexes).values()]
     by_key: dict[Key, Definition] = {}
     for one in found:
+        # A second copy of an INSERT INTO must not hide the first.
         by_key[("query", str(one.query_id)) if one.key in by_key else one.key] = one
     return by_key
 

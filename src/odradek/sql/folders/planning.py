@@ -159,14 +159,14 @@ class _Planner:
                     step.statements.append(f"REFRESH MATERIALIZED VIEW {quoted_if_needed(step.name)} TIMEOUT 365 DAYS;")
                     step.costs.append("apply waits for the replacement; readers see the previous result until then")
                     trial.state = transition(trial.state, pending.id, "LIVE", None).state
-                existing = read_catalog(trial.visible, self._server)
+                existing = read_catalog(trial.visible, self._server, wanted.statement.name) if wanted else {}
                 if wanted and (part := difference(wanted, existing[wanted.key], trial) if wanted.key in existing else "definition"):
                     raise SqlError(f"{wanted.name} would keep its current {part}.")
         except Unavailable:
             raise
         except SqlError as error:
             return error
-        self._existing = existing
+        self._existing |= existing
         self._steps.append(step)
         return None
 

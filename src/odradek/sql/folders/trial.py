@@ -45,7 +45,11 @@ async def with_trial(services: Services, permissions: Permissions, folder: Folde
     with as_sql_errors():
         await asyncio.wait_for(services.commands.catch_up(), services.cluster.timeout_s)
         services.check_health()
-        return await permissions.thread.run(lambda: work(Trial(services, permissions, folder)))
+        trial = await permissions.thread.run(Trial, services, permissions, folder)
+        try:
+            return await permissions.thread.run(work, trial)
+        finally:
+            trial.is_abandoned = True
 
 
 @final
@@ -88,6 +92,7 @@ class Trial:
 
     def __init__(self, services: Services, permissions: Permissions, folder: Folder) -> None:
         self.services, self.permissions, self.folder, self.state = services, permissions, folder, services.state
+        self.is_abandoned = False
         self.topics: dict[str, TopicInfo | None] = {}
         self._schemas: dict[str, Schema | None] = dict(folder.schemas)
         shared = permissions.formats.registry
@@ -103,6 +108,8 @@ class Trial:
         return self.services.overridden(tuple(overrides.items()))
 
     def environment(self, settings: SqlSettings) -> Environment:
+        if self.is_abandoned:
+            raise asyncio.CancelledError
         real = self.permissions.environment(settings, self._formats)
         return replace(
             real,
