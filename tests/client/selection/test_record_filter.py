@@ -130,6 +130,10 @@ def test_grep_resolves_json_escapes():
     assert grep(re.compile("R&D"))(record(rb'{"team":"R\u0026D"}'))
 
 
+def test_grep_keeps_an_incomplete_escape_after_a_complete_one():
+    assert grep(re.compile("R&"))(record(rb'{"team":"R\u0026\u00"}'))
+
+
 def test_protobuf_decimal_compares_as_a_number():
     priced = record({"price": {"value": "B88=", "precision": 4, "scale": 2}})
 

@@ -11,7 +11,8 @@ from odradek.client.display.shown_data import Decoded, compact_json
 from odradek.client.selection.record_filter import Predicate, is_binary
 from odradek.values.binary_numbers import encodes_number
 
-_ESCAPES: Final = re.compile(r'(?:\\u[0-9a-fA-F]{4}|\\["\\/bfnrt])++')
+# Before Python 3.11.5, a possessive group would also match the start of an incomplete escape.
+_ESCAPES: Final = re.compile(r'(?>(?:\\u[0-9a-fA-F]{4}|\\["\\/bfnrt])+)')
 _PUNCTUATION: Final = re.compile(r"([\[\]{},:]\s*+|(?<!\s)\s++[\[\]{},:]\s*+)")
 _TOKEN: Final = re.compile(r'("(?:[^"\\]++|\\.)*+"?)|([\[\]{},:])|\s++')
 _HEX_BYTES: Final = re.compile(r"[0-9a-f]{2}(?: +[0-9a-f]{2})*")
