@@ -11,8 +11,11 @@ import sys
 import time
 from collections import Counter
 
+import pytest
+
 from tests import sampling
 
+# The tests that kill real processes under load. In these files, they have the mark `always`.
 KILL_FILES = (
     "tests/system/integration/test_exactly_once.py",
     "tests/system/integration/test_kill.py",
@@ -20,13 +23,29 @@ KILL_FILES = (
     "tests/system/integration/test_churn.py",
     "tests/system/integration/cluster/test_cluster_kill.py",
     "tests/connect/test_kills.py",
+    "tests/registry/test_killed_registry.py",
+    "tests/sql/engine/test_engine_failures.py",
+)
+# These are selected by name, without their variants for Apache Kafka.
+UNMARKED_KILL_TESTS = (
+    "tests/system/integration/test_pipeline_kills.py",
+    "tests/system/streams/test_processes.py::test_counts_are_exact_after_kill_9",
+    "tests/system/streams/test_processes.py::test_counts_are_exact_while_instances_and_the_broker_come_and_go",
 )
 PYTEST = (sys.executable, "-m", "pytest")
 
 
+def collected(paths, marks, keyword):
+    done = subprocess.run([*PYTEST, "--collect-only", "-m", marks, "-k", keyword, *paths], stdout=subprocess.PIPE, text=True)
+    if done.returncode not in (pytest.ExitCode.OK, pytest.ExitCode.NO_TESTS_COLLECTED):
+        sys.exit(done.stdout)
+    return [line for line in done.stdout.splitlines() if line.startswith(paths)]
+
+
 def kill_runs(rounds, keyword):
-    listed = subprocess.check_output([*PYTEST, "--collect-only", "-m", sampling.ALWAYS_MARK, "-k", keyword, *KILL_FILES], text=True)
-    tests = [line for line in listed.splitlines() if line.startswith(KILL_FILES)]
+    tests = collected(KILL_FILES, sampling.ALWAYS_MARK, keyword) + collected(UNMARKED_KILL_TESTS, f"not {sampling.FILES_MARK}", keyword)
+    if not tests:
+        sys.exit(f"error: no kill test matches {keyword!r}")
     return [(sampling.fresh_seed(), test) for _ in range(rounds) for test in tests]
 
 

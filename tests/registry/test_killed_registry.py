@@ -60,6 +60,7 @@ async def _begun_election(broker: Kafka, group_id: str) -> None:
             await asyncio.sleep(0.02)
 
 
+@pytest.mark.always
 def test_no_id_is_given_twice_and_no_schema_lost_when_the_leader_is_killed_while_ten_clients_register(broker: Kafka) -> None:
     with RegistryProcess(broker.bootstrap, "leaderless", session_s=2) as leader:
         Asking(leader.url).register("before", record("Before"))

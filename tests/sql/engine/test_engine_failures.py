@@ -5,6 +5,8 @@ import random
 from collections import Counter
 from contextlib import ExitStack
 
+import pytest
+
 from odradek.client.blocking import Producer
 from odradek.sql import connect
 from odradek.testing.topics import Topic
@@ -20,6 +22,7 @@ CREATE TABLE counts AS SELECT word, COUNT(*) AS n FROM events GROUP BY word;
 """
 
 
+@pytest.mark.always
 def test_counts_are_exact_after_servers_and_the_broker_were_killed(tmp_path):
     seed = random_seed()
     print("seed", seed)
