@@ -22,6 +22,7 @@ from odradek.protocol.messages.streams_group_heartbeat import StreamsGroupHeartb
 from tests.streams.runtime.harness import in_loop
 from tests.support.cluster_work import ClusterWork
 from tests.support.node_in_process import NodeInProcess
+from tests.support.patient_loop import run_patiently
 from tests.support.polling import until
 
 SETTINGS = {
@@ -90,19 +91,21 @@ async def test_polling_again_does_not_release_the_tasks_of_an_unacknowledged_ass
             await assignment_with(second, 1)
 
 
-@in_loop
-async def test_member_that_stops_polling_loses_its_tasks_and_rejoins(member):
-    async with member({"max.poll.interval.ms": 1_000}) as stalled:
-        stalled.acknowledge(await assignment_with(stalled, 2))
-        await until(lambda: stalled.membership.is_lost)
-        with pytest.raises(CommitFailed):
+def test_member_that_stops_polling_loses_its_tasks_and_rejoins(member):
+    async def scenario():
+        async with member({"max.poll.interval.ms": 1_000}) as stalled:
+            stalled.acknowledge(await assignment_with(stalled, 2))
+            await until(lambda: stalled.membership.is_lost)
+            with pytest.raises(CommitFailed):
+                await stalled.commit(OFFSETS)
+
+            lost = stalled.poll()
+            assert (lost.is_lost, lost.active) == (True, frozenset())
+            stalled.acknowledge(lost)
+            stalled.acknowledge(await assignment_with(stalled, 2))
             await stalled.commit(OFFSETS)
 
-        lost = stalled.poll()
-        assert (lost.is_lost, lost.active) == (True, frozenset())
-        stalled.acknowledge(lost)
-        stalled.acknowledge(await assignment_with(stalled, 2))
-        await stalled.commit(OFFSETS)
+    run_patiently(scenario())
 
 
 @in_loop

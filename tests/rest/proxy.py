@@ -64,8 +64,11 @@ def take(events, count=1, kind="message"):
 
 
 @contextmanager
-def running(bootstrap, settings=None, audit=None):
-    with start_blocking_portal() as portal, Proxy(trust_env=False, timeout=TIMEOUT_S, verify=False) as proxy:
+def running(bootstrap, settings=None, audit=None, loop_factory=None):
+    with (
+        start_blocking_portal(backend_options={"loop_factory": loop_factory}) as portal,
+        Proxy(trust_env=False, timeout=TIMEOUT_S, verify=False) as proxy,
+    ):
         given = {"consumer.fetch.max.wait.ms": "50", "consumer.heartbeat.interval.ms": "100", **(settings or {})}
         proxy.callers, proxy.run = Callers(ProxySettings(bootstrap, given), lambda: time.monotonic() + proxy.shift_s), portal.call
         with portal.wrap_async_context_manager(serving_rest(proxy.callers, ServerAddress("127.0.0.1", 0), audit=audit)) as served:

@@ -11,6 +11,7 @@ from odradek.serde import RegistryClient, Schema, SchemaReference
 from odradek.testing import Kafka
 from tests.rest.proxy import running, take
 from tests.support.odradek_node import free_port
+from tests.support.patient_loop import PatientLoop
 
 EXACT = '{"n":123456789012345678901234567890.123456789012345678901,"s":"é\u2028"}'
 LINE = {"type": "record", "name": "Line", "fields": [{"name": "count", "type": "long"}]}
@@ -138,7 +139,7 @@ def test_invalid_envelope_writes_nothing(proxy, topic, format_, records, members
 
 
 def test_unacknowledged_record_is_reported_as_unknown(kafka, topic):
-    with running(kafka.bootstrap, {"producer.delivery.timeout.ms": "1500"}) as proxy:
+    with running(kafka.bootstrap, {"producer.delivery.timeout.ms": "1500"}, loop_factory=PatientLoop) as proxy:
         with kafka.faults.lose_response("Produce"):
             assert outcome(proxy.produce(topic, [{"value": 1}]), "error_code", "written", "unknown") == (500, 50003, [], [0])
         assert 'odradek_rest_records_total{result="unknown"} 1' in proxy.get("/metrics").text

@@ -12,7 +12,7 @@ from collections.abc import Callable, Mapping
 from itertools import count
 from typing import Self
 
-from odradek.base.clock import SystemClock
+from odradek.base.clock import Clock, SystemClock
 from odradek.broker.assembly import NodeRun
 from odradek.broker.formatting import format_if_empty
 from odradek.broker.metrics.address import MetricsAddress
@@ -53,12 +53,14 @@ class NodeInProcess:
         metrics: MetricsAddress | None = None,
         store: SegmentStore | None = None,
         budget_clock: Callable[[], float] | None = None,
+        clock: Clock | None = None,
     ) -> None:
         self.settings = load_broker_settings(SETTINGS | dict(settings or {}))
         self.filesystem = filesystem if filesystem is not None else MemoryFileSystem()
         self.report: ReadyReport | None = None
         self.failure: BaseException | None = None
         self._seed = seed
+        self._clock = clock or SystemClock()
         self._metrics = metrics
         self._store = store
         self._budget_clock = budget_clock
@@ -112,7 +114,7 @@ class NodeInProcess:
         # Each start draws other numbers, as a process does: the broker's incarnation is one of them.
         rng = random.Random(f"{self._seed}/{next(_STARTS)}")
         node = NodeRun(
-            self.settings, self.filesystem, SystemClock(), rng, metrics=self._metrics, store=self._store, budget_clock=self._budget_clock
+            self.settings, self.filesystem, self._clock, rng, metrics=self._metrics, store=self._store, budget_clock=self._budget_clock
         )
         await node.run(self._stop, self._on_ready)
 

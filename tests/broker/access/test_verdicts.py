@@ -1,7 +1,6 @@
 """Authorization decisions that must match Apache Kafka's, the decision cache, and what reaches the audit log."""
 
 import gc
-import time
 import tracemalloc
 
 from odradek.base.error_codes import ErrorCode
@@ -20,6 +19,7 @@ from odradek.security.client_identity import anonymous_client
 from tests.broker.access.test_audit import fetched, lines_in
 from tests.broker.handlers.cluster_node import ClusterNode
 from tests.support.node_in_process import NodeInProcess
+from tests.support.polling import wait_until
 
 OPEN = {"authorizer.class.name": STANDARD_AUTHORIZER, "allow.everyone.if.no.acl.found": "true"}
 
@@ -93,13 +93,12 @@ def test_audit_log_has_steady_consumers_and_the_topics_that_a_super_user_deletes
     with NodeInProcess(OPEN | {"super.users": "User:ANONYMOUS", "odradek.audit.file": str(file)}) as node:
         client = node.client()
         create(client, "orders")
-        for _ in range(500):
+
+        def audited_fetches():
             fetched(client, "orders")
-            if sum(line.get("request") == "Fetch" for line in lines_in(file)) >= 2:
-                break
-            time.sleep(0.02)
-        else:
-            raise AssertionError("the consumer appears only once")
+            return sum(line.get("request") == "Fetch" for line in lines_in(file))
+
+        wait_until(audited_fetches, "the consumer's second line", accept=lambda count: count >= 2)
         delete(client, "orders")
         client.close()
 

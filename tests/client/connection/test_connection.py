@@ -19,6 +19,7 @@ from odradek.protocol.messages.api_versions import ApiVersion, ApiVersionsReques
 from odradek.protocol.messages.list_groups import ListedGroup, ListGroupsRequest, ListGroupsResponse
 from odradek.protocol.messages.list_transactions import ListTransactionsRequest, ListTransactionsResponse
 from tests.client.scripted_broker import HangUp, Script, ScriptedBroker, all_apis
+from tests.support.patient_loop import run_patiently
 
 IDENTITY = ClientIdentity("tests", "1.2.3")
 TIMEOUT_S = 10.0
@@ -33,7 +34,7 @@ def converse(script: Script, work: Callable[[Connection], Awaitable[None]]) -> S
             await work(await pool.to_any(TIMEOUT_S))
         return broker
 
-    return asyncio.run(run())
+    return run_patiently(run())
 
 
 async def list_groups(connection: Connection, timeout_s: float = TIMEOUT_S) -> ListGroupsResponse:

@@ -16,6 +16,7 @@ from odradek.client.consumer.core.group_membership import GroupMembership
 from odradek.client.consumer.core.partition_assignor import check_assignments
 from odradek.client.consumer.core.sticky_user_data import decode_previous, encode_previous
 from tests.client.consumer.groups import BOTH_PROTOCOLS, Group, poll_until, run
+from tests.support.patient_loop import run_patiently
 
 
 @BOTH_PROTOCOLS
@@ -49,7 +50,7 @@ def test_stalled_member_stays_out_and_cannot_commit(node, protocol, caplog):
             await poll_until(lambda: slow.assignment and not slow.membership.is_lost, slow)
             await slow.commit({group.first: 10})
 
-    run(scenario())
+    run_patiently(scenario())
     assert "evicted from the group" in caplog.messages
 
 
@@ -271,7 +272,7 @@ def test_stalled_static_member_keeps_its_partitions_for_the_session_timeout(node
             assert next(one.state for one in await admin.list_groups() if one.group_id == group.name) != "Empty"
             assert (await slow.get()).offset == 0
 
-    run(scenario())
+    run_patiently(scenario())
 
 
 def test_member_acknowledges_a_revocation_of_partitions_that_it_never_took(node):
@@ -291,7 +292,7 @@ def test_member_acknowledges_a_revocation_of_partitions_that_it_never_took(node)
             await asyncio.sleep(0.4)
             await asyncio.wait_for(poll_until(lambda: first.assignment, first, busy), 10)
 
-    run(scenario())
+    run_patiently(scenario())
 
 
 @BOTH_PROTOCOLS

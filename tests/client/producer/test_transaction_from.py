@@ -8,6 +8,7 @@ import pytest
 from odradek.base.errors import Misuse
 from odradek.client import BrokerError, Consumer, Producer, TopicPartition, UnreadableRecord, blocking
 from odradek.testing import Kafka
+from tests.support.patient_loop import run_patiently
 
 INPUT = [str(number).encode() for number in range(6)]
 # The API and error of a fault in the second transaction, and what the block raises then.
@@ -123,7 +124,7 @@ def test_member_that_is_evicted_inside_the_block_commits_nothing(broker, protoco
                         second.send(copy.target.name, record.value)
             assert (len(stale), stale.is_committed, fresh.is_committed) == (len(INPUT), False, True)
 
-    asyncio.run(asyncio.wait_for(scenario(), 30))
+    run_patiently(scenario())
     assert broker.wait_until(lambda: [record.value for record in copy.target.records()] == INPUT)
 
 

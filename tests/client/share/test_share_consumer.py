@@ -11,7 +11,9 @@ from odradek.client import AcknowledgementFailed, BrokerError, ConsumerClosed, N
 from odradek.testing import Kafka, KafkaCluster
 from tests.client.share.queue_scenarios import BROKER_SETTINGS, PATIENCE_S, SCENARIOS, SHORT_LOCKS, Queue, run, take
 from tests.support.backups import back_up, copy_back
+from tests.support.node_in_process import NodeInProcess
 from tests.support.polling import wait_until
+from tests.support.ticking_clock import TickingClock
 
 
 @pytest.fixture(scope="module")
@@ -20,9 +22,24 @@ def kafka():
         yield started
 
 
+@pytest.fixture(scope="module")
+def clock():
+    with TickingClock() as running:
+        yield running
+
+
+@pytest.fixture(scope="module")
+def ticking_bootstrap(clock):
+    """A node for the tests with short locks."""
+    topics = ("share.coordinator.state.topic", "transaction.state.log")
+    one_replica = {f"{topic}.{name}": "1" for topic in topics for name in ("replication.factor", "min.isr")}
+    with NodeInProcess(BROKER_SETTINGS | one_replica, clock=clock) as node:
+        yield f"127.0.0.1:{node.port}"
+
+
 @pytest.mark.parametrize("scenario", SCENARIOS, ids=lambda scenario: scenario.__name__)
-def test_guarantee(kafka, scenario):
-    run(scenario, kafka.bootstrap)
+def test_guarantee(ticking_bootstrap, clock, scenario):
+    clock.run(scenario(Queue(ticking_bootstrap, scenario.__name__)))
 
 
 def test_lost_acknowledgement_is_reported_and_the_records_return(kafka):
@@ -76,9 +93,9 @@ def test_waiting_poll_is_served_after_another_poll_takes_the_buffer(kafka):
 
 
 @pytest.mark.parametrize("method", ["process", "poll"])
-def test_buffered_records_keep_their_locks_during_slow_work_on_others(kafka, method):
+def test_buffered_records_keep_their_locks_during_slow_work_on_others(ticking_bootstrap, clock, method):
     async def slow_work():
-        queue = Queue(kafka.bootstrap, f"slow-{method}")
+        queue = Queue(ticking_bootstrap, f"slow-{method}")
         await queue.fill(8, SHORT_LOCKS)
         # Like a fetch from several brokers, this mode acquires more records than the consumer needs.
         queue.settings |= {"share.acquire.mode": "batch_optimized", "max.poll.interval.ms": 1_000}
@@ -99,7 +116,7 @@ def test_buffered_records_keep_their_locks_during_slow_work_on_others(kafka, met
         await consumer.close()
         return counts
 
-    assert asyncio.run(asyncio.wait_for(slow_work(), PATIENCE_S)) == [1] * 8
+    assert clock.run(slow_work()) == [1] * 8
 
 
 def test_denied_group_ends_processing(kafka):

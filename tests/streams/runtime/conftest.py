@@ -7,6 +7,7 @@ import pytest
 from tests.streams.runtime.harness import Harness
 from tests.support.node_in_process import NodeInProcess
 from tests.support.shared_broker import NO_RETENTION
+from tests.support.ticking_clock import TickingClock
 
 SETTINGS = {
     "auto.create.topics.enable": "false",
@@ -29,7 +30,7 @@ _NUMBERS = itertools.count()
 
 @pytest.fixture(scope="module")
 def node():
-    with NodeInProcess(SETTINGS) as started:
+    with TickingClock() as clock, NodeInProcess(SETTINGS, clock=clock) as started:
         yield started
 
 
