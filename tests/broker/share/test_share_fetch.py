@@ -122,7 +122,7 @@ def test_rejected_and_exhausted_records_reach_the_dead_letter_topic(make):
 
     assert a.fetch((0, 0, ACCEPT), (1, 2, REJECT), (3, 3, RELEASE)) == [(3, 3, 2)]
     # Advancing the clock during a DLQ write would time it out, and its retry would write duplicates.
-    wait_until(lambda: queue.wire.offsets()[0][0] == 3)
+    wait_until(lambda: queue.wire.offsets()[0][1] == 1, "a lag of one record")
     queue.kafka.advance(seconds=31)
 
     bad, large, poison = wait_until(lambda: len(records := queue.records_of("dlq.jobs")) == 3 and records)

@@ -15,7 +15,7 @@ from odradek.client.blocking import Admin, Producer
 from odradek.sql import SqlError, Tombstone, connect
 from odradek.sql.engine.view_progress import ViewProgress
 from tests.support.polling import eventually
-from tests.support.sql_server import sql_server
+from tests.support.sql_server import FAST, sql_server
 
 TOTALS = "CREATE MATERIALIZED VIEW totals WITH (PARTITIONS=2) AS SELECT SUM(n) AS total, g FROM t GROUP BY g"
 
@@ -145,7 +145,7 @@ def test_readers_are_warned_of_a_backfill_and_a_pause(sql, broker, topic):
 
 
 def test_a_topic_keeps_its_columns_and_its_warnings_through_a_restart(broker, service, topic, tmp_path):
-    settings = service | {"state.dir": str(tmp_path)}
+    settings = FAST | service | {"state.dir": str(tmp_path)}
     produce(broker, topic, (None, {"n": 1}), (None, {"n": 1}), (None, None))
     with connect(bootstrap=broker.bootstrap, settings=settings) as sql:
         sql.execute(f"CREATE MATERIALIZED VIEW copy WITH (KAFKA_TOPIC='COPY') AS SELECT * FROM {topic}")
@@ -182,7 +182,7 @@ def test_query_stream_warns_only_where_it_omits_deletions(server, sql):
 
 @pytest.mark.parametrize("change", ["reset", "deleted"])
 def test_a_view_warns_when_only_its_source_offsets_were_changed(broker, service, topic, tmp_path, change):
-    settings = service | {"state.dir": str(tmp_path)}
+    settings = FAST | service | {"state.dir": str(tmp_path)}
     produce(broker, topic, (None, {"n": 1}), (None, {"n": 2}))
     with connect(bootstrap=broker.bootstrap, settings=settings) as sql:
         sql.execute(f"CREATE MATERIALIZED VIEW total AS SELECT SUM(n) FROM {topic}")
@@ -300,7 +300,7 @@ def test_show_views_measures_all_views_concurrently(broker, service, topic, tmp_
         await asyncio.sleep(0)
         return len(started), 0
 
-    with connect(bootstrap=broker.bootstrap, settings=service | {"state.dir": str(tmp_path)}) as sql:
+    with connect(bootstrap=broker.bootstrap, settings=FAST | service | {"state.dir": str(tmp_path)}) as sql:
         sql.execute(f"CREATE TABLE t (id INT PRIMARY KEY, n INT) WITH (KAFKA_TOPIC='{topic}', FORMAT='JSON', PARTITIONS=1)")
         for name in ("first_copy", "second_copy"):
             sql.execute(f"CREATE MATERIALIZED VIEW {name} AS SELECT * FROM t")

@@ -110,6 +110,8 @@ def test_large_transaction_is_published_in_one_commit_when_it_is_complete(sql, c
     monkeypatch.setattr(gate, "STEP_BYTES", 1)
     monkeypatch.setattr(gate, "_WARNING_AFTER_MS", 0)
     start(sql, connector)
+    # The first read waits for the view to catch up, which it cannot do during an incomplete transaction.
+    assert amounts(sql) == {1}
     *first, last, end = connector.transaction(2)
     connector.write([*first, end])
     wait_until(lambda: "waits for events of the transaction 2" in warnings(sql))

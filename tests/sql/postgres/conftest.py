@@ -5,7 +5,7 @@ from odradek.testing import Kafka
 from tests.support.sql_server import BROKER_SETTINGS, sql_server
 
 
-@pytest.fixture(scope="package")
+@pytest.fixture(scope="module")
 def kafka():
     with Kafka(BROKER_SETTINGS) as running:
         visits = running.create_topic("page-visits")
@@ -14,7 +14,7 @@ def kafka():
         yield running
 
 
-@pytest.fixture(scope="package")
+@pytest.fixture(scope="module")
 def port(kafka, tmp_path_factory):
     """A server with the stream ORDERS, which has three rows, and the table PRICES, which is not materialized."""
     with sql_server(kafka.bootstrap, tmp_path_factory.mktemp("state"), postgres_port=0) as server:

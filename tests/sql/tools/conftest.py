@@ -28,25 +28,25 @@ def with_samples(uri):
     return uri
 
 
-@pytest.fixture(scope="package")
+@pytest.fixture(scope="module")
 def kafka():
     with Kafka(BROKER_SETTINGS) as running:
         yield running
 
 
-@pytest.fixture(scope="package")
+@pytest.fixture(scope="module")
 def server(kafka, tmp_path_factory):
     """A separate process, because ADBC holds the GIL while it waits for some responses."""
     with ServerProcess(kafka.bootstrap, tmp_path_factory.mktemp("state"), FAST, ["--postgres-port", "0"]) as running:
         yield running
 
 
-@pytest.fixture(scope="package")
+@pytest.fixture(scope="module")
 def ours(server):
     return with_samples(re.search(r"postgresql://[^)]+", server.line)[0].replace("//", "//ada@"))
 
 
-@pytest.fixture(scope="package")
+@pytest.fixture(scope="module")
 def postgres():
     if reason := missing_reason("postgresql"):
         pytest.skip(reason)
