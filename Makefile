@@ -5,8 +5,8 @@ VENV ?= .venv
 DATA ?= $(CURDIR)/data
 HOST ?= 127.0.0.1
 PORT ?= 9092
-# Workers get files in the order that tests/conftest.py sets. Tests that start processes wait half of the time, so there are more workers than cores.
-PYTEST_ARGUMENTS ?= -n $(if $(SAMPLE),4,3) --dist loadfile --no-loadscope-reorder
+# Workers get files in the order that tests/ordering.py sets. Tests of services wait most of the time, so there are more workers than cores.
+PYTEST_ARGUMENTS ?= -n $(if $(SAMPLE),6,3) --dist loadfile --no-loadscope-reorder
 
 ifeq ($(MAKECMDGOALS),test)
 MAKEFLAGS += --jobs=2
@@ -247,11 +247,11 @@ generated-requests: $(VENV)/.development $(VENV)/.compiled
 
 check: $(CHECKS)
 
-check-types check-types-darwin check-generated: $(VENV)/.development
+check-types check-types-darwin $(GENERATORS): $(VENV)/.development
 check-layers check-format check-lint: $(VENV)/.test
 
 # The generators import the code, which must not be replaced meanwhile.
-check-generated: $(VENV)/.compiled
+$(GENERATORS): $(VENV)/.compiled
 
 check-types:
 	$(BIN)/mypy
@@ -262,8 +262,11 @@ check-types-darwin:
 check-layers:
 	$(BIN)/lint-imports
 
-check-generated:
-	@for generator in $(GENERATORS); do echo "$$generator --check"; $(BIN)/python -m "$$generator" --check || exit 1; done
+check-generated: $(GENERATORS)
+
+.PHONY: $(GENERATORS)
+$(GENERATORS):
+	$(BIN)/python -m $@ --check
 
 check-format:
 	$(BIN)/ruff format --check .

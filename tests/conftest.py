@@ -5,10 +5,7 @@ reads, so such a run is refused.
 
 A failed test is never run again (`support/setup_retries.py`).
 
-`sampling.py` selects the tests of a run.
-
-`make test` gives whole files to its workers in the order of collection. Tests of the whole system come first, because one of their files
-takes minutes; the thousands of short tests behind them keep every worker busy until the end.
+`sampling.py` selects the tests of a run, and `ordering.py` orders them for parallel workers.
 """
 
 from __future__ import annotations
@@ -26,7 +23,7 @@ from hypothesis import HealthCheck, settings
 
 from odradek.base.interpreted import stale_modules
 from odradek.base.structured_log import ROOT_LOGGER_NAME
-from tests import sampling, skips
+from tests import ordering, sampling, skips
 from tests.support.setup_retries import SetupRetry
 
 # A run with another seed than the fixed one is a search, so it tries more examples.
@@ -40,11 +37,8 @@ settings.register_profile(
 settings.load_profile("odradek")
 
 TESTS: Final = Path(__file__).parent
-# Beginnings of paths as texts: fourteen thousand tests are asked where they are.
-LONG_FILES: Final = f"{TESTS}/system/"
-FIRST_RUN: Final = f"{TESTS}/docs/test_first_run.py"
 # Each of these files starts Apache Kafka several times.
-BESIDE_KAFKA: Final = f"{LONG_FILES}interop/"
+BESIDE_KAFKA: Final = f"{TESTS}/system/interop/"
 
 
 @pytest.hookimpl(tryfirst=True)
@@ -77,7 +71,8 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
         if str(item.path).startswith(BESIDE_KAFKA):
             item.add_marker(pytest.mark.sampled_files(one_in=3))
     sampling.sample(config, items)
-    items.sort(key=lambda item: not str(item.path).startswith((LONG_FILES, FIRST_RUN)))
+    if "PYTEST_XDIST_WORKER" in os.environ:
+        items.sort(key=lambda item: ordering.position(item.nodeid.partition("::")[0]))
 
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, config: pytest.Config) -> None:

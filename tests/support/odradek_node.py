@@ -27,9 +27,9 @@ STOP_SECONDS_MAX: Final = 60
 # `odradek up` also uses the next ports for further nodes, and those 1,000 higher for controllers, so these are left out.
 _LASTING_PORTS: Final = [port for port in range(10_100, 18_000, 4) if port // 1000 % 2 == 0]
 # Tests that run at the same time have ports of their own.
-_WORKERS_MAX: Final = 4
+_WORKERS_COUNT: Final = int(os.environ.get("PYTEST_XDIST_WORKER_COUNT", "1"))
 _WORKER: Final = int(os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw"))
-_OWN_PORTS: Final = _LASTING_PORTS[_WORKER % _WORKERS_MAX :: _WORKERS_MAX]
+_OWN_PORTS: Final = _LASTING_PORTS[_WORKER::_WORKERS_COUNT]
 _next_ports: Final = itertools.cycle(random.SystemRandom().sample(_OWN_PORTS, len(_OWN_PORTS)))
 
 _ADDRESS: Final = re.compile(r"\b(127\.0\.0\.1|localhost):(\d+)\b")

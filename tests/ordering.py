@@ -1,0 +1,39 @@
+"""The order in which parallel workers get the test files, chosen to keep every core busy until the end.
+
+Some folders only compute, others mostly wait for timers, and others start many processes. In alphabetical order, the machine would be
+overloaded and idle in turn, so the folders are mixed. The longest files start early, and those of the quick selection fill the end.
+"""
+
+import zlib
+from functools import cache
+
+from tests.sampling import QUICK_SELECTION
+
+# Prefixes of the files that take over a minute in CI. build/junit.xml has the durations.
+LONG_FILES = (
+    "tests/access/test_rest_and_console.py",
+    "tests/access/test_sql_acls.py",
+    "tests/connect/repair/test_topic_repair.py",
+    "tests/console/test_flow_page.py",
+    "tests/console/test_pages.py",
+    "tests/docs/test_first_run.py",
+    "tests/docs/test_pipeline_page.py",
+    "tests/docs/test_typed_examples.py",
+    "tests/soak/",
+    "tests/sql/engine/test_materialized_views.py",
+    "tests/system/deployment/",
+    "tests/system/integration/test_pipeline_kills.py",
+    "tests/system/interop/",
+    "tests/system/simulation/test_clusters.py",
+    "tests/system/streams/test_processes.py",
+    "tests/tooling/test_distribution.py",
+)
+
+
+@cache
+def position(path: str) -> float:
+    """A sort key that depends only on the path, so every worker and every run computes the same order."""
+    if QUICK_SELECTION.has(path):
+        return 1.0
+    fraction = zlib.crc32(path.encode()) / 2**32
+    return fraction / 2 if path.startswith(LONG_FILES) else fraction
