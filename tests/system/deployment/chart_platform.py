@@ -167,6 +167,7 @@ def test_mirror_copies_records_and_offsets(cluster):
     eventually(lambda: odradek(cluster, "consume east.shipments -e", code=None), "one\ntwo\n")
     wait_until(lambda: "east.shipments" in odradek(cluster, "group describe billing", code=None))
     wait_until(lambda: "payments-0-value" in odradek(cluster, "consume local._schemas -e --context east", code=None))
+    assert "AUTHORIZATION_FAILED" not in cluster.of("mirror")[0].log.partition("Odradek mirrors")[2]
 
 
 def test_sink_connector_consumes_and_uses_a_config_provider(cluster):

@@ -250,9 +250,10 @@ users:
 {{- range hasKey $services $owner | ternary $resources list }}
 {{- if eq $owner $component }}
 {{- $acls = append $acls (set . "operations" (list "All")) }}
-{{- else if and (eq $component "mirror") (eq $owner "registry") .topic }}
-{{- /* A standby cluster needs a copy of the schemas. */}}
-{{- $acls = append $acls (merge . (dict "operations" (list "Write" "Create" "Alter" "AlterConfigs") "permission" "deny")) }}
+{{- else if and (eq $component "mirror") (or .group (eq $owner "registry")) }}
+{{- /* The mirror reads the schemas and every group's offsets for a standby cluster. Read on a group would allow commits. */}}
+{{- $changes := hasKey . "group" | ternary (list "Read") (list "Write" "Create" "Alter" "AlterConfigs") }}
+{{- $acls = append $acls (merge . (dict "operations" $changes "permission" "deny")) }}
 {{- else if and (eq $component "connect" "sql" "mirror") (not .transactional_id) }}
 {{- $acls = append $acls (merge . (dict "operations" (list "All") "permission" "deny")) }}
 {{- end }}
