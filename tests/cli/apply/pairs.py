@@ -20,7 +20,6 @@ from confluent_kafka import admin as rdkafka
 
 from odradek.cli.apply import run
 from odradek.cli.apply.json_schema import folder_schema
-from tests.access.cluster import BROKERS
 from tests.cli.apply.harness import running_platform, write
 from tests.cli.apply.sql_folders import sql_folder
 from tests.sampling import fresh_seed
@@ -185,7 +184,7 @@ def check_pair(platform, seed):
 
     if result.code:
         print(f"{seed}: {result.err}")
-        assert not was_interrupted
+        assert not was_interrupted, "an interrupted run could not be finished"
         assert not result.out, "it failed after showing a plan"
         assert "internal error" not in result.err
         assert (definitions(platform, prefix), sql_definitions(platform, prefix)) == (first.expected, sql_before)
@@ -204,7 +203,7 @@ def main():
     parser = argparse.ArgumentParser()
     parser.add_argument("--count", type=int, default=200)
     parser.add_argument("--seed", type=int, default=int(fresh_seed(), 16))
-    parser.add_argument("--broker", choices=BROKERS, default=BROKERS[0])
+    parser.add_argument("--broker", choices=("odradek", "apache-kafka"), default="odradek")
     options = parser.parse_args()
     outcomes = Counter()
     with tempfile.TemporaryDirectory() as directory, running_platform(Path(directory), options.broker) as platform:

@@ -8,14 +8,14 @@ from types import SimpleNamespace
 import pytest
 
 from odradek.client import ResourceKind
-from tests.access.cluster import BROKERS, acl
+from tests.access.cluster import acl
 from tests.cli.apply.harness import running_platform, write
 
 HOUR_MS = 3_600_000
 NUMBERS = count()
 
 
-@pytest.fixture(scope="module", params=BROKERS)
+@pytest.fixture(scope="module", params=["odradek", "apache-kafka"])
 def platform(request, tmp_path_factory):
     with running_platform(tmp_path_factory.mktemp(request.param), request.param, services=()) as started:
         yield started
