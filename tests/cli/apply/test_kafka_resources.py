@@ -100,11 +100,20 @@ def test_pruning_spares_other_prefixes_and_internal_topics(platform, topics, tea
 
 
 @pytest.mark.parametrize(
-    "files", [{"b.yaml": ""}, {"b.yaml": "topics:"}, {"b.yaml.txt": "x"}, {"b.yaml": "\0"}, {"topics.yaml": "topics: {}"}]
+    "files",
+    [
+        {"b.yaml": ""},
+        {"b.sql": "/* CREATE\n */;"},
+        {"b.yaml": "topics:"},
+        {"b.yaml.txt": "x"},
+        {"b.yaml": "\0"},
+        {"topics.yaml": "topics: {}"},
+    ],
 )
 def test_incomplete_folder_never_prunes(platform, topics, team, files):
     platform.apply(topics(a={}, b={}))
-    platform.apply(write(topics(a={}), files), "--prune", "--allow-data-loss", code=1)
+    result = platform.apply(write(topics(a={}), files), "--prune", "--allow-data-loss", code=1)
+    assert "may be incomplete" in result.err or "cannot be read" in result.err
     assert len(platform.topics(f"{team}-")) == 2
 
 
@@ -149,3 +158,26 @@ def test_caller_cannot_prune_itself(platform, topics, team):
     platform.cluster.add_user(f"{team}-ci", acl(f"{team}-ci", "ALL", "kafka-cluster", ResourceKind.CLUSTER))
     folder = write(topics(a={}), {"users.yaml": {"prefixes": {"users": [f"{team}-"]}}})
     assert "the user of this command" in platform.apply(folder, "--prune", user=f"{team}-ci", code=1).err
+
+
+@pytest.mark.parametrize(
+    "fields",
+    [{"principal": "user:a"}, {"principal": "User: a"}, {"principal": "User:a*"}, {"topic": "a,b"}, {"topic": "a*", "pattern": "prefixed"}],
+)
+def test_acl_that_cannot_match_is_rejected(platform, tmp_path, fields):
+    entry = {"principal": "User:a", "topic": "a", "operations": "All", "permission": "deny", **fields}
+    assert "would not match" in platform.apply(write(tmp_path, {"a.yaml": {"acls": [entry]}}), code=2).err
+
+
+def test_denying_the_caller_comes_last(platform, tmp_path, team):
+    platform.cluster.add_user(team, acl(team, "ALL", "kafka-cluster", ResourceKind.CLUSTER))
+    denial = {"principal": f"User:{team}", "cluster": True, "operations": "Alter", "permission": "deny"}
+    write(tmp_path, {"a.yaml": {"acls": [denial, {"principal": "User:a", "topic": team, "operations": "Read"}]}})
+    assert "you may lose the permission" in platform.apply(tmp_path, user=team).out.splitlines()[-2]
+
+
+def test_export_includes_a_named_topic_that_looks_internal(platform, topics, team, tmp_path):
+    platform.apply(topics(**{"news-changelog": {}, "store-changelog": {}}))
+    result = platform.run("export", tmp_path / "out", "--topic", f"{team}-news-changelog")
+    assert f"{team}-store-changelog" in result.err
+    assert f"{team}-news-changelog" in (tmp_path / "out/topics.yaml").read_text()

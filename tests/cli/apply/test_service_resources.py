@@ -36,6 +36,15 @@ def test_schema_is_checked_against_its_new_reference_and_level(platform, tmp_pat
     assert platform.get("registry", "/subjects/ref-whole/versions/2")["references"][0]["version"] == 2
 
 
+def test_pinned_reference_never_resolves_to_the_folders_schema(platform, tmp_path):
+    files = {
+        "schemas/pin-part.avsc": record("Part", id="int"),
+        "schemas/pin-whole.avsc": record("Whole", part="Part"),
+        "schemas/pin-whole.references.json": json.dumps([{"name": "Part", "subject": "pin-part", "version": 1}]),
+    }
+    assert "refers to version 1 of pin-part" in platform.apply(write(tmp_path, files), code=1).err
+
+
 def test_misspelled_connector_setting_is_an_error(platform, tmp_path):
     write(tmp_path, {"a.yaml": {"connectors": {"typo": {"config": {**SINK, "topics": "typo", "task.max": 2}}}}})
     error = platform.apply(tmp_path, code=2).err

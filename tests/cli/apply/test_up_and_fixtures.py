@@ -57,6 +57,13 @@ def test_secured_up_applies_as_the_administrator(tmp_path):
         assert process.poll() is None
 
 
+def test_restart_finds_nothing_to_change(tmp_path):
+    write(tmp_path / "in", {"topics.yaml": TOPICS})
+    for summary in ("1 to create", "no changes"):
+        with up(tmp_path) as process:
+            assert summary in output_until_applied(process)
+
+
 def test_up_stops_if_the_plan_is_rejected(tmp_path):
     write(tmp_path / "in", {"topics.yaml": TOPICS})
     with up(tmp_path, "--var", "replicas=2") as process:

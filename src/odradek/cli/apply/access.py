@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from functools import partial
+from typing import Literal
 
 from odradek.cli.acl.arguments import of_authorizer
 from odradek.cli.acl.delete import exact_filter
@@ -14,7 +15,8 @@ from odradek.cli.apply.plan import Change, Plan, transition
 from odradek.cli.problems import CommandFailed
 from odradek.cli.user.arguments import MECHANISM_BY_NAME
 from odradek.client.admin.core.quota_calls import QuotaEntity
-from odradek.security.acl import Acl, AclOperation, Permission, ResourceKind
+from odradek.controller.topic_names import topic_name_complaint
+from odradek.security.acl import WILDCARD, Acl, AclOperation, PatternType, Permission, ResourceKind
 from odradek.security.quota_keys import USER
 from odradek.security.quota_sentences import number, subject
 from odradek.security.sentences import sentence
@@ -90,20 +92,37 @@ def plan_acls(plan: Plan, cluster: Cluster, folder: Folder) -> None:
     def delete(acl: Acl) -> None:
         cluster.run(cluster.admin.acls.delete(exact_filter(acl)))
 
-    for acl in sorted(folder.acls, key=lambda one: one.permission is Permission.ALLOW):
-        if acl not in existing:
-            plan.changes.append(Change("create", "acl", _acl_name(acl), partial(create, acl)))
+    def add(action: Literal["create", "delete"], acl: Acl, run: Callable[[Acl], None]) -> None:
+        restricts = (action == "create") == (acl.permission is Permission.DENY)
+        administers = acl.resource is ResourceKind.CLUSTER and acl.operation in (AclOperation.ALTER, AclOperation.ALL)
+        is_own = restricts and administers and acl.principal in (f"User:{cluster.user}", "User:*")
+        costs = ["unless you are a super user, you may lose the permission to change ACLs"] if is_own else []
+        costs += ["other ACLs may then allow this"] if action == "delete" and not restricts else []
+        plan.changes.append(Change(action, "acl", _acl_name(acl), partial(run, acl), (), costs, affects_caller=is_own))
+
+    for acl in sorted((one for one in folder.acls if one not in existing), key=lambda one: one.permission is Permission.ALLOW):
+        if mistake := _mistake(acl):
+            plan.problems.append(folder.acls[acl].error(f"this ACL would not match what it names: {mistake}"))
+        add("create", acl, create)
     unlisted = [acl for acl in existing - folder.acls.keys() if _covers_acl(folder, acl)]
     for acl in plan.pruned("acl", sorted(unlisted, key=lambda one: (one.permission is Permission.DENY, sentence(one))), _acl_name):
-        is_denial = acl.permission is Permission.DENY
-        administers = acl.resource is ResourceKind.CLUSTER and acl.operation in (AclOperation.ALTER, AclOperation.ALL)
-        is_own = administers and not is_denial and acl.principal == f"User:{cluster.user}"
-        costs = ["other ACLs may then allow this"] * is_denial + ["you may lose the permission to run this command"] * is_own
-        plan.changes.append(Change("delete", "acl", _acl_name(acl), partial(delete, acl), (), costs, affects_caller=is_own))
+        add("delete", acl, delete)
+
+
+def _mistake(acl: Acl) -> str | None:
+    """Brokers accept these, and a denial that matches nothing fails open."""
+    kind, _, name = acl.principal.partition(":")
+    if (kind != "User" and kind.strip().lower() == "user") or name != name.strip():
+        return "write the principal as User:NAME, without spaces"
+    if name != WILDCARD and name.endswith(WILDCARD):
+        return "a principal cannot be a prefix"
+    if acl.pattern is PatternType.PREFIXED and acl.name.endswith(WILDCARD):
+        return "use either * or `pattern: prefixed`"
+    return topic_name_complaint(acl.name) if acl.resource is ResourceKind.TOPIC and acl.name != WILDCARD else None
 
 
 def _acl_name(acl: Acl) -> str:
-    return sentence(acl).removesuffix(".")
+    return sentence(acl).removesuffix(".").replace("may not do everything", "may do nothing")
 
 
 def _covers_acl(folder: Folder, acl: Acl) -> bool:

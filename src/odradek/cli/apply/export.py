@@ -43,6 +43,7 @@ _HEADER: Final = f"# yaml-language-server: $schema={_SCHEMA_FILE}\n"
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("folder", type=Path, metavar="DIR", help="a new or empty folder")
+    parser.add_argument("--topic", action="append", default=[], metavar="TOPIC", help="include a topic that looks internal; repeatable")
     add_connection_arguments(parser)
 
 
@@ -113,9 +114,11 @@ class _Export:
     def _topics(self) -> dict[str, object]:
         cluster = self._cluster
         topics = {name: one for name, one in sorted(cluster.topics().items()) if not self._is_sql_topic(name)}
-        internal = internal_topics(cluster, topics.values()) & topics.keys()
+        internal = internal_topics(cluster, topics.values()) & (topics.keys() - cluster.options.topic)
+        if unknown := sorted(set(cluster.options.topic) - topics.keys()):
+            raise CommandFailed(f"--topic {unknown[0]} does not exist, or belongs to SQL", code=ExitCode.WRONG_USAGE)
         if shown := [name for name in sorted(internal) if not name.startswith("__")]:
-            self.notes.append(f"omitted, because they look like internal topics: {', '.join(shown)}")
+            self.notes.append(f"omitted, because they look like internal topics (--topic adds one): {', '.join(shown)}")
         section: dict[str, object] = {}
         for name, settings in sorted(cluster.run(cluster.admin.topic_settings(topics.keys() - internal)).all().items()):
             # The partitions have different numbers of replicas during a reassignment.
@@ -165,6 +168,8 @@ class _Export:
             references = tuple(
                 replace(one, version=LATEST) if latest.get(one.subject) == one.version else one for one in found.schema.references
             )
+            if older := [one.subject for one in references if one.version != LATEST]:
+                self.notes.append(f"subject {subject} needs an earlier version of {', '.join(older)}; `odradek schema export` has it")
             self.files |= {
                 f"{SCHEMAS}/{name}": text for name, text in texts_of(subject, replace(found.schema, references=references)).items()
             }
@@ -173,6 +178,8 @@ class _Export:
                 levels[subject] = {"compatibility": level}
             if omitted := [*config, *(["rules"] if found.rule_set else [])]:
                 self.notes.append(f"subject {subject} has settings that a folder cannot define: {', '.join(omitted)}")
+        if (default := call(registry, "GET", "config")["compatibilityLevel"]) != "BACKWARD":
+            self.notes.append(f"a folder cannot define the registry's default compatibility level, which is {default}")
         self._add("subjects", levels)
         self.counts["subjects"] = len(latest)
 

@@ -30,6 +30,7 @@ SCHEMAS: Final = "schemas"
 KINDS: Final = ("topics", "users", "acls", "quotas", "subjects", "connectors")
 _LISTS: Final = ("acls", "quotas")
 _SKIPPED: Final = (".vars.yaml", ".vars.yml", ".md", REFERENCES_ENDING)
+_SQL_COMMENT: Final = re.compile(r"--[^\n]*|/\*.*?(?:\*/|\Z)", re.DOTALL)
 _MISNAMED: Final = re.compile(r"\.(y[aml]{1,3}|k?sql|avsc|proto)\b", re.IGNORECASE)
 
 
@@ -119,7 +120,7 @@ class _Reader:
             folder.doubts += [] if sections else [f"{file} is empty"]
         elif suffix == ".sql":
             folder.sql[file] = read_text(file, FILE_BYTES_MAX, "SQL script")
-            folder.doubts += [] if re.sub(r"--.*", "", folder.sql[file]).strip() else [f"{file} is empty"]
+            folder.doubts += [] if _SQL_COMMENT.sub("", folder.sql[file]).replace(";", "").strip() else [f"{file} is empty"]
         elif suffix in (".avsc", ".proto") or (suffix == ".json" and SCHEMAS in file.relative_to(self._path).parts):
             raise invalid(file, f"a schema must be directly in a folder named {SCHEMAS}")
         elif _MISNAMED.search(file.name):

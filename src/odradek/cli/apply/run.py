@@ -64,7 +64,7 @@ def run(options: argparse.Namespace) -> int:
             raise CommandFailed(what, help_line="add --allow-data-loss if that is intended")
         _execute(cluster, plan if options.yes else _confirmed(cluster, folder, plan), folder)
         notes = [] if any(one.affects_caller for one in plan.changes) else _verified(cluster, folder).notes
-    return Report(notes=[*(f"note: {one}" for one in notes if one not in plan.notes), f"applied {options.folder}"]).show()
+    return Report(notes=[*(f"note: {one}" for one in notes if one not in plan.notes), "the cluster matches the folder"]).show()
 
 
 def _report(plan: Plan, output: str) -> Report:
@@ -76,7 +76,7 @@ def _report(plan: Plan, output: str) -> Report:
         lines.append(f"{_SIGNS[change.action]} {change.kind} {change.name}")
         lines += [f"    {one}" for one in change.details]
         lines += [f"    {'DATA LOSS' if change.loses_records else 'cost'}: {one}" for one in change.costs]
-    counts = Counter(change.action for change in plan.changes)
+    counts = Counter({str(change): change.action for change in plan.changes}.values())
     summary = ", ".join(f"{count:,} to {action}" for action, count in counts.items()) or "no changes"
     # A name from the cluster must not be able to hide or forge a line of the plan.
     return Report([*(line if line.isprintable() else repr(line)[1:-1] for line in lines), summary], notes=notes)

@@ -53,10 +53,15 @@ def plan_schemas(plan: Plan, cluster: Cluster, folder: Folder) -> dict[str, Sche
     registry = cluster.registry
     new_subjects = folder.schemas.keys() - call(registry, "GET", "subjects")
     coming: dict[str, Schema] = {}
-    for found in planned(registry, {name: (file, _unpinned(one, new_subjects)) for name, (file, one) in folder.schemas.items()}):
+    for found in planned(registry, folder.schemas):
         step = _following(found, coming)
         cluster.progress.show(f"planning subject {step.subject}")
         with plan.checking(str(step.file)):
+            if pinned := [one for one in step.schema.references if one.version != LATEST and one.subject in new_subjects]:
+                raise CommandFailed(
+                    f"{step.file} refers to version {pinned[0].version} of {pinned[0].subject}, which the registry does not have",
+                    help_line="remove the version to use the folder's schema, or run `odradek schema import` first",
+                )
             new_level = _plan_level(plan, registry, step.subject, folder.compatibility.get(step.subject))
             if step.result != SAME:
                 _require_permission(plan, registry, "POST", "subjects", step.subject, "versions", body={"schema": "{"})
@@ -74,12 +79,6 @@ def _following(step: Step, coming: Mapping[str, Schema]) -> Step:
     """A new level can admit a referenced schema that `planned` expected to be rejected."""
     waits_for = sorted({one.subject for one in step.schema.references if one.version == LATEST and one.subject in coming})
     return replace(step, result=CHANGED, waits_for=waits_for, reasons=()) if waits_for else step
-
-
-def _unpinned(schema: Schema, new_subjects: set[str]) -> Schema:
-    """Version 1 of a new subject is the folder's file, which the registry cannot look up yet."""
-    references = (replace(one, version=LATEST) if one.version == 1 and one.subject in new_subjects else one for one in schema.references)
-    return replace(schema, references=tuple(references))
 
 
 def _register(registry: RegistryClient, step: Step) -> None:

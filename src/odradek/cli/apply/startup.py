@@ -44,6 +44,7 @@ def apply_when_ready(arguments: Sequence[str], bootstrap: str, urls: Mapping[str
         # A stalled connector fails Connect's /readyz, and the folder may be what repairs it.
         _wait_until_ready(client, url, "/health/ready" if name == "connect" else "/readyz")
     run(options)
+    print(f"applied {options.folder}", flush=True)
 
 
 def _wait_until_ready(client: HttpClient, url: str, probe: str) -> None:

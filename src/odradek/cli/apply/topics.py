@@ -7,6 +7,7 @@ from collections.abc import Mapping
 from functools import cache, partial
 from typing import Final
 
+from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import SettingError
 from odradek.cli.apply.cluster import Cluster
 from odradek.cli.apply.definitions import Topic, setting_node
@@ -39,6 +40,7 @@ def replica_counts(topic: TopicDescription) -> list[int]:
 
 def plan_topics(plan: Plan, cluster: Cluster, folder: Folder, existing: Mapping[str, TopicDescription]) -> None:
     settings = cluster.run(cluster.admin.topic_settings([name for name in folder.topics if name in existing]))
+    has_changelogs = any(name.endswith("-changelog") for name in existing)
     name_by_metric: dict[str, str] = {}
     moved: dict[int, list[TopicDescription]] = {}
     for name, topic in folder.topics.items():
@@ -54,7 +56,7 @@ def plan_topics(plan: Plan, cluster: Cluster, folder: Folder, existing: Mapping[
                     continue
                 refuse_undescribed(name, existing[name].error_code)
                 _plan_settings(plan, cluster, existing[name], topic, settings.done[name])
-                _plan_partitions(plan, cluster, existing[name], topic)
+                _plan_partitions(plan, cluster, existing[name], topic, has_changelogs=has_changelogs)
             except Refused as error:
                 raise _rejection(name, topic, error) from error
             if topic.replicas is not None and replica_counts(existing[name]) != [topic.replicas]:
@@ -65,6 +67,10 @@ def plan_topics(plan: Plan, cluster: Cluster, folder: Folder, existing: Mapping[
 
 
 def _rejection(name: str, topic: Topic, error: Refused) -> CommandFailed:
+    if error.code == ErrorCode.TOPIC_AUTHORIZATION_FAILED:
+        return CommandFailed(
+            f"{topic.node.location}: topic {name}: {error}", help_line="if the folder grants you this, apply its ACLs first"
+        )
     setting = max((one for one in topic.config if one in str(error)), key=len, default=None)
     if setting is None:
         return topic.node.error(f"topic {name}: {error}")
@@ -89,7 +95,8 @@ def _plan_settings(plan: Plan, cluster: Cluster, found: TopicDescription, topic:
         return
     alter = partial(cluster.admin.alter_topic_settings, [found.name], changes)
     cluster.validate(alter(is_dry_run=True))
-    details = [transition(name, effective.get(name), value, unset="the cluster's default") for name, value in changes.items()]
+    shown = {name: value if name in own else f"{value} (default)" for name, value in effective.items()}
+    details = [transition(name, shown.get(name), value, unset="the cluster's default") for name, value in changes.items()]
     losses = list(setting_losses(cluster, found, effective, changes))
     plan.changes.append(Change("update", "topic", found.name, lambda: cluster.run(alter()).all(), details, losses, bool(losses)))
 
@@ -102,7 +109,7 @@ def _parsed(name: str, text: str) -> object:
         return text.strip()
 
 
-def _plan_partitions(plan: Plan, cluster: Cluster, found: TopicDescription, topic: Topic) -> None:
+def _plan_partitions(plan: Plan, cluster: Cluster, found: TopicDescription, topic: Topic, *, has_changelogs: bool) -> None:
     name, old, new = found.name, len(found.partitions), topic.partitions
     if new < old:
         raise topic.node.error(
@@ -113,7 +120,7 @@ def _plan_partitions(plan: Plan, cluster: Cluster, found: TopicDescription, topi
     grow = partial(cluster.admin.add_partitions, {name: new})
     cluster.validate(grow(is_dry_run=True))
     costs = [f"about {1 - math.gcd(old, new) / new:.0%} of keys move to another partition, and their earlier records stay behind"]
-    if record_count(cluster, found):
+    if has_changelogs:
         costs += [one.removeprefix("warning: ") for one in cluster.run(growth_warnings(cluster.admin, name))]
     plan.changes.append(Change("update", "topic", name, lambda: cluster.run(grow()).all(), [transition("partitions", old, new)], costs))
 
