@@ -54,7 +54,9 @@ OF_MYSQL = {
 
 @pytest.fixture(scope="module")
 def worker(broker):
-    with pytest.MonkeyPatch.context() as patch, WorkerServer(broker.bootstrap, GRACEFUL_STOP) as started:
+    # Each request for the tables reads the internal topics to their end, and waits for the fetch that is in flight.
+    settings = GRACEFUL_STOP | {"fetch.max.wait.ms": "100"}
+    with pytest.MonkeyPatch.context() as patch, WorkerServer(broker.bootstrap, settings) as started:
         patch.setattr(job, "DELETES_LEAD_S", 0.005)
         patch.setattr(repairs, "REQUESTS_INTERVAL_S", 0.02)
         yield started
