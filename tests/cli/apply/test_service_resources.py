@@ -3,6 +3,7 @@
 import json
 
 import pytest
+import yaml
 
 from odradek.client import ResourceKind
 from tests.access.cluster import acl, login
@@ -43,6 +44,20 @@ def test_pinned_reference_never_resolves_to_the_folders_schema(platform, tmp_pat
         "schemas/pin-whole.references.json": json.dumps([{"name": "Part", "subject": "pin-part", "version": 1}]),
     }
     assert "refers to version 1 of pin-part" in platform.apply(write(tmp_path, files), code=1).err
+
+
+def test_topic_of_a_query_is_exported_and_kept_for_a_connector(platform, tmp_path):
+    source = "CREATE STREAM out_a (n INT) WITH (KAFKA_TOPIC='out-a', PARTITIONS=1, VALUE_FORMAT='JSON');"
+    query = "CREATE STREAM out_b WITH (RETENTION_MS=-1) AS SELECT * FROM out_a;"
+    connectors = {"connectors": {"out": {"config": {**SINK, "topics": "OUT_B"}}}}
+    folder = write(tmp_path / "a", {"a.sql": source + query, "a.yaml": {"prefixes": {"sql": ["out_"]}}})
+    platform.apply(folder)
+    platform.apply(write(tmp_path / "b", {"a.yaml": connectors}))
+
+    assert "out uses that topic" in platform.apply(write(folder, {"a.sql": source}), "--prune", code=1).err
+    assert platform.run("export", tmp_path / "c").code == 0
+    assert yaml.safe_load((tmp_path / "c/topics.yaml").read_text())["topics"]["OUT_B"]["config"]["retention.ms"] == "-1"
+    platform.apply(tmp_path / "c", "--check")
 
 
 def test_misspelled_connector_setting_is_an_error(platform, tmp_path):

@@ -11,10 +11,10 @@ from pathlib import Path
 import httpx
 import pytest
 from confluent_kafka import TopicPartition
-from confluent_kafka.admin import AdminClient
+from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource
 
-from odradek.cli.apply.plan import Plan
-from odradek.cli.apply.sql import export_sql, plan_sql
+from odradek.cli.apply.plan import Change, Plan
+from odradek.cli.apply.sql import plan_sql
 from odradek.serde.registered_schema import Schema
 from odradek.sql import connect
 from odradek.testing import Kafka
@@ -43,10 +43,10 @@ class Site:
     def run(self, text):
         return self.connection.execute(text.replace("@", self.prefix))
 
-    def plan(self, files, *, prune=True, prefixes=None, topics=None, schemas=None):
-        files, plan = {"a.sql": files} if isinstance(files, str) else files, Plan()
+    def plan(self, files, *, prune=True, prefixes=None, topics=None, schemas=None, configs=None, earlier=()):
+        files, plan = {"a.sql": files} if isinstance(files, str) else files, Plan(list(earlier))
         texts = {Path(name): text.replace("@", self.prefix) for name, text in files.items()}
-        scope = {"prefixes": prefixes or [self.prefix.lower()], "prune": prune}
+        scope = {"prefixes": prefixes or [self.prefix.lower()], "prune": prune, "configs": configs or {}}
         self.footprint = plan_sql(plan, self.connection, texts, topics=topics or {}, schemas=schemas or {}, **scope)
         return plan
 
@@ -64,7 +64,7 @@ class Site:
         return [self.general(f"{one.action} {one.name}") for one in plan.changes]
 
     def export(self):
-        return {name: self.general(text) for name, text in export_sql(self.connection)[0].items()}
+        return {name: self.general(text) for name, text in self.connection.backend.export_folder().files.items()}
 
     def contents(self):
         """What SHOW, DESCRIBE and SELECT report. They share no code with the comparison."""
@@ -120,7 +120,7 @@ def test_a_server_creates_replaces_and_prunes_in_dependency_order(new_site):
 
     assert site.apply("", prune=False) == site.apply("", prefixes=["other"]) == []
     assert len(site.plan("", prune=False).notes) == 2
-    assert not any(one.loses_records for one in site.plan("").changes)
+    assert [one.loses_records for one in site.plan("").changes] == [True, False]
     assert site.apply("", prefixes=[""]) == ["delete @TOTALS", "delete @EVENTS"]
 
 
@@ -138,6 +138,7 @@ def test_invalid_folders_are_rejected_with_file_and_line(site):
     }
     for text, expected in cases.items():
         assert re.search(expected, site.problems(EVENTS + text))
+        assert site.plan(EVENTS + text).problems[0].code == 2
     assert site.prefix not in str(site.run("SHOW ALL TOPICS").fetchall())
 
 
@@ -208,6 +209,50 @@ def test_a_view_loses_records_when_its_source_has_lost_some(site, broker):
     assert "FORCE = TRUE" in site.problems(changed)
     for folder in (EVENTS, changed.replace(" AS SELECT", " WITH (FORCE = TRUE) AS SELECT")):
         assert [one.loses_records for one in site.plan(folder).changes] == [True]
+
+
+def test_a_replacement_is_rejected_if_the_same_plan_removes_its_input(site):
+    site.run(EVENTS + ROWS + TOTALS)
+    topic, changed = f"{site.prefix}in", EVENTS + TOTALS.replace("SUM(n)", "SUM(2 * n)")
+
+    assert "is compacted" in site.problems(changed, topics={topic: 1}, configs={topic: {"cleanup.policy": "compact, delete"}})
+    (problem,) = site.plan(changed, earlier=[Change("update", "topic", topic, list, loses_records=True)]).problems
+    assert "could lose results" in problem.what
+
+
+def test_a_sink_topic_is_compared_with_its_statement(site, broker):
+    folder, topic = EVENTS + TOTALS + COPY.replace(" AS", " WITH (RETENTION_MS=1000) AS"), f"{site.prefix}COPY"
+    site.apply(folder)
+    longer, admin = folder.replace("1000", "2000"), AdminClient({"bootstrap.servers": broker.bootstrap})
+    assert "declare it under `topics`" in site.problems(longer)
+    assert site.problems(longer, topics={topic: 1}, configs={topic: {"retention.ms": "2000"}}) == ""
+
+    policy = ConfigEntry("cleanup.policy", "delete", incremental_operation=AlterConfigOpType.SET)
+    view_topic = ConfigResource("topic", f"{site.prefix}TOTALS", incremental_configs=[policy])
+    admin.incremental_alter_configs([view_topic])[view_topic].result()
+    admin.delete_topics([topic])[topic].result()
+    eventually(lambda: [one.code for one in site.plan(folder).problems], [1, 1])
+    assert re.search("needs cleanup.policy=compact.*\n.*@COPY was deleted", site.problems(folder))
+
+
+def test_a_topic_cannot_grow_under_a_query_with_state(site):
+    site.run(EVENTS)
+    folder, grown = EVENTS.replace(", PARTITIONS=1", "") + COPY + TOTALS, {f"{site.prefix}in": 2}
+    table = "CREATE TABLE @counts AS SELECT k, COUNT(*) FROM @events GROUP BY k;"
+    site.apply(folder + table)
+    site.run("PAUSE @totals")
+
+    assert "cannot gain partitions, because CTAS_@COUNTS" in site.problems(folder + table, topics=grown)
+    plan = site.plan(folder, topics=grown)
+    assert not plan.problems
+    assert "has the state PAUSED" in plan.notes[0]
+
+
+def test_an_export_notes_a_view_whose_columns_were_sampled(site):
+    site.run(EVENTS + ROWS + TOTALS + "CREATE VIEW @direct AS SELECT n FROM `@in`")
+
+    (note,) = site.connection.backend.export_folder().notes
+    assert site.general(note).startswith("view @DIRECT infers its columns")
 
 
 def test_a_changed_insert_never_runs_in_addition_to_its_predecessor(site):

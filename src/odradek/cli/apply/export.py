@@ -81,16 +81,16 @@ class _Export:
         self._cluster = cluster
         self._secret_names: set[str] = set()
         self._is_sql_topic: Callable[[str], bool] = lambda topic: False
+        self._sinks: set[str] = set()
 
     def read(self) -> None:
         cluster = self._cluster
         if cluster.has("sql"):
             require_libraries("exporting SQL")
-            from odradek.cli.apply.sql import export_sql
-
-            scripts, footprint = export_sql(cluster.sql)
-            self.files |= {name: escaped(text) for name, text in scripts.items()}
-            self.counts["sql"], self._is_sql_topic = len(scripts), footprint.owns
+            sql = cluster.sql.backend.export_folder()
+            self.notes += sql.notes
+            self.files |= {name: escaped(text) for name, text in sql.files.items()}
+            self.counts["sql"], self._is_sql_topic, self._sinks = len(sql.files), sql.footprint.owns, sql.footprint.sinks
         self._add("topics", self._topics())
         for kind, read in (("users", self._users), ("acls", self._acls), ("quotas", self._quotas)):
             try:
@@ -113,7 +113,7 @@ class _Export:
 
     def _topics(self) -> dict[str, object]:
         cluster = self._cluster
-        topics = {name: one for name, one in sorted(cluster.topics().items()) if not self._is_sql_topic(name)}
+        topics = {name: one for name, one in sorted(cluster.topics().items()) if name in self._sinks or not self._is_sql_topic(name)}
         internal = internal_topics(cluster, topics.values()) & (topics.keys() - cluster.options.topic)
         if unknown := sorted(set(cluster.options.topic) - topics.keys()):
             raise CommandFailed(f"--topic {unknown[0]} does not exist, or belongs to SQL", code=ExitCode.WRONG_USAGE)

@@ -94,9 +94,7 @@ def _check_folder(plan: Plan, folder: Folder) -> None:
 
 def _plan_services(plan: Plan, cluster: Cluster, folder: Folder, schemas: Mapping[str, Schema], *, needs_uses: bool) -> _Uses:
     uses = _Uses()
-    if "connect" in folder.services or (needs_uses and cluster.has("connect")):
-        connected = plan_connectors(plan, cluster, folder)
-        uses.add(connected.named, connected.owns)
+    deleted: set[str] = set()
     if "sql" in folder.services or (needs_uses and cluster.has("sql")):
         require_libraries("planning SQL")
         from odradek.cli.apply.sql import plan_sql
@@ -109,9 +107,16 @@ def _plan_services(plan: Plan, cluster: Cluster, folder: Folder, schemas: Mappin
             prune=plan.prune,
             topics={name: one.partitions for name, one in folder.topics.items()},
             schemas=schemas,
-            compacted=[name for name, one in folder.topics.items() if one.config.get("cleanup.policy") == "compact"],
+            configs={name: one.config for name, one in folder.topics.items()},
         )
         uses.add(footprint.readers, footprint.owns)
+        deleted = footprint.deleted
+    if "connect" in folder.services or ((needs_uses or deleted) and cluster.has("connect")):
+        connected = plan_connectors(plan, cluster, folder)
+        uses.add(connected.named, connected.owns)
+        for topic in sorted(deleted & connected.named.keys()):
+            users = ", ".join(connected.named[topic])
+            plan.reject(f"cannot prune the query of topic {topic}: {users} uses that topic", help_line="keep it, or change the connector")
     return uses
 
 

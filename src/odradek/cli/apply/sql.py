@@ -5,7 +5,7 @@ from __future__ import annotations
 import argparse
 import sys
 import threading
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import ExitStack, suppress
 from functools import partial
 from pathlib import Path
@@ -14,6 +14,7 @@ from typing import Final
 from odradek.cli.apply.plan import Change, Plan
 from odradek.cli.common.context_services import ContextServices
 from odradek.cli.output.status_line import status_line
+from odradek.cli.problems import CommandFailed, ExitCode
 from odradek.cli.sql.engine_options import engine_settings
 from odradek.cli.sql.shell import remote_connection, with_context_services
 from odradek.serde.registered_schema import Schema
@@ -44,28 +45,28 @@ def plan_sql(
     prune: bool,
     topics: Mapping[str, int],
     schemas: Mapping[str, Schema],
-    compacted: Collection[str] = (),
+    configs: Mapping[str, dict[str, str]],
 ) -> Footprint:
     """Return the footprint after the plan. `topics` are those that the folder declares, and `schemas` those that the plan registers."""
     texts = {str(path): text for path, text in files.items()}
-    found = connection.backend.plan_folder(Folder(texts, list(prefixes), prune, dict(topics), list(compacted), dict(schemas)))
-    for message, hint in found.problems:
+    truncated = [one.name for one in plan.changes if one.kind == "topic" and one.loses_records]
+    found = connection.backend.plan_folder(Folder(texts, list(prefixes), prune, dict(topics), dict(configs), truncated, dict(schemas)))
+    for message, hint, is_invalid in found.problems:
         what, _, why = message.partition("\n")
-        plan.reject(what, " ".join(why.split()) or None, hint)
+        code = ExitCode.WRONG_USAGE if is_invalid else ExitCode.REFUSED
+        plan.problems.append(CommandFailed(what, why=" ".join(why.split()) or None, help_line=hint, code=code))
     for step in found.steps:
         details = "\n".join(step.statements).splitlines() if step.action == "update" or step.kind == "query" else []
         plan.changes.append(
             Change(step.action, step.kind, step.name, partial(_run, connection, step), details, step.costs, step.loses_records)
         )
     plan.notes += found.notes
+    for query in connection.execute("SHOW QUERIES").dicts() if files else ():
+        if query["STATE"] in ("ERROR", "PAUSED"):
+            plan.notes.append(f"query {query['ID']} has the state {query['STATE']}; see `EXPLAIN {query['ID']}`")
     if found.steps and not isinstance(connection.backend, Remote):
         plan.notes.append("no SQL server was used, so queries and views run only while `odradek sql serve` does")
     return found.footprint
-
-
-def export_sql(connection: Connection) -> tuple[dict[str, str], Footprint]:
-    export = connection.backend.export_folder()
-    return export.files, export.footprint
 
 
 def _run(connection: Connection, step: Step) -> None:

@@ -236,7 +236,7 @@ async def perform(services: Services, before: State, outcome: Outcome, change: C
         return []
     is_view = command.start is not None and command.start.kind in ("VIEW", "REPLACEMENT")
     if command.start and command.start.kind == "VIEW" and command.created:
-        await check_view_topic(cluster, command.created.topic, outcome.state.deployments[command.start.id])
+        await _check_view_topic(cluster, command.created.topic, outcome.state.deployments[command.start.id])
     await asyncio.to_thread(command.register_schemas, change.permissions.formats, dry_run=True)
     if (topic := command.create_topic) is not None:
         await cluster.create_topic(topic.name, NewTopic(topic.partitions, topic.replicas or -1, topic.settings))
@@ -256,7 +256,7 @@ async def perform(services: Services, before: State, outcome: Outcome, change: C
     return warnings + await _start_at_latest(services, outcome.state, outcome.state.deployments[command.start.id])
 
 
-async def check_view_topic(cluster: Cluster, topic: str, deployment: Deployment) -> None:
+async def _check_view_topic(cluster: Cluster, topic: str, deployment: Deployment) -> None:
     """An existing topic must hold exactly the view's rows. A headless server finds its own rows there after a restart."""
     partitions, hint = await cluster.partitions([topic]), "Delete that topic, choose another name, or set KAFKA_TOPIC."
     has_run = any(name.startswith(f"{deployment.application_id}-") for name in await cluster.topic_names())

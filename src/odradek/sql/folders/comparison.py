@@ -24,6 +24,8 @@ OFFSET_RESET: Final = "auto.offset.reset"
 _TOPIC_PREFIX: Final = "ksql.output.topic.name.prefix"
 # These have no effect on a query that exists.
 _CREATION_SETTINGS: Final = (SERVICE_ID.name, OFFSET_RESET, _TOPIC_PREFIX, "ksql.persistence.default.")
+# These are compared with the topic, and not with the earlier statement.
+TOPIC_PROPERTIES: Final = ("PARTITIONS", "REPLICAS", "RETENTION_MS")
 _UNCOMPARED_VIEW_PROPERTIES: Final = ("KAFKA_TOPIC", "FORMAT", "KEY_FORMAT", "VALUE_FORMAT", "FORCE")
 
 
@@ -74,7 +76,7 @@ def unstated_properties(statement: s.CreateAsSelect | s.CreateView, sink: Source
 
 def _properties(statement: s.CreateAsSelect | s.CreateView | s.InsertSelect) -> dict[str, str]:
     skipped = _UNCOMPARED_VIEW_PROPERTIES if isinstance(statement, s.CreateView) else ("KAFKA_TOPIC",)
-    return {name: str(one.value) for name, one in statement.properties.items() if name not in skipped}
+    return {name: str(one.value) for name, one in statement.properties.items() if name not in (*skipped, *TOPIC_PROPERTIES)}
 
 
 def _lasting(settings: Mapping[str, str]) -> dict[str, str]:

@@ -10,6 +10,7 @@ from typing import Final, NamedTuple, TypeAlias, TypeVar
 
 from odradek.sql.catalog.references import map_references
 from odradek.sql.dialect import KSQLDB, Dialect
+from odradek.sql.engine.errors import Forbidden, Unavailable
 from odradek.sql.engine.settings import LOG_STREAM, SqlSettings, normalized
 from odradek.sql.engine.state import CommandRecord, State
 from odradek.sql.errors import LimitExceeded, SqlError
@@ -90,8 +91,17 @@ class Piece(NamedTuple):
         return Definition(statement, self.settings, self.file, self.text.line)
 
 
+class InvalidDefinition(SqlError):
+    """A file must change."""
+
+
+class Conflict(SqlError):
+    """A valid statement does not fit the state of its topic."""
+
+
 def located(error: SqlError, file: str, line: int) -> SqlError:
-    return SqlError(f"{file}:{max(line, error.position.line) if error.position else line}: {error.message}", hint=error.hint)
+    kind = SqlError if isinstance(error, Conflict | Forbidden | Unavailable) else InvalidDefinition
+    return kind(f"{file}:{max(line, error.position.line) if error.position else line}: {error.message}", hint=error.hint)
 
 
 def read_files(files: Mapping[str, str], server: SqlSettings, types: Mapping[str, SqlType]) -> tuple[dict[Key, Definition], list[SqlError]]:

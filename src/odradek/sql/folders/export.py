@@ -10,16 +10,19 @@ from dataclasses import replace
 from odradek.sql.dialect import KSQLDB
 from odradek.sql.engine.settings import SERVICE_ID, SqlSettings
 from odradek.sql.errors import SqlError
-from odradek.sql.folders.comparison import DEFAULT_SETTINGS, difference, unstated_properties
+from odradek.sql.folders.comparison import DEFAULT_SETTINGS, TOPIC_PROPERTIES, difference, unstated_properties
 from odradek.sql.folders.definitions import Defining, Definition, Piece, read_catalog, text_of
 from odradek.sql.folders.messages import Export
 from odradek.sql.folders.trial import Trial
+from odradek.sql.planner.view_query import view_plan_of
 from odradek.sql.syntax import statements as s
 from odradek.sql.syntax.expressions import Literal
 from odradek.sql.syntax.formatting import format_statement, string_literal
+from odradek.sql.syntax.parameters import nodes_of
+from odradek.sql.syntax.queries import SourceRef
 from odradek.sql.syntax.tokens import StatementText
 from odradek.sql.types.schema import Column
-from odradek.sql.types.sql_types import STRING
+from odradek.sql.types.sql_types import INTEGER, STRING
 
 _DIFFERS = "-- This statement no longer gives the existing definition, because its sources have changed. `odradek apply` shows how.\n"
 
@@ -31,7 +34,20 @@ def export_folder(trial: Trial) -> Export:
         while f"sql/{stem}.sql" in files:
             stem += "_"
         files[f"sql/{stem}.sql"] = _file(existing, trial)
-    return Export(files, trial.footprint())
+    notes = [
+        f"{name} no longer gives the existing definition; see its comment" for name, text in files.items() if text.startswith(_DIFFERS)
+    ]
+    return Export(files, trial.footprint(), [*notes, *_sampling_notes(trial)])
+
+
+def _sampling_notes(trial: Trial) -> Iterator[str]:
+    catalog, registry = trial.visible.catalog, trial.services.registry
+    queries = {name: one.query for name, one in catalog.plain_views.items()}
+    queries |= {str(one.sink): view_plan_of(one).statement.query for one in catalog.queries.values() if one.kind == "VIEW"}
+    for name, query in queries.items():
+        for topic in sorted({one.name for one in nodes_of(query) if isinstance(one, SourceRef) and one.is_topic}):
+            if not (registry and registry.latest(f"{topic}-value")):
+                yield f"view {name} infers its columns from the records of {topic}; for an empty cluster, declare them with CREATE STREAM"
 
 
 def _file(existing: Definition, trial: Trial) -> str:
@@ -57,14 +73,17 @@ def _spellings(statement: Defining, trial: Trial, settings: SqlSettings) -> Iter
     catalog = trial.visible.catalog
     if isinstance(statement, s.CreateAsSelect | s.CreateView):
         added = unstated_properties(statement, catalog.sources[statement.name], settings)
-        kept = {name: one for name, one in statement.properties.items() if name != "FORCE"}
+        kept = {name: one for name, one in statement.properties.items() if name not in ("FORCE", *TOPIC_PROPERTIES)}
+        # The topic's other settings are exported with the topics.
+        if topic := trial.environment(settings).topic(catalog.sources[statement.name].topic):
+            kept["PARTITIONS"] = Literal(topic.partitions, INTEGER)
         statement = replace(statement, properties=kept | {name: Literal(value, STRING) for name, value in added.items()})
     yield statement
     if isinstance(statement, s.CreatePlainView):
         statement = replace(statement, text=f"CREATE VIEW v AS {catalog.plain_views[statement.name].definition};")
     elif isinstance(statement, s.CreateSource):
         columns = tuple(_declared(one, statement.kind) for one in catalog.sources[statement.name].schema.columns)
-        kept = {name: one for name, one in statement.properties.items() if name not in ("PARTITIONS", "REPLICAS", "RETENTION_MS")}
+        kept = {name: one for name, one in statement.properties.items() if name not in TOPIC_PROPERTIES}
         statement = replace(statement, columns=columns, properties=kept)
     yield replace(statement, text=format_statement(statement))
 

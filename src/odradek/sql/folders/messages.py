@@ -10,13 +10,14 @@ from odradek.serde.registered_schema import Schema
 
 
 class Folder(Struct, forbid_unknown_fields=True):
-    """`topics` (with their partition counts) and `schemas` will exist when the steps run. `compacted` names some of those topics."""
+    """When the steps run, `topics` will have these partition counts and `configs`, and the `truncated` ones will have lost records."""
 
     files: dict[str, str]
     prefixes: list[str] = []
     prune: bool = False
     topics: dict[str, int] = {}
-    compacted: list[str] = []
+    configs: dict[str, dict[str, str]] = {}
+    truncated: list[str] = []
     schemas: dict[str, Schema] = {}
 
 
@@ -36,16 +37,19 @@ class Footprint(Struct):
     internal_prefix: str
     owned: set[str]
     readers: dict[str, list[str]]
+    # Two subsets of `owned`: what queries write, and what the plan deletes.
+    sinks: set[str]
+    deleted: set[str]
 
     def owns(self, topic: str) -> bool:
         return topic in self.owned or topic.startswith(self.internal_prefix)
 
 
 class FolderPlan(Struct):
-    """A problem is a message and its hint. The footprint is that after the steps."""
+    """A problem is a message, its hint, and whether a statement is invalid. The footprint is that after the steps."""
 
     steps: list[Step]
-    problems: list[tuple[str, str | None]]
+    problems: list[tuple[str, str | None, bool]]
     notes: list[str]
     footprint: Footprint
 
@@ -53,3 +57,4 @@ class FolderPlan(Struct):
 class Export(Struct):
     files: dict[str, str]
     footprint: Footprint
+    notes: list[str]

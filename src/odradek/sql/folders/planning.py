@@ -9,17 +9,30 @@ from typing import Final, final
 
 from odradek.security.acl import AclOperation
 from odradek.sql.catalog.catalog import PersistentQuery
+from odradek.sql.catalog.plan import Join
 from odradek.sql.catalog.references import map_references
-from odradek.sql.engine.errors import Unavailable
+from odradek.sql.engine.errors import Forbidden, Unavailable
 from odradek.sql.engine.state import transition
-from odradek.sql.engine.writer import check_view_topic
 from odradek.sql.errors import SqlError
 from odradek.sql.folders.comparison import OFFSET_RESET, difference
-from odradek.sql.folders.definitions import Definition, Key, Relation, located, read_catalog, read_files, text_of
+from odradek.sql.folders.definitions import (
+    Conflict,
+    Definition,
+    InvalidDefinition,
+    Key,
+    Relation,
+    located,
+    read_catalog,
+    read_files,
+    text_of,
+)
 from odradek.sql.folders.messages import FolderPlan, Step
 from odradek.sql.folders.trial import Trial
 from odradek.sql.planner.commands import plan_command
+from odradek.sql.planner.environment import Facts
+from odradek.sql.planner.properties import WithClause
 from odradek.sql.planner.replacing import check_input
+from odradek.sql.planner.topics import topic_to_create
 from odradek.sql.planner.view_query import view_plan_of
 from odradek.sql.syntax import statements as s
 from odradek.sql.syntax.expressions import Literal
@@ -28,6 +41,7 @@ from odradek.sql.syntax.parser import parse_statement
 from odradek.sql.syntax.queries import SourceRef
 from odradek.sql.types.sql_types import BOOLEAN
 
+_POLICY: Final = "cleanup.policy"
 _NEW_NAME_HINT: Final = "If it cannot change in place, give it a new name and topic. Or remove it, apply with --prune, and add it again."
 
 
@@ -54,7 +68,7 @@ class _Planner:
 
     def plan(self) -> FolderPlan:
         extra = [one for one in self._undeclared if self._has_prefix(one.name, getattr(one.statement, "view", one.name))]
-        errors = self._errors or self._converge(extra if self._folder.prune else [])
+        errors = self._errors or self._converge(extra if self._folder.prune else []) or list(self._broken_by_growth())
         notes = [f"the {one.kind} {one.name} is not in the folder; --prune drops it" for one in extra if not (self._folder.prune or errors)]
         notes += [
             f"the query of {one.name} was terminated, or is another user's; apply does not start it"
@@ -63,7 +77,20 @@ class _Planner:
         ]
         footprint = self._trial.footprint()
         footprint.owned |= self._created_topics
-        return FolderPlan([] if errors else self._steps, [(one.message, one.hint) for one in errors], notes, footprint)
+        return FolderPlan(
+            [] if errors else self._steps, [(one.message, one.hint, isinstance(one, InvalidDefinition)) for one in errors], notes, footprint
+        )
+
+    def _broken_by_growth(self) -> Iterator[SqlError]:
+        """A view reads new partitions, but the state of another query is partitioned like its sources."""
+        trial = self._trial
+        for query_id, one in trial.state.deployments.items():
+            has_state = any(isinstance(step, Join) or step.shape.is_table for step in one.query.plan.root.walk())
+            if has_state and one.query.kind not in ("VIEW", "REPLACEMENT") and query_id in trial.services.state.deployments:
+                name = query_id if query_id in trial.visible.deployments else "another user's query"
+                hint = "Use `odradek topic grow`, run REPARTITION for the queries that it lists, and then apply the folder."
+                for topic in filter(trial.grows, one.query.plan.topics):
+                    yield SqlError(f"The topic {topic} cannot gain partitions, because {name} keeps state for its keys.", hint=hint)
 
     def _converge(self, unwanted: list[Definition]) -> list[SqlError]:
         """A drop can need an earlier update and the reverse, and topics link definitions too. So rounds repeat until one has no step."""
@@ -72,7 +99,11 @@ class _Planner:
             order = sorted(TopologicalSorter(needs).static_order(), key=lambda key: key[0] != "type")
         except CycleError as error:
             cycle = [self._wanted[key] for key in error.args[1]]
-            return [SqlError("These definitions read each other: " + ", ".join(f"{one.name} ({one.file}:{one.line})" for one in cycle[1:]))]
+            return [
+                InvalidDefinition(
+                    "These definitions read each other: " + ", ".join(f"{one.name} ({one.file}:{one.line})" for one in cycle[1:])
+                )
+            ]
         for _ in range(len(order) + len(unwanted) + 2):
             step_count, errors, failed = len(self._steps), list[SqlError](), set[Key]()
             for one in list(unwanted):
@@ -99,6 +130,8 @@ class _Planner:
         try:
             with self._trial.undoing_on_error():
                 ways = list(self._ways_to_change(wanted, existing))
+                if isinstance(wanted.statement, s.CreateAsSelect | s.CreateView) and type(existing.statement) is type(wanted.statement):
+                    self._check_existing_sink(wanted.statement)
         except SqlError as error:
             return error
         errors = []
@@ -108,7 +141,8 @@ class _Planner:
             errors.append(problem)
         for first in errors[:1]:
             hint = _NEW_NAME_HINT if first.hint is None or "Drop" in first.hint or "ALTER" in first.hint else first.hint
-            return SqlError(f"The {existing.kind} {existing.name} cannot be changed: {first.message}", first.position, hint)
+            kind = Forbidden if isinstance(first, Forbidden) else SqlError
+            return kind(f"The {existing.kind} {existing.name} cannot be changed: {first.message}", first.position, hint)
         return None
 
     def _ways_to_change(self, wanted: Definition, existing: Definition) -> Iterator[list[s.Statement]]:
@@ -175,9 +209,9 @@ class _Planner:
         if isinstance(statement, s.DropSource) and (statement.delete_topic or statement.is_view):
             if (topic := before.sources[statement.name].topic) in self._declared_topics:
                 raise SqlError(f"Its topic {topic} would be deleted, but the folder still declares that topic.")
-            count, query = trial.record_count([topic]), before.materializing(statement.name)
+            count = trial.record_count([topic])
             step.costs.append(f"deletes the topic {topic} with up to {count:,} records")
-            step.loses_records = count > 0 and not (statement.is_view and query and self._can_recompute(query))
+            step.loses_records = count > 0
         command = trial.run(statement, step.settings)
         step.statements.append(text_of(statement, trial.settings(step.settings).dialect))
         if command is None or (query := command.start) is None:
@@ -195,7 +229,7 @@ class _Planner:
 
     def _can_recompute(self, view: PersistentQuery) -> bool:
         trial, unforced = self._trial, replace(view, plan=replace(view_plan_of(view), is_forced=False))
-        histories = trial.services.environment(self._server).topic_histories(view.plan.topics)
+        histories = trial.histories(view.plan.topics)
         try:
             check_input(unforced, trial.state.catalog, histories)
         except SqlError:
@@ -215,14 +249,29 @@ class _Planner:
                     raise SqlError(f"{old.query_id} also writes to {query.sink}, so records could be written twice.", hint=hint)
         elif any(("relation", name) not in self._wanted for name in others) or (count and not others):
             hint = "Delete that topic, or set another KAFKA_TOPIC."
-            raise SqlError(f"The topic {topic} already has records or another writer, which would mix with the results.", hint=hint)
+            raise Conflict(f"The topic {topic} already has records or another writer, which would mix with the results.", hint=hint)
         if count:
             step.costs.append(f"adds its results to up to {count:,} records in {topic}")
-        if query.kind == "VIEW" and topic in self._folder.topics:
-            if topic not in self._folder.compacted:
-                raise SqlError(f"The view's topic {topic} needs cleanup.policy=compact.", hint="Set that, or let the view create it.")
-        elif query.kind == "VIEW" and trial.is_real(topic):
-            trial.services.blocking(check_view_topic(trial.services.cluster, topic, trial.state.deployments[query.id]))
+
+    def _check_existing_sink(self, statement: s.CreateAsSelect | s.CreateView) -> None:
+        """The next round also calls this for a sink that the plan creates."""
+        trial, sink = self._trial, self._trial.state.catalog.sources[statement.name]
+        is_new = any(step.action == "create" and step.name == sink.name for step in self._steps)
+        if not (is_new or trial.is_real(sink.topic) or trial.topics.get(sink.topic)):
+            hint = "To compute it again, remove the statement, apply with --prune, and add it again."
+            raise Conflict(f"The topic {sink.topic} of {sink.name} was deleted.", hint=hint)
+        clause = WithClause(statement.properties, frozenset(statement.properties))
+        try:
+            topic_to_create(sink, clause, Facts(trial.environment(self._server)))
+        except SqlError as error:
+            raise Conflict(error.message, error.position, error.hint) from error
+        policy: str | None = "compact"
+        if sink.view and sink.topic in self._folder.topics:
+            policy = self._folder.configs.get(sink.topic, {}).get(_POLICY)
+        elif sink.view and trial.is_real(sink.topic):
+            policy = trial.services.blocking(trial.services.cluster.retention_settings(sink.topic, [_POLICY])).get(_POLICY, policy)
+        if policy != "compact":
+            raise Conflict(f"The view's topic {sink.topic} needs {_POLICY}=compact.", hint="Declare it with that setting under `topics`.")
 
 
 def _references(definition: Definition) -> list[Key]:

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Collection, Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import replace
 from functools import cache, partial
 from typing import TypeVar, final
@@ -32,7 +32,7 @@ from odradek.sql.formats.registered_formats import FORMAT_NAMES
 from odradek.sql.formats.registry import SchemaRegistry
 from odradek.sql.formats.spec import FormatSpec
 from odradek.sql.planner.command import Command
-from odradek.sql.planner.environment import Environment, TopicInfo
+from odradek.sql.planner.environment import Environment, TopicHistory, TopicInfo
 from odradek.sql.syntax.statements import Statement
 from odradek.sql.types import schema as sql_schema
 from odradek.sql.types.sql_types import HEADERS_TYPE
@@ -115,8 +115,20 @@ class Trial:
             real,
             topic=self._topic,
             infer_stream=partial(self._infer_stream, real, settings),
-            topic_histories=lambda names: real.topic_histories(list(filter(self.is_real, names))),
+            topic_histories=self.histories,
         )
+
+    def histories(self, topics: Collection[str]) -> dict[str, TopicHistory]:
+        found = self.services.blocking(self.services.cluster.topic_histories(list(filter(self.is_real, topics))))
+        for name, now in found.items():
+            is_compacted = now.is_compacted or "compact" in self.folder.configs.get(name, {}).get("cleanup.policy", "")
+            lost = self.record_count([name]) if name in self.folder.truncated else 0
+            found[name] = TopicHistory(now.id, now.deleted_offsets + lost, is_compacted)
+        return found
+
+    def grows(self, topic: str) -> bool:
+        found = self._real_topic(topic) if topic in self.folder.topics else None
+        return found is not None and found.partitions < self.folder.topics[topic]
 
     def is_real(self, topic: str) -> bool:
         return topic not in self.topics and self._real_topic(topic) is not None
@@ -125,7 +137,10 @@ class Trial:
         found = self.topics.get(name, self._real_topic(name))
         if (partitions := self.folder.topics.get(name)) is None:
             return found
-        return found._replace(partitions=partitions) if found else TopicInfo(partitions, self._broker_count)
+        found = found or TopicInfo(partitions, self._broker_count)
+        with suppress(KeyError, ValueError):
+            found = found._replace(retention_ms=int(self.folder.configs[name]["retention.ms"]))
+        return found._replace(partitions=partitions)
 
     def _infer_stream(self, real: Environment, settings: SqlSettings, name: str) -> Source | None:
         topic = next(iter(matching(name, [*self.folder.topics, *self.topics])), None)
@@ -172,7 +187,8 @@ class Trial:
             if topic := command.create_topic:
                 if (topic.replicas or 1) > self._broker_count:
                     raise SqlError(f"The topic {topic.name} needs {topic.replicas} brokers, but the cluster has {self._broker_count}.")
-                self.topics[topic.name] = TopicInfo(topic.partitions, topic.replicas or self._broker_count)
+                retention_ms = int(topic.settings["retention.ms"]) if "retention.ms" in topic.settings else None
+                self.topics[topic.name] = TopicInfo(topic.partitions, topic.replicas or self._broker_count, retention_ms)
             for name, subjects in command.delete_topics.items():
                 self.topics[name] = None
                 self._schemas.update(dict.fromkeys(subjects))
@@ -188,5 +204,6 @@ class Trial:
         for topic, name in sorted(uses):
             if sees(topic):
                 readers.setdefault(topic, []).append(name if visible.noun(name) else "another user's definition")
-        owned = [self.services.processing_log.topic, *self.topics, *(one.topic for one in catalog.sources.values() if one.is_derived)]
-        return Footprint(INTERNAL_PREFIX, set(filter(sees, owned)), readers)
+        sinks = {one.topic for one in catalog.sources.values() if one.is_derived and sees(one.topic)}
+        owned = sinks | set(filter(sees, [self.services.processing_log.topic, *self.topics]))
+        return Footprint(INTERNAL_PREFIX, owned, readers, sinks, {name for name, one in self.topics.items() if one is None})

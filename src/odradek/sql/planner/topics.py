@@ -71,5 +71,6 @@ def _check_existing(name: str, existing: TopicInfo, partitions: int | None, repl
         raise SqlError(
             f"A Kafka topic with the name '{name}' already exists, with different partition/replica/retention configuration than "
             f"required. KSQL expects {', '.join(differences)}.",
-            hint="State the topic's values in the WITH clause, or choose another KAFKA_TOPIC.",
+            hint="State the topic's values in the WITH clause, or choose another KAFKA_TOPIC. A statement never changes a topic: "
+            "use `odradek topic`, or declare it under `topics` for `odradek apply`.",
         )
