@@ -10,5 +10,7 @@ APPLY: Final = Entry(
     examples=("odradek apply platform", "odradek apply platform --var replicas=3 --prune --check"),
 )
 EXPORT: Final = Entry(
-    "write a cluster's definitions to a folder for `apply`", "odradek.cli.apply.export", examples=("odradek export platform",)
+    "write a cluster's definitions to a folder for `apply`",
+    "odradek.cli.apply.export",
+    examples=("odradek export platform", "odradek export platform -b kafka:9092 --connect none"),
 )
