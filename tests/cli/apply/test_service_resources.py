@@ -5,8 +5,9 @@ import json
 import pytest
 import yaml
 
+from odradek.cli.apply.planning import make_plan
 from odradek.client import ResourceKind
-from tests.access.cluster import acl, login
+from tests.access.cluster import acl, login, token
 from tests.cli.apply.harness import command, running_platform, write
 from tests.cli.apply.pairs import check_pair, record
 from tests.sampling import random_seed
@@ -93,15 +94,33 @@ def test_permissions_are_checked_before_the_first_change(platform, tmp_path):
     assert not platform.topics("shop-")
 
 
-def test_service_of_another_cluster_is_rejected(platform, kafka, tmp_path):
-    write(tmp_path, {"a.yaml": {"connectors": {"elsewhere": {"config": {**SINK, "topics": "a"}}}}})
-    assert "URL is not known" in command("apply", tmp_path, "-b", kafka.bootstrap).err
-    assert (
-        "serves the cluster"
-        in command(
-            "apply", tmp_path, "-b", kafka.bootstrap, "--connect", platform.urls["connect"].replace("//", "//admin:admin-password@")
-        ).err
-    )
+@pytest.mark.parametrize(("service", "kind"), [("connect", "connectors"), ("sql", "sql")])
+def test_service_of_another_cluster_is_rejected(platform, kafka, tmp_path, monkeypatch, service, kind):
+    monkeypatch.setenv(f"ODRADEK_{service.upper()}_TOKEN", token("admin"))
+    words = "apply", write(tmp_path, {"a.yaml": {"prefixes": {kind: "elsewhere"}}}), "-b", kafka.bootstrap
+    assert "URL is not known" in command(*words).err
+    assert "serves the cluster" in command(*words, f"--{service}", platform.urls[service]).err
+
+
+@pytest.mark.parametrize("topic", ["sink", "source"])
+def test_records_that_arrive_after_the_plan_are_not_deleted(platform, tmp_path, monkeypatch, topic):
+    name = f"late_{topic}"
+    files = {
+        "a.yaml": {"topics": {f"{name}.source": {"partitions": 1}}},
+        "a.sql": f"CREATE STREAM {name}_a (id INT) WITH (KAFKA_TOPIC='{name}.source', VALUE_FORMAT='JSON');"
+        f"CREATE STREAM {name}_b WITH (KAFKA_TOPIC='{name}.sink') AS SELECT * FROM {name}_a WHERE id > 0;",
+    }
+    platform.apply(write(tmp_path / "a", files))
+
+    def plan_and_then_produce(*arguments):
+        plan = make_plan(*arguments)
+        platform.produce(f"{name}.{topic}", 1)
+        return plan
+
+    monkeypatch.setattr("odradek.cli.apply.run.make_plan", plan_and_then_produce)
+    rest = {"prefixes": {"topics": name, "sql": name}, "topics": {name: {"partitions": 1}}}
+    assert "has received records" in platform.apply(write(tmp_path / "b", {"a.yaml": rest}), "--prune", code=3).err
+    assert platform.topics(f"{name}.{topic}")
 
 
 def test_export_has_no_secrets_and_an_empty_plan(platform, tmp_path, monkeypatch):

@@ -131,6 +131,12 @@ class Cluster:
     def _options_with(self, **more: str | None) -> argparse.Namespace:
         return argparse.Namespace(**vars(self.options) | more)
 
+    def _check_cluster_id(self, service: str, served: object) -> None:
+        if served != (own := self.run(self.admin.describe_cluster()).cluster_id):
+            raise CommandFailed(
+                f"the service `{service}` serves the cluster {served}, not {own}", help_line=f"check --{service} and the context"
+            )
+
     @cached_property
     def registry(self) -> RegistryClient:
         return self._stack.enter_context(chosen_registry(self._options_with(registry=self._url("registry"), registry_config=None)))
@@ -138,18 +144,20 @@ class Cluster:
     @cached_property
     def connect(self) -> ConnectClient:
         worker = ConnectClient(self._options_with(url=self._url("connect"), user=None, tls_ca=None))
-        served, own = worker.ask("GET").get("kafka_cluster_id"), self.run(self.admin.describe_cluster()).cluster_id
-        if served != own:
-            raise CommandFailed(f"the Connect worker serves the cluster {served}, not {own}", help_line="check --connect and the context")
+        self._check_cluster_id("connect", worker.ask("GET").get("kafka_cluster_id"))
         return worker
 
     @cached_property
     def sql(self) -> Connection:
         from odradek.cli.apply.sql import open_sql
+        from odradek.sql.client.remote import Remote
 
-        if (url := self._url("sql")) != _LOCAL:
-            return self._stack.enter_context(open_sql(self.options, url, None))
-        return self._stack.enter_context(open_sql(self.options, None, self._url("registry") if self.has("registry") else None))
+        server = None if self.options.sql == _LOCAL else self._url("sql")
+        registry = self._url("registry") if server is None and self.has("registry") else None
+        connection = self._stack.enter_context(open_sql(self.options, server, registry))
+        if isinstance(connection.backend, Remote):
+            self._check_cluster_id("sql", connection.backend.info().get("kafkaClusterId"))
+        return connection
 
 
 @contextmanager

@@ -26,6 +26,8 @@ class Change:
     details: Sequence[str] = ()
     costs: Sequence[str] = ()
     loses_records: bool = False
+    # This topic is counted again just before the change, because it may have received records since the plan.
+    deleted_topic: str | None = None
     # A change to the caller's own credentials or permissions runs last.
     affects_caller: bool = False
 

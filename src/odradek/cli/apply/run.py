@@ -21,6 +21,7 @@ from odradek.cli.apply.folder import Folder, read_folder
 from odradek.cli.apply.json_schema import folder_schema
 from odradek.cli.apply.plan import Change, Plan
 from odradek.cli.apply.planning import make_plan
+from odradek.cli.apply.topic_costs import record_count
 from odradek.cli.cluster.replica_moves import byte_rate
 from odradek.cli.common.assignments import add_variable_arguments, parse_assignments
 from odradek.cli.common.chosen_cluster import failure_of
@@ -109,6 +110,8 @@ def _execute(cluster: Cluster, plan: Plan, folder: Folder) -> None:
                 _wait_for_topics(cluster, folder, unseen)
             elif change.action != "delete":
                 unseen.add(change.name)
+            if change.deleted_topic is not None and not cluster.options.allow_data_loss:
+                _require_empty(cluster, change.deleted_topic)
             change.run()
         except (CommandFailed, OdradekError, OSError) as error:
             cause, code = failure_of(error), ExitCode.PARTLY_DONE if done else ExitCode.REFUSED
@@ -119,6 +122,11 @@ def _execute(cluster: Cluster, plan: Plan, folder: Folder) -> None:
             cluster.progress.clear()
             print(f"interrupted: {progress}; the next run does the rest", file=sys.stderr)
             raise
+
+
+def _require_empty(cluster: Cluster, topic: str) -> None:
+    if record_count(cluster, cluster.run(cluster.admin.describe_topics([topic])).topics[topic]):
+        raise CommandFailed(f"topic {topic} has received records since the plan")
 
 
 def _wait_for_topics(cluster: Cluster, folder: Folder, unseen: set[str]) -> None:

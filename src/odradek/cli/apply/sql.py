@@ -58,7 +58,16 @@ def plan_sql(
     for step in found.steps:
         details = "\n".join(step.statements).splitlines() if step.action == "update" or step.kind == "query" else []
         plan.changes.append(
-            Change(step.action, step.kind, step.name, partial(_run, connection, step), details, step.costs, step.loses_records)
+            Change(
+                step.action,
+                step.kind,
+                step.name,
+                partial(_run, connection, step),
+                details,
+                step.costs,
+                step.loses_records,
+                step.deleted_topic,
+            )
         )
     plan.notes += found.notes
     for query in connection.execute("SHOW QUERIES").dicts() if files else ():

@@ -152,10 +152,7 @@ def plan_topic_deletion(plan: Plan, cluster: Cluster, topic: TopicDescription) -
     refuse_undescribed(name, topic.error_code)
     cluster.require_on_topic(AclOperation.DELETE, name)
     count = record_count(cluster, topic)
-
-    def delete() -> None:
-        if not cluster.options.allow_data_loss and record_count(cluster, topic):
-            raise CommandFailed("it has received records since the plan")
-        cluster.run(cluster.admin.delete_topics([name])).all()
-
-    plan.changes.append(Change("delete", "topic", name, delete, (), [f"deletes up to {count:,} records"] if count else (), count > 0))
+    costs = [f"deletes up to {count:,} records"] if count else []
+    plan.changes.append(
+        Change("delete", "topic", name, lambda: cluster.run(cluster.admin.delete_topics([name])).all(), (), costs, count > 0, name)
+    )

@@ -29,6 +29,7 @@ class Step(Struct):
     statements: list[str] = []
     costs: list[str] = []
     loses_records: bool = False
+    deleted_topic: str | None = None
 
 
 class Footprint(Struct):

@@ -210,6 +210,7 @@ class _Planner:
             if (topic := before.sources[statement.name].topic) in self._declared_topics:
                 raise SqlError(f"Its topic {topic} would be deleted, but the folder still declares that topic.")
             count = trial.record_count([topic])
+            step.deleted_topic = topic
             step.costs.append(f"deletes the topic {topic} with up to {count:,} records")
             step.loses_records = count > 0
         command = trial.run(statement, step.settings)
