@@ -64,7 +64,7 @@ class _TrialRegistry(PrivateRegistry):
         if subject not in self._planned:
             return super().latest(subject)
         schema = self._planned[subject]
-        return schema and RegisteredSchema(schema, super().register(subject, schema))
+        return None if schema is None else RegisteredSchema(schema, super().register(subject, schema))
 
     def referenced(self, schema: Schema) -> Mapping[str, Schema]:
         found: dict[str, Schema] = {}
