@@ -89,6 +89,9 @@ def test_command_says_why_there_is_no_broker(
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
     (tmp_path / "orders.ndjson").write_text('{"id": 1}\n')
+    if line.startswith("odradek apply"):
+        (tmp_path / "platform").mkdir()
+        (tmp_path / "platform/topics.yaml").write_text("topics: {orders: {partitions: 1}}")
     refused, closed = f"127.0.0.1:{refusing_port}", f"127.0.0.1:{closing_port}"
 
     before, mark, source = line.partition(" < ")

@@ -197,7 +197,7 @@ def test_a_scan_fails_if_its_table_is_replaced(broker, service, tmp_path, monkey
                 return [batch async for batch in rows]
 
         with pytest.raises(SqlError, match="replaced during the query"):
-            asyncio.run_coroutine_threadsafe(scan(), server.engine.services._loop).result(60)
+            asyncio.run_coroutine_threadsafe(scan(), server.engine.services.loop).result(60)
 
 
 def test_a_headless_server_processes_the_first_records_that_arrive_while_it_is_down(broker, service, tmp_path):
@@ -215,7 +215,7 @@ def test_a_headless_server_processes_the_first_records_that_arrive_while_it_is_d
             async with asyncio.timeout(20), await session.execute(parse_statement("SELECT * FROM c EMIT CHANGES LIMIT 1")) as rows:
                 return [row async for batch in rows for row in batch]
 
-        assert asyncio.run_coroutine_threadsafe(first_row(), server.engine.services._loop).result(60) == [(1,)]
+        assert asyncio.run_coroutine_threadsafe(first_row(), server.engine.services.loop).result(60) == [(1,)]
 
 
 def test_a_backlog_is_joined_with_a_crc32_table_and_counted_in_full(broker, server):
