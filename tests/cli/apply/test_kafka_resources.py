@@ -7,7 +7,11 @@ from types import SimpleNamespace
 
 import pytest
 
+from odradek.base.error_codes import ErrorCode
+from odradek.cli.apply.run import _require_empty
+from odradek.cli.problems import CommandFailed
 from odradek.client import ResourceKind
+from odradek.client.connection.core.cluster import TopicDescription
 from tests.access.cluster import acl
 from tests.cli.apply.harness import running_platform, write
 
@@ -181,3 +185,10 @@ def test_export_includes_a_named_topic_that_looks_internal(platform, topics, tea
     result = platform.run("export", tmp_path / "out", "--topic", f"{team}-news-changelog")
     assert f"{team}-store-changelog" in result.err
     assert f"{team}-news-changelog" in (tmp_path / "out/topics.yaml").read_text()
+
+
+def test_topic_that_cannot_be_described_is_not_taken_for_empty():
+    described = SimpleNamespace(topics={"a": TopicDescription("a", False, ErrorCode.LEADER_NOT_AVAILABLE, {})})
+    admin = SimpleNamespace(describe_topics=lambda names: described, offsets_at=lambda *_, **__: SimpleNamespace(all=dict))
+    with pytest.raises(CommandFailed):
+        _require_empty(SimpleNamespace(admin=admin, run=lambda result: result, timeout_s=1), "a")

@@ -15,6 +15,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
+from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import OdradekError
 from odradek.cli.apply.cluster import Cluster, add_connection_arguments, open_cluster
 from odradek.cli.apply.folder import Folder, read_folder
@@ -26,6 +27,7 @@ from odradek.cli.cluster.replica_moves import byte_rate
 from odradek.cli.common.assignments import add_variable_arguments, parse_assignments
 from odradek.cli.common.chosen_cluster import failure_of
 from odradek.cli.common.cluster_command import add_change_arguments, is_wanted
+from odradek.cli.common.partition_arguments import refuse_undescribed
 from odradek.cli.output.report import Report
 from odradek.cli.output.table import JSON, json_lines
 from odradek.cli.problems import CommandFailed, ExitCode
@@ -125,7 +127,11 @@ def _execute(cluster: Cluster, plan: Plan, folder: Folder) -> None:
 
 
 def _require_empty(cluster: Cluster, topic: str) -> None:
-    if record_count(cluster, cluster.run(cluster.admin.describe_topics([topic])).topics[topic]):
+    found = cluster.run(cluster.admin.describe_topics([topic])).topics[topic]
+    # An error hides the partitions. Only a query whose topic is already gone can still be dropped.
+    if found.error_code != ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
+        refuse_undescribed(topic, found.error_code)
+    if record_count(cluster, found):
         raise CommandFailed(f"topic {topic} has received records since the plan")
 
 
