@@ -192,3 +192,10 @@ def test_topic_that_cannot_be_described_is_not_taken_for_empty():
     admin = SimpleNamespace(describe_topics=lambda names: described, offsets_at=lambda *_, **__: SimpleNamespace(all=dict))
     with pytest.raises(CommandFailed):
         _require_empty(SimpleNamespace(admin=admin, run=lambda result: result, timeout_s=1), "a")
+
+
+def test_export_and_pruning_report_the_services_that_they_did_not_read(platform, topics, team, tmp_path):
+    platform.cluster.add_team(team)
+    platform.apply(topics(a={}, b={}), user=team)
+    assert "not read: --connect;" in platform.apply(topics(a={}), "--prune", "--sql", "none", user=team).err
+    assert "not read: --registry, --connect, --sql;" in platform.run("export", tmp_path / "out", user=team).err

@@ -114,6 +114,11 @@ class Cluster:
         is_saved = SETTING_BY_SERVICE[service] in self.options.context_settings
         return is_saved or any(re.fullmatch(_STATE_TOPICS[service], name) for name in self.topics())
 
+    def unknown_services(self, *services: str) -> list[str]:
+        """A note on the services that `has` may miss, because ACLs hide their topics or they have other names."""
+        flags = [f"--{one}" for one in services if not getattr(self.options, one) and not self.has(one)]
+        return [f"these services were not found, and so not read: {', '.join(flags)}; pass each a URL or `{_NONE}`"] if flags else []
+
     def _url(self, service: str) -> str:
         """The default ports serve only the default cluster, so a folder for another one is never applied to them."""
         setting, first = SETTING_BY_SERVICE[service], self.addresses[0]

@@ -85,6 +85,7 @@ class _Export:
 
     def read(self) -> None:
         cluster = self._cluster
+        self.notes += cluster.unknown_services("registry", "connect", "sql")
         if cluster.has("sql"):
             require_libraries("exporting SQL")
             sql = cluster.sql.backend.export_folder()

@@ -111,6 +111,8 @@ def _plan_services(plan: Plan, cluster: Cluster, folder: Folder, schemas: Mappin
         )
         uses.add(footprint.readers, footprint.owns)
         deleted = footprint.deleted
+    if needs_uses or deleted:
+        plan.notes += cluster.unknown_services(*(one for one in ("connect", "sql") if one not in folder.services))
     if "connect" in folder.services or ((needs_uses or deleted) and cluster.has("connect")):
         connected = plan_connectors(plan, cluster, folder)
         uses.add(connected.named, connected.owns)
