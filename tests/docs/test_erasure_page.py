@@ -65,10 +65,10 @@ class Shop(Processing):
                 producer.send_many(topic, [json.dumps({"customer": key, "email": one}) for key, one in EMAILS.items()], keys=list(EMAILS))
 
     @contextmanager
-    def applications(self):
+    def applications(self, purge_interval_ms=200):
         with (
             self.started_python("-c", MAILER, self.bootstrap),
-            sql_server(self.bootstrap, self.folder / "sql-state", {"repartition.purge.interval.ms": "200"}) as server,
+            sql_server(self.bootstrap, self.folder / "sql-state", {"repartition.purge.interval.ms": str(purge_interval_ms)}) as server,
             connect(server.url) as sql,
         ):
             self.sql_url = server.url
@@ -107,11 +107,13 @@ def test_no_file_keeps_the_address(tmp_path, monkeypatch):
     shop, catalog = Shop(SOURCE, tmp_path), load_catalog("odradek", type="sql", uri=f"sqlite:///{tmp_path}/warehouse/catalog.db")
     with shop.up():
         shop.fill()
-        with shop.applications() as sql:
+        # A purge could remove the copy in the repartition topic before the last of the other copies is written.
+        with shop.applications(purge_interval_ms=3_600_000) as sql:
             sql.execute("CREATE TABLE customers (id STRING PRIMARY KEY, email STRING) WITH (KAFKA_TOPIC='customers', VALUE_FORMAT='JSON')")
             sql.execute("CREATE MATERIALIZED VIEW contacts AS SELECT email, MIN(id) AS id FROM customers GROUP BY email")
             wait_until(shop.traces, "a copy in every place", accept=lambda found: all(matching(found, place) for place in PLACES))
             eventually(lambda: emails_in(catalog, "kafka.orders"), EMAILS)
+        with shop.applications():
             for block in while_running:
                 shop.follow(block)
             eventually(shop.mailer_offsets, [len(EMAILS) + 1])
