@@ -33,6 +33,7 @@ _BY_DURATION: Final = "by_duration:"
 RETRY_S: Final = 0.1
 # A partition may be unknown to the brokers for this long before a poll raises.
 UNKNOWN_S_MAX: Final = 5.0
+_TOPIC_ERRORS: Final = (ErrorCode.TOPIC_AUTHORIZATION_FAILED, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
 
 
 @final
@@ -197,7 +198,13 @@ class PositionFinder:
 
     async def _find_committed(self, states: Sequence[PartitionState], lookup: object) -> None:
         unknown = [state for state in self._pending(states, lookup) if state.reset_to is None]
-        committed = await self.committed([state.partition for state in unknown])
+        try:
+            committed = await self.committed([state.partition for state in unknown])
+        except Refused as error:
+            if error.code not in _TOPIC_ERRORS:
+                raise
+            await self._isolate_topic_error(unknown, lookup, error)
+            return
         now_ms = self._time_ns() // 1_000_000
         for state in self._pending(unknown, lookup):
             if (found := committed.get(state.partition)) is not None:
@@ -212,6 +219,18 @@ class PositionFinder:
                 state.error = NoOffset(f"{state.partition} has no committed offset, and auto.offset.reset is none")
         if unknown:
             self._on_found()
+
+    async def _isolate_topic_error(self, states: Sequence[PartitionState], lookup: object, error: Refused) -> None:
+        """Repeat a failed lookup for each topic, so that the error affects only its own partitions."""
+        by_topic: dict[str, list[PartitionState]] = {}
+        for state in states:
+            by_topic.setdefault(state.partition.topic, []).append(state)
+        if len(by_topic) == 1:
+            for state in self._pending(states, lookup):
+                self._fail(state, error)
+            return
+        for of_topic in by_topic.values():
+            await self._find_committed(of_topic, lookup)
 
     async def _find_by_time(self, states: Sequence[PartitionState], lookup: object) -> None:
         """Look up partitions that have the same `reset_to`."""

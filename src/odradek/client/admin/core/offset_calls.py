@@ -142,6 +142,13 @@ class FetchOffsets:
         if error_code != ErrorCode.NONE:
             api_result.add_error(group_id, error_code, None, self._rule)
             return
+        # An omitted partition would count as never committed, and a consumer would reset its position.
+        for topic in topics:
+            for found in topic.partitions:
+                if found.error_code != ErrorCode.NONE:
+                    message = f"cannot fetch the committed offset of {TopicPartition(topic.name, found.partition_index)}"
+                    api_result.add_error(group_id, found.error_code, message, self._rule)
+                    return
         api_result.done[group_id] = {
             TopicPartition(topic.name, found.partition_index): Committed(
                 found.committed_offset,
@@ -150,7 +157,7 @@ class FetchOffsets:
             )
             for topic in topics
             for found in topic.partitions
-            if found.error_code == ErrorCode.NONE and found.committed_offset != UNKNOWN_OFFSET
+            if found.committed_offset != UNKNOWN_OFFSET
         }
 
 
