@@ -67,7 +67,7 @@ async def group_lags(cluster: ClusterView | AdminClient, groups: Collection[Grou
 
     lags = await cluster.group_lags([group for group in groups if group.type != SHARE])
     shared = [group for group in groups if group.type == SHARE]
-    starts = (await cluster.share_groups.starts([group.group_id for group in shared])).all() if shared else {}
+    starts = (await cluster.share_groups.starts([group.group_id for group in shared], include_unavailable=True)).all() if shared else {}
     for group in shared:
         started = starts[group.group_id]
         partitions = sorted({*started, *(one for member in group.members for one in member.assignment)})
@@ -76,7 +76,9 @@ async def group_lags(cluster: ClusterView | AdminClient, groups: Collection[Grou
         for partition in partitions:
             start, end = started.get(partition), ends.get(partition)
             completed_count = 0 if start is None or start.lag is None or end is None else end - start.offset - start.lag
-            committed = None if start is None else Committed(offset=start.offset, leader_epoch=start.leader_epoch, metadata="")
+            committed = (
+                None if start is None or start.offset < 0 else Committed(offset=start.offset, leader_epoch=start.leader_epoch, metadata="")
+            )
             rows.append(PartitionLag(partition, committed, end, None, completed_count))
     return lags
 

@@ -37,15 +37,17 @@ class ShareGroups:
         return await self._questions.each(DescribeShareGroups(), group_ids)
 
     async def starts(
-        self, group_ids: Collection[str], *, include_unstarted: bool = False, require_all: bool = False
+        self, group_ids: Collection[str], *, include_unstarted: bool = False, require_all: bool = False, include_unavailable: bool = False
     ) -> Outcomes[str, Mapping[TopicPartition, ShareStart]]:
         """The groups' start offsets. With `include_unstarted`, a partition that no member has fetched yet has the offset -1.
 
-        A partition whose leader or share coordinator is unavailable is omitted. With `require_all`, it fails the group instead.
+        A partition whose leader or share coordinator is unavailable is omitted. With `require_all`, it fails the group instead,
+        and with `include_unavailable` it has the offset -1.
 
         >>> starts = (await admin.share_groups.starts(["workers"])).all()["workers"]
         """
-        return await self._questions.each(FetchShareStarts(include_unstarted=include_unstarted, require_all=require_all), group_ids)
+        call = FetchShareStarts(include_unstarted=include_unstarted, require_all=require_all, include_unavailable=include_unavailable)
+        return await self._questions.each(call, group_ids)
 
     async def set_starts(self, group_id: str, offsets: Mapping[TopicPartition, int]) -> Mapping[TopicPartition, BrokerError | None]:
         """Set the start offsets of an empty group. Returns each partition's error, or None.

@@ -154,7 +154,7 @@ class _Members:
 
 @dataclass(frozen=True, slots=True)
 class _Committed:
-    """`lags` has the lags that the broker computed, which it does for share groups."""
+    """`lags` has the lags that the broker computed, which it does for share groups. Their unavailable partitions have no offset."""
 
     listing: GroupListing
     members: _Members
@@ -171,7 +171,7 @@ class _Committed:
                 by_topic[partition.topic] = by_topic.get(partition.topic, 0) + max(0, ends[partition] - offset if lag is None else lag)
         counted = sum(bool(ends.get(partition)) for partition in self.offsets)
         is_partial = counted < sum(written[topic] for topic in self.members.subscribed.union(by_topic))
-        omits = bool(by_topic) and (is_partial or not self.offsets.keys() <= ends.keys())
+        omits = bool(by_topic) and (is_partial or not self.lags.keys() <= self.offsets.keys() <= ends.keys())
         members, position = self.members, sum(self.offsets.values())
         return GroupSample(self.listing, members.total, by_topic, position, self.is_streams, members.subscribed, members.assigned, omits)
 
@@ -180,12 +180,12 @@ async def _groups(admin: AdminClient, applications: Collection[str]) -> list[_Co
     listed = await admin.list_groups()
     described = await _members(admin, listed)
     committed = (await admin.committed_offsets([one.group_id for one in listed if one.type != SHARE])).done
-    starts = (await admin.share_groups.starts([one.group_id for one in listed if one.type == SHARE])).done
+    starts = (await admin.share_groups.starts([one.group_id for one in listed if one.type == SHARE], include_unavailable=True)).done
     found = []
     for group in listed:
         started = starts.get(group.group_id, {})
         offsets = {partition: one.offset for partition, one in committed.get(group.group_id, {}).items()}
-        offsets |= {partition: one.offset for partition, one in started.items()}
+        offsets |= {partition: one.offset for partition, one in started.items() if one.offset >= 0}
         members = described.get(group.group_id, _Members(0 if group.state == EMPTY else None))
         is_streams = group.type == STREAMS or (members.assignor == STREAMS_ASSIGNOR if members.assignor else group.group_id in applications)
         found.append(_Committed(group, members, offsets, {partition: one.lag for partition, one in started.items()}, is_streams))

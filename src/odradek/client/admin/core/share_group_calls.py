@@ -122,7 +122,8 @@ class DescribeShareGroups:
 class FetchShareStarts:
     """Fetches the start offsets of share groups in their initialized partitions."""
 
-    def __init__(self, *, include_unstarted: bool = False, require_all: bool = False) -> None:
+    def __init__(self, *, include_unstarted: bool = False, require_all: bool = False, include_unavailable: bool = False) -> None:
+        self._include_unavailable = include_unavailable
         self._require_all = require_all
         self._include_unstarted = include_unstarted
         self.lookup = CoordinatorLookup(CoordinatorKind.GROUP)
@@ -150,6 +151,11 @@ class FetchShareStarts:
                 for topic in group.topics
                 for one in topic.partitions
                 if one.error_code == ErrorCode.NONE and (one.start_offset >= 0 or self._include_unstarted)
+            } | {
+                TopicPartition(topic.topic_name, one.partition_index): ShareStart(-1, None, None)
+                for topic in group.topics
+                for one in topic.partitions
+                if one.error_code != ErrorCode.NONE and self._include_unavailable
             }
         return api_result
 
