@@ -177,7 +177,9 @@ def test_denying_the_caller_comes_last(platform, tmp_path, team):
     platform.cluster.add_user(team, acl(team, "ALL", "kafka-cluster", ResourceKind.CLUSTER))
     denial = {"principal": f"User:{team}", "cluster": True, "operations": "Alter", "permission": "deny"}
     write(tmp_path, {"a.yaml": {"acls": [denial, {"principal": "User:a", "topic": team, "operations": "Read"}]}})
-    assert "you may lose the permission" in platform.apply(tmp_path, user=team).out.splitlines()[-2]
+    result = platform.apply(tmp_path, user=team)
+    assert "you may lose the permission" in result.out.splitlines()[-2]
+    assert "not verified" in result.err
 
 
 def test_export_includes_a_named_topic_that_looks_internal(platform, topics, team, tmp_path):

@@ -66,7 +66,9 @@ def run(options: argparse.Namespace) -> int:
             what = f"nothing was changed, because records would be lost: {', '.join(losing)}"
             raise CommandFailed(what, help_line="add --allow-data-loss if that is intended")
         _execute(cluster, plan if options.yes else _confirmed(cluster, folder, plan), folder)
-        notes = [] if any(one.affects_caller for one in plan.changes) else _verified(cluster, folder).notes
+        if any(one.affects_caller for one in plan.changes):
+            return Report(notes=["all changes were made, but not verified, because they affect your own access; run --check"]).show()
+        notes = _verified(cluster, folder).notes
     return Report(notes=[*(f"note: {one}" for one in notes if one not in plan.notes), "the cluster matches the folder"]).show()
 
 
