@@ -4,7 +4,7 @@ from odradek.client import NewTopic
 from odradek.client.blocking import Producer
 from odradek.web.access.settings import AccessSettings
 from tests.access.cluster import SUPER_USERS, login
-from tests.connect.worker_server import GRACEFUL_STOP, WorkerServer
+from tests.connect.worker_server import WorkerServer
 from tests.support.polling import wait_until
 
 DLQ = "errors.deadletterqueue.topic.name"
@@ -16,7 +16,7 @@ def acl_access(**more):
 
 def acl_worker(cluster, config=(), user="service", **access):
     """Its requests are those of `admin`, unless they have `auth`."""
-    settings = {"offset.storage.partitions": "1", "status.storage.partitions": "1", **GRACEFUL_STOP, **dict(config)}
+    settings = {"offset.storage.partitions": "1", "status.storage.partitions": "1", **dict(config)}
     return WorkerServer(cluster.bootstrap, cluster.client(user) | settings, auth=login("admin"), access=acl_access(**access))
 
 

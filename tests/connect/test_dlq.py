@@ -14,7 +14,7 @@ from odradek.connect.data.record import ConnectRecord
 from odradek.connect.plugin.connector import SinkConnector
 from odradek.connect.plugin.settings import NoSettings
 from odradek.testing import Kafka
-from tests.connect.worker_server import GRACEFUL_STOP, WorkerServer
+from tests.connect.worker_server import WorkerServer
 from tests.sampling import random_seed
 from tests.support.polling import wait_until
 
@@ -35,7 +35,7 @@ class Small(SinkConnector[NoSettings]):
 
 @pytest.fixture(scope="module")
 def worker(broker: Kafka) -> Iterator[WorkerServer]:
-    with WorkerServer(broker.bootstrap, GRACEFUL_STOP, connectors=[Small]) as worker:
+    with WorkerServer(broker.bootstrap, connectors=[Small]) as worker:
         yield worker
 
 

@@ -14,7 +14,7 @@ from odradek.connect.core.source_offsets import SourceOffsets
 from odradek.connect.store.own_offsets import merged
 from odradek.connect.worker.offsets import ConnectorOffsets
 from odradek.testing import Kafka
-from tests.connect.worker_server import GRACEFUL_STOP, WorkerServer
+from tests.connect.worker_server import WorkerServer
 from tests.support.polling import wait_until
 
 LINES_MAX = 100
@@ -59,7 +59,7 @@ def test_offsets_move_to_a_topic_of_their_own_and_back(broker: Kafka, tmp_path: 
     config = {"connector.class": "FileStreamSource", "file": str(source), "topic": topic}
     own = {**config, "offsets.storage.topic": f"{support}-own"}
     count = 0
-    with WorkerServer(broker.bootstrap, settings | GRACEFUL_STOP) as worker:
+    with WorkerServer(broker.bootstrap, settings) as worker:
 
         def move_a_line() -> None:
             nonlocal count

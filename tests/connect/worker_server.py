@@ -20,8 +20,6 @@ from odradek.web.serving import ServerAddress
 from tests.support.polling import wait_until
 
 WAIT_S = 60.0
-# For tests that depend on the offset commit of a stopping task. A task that exceeds the timeout is abandoned.
-GRACEFUL_STOP = {"task.shutdown.graceful.timeout.ms": "30000"}
 
 
 class WorkerServer:
@@ -38,8 +36,9 @@ class WorkerServer:
         auth: tuple[str, str] | None = None,
         **plan: Any,
     ) -> None:
+        # A task that exceeds the shutdown timeout is abandoned without its offset commit, so that timeout is long.
         quick = {
-            "offset.flush.interval.ms": "100", "heartbeat.interval.ms": "200", "task.shutdown.graceful.timeout.ms": "2000",
+            "offset.flush.interval.ms": "100", "heartbeat.interval.ms": "200", "task.shutdown.graceful.timeout.ms": "30000",
             "tasks.isolation": "thread",
         }  # fmt: skip
         self._plan = WorkerPlan(

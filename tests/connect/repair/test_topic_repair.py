@@ -25,7 +25,7 @@ from tests.connect.connectors.test_cdc_recovery import servers as servers
 from tests.connect.connectors.test_cdc_recovery import shop as shop
 from tests.connect.killed_worker import EXACT, topics
 from tests.connect.repair.copies import TABLE, Copies
-from tests.connect.worker_server import GRACEFUL_STOP, WorkerServer
+from tests.connect.worker_server import WorkerServer
 from tests.console.harness import Session, console
 from tests.registry.registry_server import RegistryServer
 from tests.support.polling import eventually, wait_until
@@ -55,7 +55,7 @@ OF_MYSQL = {
 @pytest.fixture(scope="module")
 def worker(broker):
     # Each request for the tables reads the internal topics to their end, and waits for the fetch that is in flight.
-    settings = GRACEFUL_STOP | {"fetch.max.wait.ms": "100"}
+    settings = {"fetch.max.wait.ms": "100"}
     with pytest.MonkeyPatch.context() as patch, WorkerServer(broker.bootstrap, settings) as started:
         patch.setattr(job, "DELETES_LEAD_S", 0.005)
         patch.setattr(repairs, "REQUESTS_INTERVAL_S", 0.02)
@@ -160,7 +160,7 @@ def test_exactly_once_repair_resumes_after_failures_without_duplicates(copies, b
     def crash():
         raise RuntimeError("crash")
 
-    with WorkerServer(broker.bootstrap, EXACT | topics("exact") | GRACEFUL_STOP) as copies.worker:
+    with WorkerServer(broker.bootstrap, EXACT | topics("exact")) as copies.worker:
         copies.start({"exactly.once.support": "required"})
         chunks = iter([False, True])
         crashes = after(monkeypatch, "_delete", crash), after(monkeypatch, "_read", crash, when=lambda is_held: is_held and next(chunks))

@@ -15,7 +15,7 @@ from tests.support.odradek_node import OdradekNode, free_port
 from tests.support.polling import eventually
 from tests.support.sql_server import BROKER_SETTINGS, FAST, ServerProcess
 
-SETTINGS = {**FAST, "processing.guarantee": "exactly_once_v2", "session.timeout.ms": "2000", "transaction.timeout.ms": "3000"}
+SETTINGS = {**FAST, "processing.guarantee": "exactly_once_v2", "session.timeout.ms": "10000", "transaction.timeout.ms": "10000"}
 PIPELINE = """
 CREATE STREAM events (id INT, word STRING) WITH (KAFKA_TOPIC='events', VALUE_FORMAT='JSON', PARTITIONS=4);
 CREATE TABLE counts AS SELECT word, COUNT(*) AS n FROM events GROUP BY word;

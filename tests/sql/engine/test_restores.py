@@ -20,7 +20,7 @@ def streams(sql):
 
 def test_server_returns_to_the_definitions_and_the_state_of_the_backup(tmp_path):
     with Kafka(BROKER_SETTINGS) as kafka:
-        with sql_server(kafka.bootstrap, tmp_path, {"session.timeout.ms": 3000}) as server, connect(server.url) as sql:
+        with sql_server(kafka.bootstrap, tmp_path, {"session.timeout.ms": 10_000}) as server, connect(server.url) as sql:
 
             def add(value, total):
                 sql.execute(f"INSERT INTO saved VALUES ('a', {value})")

@@ -127,9 +127,7 @@ class Nodes:
         """Raises OdradekFailure or ReferenceFailure when the node does not start."""
         node = self._nodes.get((target, flavour))
         if node is None:
-            own = _SETTINGS_OF_APACHE_KAFKA if target == APACHE_KAFKA else _SETTINGS_OF_ODRADEK
-            settings = {**_SETTINGS_BY_FLAVOUR[flavour], **own.get(flavour, {})}
-            node = make_node(target, self._directory / f"{target}-{flavour}", settings)
+            node = make_node(target, self._directory / f"{target}-{flavour}", settings_of(target, flavour))
             node.start()
             self._nodes[target, flavour] = node
         elif not node.is_running:
@@ -139,6 +137,11 @@ class Nodes:
     def stop_all(self) -> None:
         for node in self._nodes.values():
             node.stop()
+
+
+def settings_of(target: str, flavour: str) -> dict[str, str]:
+    own = _SETTINGS_OF_APACHE_KAFKA if target == APACHE_KAFKA else _SETTINGS_OF_ODRADEK
+    return {**_SETTINGS_BY_FLAVOUR[flavour], **own.get(flavour, {})}
 
 
 def make_node(target: str, directory: Path, settings: Mapping[str, str]) -> Node:

@@ -6,12 +6,15 @@ needs no Java, and where Java is, Kafka is held to its own record. Where Odradek
 a second record what: `<script>.odradek.txt`.
 """
 
-from collections.abc import Callable
+from contextlib import ExitStack
+from functools import cache
 from pathlib import Path
 from typing import Final
 
 import pytest
 
+from tests.support.node_in_process import NodeInProcess
+from tests.support.ticking_clock import TickingClock
 from tests.system.conformance.differential import (
     scripts_apart,
     scripts_classic_groups,
@@ -42,7 +45,7 @@ from tests.system.conformance.differential.coordinator_logs import (
 from tests.system.conformance.differential.coordinator_logs import scripts_offsets as scripts_offset_logs
 from tests.system.conformance.differential.coordinator_logs import scripts_transactions as scripts_transaction_logs
 from tests.system.conformance.differential.scripts import CONVERSATIONS
-from tests.system.conformance.nodes import ODRADEK, Node
+from tests.system.conformance.nodes import COORDINATING_CLOSELY, COORDINATOR_LOGS, EXPIRING_COORDINATOR_LOGS, ODRADEK, SHARING, settings_of
 
 _TRANSCRIPTS: Final = Path(__file__).with_name("differential") / "transcripts"
 
@@ -75,14 +78,29 @@ COLLECTIONS: Final = (
     scripts_streams,
 )
 OTHERWISE_ON_PURPOSE: Final = frozenset(file.name.partition(".")[0] for file in _TRANSCRIPTS.glob("*.odradek.txt"))
+# Their scripts set sessions, locks and transactions to about a second, which a stall of the machine must not use up.
+WITH_SHORT_TIMERS: Final = (COORDINATING_CLOSELY, COORDINATOR_LOGS, EXPIRING_COORDINATOR_LOGS, SHARING)
+ONE_REPLICA: Final = {"share.coordinator.state.topic.replication.factor": "1", "share.coordinator.state.topic.min.isr": "1"}
+
+
+@pytest.fixture(scope="module")
+def ticking_node():
+    """Returns the address of a node whose clock stops while this process does not run."""
+    with TickingClock() as clock, ExitStack() as stack:
+
+        @cache
+        def bootstrap(flavour):
+            return f"127.0.0.1:{stack.enter_context(NodeInProcess(settings_of(ODRADEK, flavour) | ONE_REPLICA, clock=clock)).port}"
+
+        yield bootstrap
 
 
 @pytest.mark.parametrize("script_name", list(CONVERSATIONS))
-def test_conversation_is_the_one_that_kafka_holds(
-    start_node: Callable[[str], Node], target: str, record_reference: bool, script_name: str
-) -> None:
+def test_conversation_is_the_one_that_kafka_holds(start_node, ticking_node, target, record_reference, script_name):
     conversation = CONVERSATIONS[script_name]
-    transcript = conversation.transcript_with(start_node(conversation.flavour).bootstrap)
+    flavour = conversation.flavour
+    is_ticking = target == ODRADEK and flavour in WITH_SHORT_TIMERS
+    transcript = conversation.transcript_with(ticking_node(flavour) if is_ticking else start_node(flavour).bootstrap)
 
     is_otherwise = target == ODRADEK and script_name in OTHERWISE_ON_PURPOSE
     file = _TRANSCRIPTS / f"{script_name}{'.odradek' if is_otherwise else ''}.txt"

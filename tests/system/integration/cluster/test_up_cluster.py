@@ -106,8 +106,7 @@ def test_cluster_of_one_command_outlives_a_node_that_loses_its_data_and_stops_wi
 
 @pytest.mark.timeout(5 * START_S_MAX)
 def test_replica_of_a_hanging_node_is_explained_until_it_has_caught_up(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    session = ("--set", "broker.session.timeout.ms=2000", "--set", "broker.heartbeat.interval.ms=500")
-    with cluster(tmp_path / "cluster", "--port", str(free_port()), *session) as (process, bootstrap):
+    with cluster(tmp_path / "cluster", "--port", str(free_port())) as (process, bootstrap):
         nodes = bootstrap.split(",")
 
         def missing() -> list[dict[str, object]]:
