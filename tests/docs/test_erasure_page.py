@@ -27,7 +27,7 @@ TRACE = "zelda@example"
 OTHERS = {f"c{number}": f"user{number}@example.com" for number in range(9)}
 EMAILS = {"c42": f"{TRACE}.com"} | OTHERS
 PLACES = [
-    "data/customers-0/*", "data/CONTACTS-0/*", "data/*-changes-repartition-0/*", "data/*-state-changelog-0/*", "data/*-rows-changelog-0/*",
+    "data/customers-0/*", "data/CONTACTS-?/*", "data/*-changes-repartition-?/*", "data/*-state-changelog-?/*", "data/*-rows-changelog-?/*",
     "data/mailer-profiles-changelog-0/*", "sql-state/*", "streams-state/*", "remote/*",
     "warehouse/kafka/customers/*.parquet", "warehouse/kafka/orders/*.parquet",
 ]  # fmt: skip
@@ -56,10 +56,12 @@ class Shop(Processing):
             "odradek.iceberg.commit.interval.ms": "1000",
         }
 
-    def fill(self):
+    def create_topics(self):
         create = f"topic create --partitions 1 --set odradek.iceberg.enable=true -b {self.bootstrap}"
         self.run(f"{create} customers --set cleanup.policy=compact --set odradek.iceberg.mode=keyed")
         self.run(f"{create} orders --set remote.storage.enable=true --set local.retention.ms=1")
+
+    def fill(self):
         with Producer(self.bootstrap) as producer:
             for topic in ("customers", "orders"):
                 producer.send_many(topic, [json.dumps({"customer": key, "email": one}) for key, one in EMAILS.items()], keys=list(EMAILS))
@@ -106,11 +108,16 @@ def test_no_file_keeps_the_address(tmp_path, monkeypatch):
         Path(name).mkdir()
     shop, catalog = Shop(SOURCE, tmp_path), load_catalog("odradek", type="sql", uri=f"sqlite:///{tmp_path}/warehouse/catalog.db")
     with shop.up():
-        shop.fill()
+        shop.create_topics()
         # A purge could remove the copy in the repartition topic before the last of the other copies is written.
         with shop.applications(purge_interval_ms=3_600_000) as sql:
             sql.execute("CREATE TABLE customers (id STRING PRIMARY KEY, email STRING) WITH (KAFKA_TOPIC='customers', VALUE_FORMAT='JSON')")
-            sql.execute("CREATE MATERIALIZED VIEW contacts AS SELECT email, MIN(id) AS id FROM customers GROUP BY email")
+            # A row passes through the repartition topic only if its id and its address belong to different partitions.
+            sql.execute(
+                "CREATE MATERIALIZED VIEW contacts WITH (PARTITIONS = 3) AS SELECT email, MIN(id) AS id FROM customers GROUP BY email"
+            )
+            sql.execute("REFRESH MATERIALIZED VIEW contacts")
+            shop.fill()
             wait_until(shop.traces, "a copy in every place", accept=lambda found: all(matching(found, place) for place in PLACES))
             eventually(lambda: emails_in(catalog, "kafka.orders"), EMAILS)
         with shop.applications():
