@@ -68,7 +68,8 @@ def test_queries_and_views_equal_duckdb(kafka, sql, tmp_path, source):
     if source == "csv":
         table.select(["score", "sold"]).to_pandas().assign(shop="a").to_csv(path, index=False)
         assert main(["produce", source, path, "--infer-types", "-b", kafka.bootstrap]) == 0
-        frame = oracle.read_csv(path)
+        # DuckDB's type detection can read a column with `inf` as text.
+        frame = oracle.read_csv(path, dtype={"score": "DOUBLE"})
     elif source == "parquet":
         parquet.write_table(frame := table, path)
         assert main(["produce", source, path, "-b", kafka.bootstrap]) == 0
