@@ -114,16 +114,16 @@ class MemoryFileSystem:
         if path not in self._directories:
             content = self._file(path).content
             return len(content), crc32(content)
-        inside = sorted((name, crc32(self._file(name).content)) for name in list(self._files) if posixpath.dirname(name) == path)
+        inside = sorted((name, crc32(self._file(name).content)) for name in _children(self._files, path))
         return len(inside), crc32(repr(inside).encode())
 
     def list_names(self, path: str) -> list[str]:
-        return [posixpath.basename(name) for name in list(self._files) if posixpath.dirname(name) == path] + self.list_directories(path)
+        return [posixpath.basename(name) for name in _children(self._files, path)] + self.list_directories(path)
 
     def list_directories(self, path: str) -> list[str]:
         if path not in self._directories:
             raise _no_such_file(path)
-        return [posixpath.basename(name) for name in list(self._directories) if name and posixpath.dirname(name) == path and name != path]
+        return [posixpath.basename(name) for name in _children(self._directories, path) if name != path]
 
     def make_directories(self, path: str) -> None:
         while path not in self._directories:
@@ -203,6 +203,11 @@ class MemoryFileSystem:
 
 def _no_such_file(path: str) -> FileNotFoundError:
     return FileNotFoundError(errno.ENOENT, os.strerror(errno.ENOENT), path)
+
+
+def _children(paths: Iterable[str], directory: str) -> list[str]:
+    """The prefix check is redundant, but much faster than `dirname`."""
+    return [path for path in list(paths) if path.startswith(directory) and posixpath.dirname(path) == directory]
 
 
 def _in_tree(paths: Iterable[str], root: str) -> list[str]:
