@@ -36,6 +36,7 @@ _INTERNAL_SUFFIXES: Final = ("-changelog", "-repartition", "-subscription-regist
 # The other servers must leave a terminated query's group before its topics go. A dead member expires after `session.timeout.ms`.
 _CLEANUP_S: Final = 120.0
 _POLL_S: Final = 0.05
+_COLLECTION_DELAY_S: Final = 5.0
 _INDEX_CHECK_S: Final = 1.0
 # How often a server checks that a view keeps up, and how often it polls during that check.
 _VIEW_CHECK_S: Final = 10.0
@@ -59,6 +60,7 @@ class PersistentQueries:
         self._demanded: set[str] = set()
         self._is_open = False
         self._cleaned: set[str] = set()
+        self._collection: asyncio.TimerHandle | None = None
         # The latest task of each application id. It starts with waiting for its predecessor.
         self._tasks: dict[str, asyncio.Task[None]] = {}
 
@@ -85,6 +87,8 @@ class PersistentQueries:
         self._reconcile_replacements(())
         await asyncio.gather(*self._tasks.values(), return_exceptions=True)
         self.runners.clear()
+        if self._collection is not None:
+            self._collection.cancel()
 
     def reconcile(self) -> None:
         if not self._is_open:
@@ -327,12 +331,19 @@ class PersistentQueries:
         own = (name for name in names if name.startswith(f"{application_id}-") and not name.startswith(longer))
         return [name for name in own if name.endswith(_INTERNAL_SUFFIXES)]
 
+    def _collect_garbage(self) -> None:
+        """A query's tasks and caches form cycles, and a server's collector is tuned to run rarely.
+
+        A full collection pauses every query, so queries that are terminated together share one.
+        """
+        self._collection = None
+        gc.collect()
+
     async def _clean_up(self, application_id: str) -> None:
         """Every server does this, and each step can be repeated."""
         cluster = self._services.cluster
-        if self._endpoint is not None:
-            # A query's tasks and caches form cycles, and a server's collector is tuned to run rarely.
-            gc.collect()
+        if self._endpoint is not None and self._collection is None:
+            self._collection = asyncio.get_running_loop().call_later(_COLLECTION_DELAY_S, self._collect_garbage)
         try:
             async with asyncio.timeout(_CLEANUP_S):
                 while await cluster.member_client_ids(application_id):
