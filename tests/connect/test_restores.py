@@ -13,7 +13,7 @@ from odradek.connect.plugin.settings import NoSettings
 from odradek.connect.tasks import stall
 from odradek.connect.worker import progress
 from odradek.testing import Kafka
-from tests.connect.worker_server import WorkerServer
+from tests.connect.worker_server import QUICK_STOP, WorkerServer
 from tests.support.backups import back_up, copy_back
 from tests.support.polling import eventually, wait_until
 
@@ -130,7 +130,7 @@ def test_a_worker_with_stalled_tasks_is_live_but_not_ready(broker, monkeypatch):
     monkeypatch.setattr(health, "ProgressWatch", partial(health.ProgressWatch, 0.5))
     monkeypatch.setattr(progress, "STALL_S", 0.5)
     broker.topic("input").send(b"1")
-    with WorkerServer(broker.bootstrap, connectors=[Hanging, Retrying]) as worker:
+    with WorkerServer(broker.bootstrap, QUICK_STOP, connectors=[Hanging, Retrying]) as worker:
         for name in ("Hanging", "Retrying"):
             worker(f"PUT /connectors/{name}/config", {"connector.class": name, "topics": "input"})
         eventually(lambda: [one.split()[1] for one in worker("GET /readyz")[1]["problems"]], ["Hanging-0", "Retrying-0"])

@@ -17,7 +17,7 @@ from odradek.connect.plugin.catalog import ConnectorClass
 from odradek.connect.tasks.host import TaskPlan
 from odradek.testing import Kafka
 from tests.connect.harmful_connectors import Eating, Ending, Hanging, Reserving, Steady
-from tests.connect.worker_server import WorkerServer
+from tests.connect.worker_server import QUICK_STOP, WorkerServer
 from tests.support.polling import wait_until
 
 
@@ -30,7 +30,7 @@ def test_tasks_go_on_when_others_crash_leak_and_hang(broker: Kafka, tmp_path: Pa
         (task,) = worker(f"GET /connectors/{connector}/status")[1]["tasks"]
         return str(task["trace"]).partition("\n")[0]
 
-    with WorkerServer(broker.bootstrap, connectors=[Eating, Ending, Hanging, Steady]) as worker:
+    with WorkerServer(broker.bootstrap, QUICK_STOP, connectors=[Eating, Ending, Hanging, Steady]) as worker:
         worker("PUT /connectors/steady/config", {**alone, "connector.class": "Steady"})
         worker("PUT /connectors/eating/config", {**alone, "connector.class": "Eating", "tasks.memory.max.bytes": str(256 << 20)})
         worker("PUT /connectors/ending/config", {**alone, "connector.class": "Ending"})
@@ -65,7 +65,7 @@ def test_task_fails_if_its_memory_use_cannot_be_read(broker, monkeypatch, tmp_pa
     monkeypatch.setattr("odradek.connect.tasks.task_process._used_bytes", Mock(side_effect=PermissionError))
     monkeypatch.setattr("odradek.connect.tasks.task_process.EXIT_S", 0.1)
     config = {"connector.class": "Hanging", "tasks.isolation": "process", "restart.delay.ms": "0", "said.in": str(tmp_path / "process")}
-    with WorkerServer(broker.bootstrap, connectors=[Hanging]) as worker:
+    with WorkerServer(broker.bootstrap, QUICK_STOP, connectors=[Hanging]) as worker:
         worker("PUT /connectors/hidden/config", config)
         worker.wait_for("hidden", "RUNNING", "FAILED")
         assert "cannot be enforced" in worker("GET /connectors/hidden/status")[1]["tasks"][0]["trace"]

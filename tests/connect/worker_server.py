@@ -20,6 +20,8 @@ from odradek.web.serving import ServerAddress
 from tests.support.polling import wait_until
 
 WAIT_S = 60.0
+# For tests with a task that never stops.
+QUICK_STOP = {"task.shutdown.graceful.timeout.ms": "2000"}
 
 
 class WorkerServer:
