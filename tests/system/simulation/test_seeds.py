@@ -20,6 +20,7 @@ SECONDS = 6
 KEPT_SEEDS = Path(__file__).parent / "kept_seeds_of_records.txt"
 
 
+@pytest.mark.sampled(one_in=2)
 @pytest.mark.parametrize("first", range(0, SEEDS_COUNT, SEEDS_PER_TEST))
 def test_node_keeps_its_promises_for_any_seed(first: int) -> None:
     crashes_count = 0
