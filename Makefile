@@ -105,14 +105,19 @@ ifeq ($(filter-out quick,$(SAMPLE))$(FOLDER),)
 test: $(VENV)/.test check-layers check-format check-lint
 	ODRADEK_PURE=1 ODRADEK_SAMPLE=quick $(BIN)/pytest $(PYTEST_ARGUMENTS)
 else
+.PHONY: test-setup test-kept test-selected
+test: $(if $(FOLDER),,test-kept) test-selected
+
 # A test that lacks its third-party client or server is skipped with the reason.
-test: known-folder $(VENV)/.compiled $(if $(SAMPLE),check,$(filter-out check-types-darwin,$(CHECKS))) $(if $(FOLDER),,$(VENV)/.collected)
+test-setup: known-folder $(VENV)/.compiled $(if $(SAMPLE),check,$(filter-out check-types-darwin,$(CHECKS))) $(if $(FOLDER),,$(VENV)/.collected)
 ifneq ($(if $(FOLDER),$(filter system%,$(FOLDER)),all),)
 	@PYTHON='$(abspath $(BIN)/python)' bash tests/system/conformance/setup
 endif
-ifeq ($(FOLDER),)
+
+test-kept: test-setup
 	$(BIN)/python -m tests.repeat kept
-endif
+
+test-selected: test-setup
 	$(BIN)/pytest --durations=30 --junitxml=build/junit.xml $(PYTEST_ARGUMENTS) $(addprefix tests/,$(FOLDER))
 endif
 
@@ -252,8 +257,8 @@ generated-requests: $(VENV)/.development $(VENV)/.compiled
 
 check: $(CHECKS)
 
-check-types check-types-darwin $(GENERATORS): $(VENV)/.development
-check-layers check-format check-lint: $(VENV)/.test
+check-types $(GENERATORS): $(VENV)/.development
+check-types-darwin check-layers check-format check-lint: $(VENV)/.test
 
 # The generators import the code, which must not be replaced meanwhile.
 $(GENERATORS): $(VENV)/.compiled
@@ -261,8 +266,15 @@ $(GENERATORS): $(VENV)/.compiled
 check-types:
 	$(BIN)/mypy
 
+# Finds the names that macOS lacks. It reads only the files that import a module whose stub depends on the system, in a tenth of the time.
+SYSTEM_MODULES := ctypes|curses|errno|fcntl|mmap|os|posix|resource|select|selectors|signal|socket|ssl|stat|syslog|termios|time
+# The skipped imports cause false errors of other kinds, so only missing names and a failure of mypy itself count.
 check-types-darwin:
-	$(BIN)/mypy --platform darwin --cache-dir .mypy_cache/darwin
+	@found=$$(MYPYPATH=src $(BIN)/mypy --platform darwin --cache-dir .mypy_cache/darwin --config-file= --explicit-package-bases \
+	  --follow-imports=skip --no-site-packages --ignore-missing-imports \
+	  $$(grep -rlE --include='*.py' '^ *(import|from) ($(SYSTEM_MODULES))\b|sys\.platform' src)); \
+	grep -qE '[0-9]+ source files' <<<"$$found" || { echo "$$found"; exit 1; }; \
+	if grep -E '\[(attr|name)-defined\]$$' <<<"$$found"; then echo 'error: macOS lacks these names; check sys.platform first'; exit 1; fi
 
 check-layers:
 	$(BIN)/lint-imports

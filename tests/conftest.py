@@ -13,6 +13,7 @@ from __future__ import annotations
 import gc
 import logging
 import os
+import ssl
 from collections import Counter
 from collections.abc import Iterator
 from pathlib import Path
@@ -36,6 +37,8 @@ settings.register_profile(
 )
 settings.load_profile("odradek")
 
+YOUNG_OBJECTS_MAX: Final = 10_000
+
 TESTS: Final = Path(__file__).parent
 # Each of these files starts Apache Kafka several times.
 BESIDE_KAFKA: Final = f"{TESTS}/system/interop/"
@@ -45,8 +48,17 @@ BESIDE_KAFKA: Final = f"{TESTS}/system/interop/"
 def pytest_configure(config: pytest.Config) -> None:
     """Runs before the Hypothesis plugin reads `--hypothesis-seed`."""
     sampling.configure(config)
+    load_certificates_on_demand()
     config.pluginmanager.register(skips)
     config.option.hypothesis_seed = config.option.hypothesis_seed or sampling.run_seed()
+
+
+def load_certificates_on_demand() -> None:
+    """Each `httpx.get` would parse a whole CA bundle, which takes 0.1 s. OpenSSL reads a CA directory only when it needs a certificate."""
+    paths = ssl.get_default_verify_paths()
+    if paths.cafile and paths.capath and Path(paths.cafile).resolve().parent == Path(paths.capath).resolve():
+        os.environ["SSL_CERT_DIR"] = paths.capath
+        os.environ.pop("SSL_CERT_FILE", None)
 
 
 def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
@@ -62,7 +74,16 @@ def pytest_collection():
     finally:
         gc.collect()
         gc.freeze()
+        gc.set_threshold(YOUNG_OBJECTS_MAX)
         gc.enable()
+
+
+@pytest.fixture(scope="module", autouse=True)
+def frozen_survivors():
+    """What outlives a test file, such as imported libraries and caches, would slow down every later collection."""
+    yield
+    gc.collect()
+    gc.freeze()
 
 
 @pytest.hookimpl(trylast=True)

@@ -13,20 +13,23 @@ from tests.sampling import QUICK_SELECTION
 LONG_FILES = (
     "tests/access/test_rest_and_console.py",
     "tests/access/test_sql_acls.py",
+    "tests/cli/apply/",
+    "tests/connect/connectors/test_cdc_",
     "tests/connect/repair/test_topic_repair.py",
     "tests/console/test_flow_page.py",
     "tests/console/test_pages.py",
     "tests/docs/test_first_run.py",
     "tests/docs/test_pipeline_page.py",
-    "tests/docs/test_typed_examples.py",
     "tests/soak/",
     "tests/sql/engine/test_materialized_views.py",
     "tests/system/deployment/",
+    "tests/system/integration/test_churn.py",
     "tests/system/integration/test_pipeline_kills.py",
     "tests/system/interop/",
     "tests/system/simulation/test_clusters.py",
     "tests/system/streams/test_processes.py",
     "tests/tooling/test_distribution.py",
+    "tests/tooling/test_install.py",
 )
 
 

@@ -26,10 +26,11 @@ STOP_SECONDS_MAX: Final = 60
 # Below the kernel's ephemeral ports and the ones that Odradek chooses, and above the last port that browsers block (10080).
 # `odradek up` also uses the next ports for further nodes, and those 1,000 higher for controllers, so these are left out.
 _LASTING_PORTS: Final = [port for port in range(10_100, 18_000, 4) if port // 1000 % 2 == 0]
-# Tests that run at the same time have ports of their own.
-_WORKERS_COUNT: Final = int(os.environ.get("PYTEST_XDIST_WORKER_COUNT", "1"))
+# Tests that run at the same time have ports of their own. The last share is for a process beside the workers, such as a kept seed's.
+_WORKERS_COUNT: Final = int(os.environ.get("PYTEST_XDIST_WORKER_COUNT", "0"))
 _WORKER: Final = int(os.environ.get("PYTEST_XDIST_WORKER", "gw0").removeprefix("gw"))
-_OWN_PORTS: Final = _LASTING_PORTS[_WORKER::_WORKERS_COUNT]
+_LAST_SHARE: Final = 160
+_OWN_PORTS: Final = _LASTING_PORTS[_WORKER:-_LAST_SHARE:_WORKERS_COUNT] if _WORKERS_COUNT else _LASTING_PORTS[-_LAST_SHARE:]
 _next_ports: Final = itertools.cycle(random.SystemRandom().sample(_OWN_PORTS, len(_OWN_PORTS)))
 
 _ADDRESS: Final = re.compile(r"\b(127\.0\.0\.1|localhost):(\d+)\b")

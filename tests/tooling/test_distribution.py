@@ -34,7 +34,7 @@ def repository(tmp_path):
     for name in ("setup.py", "pyproject.toml", "README.md", "LICENSE", ".gitignore"):
         shutil.copy(PROJECT / name, root)
     shutil.copy(PROJECT / "constraints.txt", tmp_path)
-    (root / "src/odradek/compiled_modules.txt").write_text("odradek.wire.frame_cursor\nodradek.streams.serdes.round_trip\n")
+    (root / "src/odradek/compiled_modules.txt").write_text("odradek.wire.frame_cursor\nodradek.records.lz4_framing\n")
     (root / "src/odradek/commit.txt").write_text("$Format:%H$\n")
     for words in ("init -q", "add .", "-c user.name=test -c user.email=test@example.com -c commit.gpgsign=false commit -qm test"):
         run("git", *words.split(), cwd=root)
