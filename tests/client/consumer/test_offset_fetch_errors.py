@@ -55,7 +55,7 @@ def test_committed_raises_the_error_of_a_partition(code):
     run(scenario, {"bills": code})
 
 
-def test_denied_topic_is_not_reset_and_does_not_block_other_topics():
+def test_denied_topic_is_not_reset_and_other_topics_get_their_positions():
     errors = {"bills": ErrorCode.TOPIC_AUTHORIZATION_FAILED}
 
     async def scenario(consumer):

@@ -180,7 +180,7 @@ class PositionFinder:
                 failure = report_failure("positions", error)
                 for state in self._pending(states, lookup):
                     state.error = failure
-            if self._pending(states, lookup):
+            if self._pending(states, lookup) or any(isinstance(state.error, Refused) for state in states):
                 await asyncio.sleep(RETRY_S)
         finally:
             for state in states:
@@ -228,6 +228,7 @@ class PositionFinder:
         if len(by_topic) == 1:
             for state in self._pending(states, lookup):
                 self._fail(state, error)
+            self._on_found()
             return
         for of_topic in by_topic.values():
             await self._find_committed(of_topic, lookup)

@@ -30,7 +30,7 @@ SINGLE_RECORDS_FACTOR: Final = 4
 
 @final
 class RecordDelivery:
-    """No method waits for the network, and each first raises the pending error of a partition, if there is one."""
+    """No method waits for the network, and each may raise the pending error of a partition."""
 
     def __init__(
         self,
@@ -49,6 +49,7 @@ class RecordDelivery:
         self._value_of = deserializing(value_deserializer, is_key=False)
         self._read_ahead = self._read_ahead_max = read_ahead_max
         self._filling = asyncio.Lock()
+        self._has_just_raised = False
         self.window = RecordWindow(fetcher.counters, fetcher.on_consumed)
 
     def confirm(self) -> None:
@@ -170,8 +171,13 @@ class RecordDelivery:
         return tables
 
     def _raise_error(self) -> None:
+        """An error repeats for as long as its cause lasts, so errors alternate with the records of other partitions."""
+        has_just_raised, self._has_just_raised = self._has_just_raised, False
+        if has_just_raised and self._positions.can_deliver_before_errors:
+            return
         error = self._positions.take_error()
         if error is not None:
+            self._has_just_raised = True
             # The partition is fetched again, so an error that persists is raised again.
             self._fetcher.wake()
             raise error

@@ -346,6 +346,11 @@ class Positions:
             ready.move_to_end(state)
             yield state
 
+    @property
+    def can_deliver_before_errors(self) -> bool:
+        """Whether there are records, and none is of a partition that has an error to raise."""
+        return bool(self._indexes.ready) and not any(state in self._indexes.ready for state in self._indexes.failed)
+
     def take_error(self) -> Exception | None:
         """Remove and return the error of some partition."""
         for state in self._indexes.failed:
