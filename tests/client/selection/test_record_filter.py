@@ -139,3 +139,11 @@ def test_protobuf_decimal_compares_as_a_number():
 
     assert [condition(f"value.price {test}")(priced) for test in ("== 19.99", "> 10", "> 20")] == [True, True, False]
     assert [sql_condition(f"price {test}")(priced) for test in ("= 19.99", "> 10", "> 20")] == [True, True, False]
+
+
+@pytest.mark.parametrize("data", [b'{"id": "a", "x": NaN}', b'{"id": "a"', b'\xef\xbb\xbf{"id": "a"}', b' {"id": "a"}'])
+def test_field_of_unreadable_json_is_an_error_and_not_missing(data):
+    for predicate in (condition("value.id != 'a'"), condition("key.id != 'a'"), sql_condition("id IS NULL")):
+        with pytest.raises(InvalidInput, match=r"offset 5 of t-1: .* cannot be read as JSON"):
+            RecordFilter([predicate])(record(data, key=data))
+        assert predicate(record(b"[INFO] plain text", key=b"{tag}:7"))

@@ -107,7 +107,7 @@ def _member(evaluate: Callable[[Names], Any], name: Any, part: str) -> Callable[
         # A key is text, unless the condition selects one of its fields.
         whole = decoded(names[_RECORD].key) if part == "key" else evaluate(names)
         if part in ("key", "value") and name != "base64":
-            check_decoded(names[_RECORD], part)
+            check_decoded(names[_RECORD], part, whole)
         if part == "headers" and len(found := [one.value for one in names[_RECORD].headers if one.key == name]) > 1:
             return _Repeated(map(text_of, found))
         if isinstance(whole, dict):

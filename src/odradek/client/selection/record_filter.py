@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Sequence
-from typing import final
+from typing import Final, final
 
 from odradek.base.errors import InvalidInput
 from odradek.client.consumer.core.fetched_part import ConsumerRecord
 
 # Raises ValueError if it cannot be evaluated for the record.
 Predicate = Callable[[ConsumerRecord], bool]
+# The start of a JSON object, or of an array of objects.
+_JSON_START: Final = re.compile(r'[\ufeff\s\[]*\{\s*"')
 
 
 @final
@@ -39,13 +42,15 @@ class RecordFilter:
         return f"the filter cannot be evaluated for {count:,} record{'s' * (count != 1)}, first for {self._first_error}" if count else None
 
 
-def check_decoded(record: ConsumerRecord, part: str) -> None:
-    """Raises ValueError if the "key" or "value" is still binary, so that its fields are unknown rather than missing."""
+def check_decoded(record: ConsumerRecord, part: str, parsed: object) -> None:
+    """Raises ValueError if the "key" or "value" is binary or malformed JSON, so that its fields are unknown rather than missing."""
     data = getattr(record, part)
     if not isinstance(data, bytes):
         return
     if is_binary(data) or (not data.startswith((b"{", b"[")) and any(one.key == f"__{part}_schema_id" for one in record.headers)):
         raise ValueError(f"the {part} is binary and was not decoded; reading its fields needs its schema registry")
+    if isinstance(parsed, str) and _JSON_START.match(parsed):
+        raise ValueError(f"the {part} cannot be read as JSON: it is malformed or too deep, has NaN, or starts with a BOM or whitespace")
 
 
 def is_binary(data: bytes) -> bool:

@@ -172,9 +172,10 @@ def _part(record: ConsumerRecord, value: Any, path: _Path) -> Any:
         return text_of(record.key)
     if len(path) == 1 and path[0] in parts:
         return parts[path[0]]
-    check_decoded(record, "key" if path[0] == "ROWKEY" else "value")
     if path[0] == "ROWKEY":
-        return _field(decoded(record.key), path[1:])
+        check_decoded(record, "key", key := decoded(record.key))
+        return _field(key, path[1:])
+    check_decoded(record, "value", value)
     return _field(value, path[1:] if path[0] == "ROWVALUE" else path)
 
 
