@@ -2,11 +2,19 @@
 
 from __future__ import annotations
 
-from typing import final
+from typing import Final, final
 
+from odradek.base.dependency_errors import DependencyUnavailable
 from odradek.base.errors import OdradekError
 from odradek.base.install_hint import install_command
 from odradek.serde.registered_schema import Refusal
+
+# Only a registry sends these codes. A plain 404 comes from a proxy, or from a URL with the wrong path.
+_NOT_FOUND_CODES: Final = range(40400, 40500)
+_INCOMPATIBLE: Final = 409
+_INVALID: Final = 422
+# The registry or the subject is in a mode that allows no registration.
+_OPERATION_NOT_PERMITTED: Final = 42205
 
 
 class SerdeError(OdradekError):
@@ -45,15 +53,36 @@ class RegistryError(SerdeError):
     """A registry request failed."""
 
 
+class RegistryUnavailable(RegistryError, DependencyUnavailable):
+    """The registry cannot be used. This is never the fault of a record, so the record must not be skipped."""
+
+
 @final
-class RegistryUnreachable(RegistryError):
+class RegistryUnreachable(RegistryUnavailable):
     """No registry URL returned a usable response, even after retries."""
 
 
-@final
 class RegistryRefused(RegistryError):
     """The registry rejected the request. `refusal` has its status, error code and message."""
 
     def __init__(self, what: str, refusal: Refusal, help_line: str = "") -> None:
         super().__init__(f"{what}: {refusal}" + (f"; {help_line}" if help_line else ""))
         self.refusal = refusal
+
+
+@final
+class RegistryDenied(RegistryRefused, RegistryUnavailable):
+    """The rejection is not about the schema: the credentials, the permissions, the URL or the registry's mode must change."""
+
+
+def is_about_schema(refusal: Refusal) -> bool:
+    """Whether the registry reports that a schema or subject is missing, incompatible or invalid. Only that can be a record's fault."""
+    if refusal.code == _OPERATION_NOT_PERMITTED:
+        return False
+    return refusal.code in _NOT_FOUND_CODES or refusal.status in (_INCOMPATIBLE, _INVALID)
+
+
+def refusal_error(what: str, refusal: Refusal, help_line: str = "") -> RegistryRefused:
+    """Return the exception for an error response of the registry."""
+    error_class = RegistryRefused if is_about_schema(refusal) else RegistryDenied
+    return error_class(what, refusal, help_line)

@@ -10,7 +10,7 @@ from typing import Any, Final, Protocol, final
 
 from odradek.schema.parsed_schema import SchemaType
 from odradek.serde.bounded_cache import BoundedCache
-from odradek.serde.errors import RegistryError, SerdeError
+from odradek.serde.errors import SerdeError, refusal_error
 from odradek.serde.formats.codec import Codec, Decoding, open_codec
 from odradek.serde.formats.resolved import ResolvedCodec
 from odradek.serde.projection import Columns, Projection, ProjectionResolver
@@ -60,7 +60,7 @@ class RegistrySubjects:
         if response.status == 403:
             log.warning("records are read without the other versions of their schema", extra={"subject": subject, "reason": str(response)})
         elif response.status != 404:
-            raise RegistryError(f"the versions of {subject} cannot be read: {response}")
+            raise refusal_error(f"the versions of {subject} cannot be read", response)
         return None
 
 

@@ -29,7 +29,7 @@ from odradek.config.settings import Settings
 from odradek.net.client_tls import tls_context
 from odradek.net.registry_address import RegistryAddress, parse_registry_address
 from odradek.serde.bounded_cache import BoundedCache
-from odradek.serde.errors import RegistryRefused
+from odradek.serde.errors import RegistryRefused, refusal_error
 from odradek.serde.http_exchange import HttpExchange, Patience
 from odradek.serde.registered_schema import Refusal, RegisteredSchema, Schema, registered_schema_of
 
@@ -150,7 +150,7 @@ class RegistryClient:
                 return self._try_registration(subject, schema, is_normalized)
             answer = self._exchange.ask("POST", path, schema.as_json())
             if isinstance(answer, Refusal):
-                raise RegistryRefused(f"the schema was not registered as {subject}", answer, _way_out(answer, subject))
+                raise refusal_error(f"the schema was not registered as {subject}", answer, _way_out(answer, subject))
             return registered_schema_of(answer, schema)
 
         return self._registered.get((subject, schema, path), load)
@@ -168,7 +168,7 @@ class RegistryClient:
         if not isinstance(answer, Refusal) and not answer.get("is_compatible"):
             answer = Refusal(_INCOMPATIBLE, _INCOMPATIBLE, "it is incompatible with an earlier schema")
         if isinstance(answer, Refusal) and answer.status != _NOT_FOUND:
-            raise RegistryRefused(f"the schema could not be registered as {subject}", answer, _way_out(answer, subject))
+            raise refusal_error(f"the schema could not be registered as {subject}", answer, _way_out(answer, subject))
         return _unregistered(subject, schema)
 
     def lookup(self, subject: str, schema: Schema, *, is_normalized: bool = False, deleted: bool = False) -> RegisteredSchema:
@@ -184,7 +184,7 @@ class RegistryClient:
         def load() -> RegisteredSchema:
             answer = self._exchange.ask("POST", path, schema.as_json())
             if isinstance(answer, Refusal):
-                raise RegistryRefused(f"{subject} does not have this schema", answer, "register it first, or enable auto.register.schemas")
+                raise refusal_error(f"{subject} does not have this schema", answer, "register it first, or enable auto.register.schemas")
             return registered_schema_of(answer, schema)
 
         return self._registered.get((subject, schema, path), load)
@@ -253,7 +253,7 @@ class RegistryClient:
         text = urlencode({name: value for name, value in query.items() if value})
         answer = self._exchange.ask("GET", path + ("&" if "?" in path else "?") * bool(text) + text)
         if isinstance(answer, Refusal):
-            raise RegistryRefused(what, answer, _way_out(answer, None))
+            raise refusal_error(what, answer, _way_out(answer, None))
         found: Mapping[str, Any] = answer
         return found
 

@@ -15,7 +15,7 @@ from odradek.base.errors import Misuse
 from odradek.config.client import serde_settings as setting
 from odradek.config.settings import Settings
 from odradek.serde.bounded_cache import BoundedCache
-from odradek.serde.errors import RegistryRefused, SerdeError
+from odradek.serde.errors import SerdeError, refusal_error
 from odradek.serde.registered_schema import Refusal
 from odradek.serde.registry_client import RegistryClient
 
@@ -70,7 +70,7 @@ class NamedSubjects:
         if isinstance(found, Refusal):
             if found.status in (404, 405):  # a registry without associations
                 return None
-            raise RegistryRefused(f"cannot look up the subject associated with {topic}", found)
+            raise refusal_error(f"cannot look up the subject associated with {topic}", found)
         if len(found) > 1:
             names = ", ".join(str(one["subject"]) for one in found)
             raise SerdeError(

@@ -9,7 +9,7 @@ from typing import Any, final
 from odradek.base import long_numbers
 from odradek.config.client import serde_settings as setting
 from odradek.records.record import Header
-from odradek.serde.errors import RegistryRefused, SerdeError
+from odradek.serde.errors import SerdeError, refusal_error
 from odradek.serde.formats.codec import open_codec
 from odradek.serde.formats.frame_cells import cell_adapter
 from odradek.serde.primitives import PRIMITIVES
@@ -27,7 +27,7 @@ def latest_schema(registry: RegistryClient, subject: str) -> RegisteredSchema | 
     # A plain 404 comes from a wrong URL.
     if response.code in (40401, 40402, 40403, 40404):
         return None
-    raise RegistryRefused(f"the subject {subject} cannot be read", response)
+    raise refusal_error(f"the subject {subject} cannot be read", response)
 
 
 @final

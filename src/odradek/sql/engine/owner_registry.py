@@ -8,7 +8,7 @@ from uuid import UUID
 
 from odradek.security.acl import AclOperation
 from odradek.security.sentences import who
-from odradek.serde.errors import RegistryError
+from odradek.serde.errors import RegistryUnavailable
 from odradek.serde.registered_schema import RegisteredSchema, Schema
 from odradek.sql.formats.registry import HttpRegistry
 from odradek.web.access.caller import Caller
@@ -19,7 +19,7 @@ class OwnerRegistry:
     """Implements `SchemaRegistry`. `own` acts for the user, and `service` for the server.
 
     The subjects of a persistent query's internal topics start with its `application_id`, and belong to the server. A denial is a
-    RegistryError, so a query fails and does not skip the record.
+    RegistryUnavailable, so a query fails and does not skip the record.
     """
 
     def __init__(self, caller: Caller, own: HttpRegistry, service: HttpRegistry, application_id: str | None) -> None:
@@ -37,7 +37,7 @@ class OwnerRegistry:
             return self._service
         if not self._caller.allows_subject(operation, subject):
             self._caller.audit(operation.name, "SUBJECT", subject, allowed=False)
-            raise RegistryError(f"{who(self._caller.principal)} needs {operation.name.title()} on the topic of the subject {subject}")
+            raise RegistryUnavailable(f"{who(self._caller.principal)} needs {operation.name.title()} on the topic of the subject {subject}")
         return self._own
 
     def schema(self, schema_id: int | UUID) -> Schema | None:
@@ -48,7 +48,7 @@ class OwnerRegistry:
             return self._service.schema(schema_id)
         if any(self._caller.allows_subject(AclOperation.READ, one) for one in subjects):
             # The registry has seen a revocation before this server.
-            raise RegistryError(f"the schema registry denies {who(self._caller.principal)} the schema {schema_id}")
+            raise RegistryUnavailable(f"the schema registry denies {who(self._caller.principal)} the schema {schema_id}")
         return None
 
     def latest(self, subject: str) -> RegisteredSchema | None:

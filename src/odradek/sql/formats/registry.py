@@ -8,7 +8,7 @@ from uuid import UUID
 
 from odradek.schema import avro, json_schema, protobuf
 from odradek.schema.parsed_schema import InvalidSchema, ParsedSchema, SchemaType
-from odradek.serde.errors import RegistryRefused
+from odradek.serde.errors import RegistryRefused, refusal_error
 from odradek.serde.evolution import RegistrySubjects
 from odradek.serde.registered_schema import Refusal, RegisteredSchema, Schema
 from odradek.serde.registry_client import RegistryClient, registry_path
@@ -63,7 +63,7 @@ class HttpRegistry:
             return response
         if response.code in (40401, 40402, 40403, 40404):
             return None
-        raise RegistryRefused(f"the schema registry rejected {method} {path}", response)
+        raise refusal_error(f"the schema registry rejected {method} {path}", response)
 
     def schema(self, schema_id: int | UUID) -> Schema | None:
         try:
@@ -100,7 +100,7 @@ class HttpRegistry:
         if isinstance(response, Refusal):
             if response.status == 409:
                 raise _incompatible(subject, [response.message])
-            raise RegistryRefused(f"the schema was not registered as {subject}", response)
+            raise refusal_error(f"the schema was not registered as {subject}", response)
         return int(response["id"])
 
     def delete_subject(self, subject: str) -> None:
