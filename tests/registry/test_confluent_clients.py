@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import json
+import socket
 from contextlib import closing
 from typing import Any
 
+import pytest
 from confluent_kafka import Consumer, Producer
-from confluent_kafka.schema_registry import SchemaRegistryClient
+from confluent_kafka.schema_registry import SchemaRegistryClient, header_schema_id_serializer
 from confluent_kafka.schema_registry.avro import AvroDeserializer, AvroSerializer
 from confluent_kafka.schema_registry.json_schema import JSONDeserializer, JSONSerializer
 from confluent_kafka.schema_registry.protobuf import ProtobufDeserializer, ProtobufSerializer
@@ -16,6 +18,10 @@ from google.protobuf import descriptor_pb2, descriptor_pool, message_factory
 from google.protobuf.descriptor_pb2 import FieldDescriptorProto
 from kafka import KafkaConsumer, KafkaProducer  # type: ignore[import-untyped]
 
+from odradek.client import TopicPartition, blocking
+from odradek.streams import Streams
+from odradek.streams.errors import FatalError
+from odradek.streams.serdes import Serde, SerdeUse
 from odradek.testing import Kafka
 from tests.registry.registry_server import RegistryServer
 
@@ -53,6 +59,35 @@ def test_clients_of_kafka_python_use_serializers_with_our_registry(broker: Kafka
     settings = {"bootstrap_servers": broker.bootstrap, "auto_offset_reset": "earliest", "consumer_timeout_ms": 30_000}
     with closing(KafkaConsumer("bills", value_deserializer=lambda data: read(data, context), **settings)) as consumer:
         assert next(consumer).value == bill
+
+
+def test_our_clients_and_streams_accept_the_registry_serializers(broker: Kafka, registry: RegistryServer) -> None:
+    client = SchemaRegistryClient({"url": registry.url})
+    write = AvroSerializer(client, ORDER, conf={"schema.id.serializer": header_schema_id_serializer})
+    read = AvroDeserializer(SchemaRegistryClient({"url": registry.url}))
+    order = {"number": 9, "what": "green tea"}
+    with blocking.Producer(broker.bootstrap, key_serializer=AvroSerializer(client, ORDER), value_serializer=write) as producer:
+        producer.send("tabs", order, key=order).result()
+    with blocking.Consumer(broker.bootstrap, auto_offset_reset="earliest", key_deserializer=read, value_deserializer=read) as consumer:
+        consumer.assign([TopicPartition("tabs", 0)])
+        record = consumer.get(timeout_s=30)
+    assert (record.key, record.value, [name for name, _ in record.headers]) == (order, order, ["__value_schema_id"])
+
+    app = Streams("app")
+    app.stream("tabs", value=Serde.of(AvroSerializer(client, ORDER), read)).to("copies")
+    with app.test() as test:
+        test.send("tabs", order)
+        assert test.read_values("copies") == [order]
+    assert {"tabs-key", "tabs-value", "copies-value"} <= set(client.get_subjects())
+
+
+def test_streams_does_not_blame_the_record_when_the_registry_of_a_confluent_serde_is_down() -> None:
+    with socket.socket() as not_listening:
+        not_listening.bind(("127.0.0.1", 0))
+        client = SchemaRegistryClient({"url": f"http://127.0.0.1:{not_listening.getsockname()[1]}", "max.retries": 0})
+        decode = Serde.of(AvroSerializer(client, ORDER), AvroDeserializer(client)).decoder(SerdeUse("tabs", is_key=False))
+        with pytest.raises(FatalError, match="unavailable"):
+            decode(b"\0\0\0\0\1\2\0")
 
 
 def test_json_record_is_read_as_it_was_written(registry: RegistryServer) -> None:

@@ -1,32 +1,52 @@
 """Serializer and deserializer interfaces for keys and values.
 
-Most are plain functions of the topic and the data. `RecordSerializer` and `RecordDeserializer`, which `odradek.serde` implements, also
-receive the record's headers and whether the data is a key.
+Most are plain functions. `RecordSerializer` and `RecordDeserializer`, which `odradek.serde` implements, also receive the record's headers
+and whether the data is a key. The forms of kafka-python, aiokafka and confluent-kafka are adapted here. They are never called with None,
+so that a missing key stays missing and a tombstone stays a tombstone.
 """
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from contextvars import ContextVar
-from typing import TYPE_CHECKING, Any, Final, Protocol, final, runtime_checkable
+from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol, final, runtime_checkable
 
+from odradek.base.errors import Misuse
 from odradek.base.identifiers import TopicPartition
 from odradek.client.errors import ClientError
+from odradek.client.producer.core.record_parts import headers_of
 from odradek.client.record_types import Value
+from odradek.client.serializer_forms import Form, is_from, recognize
 from odradek.records.record import Header
 
 if TYPE_CHECKING:
     from odradek.client.consumer.core.fetched_part import ConsumerRecord
 
+
+class SerializerObject(Protocol):
+    """A `Serializer` of kafka-python."""
+
+    def serialize(self, *arguments: Any, **keywords: Any) -> Any: ...
+
+
+class DeserializerObject(Protocol[Value]):
+    """A `Deserializer` of kafka-python."""
+
+    def deserialize(self, topic: str, headers: Any, data: bytes, /) -> Value: ...
+
+
 # Takes a topic and a key or value, and returns bytes.
-Serializer = Callable[[str, Any], bytes | None]
-# Takes a topic and the bytes of a key or value, and returns an object.
-Deserializer = Callable[[str, bytes | None], Value]
+TopicSerializer = Callable[[str, Any], Any]
+# A function of (data), (topic, data) or (data, ctx) that returns bytes or text.
+Serializer = Callable[..., bytes | bytearray | memoryview | str | None] | SerializerObject
+# A function of the same arguments that returns an object.
+Deserializer = Callable[..., Value] | DeserializerObject[Value]
 # Serializes both the key and the value of a record, and may append to its headers.
 PairSerializer = Callable[[str, Any, Any, list[Header]], tuple[bytes | None, bytes | None]]
 
-
+_FORMS_WITH_HEADERS: Final = (Form.RECORD, Form.METHOD_WITH_HEADERS, Form.DATA_AND_CONTEXT)
 _IS_IN_LOOP: Final[ContextVar[bool]] = ContextVar("odradek_is_in_loop", default=False)
 
 
@@ -75,24 +95,122 @@ class UnreadableRecord(ClientError):
         super().__init__(f"{told}; " + (advice or f"`seek` to {record.offset + 1} to skip it"))
 
 
-def pair_serializer(key_serializer: Serializer | RecordSerializer, value_serializer: Serializer | RecordSerializer) -> PairSerializer:
-    """Combine a key serializer and a value serializer, of either interface, into one function."""
-    key_of, value_of = _serializing(key_serializer, is_key=True), _serializing(value_serializer, is_key=False)
+def function_serializer(serializer: Serializer | RecordSerializer, argument: str) -> TopicSerializer | None:
+    """Adapt a serializer to a function of the topic and the data, which is the fastest form. Return None if it needs the headers.
+
+    Raises:
+        Misuse: the serializer has no known form. The message calls it `argument`.
+    """
+    function, form = recognize(serializer, "serialize", argument)
+    return None if form in _FORMS_WITH_HEADERS else _without_headers(function, form, argument)
+
+
+def pair_serializer(
+    key_serializer: Serializer | RecordSerializer | None, value_serializer: Serializer | RecordSerializer | None
+) -> PairSerializer:
+    """Combine a key serializer and a value serializer, of any form, into one function."""
+    key_of = serializing(key_serializer, is_key=True)
+    value_of = serializing(value_serializer, is_key=False)
     return lambda topic, key, value, headers: (key_of(topic, key, headers), value_of(topic, value, headers))
 
 
-def _serializing(serializer: Serializer | RecordSerializer, *, is_key: bool) -> Callable[[str, Any, list[Header]], bytes | None]:
-    if isinstance(serializer, RecordSerializer):
-        return lambda topic, data, headers: serializer.serialize(topic, data, is_key=is_key, headers=headers)
-    return lambda topic, data, headers: serializer(topic, data)
+def serializing(
+    serializer: Serializer | RecordSerializer | None, *, is_key: bool, argument: str | None = None
+) -> Callable[[str, Any, list[Header]], Any]:
+    """Adapt any form of serializer to one signature. Without a serializer, the data is returned unchanged. Raises Misuse."""
+    if serializer is None:
+        return lambda topic, data, headers: data
+    argument = argument or f"{_field(is_key)}_serializer"
+    function, form = recognize(serializer, "serialize", argument)
+    if form is Form.RECORD:
+        return lambda topic, data, headers: function(topic, data, is_key=is_key, headers=headers)
+    if form not in _FORMS_WITH_HEADERS:
+        plain = _without_headers(function, form, argument)
+        return lambda topic, data, headers: plain(topic, data)
+    call = _with_headers(function, form, is_key)
+
+    def serialize(topic: str, data: Any, headers: list[Header]) -> Any:
+        serialized = call(topic, data, headers)
+        if headers:
+            # The serializers of other libraries append plain tuples.
+            headers[:] = headers_of(headers)
+        return serialized
+
+    return serialize
 
 
 def deserializing(
-    deserializer: Deserializer | RecordDeserializer | None, *, is_key: bool
+    deserializer: Deserializer | RecordDeserializer | None, *, is_key: bool, argument: str | None = None
 ) -> Callable[[str, bytes | None, Sequence[Header]], Any]:
-    """Adapt either deserializer interface to one signature. Without a deserializer, the bytes are returned unchanged."""
+    """Adapt any form of deserializer to one signature. Without a deserializer, the bytes are returned unchanged. Raises Misuse."""
     if deserializer is None:
         return lambda topic, data, headers: data
-    if isinstance(deserializer, RecordDeserializer):
-        return lambda topic, data, headers: deserializer.deserialize(topic, data, is_key=is_key, headers=headers)
-    return lambda topic, data, headers: deserializer(topic, data)
+    argument = argument or f"{_field(is_key)}_deserializer"
+    function, form = recognize(deserializer, "deserialize", argument)
+    if form is Form.RECORD:
+        return lambda topic, data, headers: function(topic, data, is_key=is_key, headers=headers)
+    if form is Form.DATA:
+        return lambda topic, data, headers: None if data is None else function(data)
+    if form is Form.TOPIC_AND_DATA:
+        return lambda topic, data, headers: function(topic, data)
+    if form not in _FORMS_WITH_HEADERS:
+        plain = _without_headers(function, form, argument)
+        return lambda topic, data, headers: plain(topic, data)
+    call = _with_headers(function, form, is_key)
+    # Any call of Confluent's registry deserializers may send a blocking request.
+    may_wait = is_from(function, "confluent_kafka.schema_registry")
+
+    def deserialize(topic: str, data: bytes | None, headers: Sequence[Header]) -> Any:
+        if may_wait:
+            check_may_wait()
+        return call(topic, data, list(headers))
+
+    return deserialize
+
+
+def _field(is_key: bool) -> str:
+    return "key" if is_key else "value"
+
+
+def _without_headers(function: Callable[..., Any], form: Form, argument: str) -> TopicSerializer:
+    if form is Form.TOPIC_AND_DATA:
+        return function
+    if form is Form.DATA:
+        return lambda topic, data: None if data is None else function(data)
+    if form is Form.METHOD_OF_TOPIC_AND_DATA:
+        return lambda topic, data: None if data is None else function(topic, data)
+
+    def call_and_check(topic: str, data: Any) -> Any:
+        result = function(topic, data)
+        if _is_topic_name(result, topic) and not _is_topic_name(data, topic):
+            raise Misuse(
+                f"{argument} was called with (topic, data) and returned the topic's name: "
+                "wrap it in a function of (data) or (data, ctx), or name its first parameter `topic`"
+            )
+        return result
+
+    return call_and_check
+
+
+def _is_topic_name(data: object, topic: str) -> bool:
+    """Whether `data` is the name as text or as JSON."""
+    if not isinstance(data, bytes | str) or len(data) > len(topic) + 2:
+        return False
+    text = data if isinstance(data, str) else data.decode("latin-1")
+    return text in (topic, f'"{topic}"')
+
+
+def _with_headers(function: Callable[..., Any], form: Form, is_key: bool) -> Callable[[str, Any, list[Header]], Any]:
+    if form is Form.METHOD_WITH_HEADERS:
+        return lambda topic, data, headers: None if data is None else function(topic, headers, data)
+    # A program that has not imported confluent-kafka needs only the attributes of its context.
+    confluent = sys.modules.get("confluent_kafka.serialization")
+    context = _Context if confluent is None else confluent.SerializationContext
+    field = _field(is_key) if confluent is None else confluent.MessageField(_field(is_key))
+    return lambda topic, data, headers: None if data is None else function(data, context(topic, field, headers))
+
+
+class _Context(NamedTuple):
+    topic: str
+    field: str
+    headers: list[Header]

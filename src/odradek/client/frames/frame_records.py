@@ -9,7 +9,7 @@ from typing import Any, Final, NamedTuple
 from odradek.base.errors import Misuse
 from odradek.base.install_hint import install_command
 from odradek.client.frames.serializers import BatchSerializer
-from odradek.client.serialization import RecordSerializer, Serializer
+from odradek.client.serialization import RecordSerializer, Serializer, serializing
 from odradek.records.record import Header
 
 try:
@@ -56,6 +56,9 @@ def frame_blocks(
     serializes_keys, serializes_values = has_serializers
     if serializer is not None and serializes_values:
         raise Misuse("this producer has a value_serializer, so send_frame cannot take another serializer")
+    serialize_row = None
+    if serializer is not None and not isinstance(serializer, BatchSerializer):
+        serialize_row = serializing(serializer, is_key=False, argument="serializer")
     reader = _reader(frame, on_note)
     names = reader.schema.names
     if not names or len(set(names)) < len(names):
@@ -68,13 +71,12 @@ def frame_blocks(
         times = None if timestamp is None else timestamps_ms(batch[timestamp], timestamp)
         if isinstance(serializer, BatchSerializer):
             yield Block(serializer.serialize_batch(topic, batch), keys, times, None)
-        elif isinstance(serializer, RecordSerializer):
+        elif serialize_row is not None:
             headers: list[list[Header]] = [[] for _ in range(len(batch))]
             pairs = zip(batch.to_pylist(maps_as_pydicts="strict"), headers, strict=True)
-            yield Block([serializer.serialize(topic, row, is_key=False, headers=own) for row, own in pairs], keys, times, headers)
-        elif serializer is not None or serializes_values:
-            rows = batch.to_pylist(maps_as_pydicts="strict")
-            yield Block(rows if serializer is None else [serializer(topic, row) for row in rows], keys, times, None)
+            yield Block([serialize_row(topic, row, own) for row, own in pairs], keys, times, headers if any(headers) else None)
+        elif serializes_values:
+            yield Block(batch.to_pylist(maps_as_pydicts="strict"), keys, times, None)
         else:
             shared = json_headers(batch.schema)
             yield Block(json_rows(batch), keys, times, [shared] * len(batch) if shared else None)

@@ -45,7 +45,7 @@ from odradek.client.metrics.telemetry import Telemetry
 from odradek.client.producer.bulk_sending import BulkSending
 from odradek.client.producer.core.accumulator import Accumulator
 from odradek.client.producer.core.pending_batch import PendingBatch
-from odradek.client.producer.core.record_parts import Headers, as_bytes
+from odradek.client.producer.core.record_parts import Headers
 from odradek.client.producer.delivery import Delivery
 from odradek.client.producer.failure_log import FailureLog
 from odradek.client.producer.interceptors import Interceptor, notify_interceptors
@@ -60,7 +60,7 @@ from odradek.client.runtime.abandonment import ClosedWhenAbandoned
 from odradek.client.runtime.client_tasks import ClientTasks
 from odradek.client.runtime.forks import FORKED, watch_for_fork
 from odradek.client.runtime.loop_time import monotonic_ms
-from odradek.client.serialization import PairSerializer, RecordSerializer, Serializer, pair_serializer
+from odradek.client.serialization import PairSerializer, RecordSerializer, Serializer, function_serializer, pair_serializer
 from odradek.config.client import producer_settings as setting
 from odradek.config.client.common_settings import (
     BOOTSTRAP_SERVERS,
@@ -121,7 +121,7 @@ class Producer(BulkSending, TransactionalSending, ClosedWhenAbandoned):
 
         Raises:
             SettingError: a setting is unknown, has an invalid value, or conflicts with its keyword.
-            Misuse: settings contradict each other.
+            Misuse: settings contradict each other, or a serializer or the partitioner has no known form.
         """
         self._settings = client_settings(
             setting.PRODUCER_SETTINGS,
@@ -145,14 +145,13 @@ class Producer(BulkSending, TransactionalSending, ClosedWhenAbandoned):
         self._block_s = self._settings[setting.MAX_BLOCK_MS] / 1_000
         self._has_serializers = key_serializer is not None, value_serializer is not None
         self._frame_notes = set()
-        self._key_serializer: Serializer | None = None
-        self._value_serializer: Serializer | None = None
+        self._key_serializer = None if key_serializer is None else function_serializer(key_serializer, "key_serializer")
+        self._value_serializer = None if value_serializer is None else function_serializer(value_serializer, "value_serializer")
         # Used only for serializers that need the headers, because it is slower.
         self._pair_serializer: PairSerializer | None = None
-        if isinstance(key_serializer, RecordSerializer) or isinstance(value_serializer, RecordSerializer):
-            self._pair_serializer = pair_serializer(key_serializer or _plain, value_serializer or _plain)
-        else:
-            self._key_serializer, self._value_serializer = key_serializer, value_serializer
+        if self._has_serializers != (self._key_serializer is not None, self._value_serializer is not None):
+            self._pair_serializer = pair_serializer(key_serializer, value_serializer)
+            self._key_serializer = self._value_serializer = None
         self._partitioner = partitioner
         self._interceptors = interceptors
         self._rng = rng or random.Random()
@@ -549,7 +548,3 @@ class Producer(BulkSending, TransactionalSending, ClosedWhenAbandoned):
 def close_timeout_s(error: BaseException | None) -> float | None:
     """How long leaving the producer's block may take. An error should surface soon, but `sys.exit` is an ordinary way to end."""
     return None if error is None or isinstance(error, SystemExit) else CLEANUP_S
-
-
-def _plain(topic: str, data: Any) -> bytes | None:
-    return as_bytes(data)

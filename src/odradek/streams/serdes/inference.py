@@ -14,11 +14,11 @@ from typing import Any, Protocol, TypeAlias, TypeVar
 from odradek.streams.durations import Duration, to_ms
 from odradek.streams.errors import TopologyError
 from odradek.streams.records import Windowed
+from odradek.streams.serdes.adapted import object_serde
 from odradek.streams.serdes.json_serde import encode_json, is_json_type, json
 from odradek.streams.serdes.primitives import BOOLEAN, BYTES, DOUBLE, LONG, STRING, UUID
-from odradek.streams.serdes.registry import RegistrySerde
 from odradek.streams.serdes.round_trip import or_tagged
-from odradek.streams.serdes.serde import Serde, SerdeUse
+from odradek.streams.serdes.serde import FunctionSerde, Serde, SerdeUse
 from odradek.streams.serdes.tagged import encode_tagged, is_numpy_scalar
 from odradek.streams.serdes.windowed import SessionWindowedSerde, TimeWindowedSerde
 
@@ -49,7 +49,7 @@ def serde_for(given: SerdeLike[T] | ClientSerde) -> Serde[T]:
     if isinstance(given, Serde):
         return given
     if not isinstance(given, type) and hasattr(given, "serialize") and hasattr(given, "deserialize"):
-        return RegistrySerde(given)
+        return object_serde(given)
     serde = inferred_serde(given)
     if serde is None:
         raise TopologyError(
@@ -223,5 +223,5 @@ class _ByRuntimeType(Serde[Any]):
 
 
 UNKNOWN: Serde[Any] = UnknownType()
-TEXT_KEY: Serde[Any] = Serde.of(_encode_text_key, bytes.decode)
+TEXT_KEY: Serde[Any] = FunctionSerde(_encode_text_key, bytes.decode)
 WIDENING_LONG: Serde[Any] = _WideningLong()

@@ -6,6 +6,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable
 from typing import Generic, NamedTuple, TypeVar
 
+from odradek.client.serialization import Deserializer, Serializer
 from odradek.streams.context import TaskContext
 
 T = TypeVar("T")
@@ -43,13 +44,18 @@ class Serde(ABC, Generic[T]):
         return self
 
     @staticmethod
-    def of(encode: Callable[[T], bytes], decode: Callable[[bytes], T], *, is_immutable: bool = False) -> Serde[T]:
-        """Make a serde from two functions."""
-        return _FunctionSerde(encode, decode, is_immutable)
+    def of(encode: Serializer, decode: Deserializer[T], *, is_immutable: bool = False) -> Serde[T]:
+        """Make a serde from two functions, or from any serializer and deserializer that the clients accept."""
+        # That module subclasses `Serde`.
+        from odradek.streams.serdes.adapted import AdaptedSerde
+
+        return AdaptedSerde(encode, decode, is_immutable=is_immutable)
 
 
-class _FunctionSerde(Serde[T]):
-    def __init__(self, encode: Callable[[T], bytes], decode: Callable[[bytes], T], is_immutable: bool) -> None:
+class FunctionSerde(Serde[T]):
+    """A serde of two functions that are known to take one argument, and to return and take bytes."""
+
+    def __init__(self, encode: Callable[[T], bytes], decode: Callable[[bytes], T], *, is_immutable: bool = False) -> None:
         self._encode, self._decode, self.is_immutable = encode, decode, is_immutable
 
     def encoder(self, use: SerdeUse) -> Callable[[T], bytes]:

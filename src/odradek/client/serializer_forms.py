@@ -1,0 +1,220 @@
+"""Recognizes which arguments a serializer or deserializer expects.
+
+kafka-python, aiokafka, confluent-kafka and Odradek each call a serializer differently, and a call in the wrong form often succeeds:
+`orjson.dumps(topic, value)` serializes the topic's name. The form is therefore decided once, from the class or the signature.
+"""
+
+from __future__ import annotations
+
+import dis
+import inspect
+from collections.abc import Callable, Sequence
+from enum import Enum, auto
+from functools import partial
+from inspect import Parameter
+from types import CodeType
+from typing import Any, Final, Literal, NamedTuple
+
+from odradek.base.errors import Misuse
+
+Method = Literal["serialize", "deserialize"]
+
+# Parameter names are compared without leading and trailing underscores, so the empty name stands for `_`.
+_TOPIC_NAMES: Final = frozenset({"topic", "topic_name", ""})
+_POSSIBLE_TOPIC_NAMES: Final = frozenset({"t", "name", "subject"})
+_DATA_NAMES: Final = frozenset(
+    {"b", "body", "d", "data", "event", "k", "key", "m", "message", "msg", "o", "obj", "payload", "raw", "record", "v", "val", "value"}
+)
+_CONTEXT_NAMES: Final = frozenset({"c", "context", "ctx", "serialization_context"})
+_POSITIONAL: Final = (Parameter.POSITIONAL_ONLY, Parameter.POSITIONAL_OR_KEYWORD)
+_FORMS: Final = "pass a function of (data), (topic, data) or (data, ctx), with those parameter names"
+
+
+class Form(Enum):
+    """The arguments of a call."""
+
+    # (data): aiokafka and kafka-python.
+    DATA = auto()
+    # (data, ctx): confluent-kafka.
+    DATA_AND_CONTEXT = auto()
+    # (topic, data): Odradek's functions.
+    TOPIC_AND_DATA = auto()
+    # The same, but the parameter names do not confirm it.
+    PRESUMED_TOPIC_AND_DATA = auto()
+    # (topic, data): the `Serializer` and `Deserializer` objects of kafka-python 2.
+    METHOD_OF_TOPIC_AND_DATA = auto()
+    # (topic, headers, data): those of kafka-python 3.
+    METHOD_WITH_HEADERS = auto()
+    # (topic, data, *, is_key, headers): `RecordSerializer` and `RecordDeserializer`.
+    RECORD = auto()
+
+
+class Recognized(NamedTuple):
+    function: Callable[..., Any]
+    form: Form
+
+
+def recognize(given: Any, method: Method, argument: str, *, prefers_data: bool = False) -> Recognized:
+    """Return the function to call for `given`, and its form. `argument` names it in errors.
+
+    With `prefers_data`, a function that accepts a single argument is called with the data, whatever its parameters are named.
+
+    Raises:
+        Misuse: `given` has no known form, or an ambiguous one.
+    """
+    try:
+        recognized = _recognize(given, method, prefers_data)
+        # The caller of a `(topic, data)` deserializer can await the record's value.
+        may_be_async = method == "deserialize" and recognized.form is not Form.DATA and recognized.form is not Form.DATA_AND_CONTEXT
+        if _is_async(recognized.function) and not may_be_async:
+            raise Misuse("is asynchronous: pass a plain function, or the class without Async in its name")
+    except Misuse as problem:
+        name = getattr(given, "__qualname__", type(given).__qualname__)
+        raise Misuse(f"{argument} ({name}) {problem}") from None
+    return recognized
+
+
+def is_from(given: object, package: str) -> bool:
+    """Whether the class of `given`, or a base class, is defined in `package`."""
+    return _is_subclass_from(type(given), package)
+
+
+def _is_subclass_from(kind: type, package: str) -> bool:
+    return any(f"{base.__module__}.".startswith(f"{package}.") for base in kind.__mro__)
+
+
+def _recognize(given: Any, method: Method, prefers_data: bool) -> Recognized:
+    if isinstance(given, type) and _needs_instance(given, method, prefers_data):
+        raise Misuse(f"is a class: pass an instance, such as {given.__name__}()")
+    if callable(given) and is_from(given, "confluent_kafka"):
+        return Recognized(given, Form.DATA_AND_CONTEXT)
+    if hasattr(given, method) and not (prefers_data and callable(given)):
+        function = getattr(given, method)
+        return Recognized(function, _method_form(function, is_kafka_python=is_from(given, "kafka.serializer")))
+    if not callable(given):
+        raise Misuse(f"is not callable and has no method `{method}`: {_FORMS}")
+    return Recognized(given, _function_form(given, prefers_data))
+
+
+def _needs_instance(given: type, method: Method, prefers_data: bool) -> bool:
+    """A class such as `int` is a deserializer itself. One whose instances do the work is not."""
+    has_method = inspect.isfunction(inspect.getattr_static(given, method, None))
+    if not has_method and not inspect.isfunction(inspect.getattr_static(given, "__call__", None)):
+        return False
+    takes_data = _required_count(_parameters(given) or ()) > 0 and not _is_subclass_from(given, "confluent_kafka")
+    return not takes_data or (has_method and not prefers_data)
+
+
+def _is_async(function: Callable[..., Any]) -> bool:
+    if is_from(function, "confluent_kafka"):
+        return any(base.__name__.startswith("Async") for base in type(function).__mro__)
+    code = _code_of(function)
+    return code is not None and bool(code.co_flags & inspect.CO_COROUTINE)
+
+
+def _method_form(function: Callable[..., Any], *, is_kafka_python: bool) -> Form:
+    parameters = _parameters(function)
+    if parameters is None or any(parameter.name == "is_key" for parameter in parameters):
+        return Form.RECORD
+    positional = [parameter for parameter in parameters if parameter.kind in _POSITIONAL]
+    names = [parameter.name.strip("_") for parameter in positional]
+    if len(names) >= 3 and (names[1] == "headers" or (_required_count(positional) == 3 and names[2] != "headers")):
+        return Form.METHOD_WITH_HEADERS
+    if not is_kafka_python and any(parameter.kind is Parameter.VAR_KEYWORD for parameter in parameters):
+        return Form.RECORD
+    if is_kafka_python and _required_count(positional) <= 2:
+        return Form.METHOD_OF_TOPIC_AND_DATA if len(names) >= 2 else Form.METHOD_WITH_HEADERS
+    return _function_form(function, prefers_data=False)
+
+
+def _function_form(function: Callable[..., Any], prefers_data: bool) -> Form:
+    parameters = _parameters(function)
+    if parameters is None:
+        # Many functions that are written in C have no signature.
+        return Form.DATA
+    positional = [parameter for parameter in parameters if parameter.kind in _POSITIONAL]
+    has_varargs = any(parameter.kind is Parameter.VAR_POSITIONAL for parameter in parameters)
+    required = _required_count(positional)
+    needs_keyword = any(parameter.kind is Parameter.KEYWORD_ONLY and parameter.default is Parameter.empty for parameter in parameters)
+    if required > 2 or needs_keyword or not (positional or has_varargs):
+        raise Misuse(f"takes ({', '.join(parameter.name for parameter in parameters)}): {_FORMS}")
+    if len(positional) >= 2 and _is_context(positional[1]) and positional[0].name.strip("_") not in _TOPIC_NAMES:
+        return Form.DATA_AND_CONTEXT
+    if required == 2:
+        return _form_of_two(function, positional[0].name, positional[1].name)
+    if prefers_data or (len(positional) == 1 and not has_varargs):
+        return Form.DATA
+    if not positional:
+        return Form.DATA if _code_of(function) is None else Form.PRESUMED_TOPIC_AND_DATA
+    return _form_with_optional([parameter.name for parameter in positional])
+
+
+def _form_of_two(function: Callable[..., Any], first: str, second: str) -> Form:
+    """Tell `(topic, data)` from `(data, ctx)`."""
+    if first.strip("_") in _TOPIC_NAMES:
+        return Form.TOPIC_AND_DATA
+    if second.strip("_") in _DATA_NAMES or first.strip("_") in _POSSIBLE_TOPIC_NAMES:
+        return Form.PRESUMED_TOPIC_AND_DATA
+    if _ignores(function, second):
+        return Form.DATA_AND_CONTEXT
+    if first.strip("_") in _DATA_NAMES:
+        raise _ambiguous(first, second)
+    return Form.PRESUMED_TOPIC_AND_DATA
+
+
+def _form_with_optional(names: Sequence[str]) -> Form:
+    """Tell `(topic, data=None)` from `(data, option=None)`."""
+    first = names[0].strip("_")
+    if first in _TOPIC_NAMES:
+        return Form.TOPIC_AND_DATA
+    if first in _DATA_NAMES or len(names) == 1 or names[1].strip("_") not in _DATA_NAMES:
+        return Form.DATA
+    if first in _POSSIBLE_TOPIC_NAMES:
+        return Form.PRESUMED_TOPIC_AND_DATA
+    raise _ambiguous(names[0], names[1])
+
+
+def _ambiguous(first: str, second: str) -> Misuse:
+    return Misuse(f"takes ({first}, {second}), which does not show which parameter is the data: {_FORMS}")
+
+
+def _is_context(parameter: Parameter) -> bool:
+    name = parameter.name.strip("_")
+    if name == "ctx" or "SerializationContext" in str(parameter.annotation):
+        return True
+    return name in _CONTEXT_NAMES and parameter.default is Parameter.empty
+
+
+def _parameters(function: Callable[..., Any]) -> list[Parameter] | None:
+    try:
+        return list(inspect.signature(function).parameters.values())
+    except (TypeError, ValueError):
+        return None
+
+
+def _required_count(parameters: Sequence[Parameter]) -> int:
+    return sum(parameter.default is Parameter.empty for parameter in parameters)
+
+
+def _code_of(function: Any) -> CodeType | None:
+    """The code that a call runs, or None if it is not written in Python."""
+    function = inspect.unwrap(function)
+    if isinstance(function, partial):
+        return _code_of(function.func)
+    if not inspect.isroutine(function):
+        function = inspect.getattr_static(type(function), "__call__", None)
+    code = getattr(function, "__code__", None)
+    return code if isinstance(code, CodeType) else None
+
+
+def _ignores(function: Callable[..., Any], parameter: str) -> bool:
+    """Whether the function never reads this parameter, which therefore cannot be the data."""
+    code = _code_of(function)
+    if code is None or parameter not in code.co_varnames or parameter in code.co_cellvars:
+        return False
+    for instruction in dis.get_instructions(code):
+        # Since Python 3.13, one instruction can load two variables.
+        names = instruction.argval if isinstance(instruction.argval, tuple) else (instruction.argval,)
+        if "LOAD_FAST" in instruction.opname and parameter in names:
+            return False
+    return True

@@ -1,0 +1,88 @@
+"""Serdes made from the application's functions, or from the serializers of kafka-python and confluent-kafka."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any, Final, TypeVar
+
+from odradek.base.errors import Misuse
+from odradek.client.producer.core.record_parts import as_bytes
+from odradek.client.serialization import deserializing, serializing
+from odradek.client.serializer_forms import Form, Method, Recognized, is_from, recognize
+from odradek.streams.errors import FatalError, TopologyError
+from odradek.streams.serdes.registry import RegistrySerde
+from odradek.streams.serdes.serde import Serde, SerdeUse
+
+T = TypeVar("T")
+
+# The registry's responses for an unknown, incompatible or invalid schema.
+_RECORD_STATUSES: Final = (404, 409, 422)
+
+
+def object_serde(given: Any) -> Serde[Any]:
+    """The serde for an object with the methods `serialize` and `deserialize`."""
+    if callable(given) or _recognize(given, "serialize").form is Form.RECORD:
+        return RegistrySerde(given)
+    return AdaptedSerde(given, given, is_immutable=False)
+
+
+class AdaptedSerde(Serde[T]):
+    """Calls a serializer and a deserializer in the forms that they expect. Raises TopologyError for an unknown form."""
+
+    def __init__(self, serializer: Any, deserializer: Any, *, is_immutable: bool) -> None:
+        self.is_immutable = is_immutable
+        self._serializer = serializer
+        self._deserializer = deserializer
+        self._encode = _recognize(serializer, "serialize")
+        self._decode = _recognize(deserializer, "deserialize")
+
+    def encoder(self, use: SerdeUse) -> Callable[[T], bytes]:
+        function = self._encode.function
+        if self._encode.form is not Form.DATA:
+            adapted = serializing(self._serializer, is_key=use.is_key, argument="the serde's serializer")
+            function = RegistrySerde(_RecordCall(adapted, self._serializer)).encoder(use)
+
+        def encode(value: T) -> Any:
+            data = function(value)
+            return data if type(data) is bytes else as_bytes(data)
+
+        return encode
+
+    def decoder(self, use: SerdeUse) -> Callable[[bytes], T]:
+        if self._decode.form is Form.DATA:
+            return self._decode.function
+        adapted = deserializing(self._deserializer, is_key=use.is_key, argument="the serde's deserializer")
+        return RegistrySerde[T](_RecordCall(adapted, self._deserializer)).decoder(use)
+
+
+class _RecordCall:
+    """Gives an adapted function the interface that `RegistrySerde` calls, which manages the record's headers."""
+
+    def __init__(self, adapted: Callable[[str, Any, Any], Any], given: object) -> None:
+        self._adapted = adapted
+        self._uses_registry = is_from(given, "confluent_kafka.schema_registry")
+
+    def serialize(self, topic: str, data: Any, *, is_key: bool, headers: Any) -> Any:
+        try:
+            return self._adapted(topic, data, headers)
+        except Exception as error:
+            if self._uses_registry and _is_outage(error):
+                raise FatalError(f"the schema registry serde for topic {topic} is unavailable: {error}") from error
+            raise
+
+    deserialize = serialize
+
+
+def _is_outage(error: Exception) -> bool:
+    """An unreachable registry or a denied request is not the record's fault, and must not drop it."""
+    status = getattr(error, "http_status_code", None)
+    if status is not None:
+        return status not in _RECORD_STATUSES
+    return isinstance(error, ConnectionError | TimeoutError) or is_from(error, "httpx") or is_from(error, "httpx2")
+
+
+def _recognize(given: Any, method: Method) -> Recognized:
+    try:
+        return recognize(given, method, f"the serde's {method}r", prefers_data=True)
+    except Misuse as error:
+        raise TopologyError(str(error)) from None
