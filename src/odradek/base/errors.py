@@ -8,6 +8,16 @@ from odradek.base.error_codes import ErrorCode
 class OdradekError(Exception):
     """The base class of all exceptions that Odradek raises deliberately."""
 
+    def __reduce__(self) -> tuple[object, ...]:
+        # By default, `pickle` and `copy` call the constructor with the message, but most constructors take other arguments.
+        return _restore_error, (type(self), self.args), vars(self)
+
+
+def _restore_error(kind: type[OdradekError], arguments: tuple[object, ...]) -> OdradekError:
+    error = kind.__new__(kind)
+    error.args = arguments
+    return error
+
 
 class ProtocolViolation(OdradekError):
     """The peer sent truncated, oversized or malformed data, or otherwise violated the protocol."""

@@ -4,6 +4,9 @@ Callers write `log.info("became leader", extra={"partition": partition, "leader_
 `human` appends the fields as `name=value`; `json` writes one object per line with the time in UTC. Both keep an event on one line, so that
 a value with a line break cannot forge an entry.
 
+An application formats the libraries' records with its own `logging` set-up, which does not print fields. `show_fields` therefore adds them
+to the message text.
+
 Levels use Kafka's names, because `kafka-configs --entity-type broker-loggers` reads and sets them at run time. Loggers are named after
 modules (`odradek.broker.server`). Only `cli` calls `configure`; all other code uses `logging`.
 """
@@ -15,7 +18,7 @@ import logging
 import time
 from collections.abc import Callable, Mapping
 from enum import StrEnum
-from typing import Final, TextIO
+from typing import Final, TextIO, final
 
 from odradek.base.log_output import LogOutput
 
@@ -90,6 +93,44 @@ def fields_of(record: logging.LogRecord) -> dict[str, object]:
     return {name: value for name, value in vars(record).items() if name not in _OWN_ATTRIBUTES}
 
 
+@final
+class _MessageWithFields(str):
+    """Equals the plain message, so that tools can still group records by `msg`. `LogRecord.getMessage` formats its `str()`."""
+
+    suffix = ""
+
+    def __str__(self) -> str:
+        return self + self.suffix
+
+
+def show_fields(record: logging.LogRecord) -> bool:
+    """A filter that makes `record.getMessage()` end with the record's fields, as `name=value`. It drops no record."""
+    if type(record.msg) is not str:
+        return True
+    # The application's record factory may add attributes to every record.
+    common = vars(logging.makeLogRecord({}))
+    suffix = "".join(f" {name}={_human_value(value)}" for name, value in fields_of(record).items() if name not in common)
+    if suffix:
+        message = _MessageWithFields(record.msg)
+        message.suffix = suffix.replace("%", "%%") if record.args else suffix
+        record.msg = message
+    return True
+
+
+def show_fields_of(*logger_names: str) -> None:
+    """Apply `show_fields` to these loggers. Python does not apply a logger's filter to its children."""
+    for name in logger_names:
+        logging.getLogger(name).addFilter(show_fields)
+
+
+def plain_message(record: logging.LogRecord) -> str:
+    """Return the record's message without the fields that `show_fields` adds."""
+    if not isinstance(record.msg, _MessageWithFields):
+        return record.getMessage()
+    template = str.__str__(record.msg)
+    return template % record.args if record.args else template
+
+
 def _moment(record: logging.LogRecord, form: str, in_zone: Callable[[float], time.struct_time]) -> str:
     """Format the time with milliseconds. `datetime` is imported lazily, which would fail when descriptors have run out."""
     seconds, microseconds = divmod(round(record.created * 1_000_000), 1_000_000)
@@ -103,7 +144,7 @@ class HumanFormatter(logging.Formatter):
         words = [
             _moment(record, "%H:%M:%S", time.localtime),
             f"{level_name(record.levelno):<5}",
-            _on_one_line(record.getMessage()),
+            _on_one_line(plain_message(record)),
             *(f"{name}={_human_value(value)}" for name, value in fields_of(record).items()),
         ]
         line = " ".join(words)
@@ -119,7 +160,7 @@ class JsonFormatter(logging.Formatter):
             "time": moment,
             "level": level_name(record.levelno),
             "logger": record.name,
-            "message": record.getMessage(),
+            "message": plain_message(record),
             **fields_of(record),
         }
         if record.exc_info:

@@ -16,7 +16,7 @@ from typing import Final, final
 
 from odradek.base.errors import SettingError
 from odradek.base.secret_sources import system_sources
-from odradek.base.structured_log import fields_of
+from odradek.base.structured_log import fields_of, plain_message
 from odradek.config.providers import REFERENCE, Provider, create_provider, provider_names
 from odradek.connect.core.owners import OWNER
 
@@ -87,7 +87,7 @@ class ConfigProviders:
     def filter(self, record: logging.LogRecord) -> bool:
         """Mask secrets in a log record. This method makes the object a filter for logging handlers."""
         if self._references:
-            record.msg, record.args = self.hidden(record.getMessage()), None
+            record.msg, record.args = self.hidden(plain_message(record)), None
             for name, value in fields_of(record).items():
                 if (shown := self.hidden(str(value))) != str(value):
                     setattr(record, name, shown)

@@ -3,6 +3,7 @@
 from typing import TYPE_CHECKING
 
 from odradek.base.lazy_exports import lazy_exports
+from odradek.base.structured_log import show_fields_of
 
 if TYPE_CHECKING:
     from odradek.serde.avro_serde import AvroSerde
@@ -36,6 +37,8 @@ else:
             "UnfitValue": "odradek.serde.errors",
         },
     )
+
+show_fields_of("odradek.serde")
 
 __all__ = [
     "AvroSerde",

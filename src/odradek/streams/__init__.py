@@ -1,6 +1,7 @@
 """Stream processing with the operators of Kafka Streams. docs/streams.md is the manual."""
 
 from odradek.base.install_hint import import_hint
+from odradek.base.structured_log import show_fields_of
 
 with import_hint(__name__, "streams"):
     from odradek.streams import aggregations
@@ -22,6 +23,8 @@ with import_hint(__name__, "streams"):
     from odradek.streams.stores.session import SessionStore
     from odradek.streams.stores.versioned import VersionedStore
     from odradek.streams.stores.window import WindowStore
+
+show_fields_of("odradek.streams")
 
 __all__ = [
     "DeserializationError",

@@ -1,15 +1,34 @@
-"""Collects what one in-process node logs, for `KafkaContainer.get_logs`."""
+"""Adds the fields to what in-process nodes log, and collects one node's lines for `KafkaContainer.get_logs`."""
 
 from __future__ import annotations
 
 import logging
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Final, final
 
-from odradek.base.structured_log import ROOT_LOGGER_NAME
+from odradek.base.structured_log import ROOT_LOGGER_NAME, show_fields
 
 LINES_MAX: Final = 10_000
+NODE_THREAD_PREFIX: Final = "odradek node "
+
+
+@final
+class _NodeFields(logging.Handler):
+    """A node has many loggers. A handler of their parent sees each record before the handlers of the root logger format it."""
+
+    def emit(self, record: logging.LogRecord) -> None:
+        if (record.threadName or "").startswith(NODE_THREAD_PREFIX):
+            show_fields(record)
+        _print_if_unhandled(record, [self])
+
+
+_NODE_FIELDS: Final = _NodeFields()
+
+
+def show_node_fields() -> None:
+    """Make the lines of in-process nodes show their fields, for example in pytest's captured log."""
+    logging.getLogger(ROOT_LOGGER_NAME).addHandler(_NODE_FIELDS)
 
 
 @final
@@ -30,10 +49,18 @@ class NodeLog(logging.Handler):
 
     def emit(self, record: logging.LogRecord) -> None:
         if record.thread == self._thread_id():
+            show_fields(record)
             self.lines.append(self.format(record))
-        elif logging.lastResort is not None and record.levelno >= logging.lastResort.level and self._is_only_handler():
-            # Python prints warnings only while there is no handler, and those of the test's own clients must stay visible.
-            logging.lastResort.handle(record)
+        else:
+            _print_if_unhandled(record, [self, _NODE_FIELDS])
 
-    def _is_only_handler(self) -> bool:
-        return logging.getLogger(ROOT_LOGGER_NAME).handlers == [self] and not logging.getLogger().handlers
+
+def _print_if_unhandled(record: logging.LogRecord, ours: Sequence[logging.Handler]) -> None:
+    """Python prints warnings only while there is no handler. They must stay visible if there are none but `ours`."""
+    logger: logging.Logger | None = logging.getLogger(record.name)
+    while logger is not None:
+        if any(handler not in ours for handler in logger.handlers):
+            return
+        logger = logger.parent if logger.propagate else None
+    if logging.lastResort is not None and record.levelno >= logging.lastResort.level:
+        logging.lastResort.handle(record)

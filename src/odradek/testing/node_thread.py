@@ -20,6 +20,7 @@ from odradek.storage.files.descriptors import DESCRIPTORS_MAX_DEFAULT, raise_des
 from odradek.storage.files.filesystem import FileSystem
 from odradek.testing.faults import Faults
 from odradek.testing.moved_time import MovedClock, TimeShift, moved_loop
+from odradek.testing.node_log import NODE_THREAD_PREFIX, show_node_fields
 
 CLIENT_LISTENER: Final = "PLAINTEXT"
 INNER_LISTENER: Final = "INNER"
@@ -47,7 +48,7 @@ class NodeThread:
         self._report: ReadyReport | None = None
         self._failure: BaseException | None = None
         self._is_settled = threading.Event()
-        self._thread = threading.Thread(target=self._run, name=f"odradek node {properties['node.id']}", daemon=True)
+        self._thread = threading.Thread(target=self._run, name=f"{NODE_THREAD_PREFIX}{properties['node.id']}", daemon=True)
 
     @property
     def thread_id(self) -> int | None:
@@ -55,6 +56,7 @@ class NodeThread:
 
     def begin(self) -> None:
         """Start without waiting, because the nodes of a new cluster wait for each other."""
+        show_node_fields()
         self._thread.start()
 
     def wait_until_ready(self) -> ReadyReport:

@@ -13,7 +13,8 @@ import time
 import warnings
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any, Final, Literal, final
+from functools import partial
+from typing import Any, Final, Literal, Self, final
 
 from odradek.base.error_codes import ErrorCode
 from odradek.base.identifiers import EARLIEST_TIMESTAMP, TopicPartition
@@ -53,15 +54,29 @@ class ReadRecord:
         return None if self.value is None else json.loads(self.value)
 
 
-class Topic(str):
-    """A topic name with methods to produce and read records."""
+class _Handle(str):
+    """A name that knows its cluster."""
 
     _addresses: Addresses
 
-    def __new__(cls, name: str, addresses: Addresses) -> Topic:
-        topic = super().__new__(cls, name)
-        topic._addresses = addresses
-        return topic
+    def __new__(cls, name: str, addresses: Addresses) -> Self:
+        handle = super().__new__(cls, name)
+        handle._addresses = addresses
+        return handle
+
+    def __reduce__(self) -> tuple[object, ...]:
+        """Another process gets the cluster's current addresses."""
+        return type(self), (str.__str__(self), partial(list, self._addresses()))
+
+    def __copy__(self) -> Self:
+        return self
+
+    def __deepcopy__(self, memo: object) -> Self:
+        return self
+
+
+class Topic(_Handle):
+    """A topic name with methods to produce and read records."""
 
     @property
     def name(self) -> str:
@@ -129,15 +144,8 @@ def _standstill(at_least: int) -> str:
     return f"; the event loop was blocked meanwhile: write `await asyncio.to_thread(topic.records, at_least={at_least})`"
 
 
-class Group(str):
+class Group(_Handle):
     """A consumer group ID with a method to query its lag."""
-
-    _addresses: Addresses
-
-    def __new__(cls, group_id: str, addresses: Addresses) -> Group:
-        group = super().__new__(cls, group_id)
-        group._addresses = addresses
-        return group
 
     def lag(self) -> int | None:
         """The total number of uncommitted records across the group's partitions, or None if it has committed nothing.

@@ -51,7 +51,7 @@ def test_stalled_member_stays_out_and_cannot_commit(node, protocol, caplog):
             await slow.commit({group.first: 10})
 
     run_patiently(scenario())
-    assert "evicted from the group" in caplog.messages
+    assert f"evicted from the group group={group.name}" in caplog.text
 
 
 @BOTH_PROTOCOLS
@@ -129,7 +129,7 @@ def test_polls_and_close_keep_their_timeouts_while_commits_get_no_response(node,
                 await committing
 
     run(scenario())
-    assert "auto-commit failed" in caplog.messages
+    assert f"auto-commit failed group={group.name} reason=" in caplog.text
 
 
 @BOTH_PROTOCOLS
@@ -167,7 +167,9 @@ def test_leader_assigns_topics_that_only_other_members_subscribe_to(node, caplog
             await poll_until(lambda: follower.assignment == {another.first}, leader, follower)
 
     run(scenario())
-    assert {"joining the group", "joined the group", "received an assignment", "leaving the group"} <= set(caplog.messages)
+    assert {"joining the group", "joined the group", "received an assignment", "leaving the group"} <= {
+        record.msg for record in caplog.records
+    }
 
 
 def test_restarted_static_leader_notices_added_partitions(node):

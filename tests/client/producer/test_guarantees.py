@@ -329,7 +329,7 @@ def test_reconnects_are_logged(broker, orders, caplog):
     broker.faults.lose_request("Produce", times=1)
     with caplog.at_level(logging.INFO, "odradek.client"):
         run_patiently(scenario())
-    assert "reconnected to a broker" in caplog.messages
+    assert "reconnected to a broker address=" in caplog.text
 
 
 def test_buffer_that_a_serializer_reuses_is_captured_next_to_a_serializer_with_headers(broker, orders):

@@ -19,6 +19,7 @@ from types import TracebackType
 from typing import Final, Self, final
 
 from odradek.base.errors import Misuse
+from odradek.base.structured_log import show_fields_of
 from odradek.client.connection.broker_connection import ClientIdentity, Connection, reason_of
 from odradek.client.connection.connector import Connector, connect_plaintext
 from odradek.client.connection.core.address import Address
@@ -27,6 +28,8 @@ from odradek.client.errors import ClientError, ConnectionLost, CredentialsReject
 from odradek.client.runtime.loop_time import TIMER_S
 
 log = logging.getLogger("odradek.client")
+# Every client imports this module. The package itself does not import `logging`, so that commands start quickly.
+show_fields_of("odradek.client", "odradek.health")
 
 # `socket.connection.setup.timeout.ms`. An operation's deadline may be earlier.
 CONNECT_TIMEOUT_S: Final = 10.0

@@ -43,6 +43,10 @@ class ConsumedBatch(list["ConsumerRecord[Key, Value]"], Generic[Key, Value]):
         self._loops.append(loop)
         return loop
 
+    def __reduce__(self) -> tuple[object, ...]:
+        # A slice, because iterating would count as processing the records.
+        return ConsumedBatch, (self[:],), {"is_committed": self.is_committed}
+
     def check_processed(self) -> None:
         """Raise Misuse if the block started to iterate over the records but never reached the last one."""
         if self._loops and all(map(length_hint, self._loops)):

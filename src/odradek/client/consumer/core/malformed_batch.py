@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from contextlib import suppress
-from typing import Any, final
+from typing import final
 
 from odradek.base.errors import CorruptRecords
 from odradek.base.identifiers import TopicPartition
@@ -27,9 +27,6 @@ class MalformedBatch(CorruptRecords):
         self.offset = offset
         self.next_offset = next_offset
         self.reason = reason
-
-    def __reduce__(self) -> tuple[Any, ...]:
-        return MalformedBatch, (self.partition, self.offset, self.next_offset, self.reason)
 
 
 def locate_malformed(partition: TopicPartition, fetched: bytes | memoryview, offset: int, error: CorruptRecords) -> MalformedBatch:

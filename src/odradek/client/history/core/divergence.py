@@ -6,7 +6,7 @@ When the evidence leaves a range, the result is the start of that range: a reade
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Any, NamedTuple, final
+from typing import NamedTuple, final
 
 from odradek.base.identifiers import TopicPartition
 from odradek.base.restored_history import EPOCH_JUMP_MIN
@@ -35,9 +35,6 @@ class LogDiverged(ClientError):
         self.resume = resume
         self.is_exact = is_exact
         self.is_replaced = is_replaced
-
-    def __reduce__(self) -> tuple[Any, ...]:
-        return LogDiverged, (self.partition, self.offset, self.resume, self.is_exact, self.is_replaced)
 
 
 class Evidence(NamedTuple):
