@@ -49,7 +49,7 @@ def test_principal_is_the_one_that_the_broker_assigns(cluster):
         assert [(one.principal, one.is_admin) for one in callers] == [("User:ada", False), ("User:admin", True), ("User:é;super", False)]
         assert [access.owner(one.owner).is_admin for one in callers] == [False, True, False]
         wrong = "", "Basic ?", "Bearer x", "Bearer \x01é", basic_authorization("ada", "x"), basic_authorization("ada", "")
-        for header in (*wrong, f"Bearer {token('ada', -300)}"):
+        for header in (*wrong, f"Bearer {token('ada', -300)}", f"Bearer {token('ada', -2)}"):
             with pytest.raises(HttpRefusal) as raised:
                 await access.authenticate(header, "")
             assert raised.value.status == 401, header

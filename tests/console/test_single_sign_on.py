@@ -10,8 +10,10 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import httpx
+import httpx2
 import pytest
 from anyio.from_thread import start_blocking_portal
+from joserfc.jwk import ECKey
 from playwright.sync_api import expect
 
 from odradek.base.errors import SettingError
@@ -144,3 +146,26 @@ def test_provider_that_is_down_is_reported(site):
 def test_unsafe_or_unknown_setting_stops_the_start(name):
     with pytest.raises(SettingError, match=name):
         oidc_settings({"oidc.issuer": "https://id.example", "oidc.client.id": "console", name: "http://id.example"}, {})
+
+
+def test_discovery_document_of_another_issuer_is_rejected(site):
+    provider = oidc.Provider(replace(site.oidc, issuer=site.issuer.replace("127.0.0.1", "localhost")))
+    with pytest.raises(Failure, match="mismatching_issuer"):
+        asyncio.run(provider.start("session", "", site.url, "/"))
+
+
+@pytest.mark.parametrize("is_withdrawn", [False, True])
+def test_each_sign_in_uses_the_current_keys_and_skips_unusable_ones(site, monkeypatch, is_withdrawn):
+    first, second = Session(site.url), Session(site.url)
+    assert first.client.get(callback(first, "alice")).status_code == 303
+    parse = httpx2.Response.json
+
+    def changed(response, **options):
+        document = parse(response, **options)
+        if response.url.path != "/jwks":
+            return document
+        kept = [ECKey.generate_key("P-256").as_dict(private=False)] if is_withdrawn else document["keys"]
+        return {"keys": [{"kty": "EC", "crv": "BP-256", "x": "AQ", "y": "AQ"}, *kept]}
+
+    monkeypatch.setattr(httpx2.Response, "json", changed)
+    assert second.client.get(callback(second, "alice")).status_code == (403 if is_withdrawn else 303)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import time
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final, final
@@ -14,6 +15,7 @@ from odradek.client.errors import CredentialsRejected
 from odradek.config.client.load import load_client_settings
 from odradek.config.client.security_settings import SECURITY_SETTINGS
 from odradek.net.loopback import is_private
+from odradek.security.sasl.bearer import has_expired
 from odradek.web.access.access import basic_authorization, unauthorized
 from odradek.web.refusal import HttpRefusal
 
@@ -80,6 +82,7 @@ async def accepted_credentials(candidates: Sequence[Credentials], client: Mappin
         try:
             for credentials in candidates:
                 if (rejected := await rejection(connector_as(credentials, client), address)) is None:
+                    _reject_expired_token(credentials)
                     return credentials
                 reasons.append(str(rejected))
         except (OSError, EOFError, OdradekError) as error:
@@ -87,6 +90,12 @@ async def accepted_credentials(candidates: Sequence[Credentials], client: Mappin
         else:
             raise unauthorized(min(reasons, key=lambda reason: "does not support" in reason))
     raise HttpRefusal(503, f"no broker is available to check the credentials: {failure}")
+
+
+def _reject_expired_token(credentials: Credentials) -> None:
+    """Apache Kafka accepts a token that expired within the clock skew, and then closes the connection at the first request."""
+    if credentials.mechanism == OAUTH and has_expired(credentials.secret, round(time.time() * 1_000)):
+        raise unauthorized("the token has expired; request a new one")
 
 
 async def rejection(connector: Connector, address: Address) -> CredentialsRejected | None:

@@ -28,12 +28,12 @@ class Served:
 class Door:
     """A connection to a listener with logins."""
 
-    def __init__(self, session_ms_max: int = 0) -> None:
+    def __init__(self, session_ms_max: int = 0, mechanisms=None) -> None:
         self.clock = ManualClock()
         self.served = Served()
         self.later: list[tuple[float, Callable[[], None]]] = []
         rules = LoginRules(
-            mechanisms={"PLAIN": lambda: PlainExchange({"anna": "secret"})},
+            mechanisms=mechanisms or {"PLAIN": lambda: PlainExchange({"anna": "secret"})},
             session_ms_max={"PLAIN": session_ms_max} if session_ms_max else {},
             failure_delay_ms=200,
             frame_size_max=9_999,

@@ -30,6 +30,12 @@ def test_user_of_the_token_is_let_in_until_it_expires() -> None:
     assert step == Accepted(user="anna", valid_until_ms=1_000_600_000)
 
 
+def test_token_that_expired_within_the_clock_skew_gets_a_usable_session():
+    step = BearerExchange(unsigned_claims, TokenRules()).step(first(token(GOOD | {"exp": 999_995})), NOW_MS)
+
+    assert step == Accepted(user="anna", valid_until_ms=1_000_025_000)
+
+
 @pytest.mark.parametrize(
     ("changed", "reason"),
     [

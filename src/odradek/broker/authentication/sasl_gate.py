@@ -17,13 +17,15 @@ from odradek.base.clock import Clock
 from odradek.net.frame_connection import FrameConnection, FrameHandler
 from odradek.net.listener import FrameDispatcher
 from odradek.protocol.api_keys import SASL_HANDSHAKE
-from odradek.security.sasl.exchange import Mechanism
+from odradek.security.sasl.exchange import Mechanism, Postponed
 from odradek.security.sasl.login import Failed, LoggedIn, Login, Respond, Session, VersionsAsked
 
 log = logging.getLogger("odradek.broker.authentication")
 
 # Limits the cost of re-authentication. As in Kafka, an earlier handshake is dispatched as an ordinary request, which fails.
 LOGIN_INTERVAL_MS_MIN: Final = 1_000
+# How often a postponed message is processed again.
+RETRY_S: Final = 0.05
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -69,7 +71,18 @@ class Doorkeeper:
 class _Client:
     """The authentication state of one connection."""
 
-    __slots__ = ("_call_later", "_clock", "_ends_at_ms", "_handler", "_logged_in_at_ms", "_login", "_rules", "_rules_now", "_session")
+    __slots__ = (
+        "_call_later",
+        "_clock",
+        "_ends_at_ms",
+        "_handler",
+        "_is_revoked",
+        "_logged_in_at_ms",
+        "_login",
+        "_rules",
+        "_rules_now",
+        "_session",
+    )
 
     def __init__(self, handler: FrameHandler, rules_now: Callable[[], LoginRules | None], clock: Clock, call_later: CallLater) -> None:
         self._handler = handler
@@ -77,6 +90,7 @@ class _Client:
         self._clock = clock
         self._call_later = call_later
         self._session: Session | None = None
+        self._is_revoked: Callable[[], bool] | None = None
         self._logged_in_at_ms = 0
         self._ends_at_ms = 0
         self._begin_login()
@@ -96,12 +110,21 @@ class _Client:
             connection.send(outcome.data)
         elif isinstance(outcome, LoggedIn):
             self._let_in(connection, outcome)
+        elif isinstance(outcome, Postponed):
+            connection.is_blocked = True
+            self._call_later(RETRY_S, partial(self._retry, connection, data[start:end]))
         else:
             self._turn_away(connection, outcome)
+
+    def _retry(self, connection: FrameConnection, frame: bytes) -> None:
+        if connection.close_reason is None:
+            connection.unblock()
+            self.on_login_frame(connection, frame, 0, len(frame))
 
     def _let_in(self, connection: FrameConnection, outcome: LoggedIn) -> None:
         session = outcome.session
         self._session = session
+        self._is_revoked = session.is_revoked
         connection.identity = connection.identity.authenticated_as(session.principal, is_by_token=session.is_by_token)
         connection.frame_size_max = self._rules.frame_size_max
         if session.ends_at_ms is None:
@@ -123,6 +146,8 @@ class _Client:
             self.on_login_frame(connection, data, start, end)
         elif now_ms > self._ends_at_ms:
             connection.close(f"the session of {connection.identity.principal} expired, and the client did not re-authenticate")
+        elif self._is_revoked is not None and self._is_revoked():
+            connection.close(f"the identity provider has withdrawn the key that signed the token of {connection.identity.principal}")
         else:
             self._handler(connection, data, start, end)
 

@@ -18,13 +18,14 @@ from urllib.parse import urlsplit
 import httpx2
 from authlib.common.errors import AuthlibBaseError
 from authlib.integrations.httpx_client import AsyncOAuth2Client
-from authlib.integrations.starlette_client import OAuth
+from authlib.integrations.starlette_client import OAuth, StarletteOAuth2App
 from joserfc.errors import JoseError
 
 from odradek.console.errors import Failure
 from odradek.console.settings import OIDC_CALLBACK, OidcSettings
 from odradek.net.loopback import is_loopback, is_private
 from odradek.net.renewing_tls import trusting_context
+from odradek.security.signing_keys import SigningKeys
 from odradek.web.limits import RequestRate
 
 log = logging.getLogger("odradek.console")
@@ -62,6 +63,16 @@ class Grant:
 
 
 @final
+class _Client(StarletteOAuth2App):
+    async def fetch_jwk_set(self, force: bool = False) -> Any:
+        """Return only the usable keys, because Authlib rejects a whole set for one entry."""
+        keys = SigningKeys(await super().fetch_jwk_set(force)).keys
+        if not keys:
+            raise ValueError("its JWKS has no usable signing key")
+        return {"keys": [key.as_dict() for key in keys]}
+
+
+@final
 class Provider:
     """The methods raise Failure: with status 403 if the provider or a check rejects the user, and 502 if the provider fails."""
 
@@ -76,6 +87,7 @@ class Provider:
         }
         self._client: Any = OAuth().register(
             "provider",
+            client_cls=_Client,
             client_id=settings.client_id,
             client_secret=settings.client_secret,
             server_metadata_url=f"{settings.issuer.rstrip('/')}/.well-known/openid-configuration",
@@ -107,6 +119,8 @@ class Provider:
         if "code" not in query:
             raise Failure("Sign-in failed", f"The provider reports: {query.get('error_description') or query.get('error')}", status=403)
         async with self._calling():
+            # Authlib would otherwise keep a withdrawn key until a token names an unknown one.
+            await self._client.fetch_jwk_set(force=True)
             callback, verifier = attempt.console_url + OIDC_CALLBACK, attempt.secrets["code_verifier"]
             tokens = dict(await self._client.fetch_access_token(callback, code=query["code"], code_verifier=verifier))
             audience = {"aud": {"essential": True, "value": self._settings.client_id}}
@@ -120,6 +134,8 @@ class Provider:
         if self._now_s() < grant.renewal_s or not grant.tokens.get("refresh_token"):
             return
         async with self._calling() as metadata, self._token_client() as client:
+            # The keys come first, so that a failure to fetch them does not use up the refresh token.
+            await self._client.fetch_jwk_set(force=True)
             tokens = dict(await client.refresh_token(metadata["token_endpoint"], refresh_token=grant.tokens["refresh_token"]))
             await self._client.parse_refreshed_id_token(tokens, grant.claims)
             grant.tokens, grant.renewal_s = grant.tokens | tokens, self._renewal_s(tokens)

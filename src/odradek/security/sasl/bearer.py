@@ -14,8 +14,8 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Final, final
 
-from odradek.base.errors import Misuse
-from odradek.security.sasl.exchange import Accepted, Challenge, Rejected, Step
+from odradek.base.errors import Misuse, OdradekError
+from odradek.security.sasl.exchange import Accepted, Challenge, Postponed, Rejected, Step
 
 # The claims of a token whose signature has been verified.
 Claims = Mapping[str, object]
@@ -25,6 +25,20 @@ _AUTHORIZATION: Final = re.compile(r"auth=Bearer ++([\w\-.~+/]++=*+)", re.IGNORE
 # The year 9999. A time beyond it, or NaN, which Python's JSON parser accepts, is not a valid claim.
 _SECONDS_MAX: Final = 253_402_300_800
 _INVALID: Final = b'{"status":"invalid_token"}'
+
+
+@final
+class SignedClaims(dict[str, object]):
+    """Claims that stay valid only while the provider publishes the key that signed them."""
+
+    def __init__(self, claims: Claims, *, is_key_withdrawn: Callable[[], bool]) -> None:
+        super().__init__(claims)
+        self.is_key_withdrawn = is_key_withdrawn
+
+
+@final
+class KeysPending(OdradekError):
+    """The signature cannot be verified until the provider's keys have been fetched."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -79,6 +93,15 @@ def unsigned_claims(token: str) -> Claims:
     return claims
 
 
+def has_expired(token: str, now_ms: int) -> bool:
+    """Whether a JWT's unverified `exp` claim has passed. False for any other token."""
+    try:
+        ends = _decoded(token.partition(".")[2].partition(".")[0]).get("exp")
+    except Misuse:
+        return False
+    return isinstance(ends, int | float) and ends * 1000 <= now_ms
+
+
 @final
 class BearerExchange:
     """One authentication. `claims_of` verifies the signature, and raises Misuse with the reason if it is invalid."""
@@ -101,6 +124,8 @@ class BearerExchange:
         try:
             claims = self._claims_of(token)
             complaint = self._rules.complaint(claims, now_ms)
+        except KeysPending:
+            return Postponed()
         except Misuse as error:
             claims, complaint = {}, str(error)
         user = str(claims.get(self._rules.user_claim, ""))
@@ -111,7 +136,12 @@ class BearerExchange:
             return Challenge(_INVALID)
         ends = claims["exp"]
         assert isinstance(ends, int | float)
-        return Accepted(user=user, valid_until_ms=int(ends * 1000))
+        valid_until_ms = int(ends * 1000)
+        if valid_until_ms <= now_ms:
+            # Only the clock skew admits this token. Without the extension, the session would end before its first request.
+            valid_until_ms += self._rules.clock_skew_ms
+        is_revoked = claims.is_key_withdrawn if isinstance(claims, SignedClaims) else None
+        return Accepted(user=user, valid_until_ms=valid_until_ms, is_revoked=is_revoked)
 
 
 def _parse_first_message(text: str) -> tuple[str, str] | None:

@@ -20,12 +20,16 @@ class Challenge:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Accepted:
-    """Authentication succeeded. `user` has no `User:` prefix. `valid_until_ms` is set if the credential expires."""
+    """Authentication succeeded. `user` has no `User:` prefix. `valid_until_ms` is set if the credential expires.
+
+    `is_revoked` is set if the credential can become invalid before then.
+    """
 
     user: str
     data: bytes = b""
     is_by_token: bool = False
     valid_until_ms: int | None = None
+    is_revoked: Callable[[], bool] | None = None
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -37,7 +41,12 @@ class Rejected:
     detail: str = ""
 
 
-Step = Challenge | Accepted | Rejected
+@dataclass(frozen=True, slots=True)
+class Postponed:
+    """The message cannot be checked yet. Send nothing, and process the same message again shortly."""
+
+
+Step = Challenge | Accepted | Rejected | Postponed
 
 
 class Exchange(Protocol):

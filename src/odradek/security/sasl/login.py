@@ -10,7 +10,7 @@ the responses, delays failures and closes the connection.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from enum import Enum, auto
 from typing import Final, TypeVar, final
@@ -23,7 +23,7 @@ from odradek.protocol.message import Message
 from odradek.protocol.messages.sasl_authenticate import SaslAuthenticateRequest, SaslAuthenticateResponse
 from odradek.protocol.messages.sasl_handshake import SaslHandshakeRequest, SaslHandshakeResponse
 from odradek.security.client_identity import USER_TYPE
-from odradek.security.sasl.exchange import Accepted, Challenge, Exchange, Mechanism, Rejected
+from odradek.security.sasl.exchange import Accepted, Challenge, Exchange, Mechanism, Postponed, Rejected
 
 # After this handshake version, SASL messages have no request header.
 BARE_HANDSHAKE_VERSION: Final = 0
@@ -39,6 +39,7 @@ class Session:
     mechanism: str
     is_by_token: bool = False
     ends_at_ms: int | None = None
+    is_revoked: Callable[[], bool] | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,7 +70,7 @@ class Failed:
     reason: str
 
 
-Outcome = VersionsAsked | Respond | LoggedIn | Failed
+Outcome = VersionsAsked | Respond | LoggedIn | Failed | Postponed
 
 
 class _Stage(Enum):
@@ -131,6 +132,8 @@ class Login:
 
     def _on_message(self, message: bytes, header: RequestHeader | None, now_ms: int) -> Outcome:
         step = self._exchange.step(message, now_ms)
+        if isinstance(step, Postponed):
+            return step
         if isinstance(step, Challenge):
             return Respond(_answer(step.data, header))
         if isinstance(step, Rejected):
@@ -145,6 +148,7 @@ class Login:
             mechanism=self._mechanism,
             is_by_token=step.is_by_token,
             ends_at_ms=None if lifetime_ms is None else now_ms + lifetime_ms,
+            is_revoked=step.is_revoked,
         )
         return LoggedIn(_answer(step.data, header, lifetime_ms or 0), session)
 
