@@ -121,6 +121,7 @@ class NodeRun:
         disk_pools: Mapping[str, Executor] | None = None,
         large_write_bytes: int = LARGE_WRITE_BYTES,
         budget_clock: Callable[[], float] | None = None,
+        produce_clock: Clock | None = None,
     ) -> None:
         """Create a node. The optional arguments replace parts of its environment.
 
@@ -131,10 +132,12 @@ class NodeRun:
         Passing `on_loaded` means that the node owns the process: it returns unused memory to the system, preloads modules once it has many
         clients, and then calls `on_loaded`. `before_dispatch` can wrap the dispatcher of the broker's listeners. Log writes of at least
         `large_write_bytes` can run on a thread. `budget_clock` replaces the seconds that measure the time budget of a turn.
+        `produce_clock` replaces `clock` for the timestamps of produced records.
         """
         self._settings = settings
         self._filesystem = filesystem
         self._clock = clock
+        self._produce_clock = produce_clock or clock
         self._rng = rng
         self._loop = asyncio.get_running_loop()
         # A given pool is used for everything, so that the caller controls the order of events.
@@ -466,7 +469,7 @@ class NodeRun:
         pausing = pause if self._given_pool is None else do_not_pause
         inline = InlineValidation(self._pools.validation, trusts_producers=not self._settings[VALIDATE_RECORDS])
         conversions = Conversions(inline, self._pools.conversion, pausing, self._settings[OPENED_BATCH_MAX_BYTES])
-        paths = frame_paths(node, parts, conversions)
+        paths = frame_paths(node, parts, conversions, self._produce_clock)
         dispatching = self._dispatcher(node, paths, tasks)
         points = node.trace_points = TracePoints(
             paths, dispatching.use_paths, node.produce_path, self._turn, self._purgatory, self._server.waiting_requests, self._loop

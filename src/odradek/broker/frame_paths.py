@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, cast
 
+from odradek.base.clock import Clock
 from odradek.broker.access.client_quotas import ClientQuotas
 from odradek.broker.access.metered_path import CallLater, MeteredPath, Silence
 from odradek.broker.coordinators.parts import CoordinatorParts
@@ -41,13 +42,13 @@ if TYPE_CHECKING:
     from odradek.broker.tiering.tiered_storage import TieredStorage
 
 
-def frame_paths(node: Node, parts: CoordinatorParts, conversions: Conversions) -> dict[int, FramePath]:
+def frame_paths(node: Node, parts: CoordinatorParts, conversions: Conversions, produce_clock: Clock) -> dict[int, FramePath]:
     """Return the fast paths by API key. The coordinators of `node` must already exist."""
     cold_reads = ColdReads(parts.loop, parts.pool)
     remote = None if node.tiered is None else _remote_access(node, node.tiered, parts)
     if remote is not None:
         node.remote_times, node.remote_reads = remote.times, remote.reads
-    produce, fetch = _produce_path(node, parts, conversions), _fetch_path(node, parts, cold_reads, remote)
+    produce, fetch = _produce_path(node, parts, conversions, produce_clock), _fetch_path(node, parts, cold_reads, remote)
     node.produce_path = produce
     share = LazyPath(lambda: _share_path(node, parts, cold_reads, remote))
     common: dict[int, FramePath] = {api_keys.FETCH: fetch, api_keys.SHARE_FETCH: share, api_keys.SHARE_ACKNOWLEDGE: share}
@@ -82,12 +83,10 @@ def metered_paths(
     return metered
 
 
-def _produce_path(node: Node, parts: CoordinatorParts, conversions: Conversions) -> ProducePath:
+def _produce_path(node: Node, parts: CoordinatorParts, conversions: Conversions, clock: Clock) -> ProducePath:
     slow_path = ProduceSlowPath(parts.partitions, parts.metadata, node.endpoints)
     transactional = TransactionalProduce(node.transactions, parts.partitions, parts.configuration, parts.clock)
-    return ProducePath(
-        parts.partitions, parts.appends, parts.clock, slow_path, transactional, conversions, lambda: _schema_gate(node, parts)
-    )
+    return ProducePath(parts.partitions, parts.appends, clock, slow_path, transactional, conversions, lambda: _schema_gate(node, parts))
 
 
 def _schema_gate(node: Node, parts: CoordinatorParts) -> SchemaGate:

@@ -10,6 +10,7 @@ from typing import Any, Final, TypeVar
 from odradek.client.admin.admin_client import AdminClient, connected
 from odradek.client.connection.broker_connection import VERSION, ClientIdentity
 from odradek.client.connection.core.address import parse_addresses
+from odradek.client.runtime.loop_time import RealTimeLoop
 
 Result = TypeVar("Result")
 
@@ -34,4 +35,9 @@ def ask(addresses: Sequence[str], work: Callable[[AdminClient], Awaitable[Result
 def aside(work: Coroutine[Any, Any, Result]) -> Result:
     """Run `work` in a new event loop on a temporary thread, and wait for its result."""
     with ThreadPoolExecutor(1, thread_name_prefix=CLIENT_ID) as thread:
-        return thread.submit(asyncio.run, work).result()
+        return thread.submit(_run, work).result()
+
+
+def _run(work: Coroutine[Any, Any, Result]) -> Result:
+    with asyncio.Runner(loop_factory=RealTimeLoop) as runner:
+        return runner.run(work)

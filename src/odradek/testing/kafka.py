@@ -16,6 +16,7 @@ from types import TracebackType
 from typing import TYPE_CHECKING, Final, Self, final
 
 from odradek.base.identifiers import random_uuid, uuid_to_text
+from odradek.base.real_time import real_monotonic_s
 from odradek.broker.formatting import FormatRequest, InitialQuorum, format_directories
 from odradek.cli.node.free_ports import free_node_ports
 from odradek.cli.node.local_cluster import replication_properties
@@ -242,9 +243,9 @@ class KafkaCluster:
 
     def wait_until(self, condition: Callable[[], bool], *, timeout_s: float = WAIT_S_MAX) -> bool:
         """Poll `condition` until it is true. Returns False on timeout."""
-        deadline = time.monotonic() + timeout_s
+        deadline = real_monotonic_s() + timeout_s
         while not condition():
-            if time.monotonic() > deadline:
+            if real_monotonic_s() > deadline:
                 return False
             time.sleep(_PAUSE_S)
         return True

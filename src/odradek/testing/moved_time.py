@@ -2,6 +2,8 @@
 
 Retention, session and transaction timeouts last minutes or hours, which a test cannot wait for. Timers that expire when time is advanced
 fire immediately, in the order of their deadlines.
+
+If a test freezes time, the node's wall clock follows it, so that retention keeps the test's records. Its timers keep running.
 """
 
 from __future__ import annotations
@@ -10,6 +12,9 @@ import asyncio
 import sys
 import time
 from typing import final
+
+from odradek.base.real_time import real_monotonic_s, real_time_ns
+from odradek.net.turn_loop import TurnLoop
 
 
 @final
@@ -35,17 +40,30 @@ class MovedClock:
         return time.time_ns() // 1_000_000 + self._shift.ms
 
     def monotonic_ms(self) -> int:
-        return time.monotonic_ns() // 1_000_000 + self._shift.ms
-
-
-if sys.platform == "linux":
-    from odradek.net.turn_loop import TurnLoop as NodeLoop
-else:
-    from asyncio import SelectorEventLoop as NodeLoop
+        return int(real_monotonic_s() * 1_000) + self._shift.ms
 
 
 @final
-class MovedLoop(NodeLoop):
+class ProduceClock:
+    """The clock that limits how far ahead a record's timestamp may be: the later of the test's time and the machine's.
+
+    While a test freezes time, Python clients use its time, but librdkafka and other processes use the machine's.
+    """
+
+    __slots__ = ("_clock", "_shift")
+
+    def __init__(self, shift: TimeShift) -> None:
+        self._clock = MovedClock(shift)
+        self._shift = shift
+
+    def now_ms(self) -> int:
+        return max(self._clock.now_ms(), real_time_ns() // 1_000_000 + self._shift.ms)
+
+    def monotonic_ms(self) -> int:
+        return self._clock.monotonic_ms()
+
+
+class MovedLoop(asyncio.SelectorEventLoop):
     """The event loop of a node, ahead by the same shift."""
 
     def __init__(self, shift: TimeShift) -> None:
@@ -53,9 +71,17 @@ class MovedLoop(NodeLoop):
         super().__init__()
 
     def time(self) -> float:
-        return super().time() + self._shift.ms / 1_000
+        return real_monotonic_s() + self._shift.ms / 1_000
+
+
+@final
+class _MovedTurnLoop(MovedLoop, TurnLoop):
+    """The same for the loop that a node process has on Linux."""
 
 
 def moved_loop(shift: TimeShift) -> asyncio.AbstractEventLoop:
     """A new loop, for `asyncio.Runner`."""
+    # A `TurnLoop` measures its waits with `time.monotonic`, which freezegun stops.
+    if sys.platform == "linux" and "freezegun" not in sys.modules:
+        return _MovedTurnLoop(shift)
     return MovedLoop(shift)

@@ -19,7 +19,7 @@ from odradek.config.broker.settings_file import load_broker_settings
 from odradek.storage.files.descriptors import DESCRIPTORS_MAX_DEFAULT, raise_descriptor_limit
 from odradek.storage.files.filesystem import FileSystem
 from odradek.testing.faults import Faults
-from odradek.testing.moved_time import MovedClock, TimeShift, moved_loop
+from odradek.testing.moved_time import MovedClock, ProduceClock, TimeShift, moved_loop
 from odradek.testing.node_log import NODE_THREAD_PREFIX, show_node_fields
 
 CLIENT_LISTENER: Final = "PLAINTEXT"
@@ -116,6 +116,7 @@ class NodeThread:
             self._filesystem,
             MovedClock(self._shift),
             random.Random(),
+            produce_clock=ProduceClock(self._shift),
             descriptors_max=min(raise_descriptor_limit(), DESCRIPTORS_MAX_DEFAULT),
             before_dispatch=lambda dispatcher: self._faults.before(dispatcher, CLIENT_LISTENER),
         )

@@ -18,6 +18,7 @@ from typing import Any, Final, Literal, Self, final
 
 from odradek.base.error_codes import ErrorCode
 from odradek.base.identifiers import EARLIEST_TIMESTAMP, TopicPartition
+from odradek.base.real_time import real_monotonic_s
 from odradek.client.admin.admin_client import AdminClient
 from odradek.client.admin.core.group_lag import total_lag
 from odradek.client.admin.core.topic_calls import NewTopic
@@ -95,7 +96,9 @@ class Topic(_Handle):
         """Produce one record and return its offset. With `partition=None`, the key chooses the partition, as it does in a producer."""
 
         async def produce() -> tuple[int, int]:
-            async with Producer(self._addresses(), {"max.block.ms": round(RECORDS_TIMEOUT_S * 1_000)}) as producer:
+            settings = {"max.block.ms": round(RECORDS_TIMEOUT_S * 1_000)}
+            # The default clock is the function that `time` had at import, which freezegun cannot replace.
+            async with Producer(self._addresses(), settings, time_ns=time.time_ns) as producer:
                 index = 0 if partition == "first" else partition
                 sent = await producer.send(self.name, value, key=key, partition=index, headers=headers, timestamp_ms=timestamp_ms)
                 return sent.offset or 0, await producer.partitions(self.name)
@@ -112,12 +115,12 @@ class Topic(_Handle):
         Raises:
             AssertionError: too few records arrived before the timeout.
         """
-        deadline = time.monotonic() + timeout_s
+        deadline = real_monotonic_s() + timeout_s
         while True:
             found = ask(self._addresses(), self._read)
             if len(found) >= at_least:
                 return found
-            if time.monotonic() > deadline:
+            if real_monotonic_s() > deadline:
                 raise AssertionError(
                     f"topic {self.name!r} has {len(found)} records after {timeout_s:g} s, but expected {at_least}{_standstill(at_least)}"
                 )
@@ -172,14 +175,14 @@ def create_topic(addresses: Sequence[str], name: str, partitions: int, settings:
 
     async def create(admin: AdminClient) -> None:
         (await admin.create_topics({name: NewTopic(partition_count=partitions, settings=settings)})).single()
-        reader, deadline_s = PartitionReader(admin.requester, TIMEOUT_S), time.monotonic() + TIMEOUT_S
+        reader, deadline_s = PartitionReader(admin.requester, TIMEOUT_S), real_monotonic_s() + TIMEOUT_S
         while True:
             try:
                 await reader.ends([TopicPartition(name, index) for index in range(partitions)])
                 return
             except Refused as error:
                 # In a cluster, some brokers learn of the topic slightly later than the one that confirmed its creation.
-                if error.code != ErrorCode.UNKNOWN_TOPIC_OR_PARTITION or time.monotonic() > deadline_s:
+                if error.code != ErrorCode.UNKNOWN_TOPIC_OR_PARTITION or real_monotonic_s() > deadline_s:
                     raise
                 await asyncio.sleep(_PAUSE_S)
 

@@ -26,6 +26,7 @@ from odradek.client.connection.core.cluster import TopicDescription
 from odradek.client.connection.core.keyed_call import K, Outcomes, V
 from odradek.client.connection.secure_connector import credentials
 from odradek.client.errors import Refused
+from odradek.client.runtime.loop_time import RealTimeLoop
 from odradek.net.loopback import is_loopback
 from odradek.protocol.message import Message
 from odradek.protocol.messages.describe_cluster import DescribeClusterRequest, DescribeClusterResponse
@@ -61,7 +62,7 @@ class Cluster:
         self.timeout_s: float = options.timeout / 1_000
         self.addresses = parse_addresses(options.bootstrap)
         self.progress = status_line()
-        self.run = stack.enter_context(asyncio.Runner()).run
+        self.run = stack.enter_context(asyncio.Runner(loop_factory=RealTimeLoop)).run
         self._stack = stack
         self._services = ContextServices(options)
         closing = AsyncExitStack()

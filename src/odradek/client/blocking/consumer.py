@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Generic, Self, TypeVar, final, overload
 
 from odradek.base.errors import Misuse
 from odradek.base.identifiers import TopicPartition
+from odradek.base.real_time import real_monotonic_s
 from odradek.client.blocking.call_bridge import CallBridge
 from odradek.client.blocking.lifetime import Lifetime
 from odradek.client.blocking.loop_thread import LoopThread
@@ -112,7 +113,7 @@ class Consumer(Generic[KeyOrBytes, ValueOrBytes]):
         # The bridge has only weak references to the rebalance callbacks.
         self._callbacks: list[OnPartitions | None] = []
         # The clock of the event loop.
-        self._clock: Callable[[], float] = time.monotonic
+        self._clock: Callable[[], float] = real_monotonic_s
 
     # Starting and closing
 

@@ -18,7 +18,6 @@ import queue
 import selectors
 import socket
 import threading
-import time
 from collections import deque
 from collections.abc import Callable, Coroutine
 from concurrent.futures import Executor
@@ -28,8 +27,10 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, Final, NoReturn, TypeVar, TypeVarTuple, final
 
 from odradek.base.errors import Misuse
+from odradek.base.real_time import real_monotonic_s
 from odradek.client.blocking.greenlets import check_patching, own_running_loop
 from odradek.client.runtime.forks import FORKED, watch_for_fork
+from odradek.client.runtime.loop_time import RealTimeLoop
 
 Result = TypeVar("Result")
 Arguments = TypeVarTuple("Arguments")
@@ -63,7 +64,7 @@ class _UnlockingSelector(_Selector):
         self._is_detached = False
 
     def select(self, timeout: float | None = None) -> list[tuple[selectors.SelectorKey, int]]:
-        self.waits_until_s = float("inf") if timeout is None else time.monotonic() + timeout
+        self.waits_until_s = float("inf") if timeout is None else real_monotonic_s() + timeout
         self._lock.release()
         try:
             return super().select(timeout)
@@ -83,7 +84,7 @@ class _UnlockingSelector(_Selector):
 
 
 @final
-class _SharedLoop(asyncio.SelectorEventLoop):
+class _SharedLoop(RealTimeLoop):
     """Wakes up when a thread that holds the lock schedules a callback."""
 
     def __init__(self, selector: _UnlockingSelector) -> None:
@@ -116,7 +117,7 @@ class _SharedLoop(asyncio.SelectorEventLoop):
 
     def _wake(self) -> None:
         until_s = self._unlocking.waits_until_s
-        if until_s is not None and until_s > time.monotonic() + _DELAY_S_MAX:
+        if until_s is not None and until_s > real_monotonic_s() + _DELAY_S_MAX:
             self.call_soon_threadsafe(lambda: None)
             self._unlocking.waits_until_s = 0.0
 
