@@ -228,7 +228,9 @@ class Repairs:
             f"the topic of {name} " + (f"may differ from it: {one['problem']}" if one["problem"] else f"is being repaired: {one['reason']}")
             for name, one in sorted(shown.items(), key=lambda item: not item[1]["problem"])[:NOTICE_TABLES_MAX]
         ]
-        if (notice := "\n".join(filter(None, [self._watch.problem, *lines, self._warnings.problem]))) != self._notice:
+        if (
+            notice := "\n".join(filter(None, [*self._capture.warnings, self._watch.problem, *lines, self._warnings.problem]))
+        ) != self._notice:
             self._notice = notice
             self._host.on_notice(notice or None)
 

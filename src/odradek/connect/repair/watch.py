@@ -178,7 +178,8 @@ class Watch:
             reason = "its definition, its storage or the record format has changed"
         elif version != state.topic_version:
             reason = "its topic was recreated, has gained partitions or has lost records"
-        if not (reason or state.is_pending) and shape.key and (shape.problem or (topic and topic.policy != COMPACT)):
+        is_incomplete = shape.is_incomplete or (shape.key and (shape.problem or (topic and topic.policy != COMPACT)))
+        if not (reason or state.is_pending) and is_incomplete:
             reason = "its topic cannot stay complete"
         if reason:
             await self.require_repair(name, reason)

@@ -39,6 +39,8 @@ class Shape(NamedTuple):
     problem: str = ""
     # The columns whose JSON text is formatted differently in the log and in a query.
     reformatted: Collection[str] = ()
+    # Whether the log is known to omit changes of the table. Its readers are then warned, even if it has no key.
+    is_incomplete: bool = False
 
 
 class InThread(Protocol):
@@ -76,6 +78,11 @@ class Capture(ABC):
         self.awaited: LogPosition | None = None
         self.window: Window | None = None
         self.compacted: set[str] = set()
+
+    @property
+    def warnings(self) -> Sequence[str]:
+        """The source's lasting warnings, for the task's status."""
+        return ()
 
     @abstractmethod
     def shapes(self) -> list[Shape]:

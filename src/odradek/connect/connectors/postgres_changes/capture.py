@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any, Final, final
 
 from odradek.connect.connectors.cdc.capture import Capture, InThread, LogPosition, Shape, wait_briefly
@@ -14,7 +15,7 @@ from odradek.connect.connectors.postgres_changes.publication import Publication
 from odradek.connect.connectors.postgres_changes.replication import Replication
 from odradek.connect.connectors.postgres_changes.settings import ChangesSettings
 from odradek.connect.connectors.postgres_changes.shapes import Shapes
-from odradek.connect.connectors.postgres_changes.tables import Tables
+from odradek.connect.connectors.postgres_changes.tables import CapturedTable, Tables
 from odradek.connect.connectors.postgres_changes.visibility import Visibility
 
 if TYPE_CHECKING:
@@ -42,17 +43,28 @@ class PostgresCapture(Capture):
         self._replication, self._publication = replication, publication
         self.visibility = Visibility(replication)
         self.stream: tuple[WalStream, WalRecords] | None = None
-        # A key's schema lists its enum values, but the stream does not announce a new one. The source then reconnects.
-        self.has_outdated_keys = False
+        # A key's schema lists its enum values, but the stream does not announce a new one. A new table can need the companion.
+        self.must_reconnect = False
         self._key_labels: set[str] = set()
+
+    @property
+    def warnings(self) -> Sequence[str]:
+        return self._publication.warnings
+
+    def _with_omissions(self, shape: Shape, captured: CapturedTable) -> Shape:
+        if any(table.id in self._publication.incomplete for table in captured.insert_only):
+            problem = "its updates and deletes are not captured: add a primary key, or set REPLICA IDENTITY FULL"
+            return shape._replace(problem=problem, is_incomplete=True)
+        return shape
 
     def shapes(self) -> list[Shape]:
         captured = self._chunks.captured()
         if self.settings.topic_repair and self._publication.add_new(captured):
             captured = self._chunks.captured()
+            self.must_reconnect = True
         shapes = Shapes(self._replication, self._selection, captured, is_debezium=self.settings.is_debezium)
-        found = [shapes.of(one) for one in captured if not self._selection.is_signal_table(one.table)]
-        self.has_outdated_keys |= self.settings.topic_repair and shapes.key_labels != self._key_labels
+        found = [self._with_omissions(shapes.of(one), one) for one in captured if not self._selection.is_signal_table(one.table)]
+        self.must_reconnect |= self.settings.topic_repair and shapes.key_labels != self._key_labels
         self._key_labels = shapes.key_labels
         if set("cud") <= set(self._publication.definition().operations):
             return found

@@ -1,4 +1,4 @@
-"""Creates the connector's publication, and reports where it omits captured changes. Every call blocks."""
+"""Prepares the connector's publication, and reports where it omits captured changes or harms the application. Every call blocks."""
 
 from __future__ import annotations
 
@@ -8,20 +8,39 @@ from typing import Final, NamedTuple, final
 
 from odradek.connect.connectors.cdc.gaps import Gap
 from odradek.connect.connectors.cdc.selection import Selection, Table
-from odradek.connect.connectors.jdbc.database import is_passing, reason_of
-from odradek.connect.connectors.jdbc.library import sqlalchemy
-from odradek.connect.connectors.postgres.text_format import identifier
+from odradek.connect.connectors.postgres.text_format import without_placeholders
+from odradek.connect.connectors.postgres_changes.publication_members import Members
+from odradek.connect.connectors.postgres_changes.publication_pair import PublicationPair
+from odradek.connect.connectors.postgres_changes.replica_identity import (
+    SCHEMAS_VERSION,
+    full_identity_statements,
+    later_tables_warning,
+    rejection_warnings,
+    table_list,
+)
 from odradek.connect.connectors.postgres_changes.replication import Replication
 from odradek.connect.connectors.postgres_changes.settings import ChangesSettings
 from odradek.connect.connectors.postgres_changes.tables import CapturedTable
-from odradek.connect.plugin.errors import ConnectError
 
 log = logging.getLogger("odradek.connect")
 
-_PARTITIONED_TABLES_VERSION: Final = 13
-_SCHEMAS_VERSION: Final = 15
 _OPERATIONS: Final = {"c": "insert", "u": "update", "d": "delete", "t": "truncate"}
 _ALL_TABLES: Final = "all"
+# The prefix of the companion's members. On its own, it names a companion that was created with the main publication.
+_INSERTS: Final = "i"
+# With a companion for all tables, the newest membership replaces the list, which would make every offset as long as the catalog.
+_NEWEST: Final = "newest"
+# The trigger adds a table in time if the transaction that created the table also gave it its identity, and nothing has replaced that.
+# A system column keeps the ID of that transaction.
+_JOINED_LATE: Final = """
+    SELECT c.oid::bigint FROM pg_publication_rel r JOIN pg_class c ON c.oid = r.prrelid
+    JOIN pg_attribute created ON created.attrelid = c.oid AND created.attname = 'ctid'
+    WHERE r.prpubid = %s AND r.oid > %s AND NOT CASE c.relreplident
+        WHEN 'd' THEN (c.xmin = created.xmin OR age(c.xmin) < age(r.xmin))
+            AND EXISTS (SELECT FROM pg_constraint k WHERE k.conrelid = c.oid AND k.contype = 'p' AND k.xmin = created.xmin)
+        ELSE c.xmin = created.xmin END"""
+_WERE_CHANGED: Final = """
+    SELECT id::bigint FROM unnest(CAST(%s AS oid[])) id WHERE pg_stat_get_tuples_updated(id) + pg_stat_get_tuples_deleted(id) > 0"""
 
 
 class Definition(NamedTuple):
@@ -50,16 +69,45 @@ class Definition(NamedTuple):
         names = [_ALL_TABLES, *(str(one.id) for one in lineage), *(f"s{schema_ids.get(one.schema)}" for one in lineage)]
         return {self.members[name] for name in names if name in self.members}
 
+    def has_inserts(self, lineage: Sequence[Table]) -> bool:
+        """Whether the companion publishes a table's inserts."""
+        return _NEWEST in self.members or any(f"{_INSERTS}{table.id}" in self.members for table in lineage)
+
+    @property
+    def uses_companion(self) -> bool:
+        """A companion that was added later can be newer than the slot's position, so it is streamed only once it has members."""
+        return any(name == _NEWEST or name.startswith(_INSERTS) for name in self.members)
+
 
 @final
 class Publication:
-    """Logs each warning once."""
+    """Logs each warning once. `warnings` has those that still apply, for the task's status."""
 
     def __init__(self, settings: ChangesSettings, selection: Selection, replication: Replication) -> None:
-        self._settings, self._selection, self._replication = settings, selection, replication
+        self._settings, self._replication = settings, replication
         self._name, self._run = settings.publication_name, replication.run
+        self._pair, self._members = PublicationPair(self._name), Members(settings, selection, replication)
         self._reported: set[Table] = set()
         self._attempted: set[Table] = set()
+        self._joined_late: list[Table] = []
+        self._harm: list[str] = []
+        self._omissions: list[str] = []
+        # The OIDs of the captured tables that have had updates or deletes that were not published.
+        self.incomplete: set[int] = set()
+
+    @property
+    def warnings(self) -> list[str]:
+        if not self._joined_late:
+            return [*self._harm, *self._omissions]
+        late = (
+            f"updates and deletes of {_listed(self._joined_late)} were not published for a while, so their topics may differ from them. "
+            "Run `odradek connect compare` with --repair, or set topic.repair=true. A restart of the task clears this warning"
+        )
+        return [*self._harm, *self._omissions, late]
+
+    def streamed_names(self, definition: Definition) -> list[str]:
+        """The publications that a stream needs."""
+        return [self._name, self._pair.companion] if definition.uses_companion else [self._name]
 
     def is_via_root(self) -> bool:
         """Whether an existing publication reports the changes of a partition as those of its partitioned table."""
@@ -70,71 +118,98 @@ class Publication:
         sql = "SELECT oid::text, xmin::text, to_jsonb(p) FROM pg_publication p WHERE pubname = %s"
         for own_id, version, flags in self._run(sql, self._name):
             members = self._run("SELECT prrelid::text, oid::text FROM pg_publication_rel WHERE prpubid = %s", own_id)
-            if self._replication.version >= _SCHEMAS_VERSION:
+            if self._replication.version >= SCHEMAS_VERSION:
                 members += self._run("SELECT 's' || pnnspid, oid::text FROM pg_publication_namespace WHERE pnpubid = %s", own_id)
             if flags["puballtables"]:
                 members.append((_ALL_TABLES, own_id))
+            for companion_id, _, has_all_tables in self._run(without_placeholders(self._pair.companion_row)):
+                if has_all_tables:
+                    members = [(_NEWEST, max((membership for _, membership in members), key=int, default="0"))]
+                else:
+                    sql = "SELECT %s || prrelid, oid::text FROM pg_publication_rel WHERE prpubid = %s"
+                    members += self._run(sql, _INSERTS, companion_id)
+                    if self._members.is_managed():
+                        members.append((_INSERTS, str(companion_id)))
             operations = "".join(code for code, name in _OPERATIONS.items() if flags[f"pub{name}"])
             return Definition(own_id, operations, dict(members), version)
         return Definition("", "", {})
 
-    def prepare(self, tables: Sequence[CapturedTable]) -> None:
-        """Create the publication if it is missing, and add the captured tables to a filtered one. Raises ConnectError."""
-        current, mode = self.definition(), self._settings.publication_autocreate_mode.lower()
-        wanted = {lineage[0]: lineage for one in tables for lineage in (self._member_of(one, leaf) for leaf in one.lineages)}
+    def prepare(self, tables: Sequence[CapturedTable], *, is_resuming: bool = False) -> None:
+        """Create the publication if it is missing, and add the captured tables where that is allowed. Raises ConnectError."""
+        current = self.definition()
         if not current.id:
-            self._create(mode, list(wanted))
+            self._members.create(tables)
             return
-        if mode == "filtered":
-            schema_ids = self._schema_ids()
-            for table, lineage in wanted.items():
-                if not current.memberships(lineage, schema_ids):
-                    self._add(table)
+        self._members.withdraw_harmful()
+        completed = self._members.add(tables, is_starting=True)
+        if is_resuming:
+            self._report_late(completed)
         if omitted := self._captured_operations(set(_OPERATIONS) - set(current.operations)):
             log.warning("the publication omits some kinds of changes", extra={"publication": self._name, "operations": omitted})
 
     def add_new(self, tables: Sequence[CapturedTable]) -> bool:
-        """Add tables that were created since `prepare` to a filtered publication. Returns whether there were any."""
+        """Add tables that were created since `prepare`. Returns whether there were any."""
         new = [one for one in tables if len(one.published) < len(one.lineages) and one.table not in self._attempted]
         if not new or self._settings.publication_autocreate_mode.lower() != "filtered" or not self.definition().id:
             return False
-        self.prepare(new)
+        self._members.add(new, is_starting=False)
         self._attempted.update(one.table for one in new)
         return True
 
-    def _member_of(self, captured: CapturedTable, lineage: Sequence[Table]) -> Sequence[Table]:
-        """The lineage from the highest table that the patterns match. Publishing that table includes its future partitions."""
-        start = lineage.index(captured.table)
-        if self._replication.version >= _PARTITIONED_TABLES_VERSION:
-            start = max(index for index, one in enumerate(lineage) if index == start or self._selection.target([one]))
-        return lineage[start:]
+    def withdraw_harmful(self) -> None:
+        """See `Members.withdraw_harmful`."""
+        self._members.withdraw_harmful()
 
-    def _create(self, mode: str, tables: Sequence[Table]) -> None:
-        if mode == "disabled":
-            raise ConnectError(f"the publication {self._name} does not exist, and publication.autocreate.mode=disabled")
-        if mode == "filtered" and not tables:
-            raise ConnectError("no table matches table.include.list, so a filtered publication cannot be created")
-        scope = f"TABLE {', '.join(f'ONLY {identifier(one.schema, one.name)}' for one in tables)}" if mode == "filtered" else "ALL TABLES"
-        options = " WITH (publish_via_partition_root = true)" if self._settings.publish_via_partition_root else ""
-        self._run(f"CREATE PUBLICATION {identifier(self._name)} FOR {scope}{options}")
+    def complete(self, tables: Sequence[CapturedTable]) -> None:
+        """Publish the updates and deletes of the tables that have gained a replica identity, and retry those that could not be added."""
+        if self._members.problems or any(captured.insert_only for captured in tables):
+            self._report_late(self._members.add(tables, is_starting=False, adds_new=False))
 
-    def _add(self, table: Table) -> None:
-        """A table that is unlogged, or that the user does not own, must not stop the changes of the others."""
-        try:
-            self._run(f"ALTER PUBLICATION {identifier(self._name)} ADD TABLE ONLY {identifier(table.schema, table.name)}")
-        except sqlalchemy.exc.DBAPIError as error:
-            if is_passing(error):
-                raise
-            self._report_missing([table], reason=reason_of(error))
+    def review(self, tables: Sequence[CapturedTable]) -> None:
+        """Warn of the application's statements that fail, and of the captured changes that the server does not send."""
+        rejections = rejection_warnings(self._run, self._replication.version, self._name)
+        harm = [*rejections, *filter(None, [later_tables_warning(self._run, self._name)])]
+        for warning in harm:
+            if warning not in self._harm:
+                log.warning("the publication can make the application's statements fail", extra={"reason": warning})
+        self._harm = harm
+        self._omissions = [*self._unpublished_warnings(tables), *self._insert_only_warnings(tables)]
 
-    def report_unpublished(self, tables: Sequence[CapturedTable]) -> None:
-        """Warn of the captured tables whose changes the server does not send."""
-        self._report_missing(one.table for one in tables if len(one.published) < len(one.lineages))
-
-    def _report_missing(self, tables: Iterable[Table], **fields: str) -> None:
-        if new := [one for one in tables if one not in self._reported]:
+    def _unpublished_warnings(self, tables: Sequence[CapturedTable]) -> list[str]:
+        missing = [captured for captured in tables if len(captured.published) < len(captured.lineages)]
+        if not missing:
+            return []
+        problems = self._members.problems
+        related = {table for captured in missing for lineage in captured.lineages for table in lineage}
+        reason = next((f"{table}: {problem}" for table, problem in problems.items() if table in related), "")
+        if new := [captured.table for captured in missing if captured.table not in self._reported]:
             self._reported.update(new)
-            log.warning("captured tables are not in the publication", extra={"publication": self._name, "tables": _names(new), **fields})
+            fields = {"publication": self._name, "tables": _names(new), "reason": reason}
+            log.warning("captured tables are not in the publication", extra=fields)
+        remedy = reason or "Give them a replica identity and add them to it, or exclude them. An unlogged table cannot be published"
+        return [f"the publication {self._name} sends no changes of {_listed(captured.table for captured in missing)}. {remedy}"]
+
+    def _insert_only_warnings(self, tables: Sequence[CapturedTable]) -> list[str]:
+        """A table that only gets inserts is captured completely. The server's statistics show the others."""
+        insert_only = {table.id: table for captured in tables for table in captured.insert_only}
+        changed = {table_id for (table_id,) in self._run(_WERE_CHANGED, f"{{{','.join(map(str, insert_only))}}}")}
+        if new := [table for table in insert_only.values() if table.id in changed - self.incomplete]:
+            log.warning("updates and deletes of tables without a replica identity are not captured", extra={"tables": _names(new)})
+        self.incomplete = changed
+        names = [(table.schema, table.name) for table in insert_only.values() if table.id in changed]
+        if not names:
+            return []
+        return [
+            f"only the inserts of {table_list(names)} are captured, not the updates and deletes, which need a replica identity. "
+            f"Add a primary key that is not deferrable, or run {full_identity_statements(names)}"
+        ]
+
+    def _report_late(self, tables: Iterable[Table]) -> None:
+        """With `topic.repair`, the table's new membership starts a repair instead."""
+        new = [table for table in tables if table not in self._joined_late]
+        if new and not self._settings.topic_repair:
+            self._joined_late += new
+            log.warning("updates and deletes of tables were not published for a while", extra={"tables": _names(new)})
 
     def check_change(self, old: Definition, new: Definition, tables: Sequence[CapturedTable]) -> None:
         """Raises Gap if the publication has stopped sending changes that the connector captures, even for a while."""
@@ -143,10 +218,15 @@ class Publication:
         if changed := self._captured_operations(set(old.operations) ^ set(new.operations)):
             raise Gap(f"the publication {self._name} has started or stopped publishing {changed}, so changes are missing")
         schema_ids = self._schema_ids()
+        leaves = [(captured.table, lineage) for captured in tables for lineage in captured.lineages]
+        # A table of the companion leaves and joins the main publication with its replica identity.
         pairs = [
-            (one.table, old.memberships(leaf, schema_ids), new.memberships(leaf, schema_ids)) for one in tables for leaf in one.lineages
+            (table, old.memberships(lineage, schema_ids), new.memberships(lineage, schema_ids))
+            for table, lineage in leaves
+            if not new.has_inserts(lineage)
         ]
-        if interrupted := [table for table, before, after in pairs if before and not before & after]:
+        removed = [table for table, lineage in leaves if old.has_inserts(lineage) and not new.has_inserts(lineage)]
+        if interrupted := removed + [table for table, before, after in pairs if before and not before & after]:
             raise Gap(
                 f"{_names(interrupted)} was removed from the publication {self._name} or got another filter, so its changes are "
                 "missing. If it is no longer needed, add it to table.exclude.list"
@@ -154,14 +234,27 @@ class Publication:
         if old.version and old.version != new.version and old.operations == new.operations:
             # A new owner looks the same as operations that were turned off and on again, so this cannot be a gap.
             log.warning("the publication was altered, and may have omitted changes for a while", extra={"publication": self._name})
-        if not self._settings.topic_repair and (added := [table for table, before, after in pairs if after and not before]):
+        added = [table for table, before, after in pairs if after and not before]
+        added += [
+            table
+            for table, lineage in leaves
+            if new.has_inserts(lineage) and not old.has_inserts(lineage) and not old.memberships(lineage, schema_ids)
+        ]
+        if added and not self._settings.topic_repair:
             log.warning("tables joined the publication without their earlier rows", extra={"tables": _names(added)})
+        newest = max(map(int, old.members.values()), default=0)
+        late = {table_id for (table_id,) in self._run(_JOINED_LATE, new.id, newest)}
+        self._report_late(lineage[0] for _, lineage in leaves if lineage[0].id in late and old.has_inserts(lineage))
 
     def _captured_operations(self, codes: set[str]) -> str:
         return ", ".join(name for code, name in _OPERATIONS.items() if code in codes and code not in self._settings.skipped_operations)
 
     def _schema_ids(self) -> dict[str, int]:
         return dict(self._run("SELECT nspname, oid FROM pg_namespace"))
+
+
+def _listed(tables: Iterable[Table]) -> str:
+    return table_list((table.schema, table.name) for table in tables)
 
 
 def _names(tables: Iterable[Table]) -> str:

@@ -55,6 +55,8 @@ class Replication:
         """The shared connection, in autocommit mode."""
         if self._connection is None:
             connection = self._resources.enter_context(self.snapshot_connection())
+            # The planner overestimates catalog queries, and would take seconds to compile them.
+            connection.exec_driver_sql("SET jit = off")
             connection.commit()
             self._connection = connection.execution_options(isolation_level="AUTOCOMMIT")
         return self._connection

@@ -42,7 +42,8 @@ class ChangesSettings(CdcSettings):
     )
     publication_name: str = setting("The publication to stream.", default="dbz_publication")
     publication_autocreate_mode: str = setting(
-        "How to create a missing publication. With filtered, captured tables are also added to an existing one at each start.",
+        "How to create a missing publication. It sends updates and deletes only of tables with a replica identity. With filtered, "
+        "captured tables are also added to an existing one at each start.",
         default="all_tables", one_of=("all_tables", "filtered", "disabled"),
     )  # fmt: skip
     publish_via_partition_root: bool = setting(

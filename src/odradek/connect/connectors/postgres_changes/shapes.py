@@ -56,7 +56,11 @@ class Shapes:
         leaf_ids = [leaf.id for leaf, *_ in captured.lineages]
         for leaf_id in leaf_ids:
             for _, storage, was_created_empty in self._storage[leaf_id]:
-                (additions if was_created_empty else facts).append(f"{storage} {leaf_id in captured.published}")
+                kept = additions if was_created_empty else facts
+                kept.append(f"{storage} {leaf_id in captured.published}")
+                if leaf_id in captured.memberships:
+                    # Updates and deletes were not published between two memberships.
+                    kept.append(f"{leaf_id} {captured.memberships[leaf_id]}")
         filled = {one.name for leaf_id in leaf_ids for one in self._columns[leaf_id] if one.fills_rows}
         for column in self._columns[table.id]:
             definition = f"{column.definition} {column.members}"

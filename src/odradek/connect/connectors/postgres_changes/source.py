@@ -185,8 +185,8 @@ class PostgresChanges(CdcSource[ChangesSettings]):
         replication.check_server()
         replication.check_failover()
         replication.drop_pending_slot()
-        self._publication.prepare(captured)
-        self._publication.report_unpublished(self._tables.captured(replication.connection))
+        self._publication.prepare(captured, is_resuming=bool(self._emitted))
+        self._publication.review(self._tables.captured(replication.connection))
         stored = self._emitted if HISTORY in self._emitted else {}
         resumed_slot = settings.slot_name if self._emitted and not self._needs_snapshot else None
         self._partitions.start(captured, str(stored.get(_PARTITIONS, "")), resumed_slot=resumed_slot)
@@ -384,7 +384,9 @@ class PostgresChanges(CdcSource[ChangesSettings]):
         self._wal = WalRecords(
             self.settings, self._emitted, confirmed_lsn, self._marks, self._incremental, self._builder_of, rows, self.capture
         )
-        stream.start(replication.slot, self._wal.replay.start_lsn)
+        stream.start(
+            replication.slot, self._wal.replay.start_lsn, self._publication.streamed_names(Definition.parse(self._marks[_PUBLICATION]))
+        )
         stream.confirm(confirmed_lsn)  # an older offset must not move the slot back
         self.capture.stream = stream, self._wal
         self.capture.connection_count += 1
@@ -396,9 +398,11 @@ class PostgresChanges(CdcSource[ChangesSettings]):
         """Close the stream if the server has abandoned it, was promoted, or has another publication. The stream shows none of this."""
         replication = self._replication
         self._check_due_s, self._check_count = time.monotonic() + self._interval_s, self._check_count + 1
+        self._publication.withdraw_harmful()
         if self._check_count % CHECKS_PER_TABLE_LISTING == 0:
             captured = self._tables.captured(replication.connection)
-            self._publication.report_unpublished(captured)
+            self._publication.complete(captured)
+            self._publication.review(self._tables.captured(replication.connection))
             self._check_catalog(captured)
         is_unchanged = str(self._publication.definition()) == self._marks[_PUBLICATION] and replication.is_standby() == self._was_standby
         if not (is_unchanged and replication.is_slot_active()):
@@ -413,8 +417,8 @@ class PostgresChanges(CdcSource[ChangesSettings]):
         """The next records, or else perhaps a new offset. It waits for the first record, and for the rest of a transaction."""
         if self._stream is not None and time.monotonic() >= self._check_due_s:
             self._check_stream()
-        if self.capture.has_outdated_keys:
-            self.capture.has_outdated_keys = False
+        if self.capture.must_reconnect:
+            self.capture.must_reconnect = False
             self._release_slot()
         stream = self._stream or self._open_stream()
         self._incremental.read_chunk()

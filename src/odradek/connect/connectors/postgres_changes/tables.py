@@ -15,6 +15,7 @@ from odradek.connect.connectors.postgres_changes.column_values import ColumnRead
 from odradek.connect.connectors.postgres_changes.envelope import CONNECTOR, TableLayout, TableRecords
 from odradek.connect.connectors.postgres_changes.former_parents import possible_parents
 from odradek.connect.connectors.postgres_changes.pgoutput import Relation
+from odradek.connect.connectors.postgres_changes.publication_pair import PublicationPair
 from odradek.connect.connectors.postgres_changes.settings import ChangesSettings
 from odradek.connect.plugin.errors import ConnectError
 
@@ -56,6 +57,12 @@ _PUBLISHED: Final = """
     FROM pg_publication p JOIN pg_publication_tables t USING (pubname) JOIN pg_namespace n ON n.nspname = t.schemaname
     JOIN pg_class c ON c.relnamespace = n.oid AND c.relname = t.tablename
     LEFT JOIN pg_publication_rel r ON r.prpubid = p.oid AND r.prrelid = c.oid WHERE p.pubname = %s"""
+# The memberships in the main publication, for the tables that store rows and whose inserts the companion publishes.
+_COMPLETED: Final = """
+    SELECT t.id::bigint, ARRAY(
+        SELECT r.oid::bigint FROM pg_publication_rel r JOIN pg_publication p ON p.oid = r.prpubid
+        WHERE p.pubname = %s AND r.prrelid = ANY (t.listed) ORDER BY 1) AS memberships
+    FROM ({leaves}) t WHERE t.has_inserts"""
 _UNLISTED: Final = """
     SELECT attname FROM pg_publication p JOIN pg_publication_rel r ON r.prpubid = p.oid JOIN pg_attribute ON attrelid = r.prrelid
     WHERE pubname = %s AND prrelid = %s AND to_jsonb(r) ->> 'prattrs' IS NOT NULL AND NOT to_jsonb(r) -> 'prattrs' @> to_jsonb(attnum)"""
@@ -83,6 +90,13 @@ class CapturedTable(NamedTuple):
     lineages: list[list[Table]]
     # By the OID of a table that stores rows, if it is in the publication.
     published: dict[int, Published]
+    # By the same OIDs, for the tables of the companion: the memberships that publish their updates and deletes.
+    memberships: dict[int, list[int]]
+
+    @property
+    def insert_only(self) -> list[Table]:
+        """The tables that store its rows, and whose updates and deletes are not published."""
+        return [leaf for leaf, *_ in self.lineages if self.memberships.get(leaf.id) == []]
 
     def lists(self, column: str) -> bool:
         """Whether no column list omits the column."""
@@ -119,6 +133,7 @@ class Tables:
         self._settings = settings
         self.selection = Selection(settings, prefers_root=settings.publish_via_partition_root)
         self._types = TypeCatalog()
+        self._pair = PublicationPair(settings.publication_name)
         self._headers = context_headers(settings, CONNECTOR)
 
     def captured(self, connection: Connection) -> list[CapturedTable]:
@@ -126,13 +141,20 @@ class Tables:
         lineages: dict[int, list[Table]] = {}
         for leaf_id, *table in connection.exec_driver_sql(_LINEAGES):
             lineages.setdefault(leaf_id, []).append(Table(*table))
-        rows = connection.exec_driver_sql(_PUBLISHED, (self._settings.publication_name,))
-        published = {table_id: Published(*rest) for table_id, *rest in rows}
+        pair, names = self._pair, [self._pair.main]
+        memberships: dict[int, list[int]] = {}
+        if connection.exec_driver_sql(without_placeholders(pair.companion_row), ()).all():
+            names.insert(0, pair.companion)
+            rows = connection.exec_driver_sql(_COMPLETED.format(leaves=without_placeholders(pair.leaves())), (pair.main,))
+            memberships = {row.id: row.memberships for row in rows}
+        published = {table_id: Published(*rest) for name in names for table_id, *rest in connection.exec_driver_sql(_PUBLISHED, (name,))}
         found: dict[Table, CapturedTable] = {}
         for lineage in lineages.values():
             if (target := self.selection.target(lineage)) is not None:
-                found.setdefault(target, CapturedTable(target, [], {})).lineages.append(lineage)
+                found.setdefault(target, CapturedTable(target, [], {}, {})).lineages.append(lineage)
                 found[target].published.update((lineage[0].id, published[one.id]) for one in lineage if one.id in published)
+                if lineage[0].id in memberships:
+                    found[target].memberships[lineage[0].id] = memberships[lineage[0].id]
         return sorted(found.values(), key=lambda one: one.position)
 
     def snapshot_layout(self, connection: Connection, captured: CapturedTable, *, has_generated: bool = False) -> TableLayout:

@@ -10,6 +10,7 @@ import selectors
 import struct
 import threading
 import time
+from collections.abc import Sequence
 from contextlib import ExitStack, suppress
 from typing import Any, Final, final
 
@@ -62,12 +63,12 @@ class WalStream:
                 content = self._execute(f"TIMELINE_HISTORY {timeline}").get_value(0, 1)
         return ServerHistory(str(system_id), timeline, timeline_ends((content or b"").decode(errors="replace")))
 
-    def start(self, slot: str, start_lsn: int) -> None:
+    def start(self, slot: str, start_lsn: int, publications: Sequence[str]) -> None:
         """Stream the transactions that commit from `start_lsn`, or from the slot's position if that is later."""
         settings = self._settings
         self._execute("; ".join((*SESSION_SETTINGS, *TEXT_SETTINGS)))
         timeout_ms = int(self._execute("SELECT setting FROM pg_settings WHERE name = 'wal_sender_timeout'").get_value(0, 0) or 0)
-        publication = quoted(settings.publication_name).replace("'", "''")
+        publication = ",".join(map(quoted, publications)).replace("'", "''")
         self._execute(
             f"START_REPLICATION SLOT {quoted(slot)} LOGICAL {lsn_text(start_lsn)} (proto_version '1', publication_names '{publication}')"
         )
