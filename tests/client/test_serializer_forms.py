@@ -73,6 +73,12 @@ class Tagging(DefaultSerializer):
         return super().serialize(topic, headers, data)
 
 
+class Pairing:
+    @classmethod
+    def __call__(cls, topic, data):
+        return topic, data
+
+
 FAMILIAR = [
     *[(write, read, value, write(value)) for write, read, value in ONE_ARGUMENT],
     *[(write, read, value, write(value, CONTEXT)) for write, read, value in WITH_CONTEXT],
@@ -135,6 +141,7 @@ def test_streams_names_the_remedy_for_half_of_a_serde(given):
         lambda topic, c: (topic, c),
         lambda topic, *rest: (topic, *rest),
         lambda *arguments: arguments,
+        Pairing(),
         functools.partial(lambda prefix, topic, data: (topic, data), "x"),
         Mock(spec=["__call__"], side_effect=lambda *arguments: arguments),
     ],

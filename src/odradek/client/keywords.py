@@ -31,6 +31,8 @@ def client_settings(
     """
     if isinstance(bootstrap, Mapping):
         raise SettingError("the first argument is the bootstrap address: pass the dictionary as `settings=`")
+    if isinstance(settings, str):
+        raise SettingError("the arguments are the bootstrap address and a dictionary of settings: pass topics to `subscribe`")
     given = dict(settings or {})
     if bootstrap is not None:
         given[BOOTSTRAP_SERVERS.name] = bootstrap

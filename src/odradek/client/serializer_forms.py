@@ -16,6 +16,7 @@ from types import CodeType
 from typing import Any, Final, Literal, NamedTuple
 
 from odradek.base.errors import Misuse
+from odradek.client.signatures import signature_of
 
 Method = Literal["serialize", "deserialize"]
 
@@ -186,10 +187,8 @@ def _is_context(parameter: Parameter) -> bool:
 
 
 def _parameters(function: Callable[..., Any]) -> list[Parameter] | None:
-    try:
-        return list(inspect.signature(function).parameters.values())
-    except (TypeError, ValueError):
-        return None
+    signature = signature_of(function)
+    return None if signature is None else list(signature.parameters.values())
 
 
 def _required_count(parameters: Sequence[Parameter]) -> int:

@@ -19,6 +19,7 @@ from odradek.client.admin.core.credential_calls import (
 from odradek.client.admin.core.quota_calls import AlterQuotas, DescribeQuotas, QuotaEntity, Quotas
 from odradek.client.admin.core.token_calls import DEFAULT_MS, CreateToken, DelegationToken, DescribeTokens, MoveExpiry
 from odradek.client.admin.requests import Questions
+from odradek.client.arguments import as_names
 from odradek.client.connection.core.keyed_call import Outcomes
 from odradek.security.acl import Acl, AclFilter
 
@@ -72,6 +73,7 @@ class ScramUsers:
 
         >>> users = await admin.users.list()
         """
+        names = as_names(names)
         return await self._questions.one(DescribeCredentials(names), WHOLE_CLUSTER)
 
     async def set_password(
@@ -120,6 +122,7 @@ class DelegationTokens:
 
         >>> token = await admin.tokens.create(renewers=["User:alice"])
         """
+        renewers = as_names(renewers)
         return await self._questions.one(CreateToken(owner=owner, renewers=renewers, lifetime_ms=lifetime_ms), WHOLE_CLUSTER)
 
     async def list(self, owners: Sequence[str] | None = None) -> Sequence[DelegationToken]:
@@ -127,6 +130,7 @@ class DelegationTokens:
 
         >>> tokens = await admin.tokens.list()
         """
+        owners = as_names(owners)
         return await self._questions.one(DescribeTokens(owners), WHOLE_CLUSTER)
 
     async def renew(self, hmac: bytes, period_ms: int = DEFAULT_MS) -> int:

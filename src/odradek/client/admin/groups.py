@@ -19,6 +19,7 @@ from odradek.client.admin.core.offset_calls import CommitOffsets, CommittedByPar
 from odradek.client.admin.group_lags import group_lags
 from odradek.client.admin.offsets import OffsetOperations
 from odradek.client.admin.requests import Questions
+from odradek.client.arguments import as_names, as_offset_numbers, as_partitions
 from odradek.client.connection.core.keyed_call import Outcomes
 from odradek.client.errors import BrokerError
 
@@ -33,6 +34,8 @@ class GroupOperations(OffsetOperations):
         >>> "reports" in [group.group_id for group in groups]
         True
         """
+        states = as_names(states)
+        types = as_names(types)
         return await listed_groups(Questions(self._requester, self._timeout_s, self._deadline()), states, types)
 
     async def describe_groups(self, group_ids: Collection[str]) -> Outcomes[str, GroupDescription]:
@@ -41,6 +44,7 @@ class GroupOperations(OffsetOperations):
         >>> (await admin.describe_groups(["reports"])).all()["reports"].state
         'Empty'
         """
+        group_ids = as_names(group_ids)
         return await self._questions.each(DescribeGroups(), group_ids)
 
     async def committed_offsets(self, group_ids: Collection[str]) -> Outcomes[str, CommittedByPartition]:
@@ -50,6 +54,7 @@ class GroupOperations(OffsetOperations):
         >>> offsets[TopicPartition("orders", 0)].offset
         1
         """
+        group_ids = as_names(group_ids)
         return await self._questions.each(FetchOffsets(), group_ids)
 
     async def group_lags(self, groups: Collection[GroupDescription]) -> dict[str, list[PartitionLag]]:
@@ -67,6 +72,7 @@ class GroupOperations(OffsetOperations):
         >>> (await admin.session_timeouts_ms(["reports"])).done
         {'reports': 45000}
         """
+        group_ids = as_names(group_ids)
         return await self._questions.each(DescribeSessionTimeouts(), group_ids)
 
     async def delete_groups(self, group_ids: Collection[str]) -> Outcomes[str, None]:
@@ -76,6 +82,7 @@ class GroupOperations(OffsetOperations):
         >>> (await admin.delete_groups(["old"])).all()
         {'old': None}
         """
+        group_ids = as_names(group_ids)
         return await self._questions.each(DeleteGroups(), group_ids)
 
     async def commit_offsets(self, group_id: str, offsets: Mapping[TopicPartition, int]) -> ErrorByPartition:
@@ -84,6 +91,7 @@ class GroupOperations(OffsetOperations):
         >>> await admin.commit_offsets("reports", {TopicPartition("orders", 0): 1})
         {TopicPartition(topic='orders', partition=0): None}
         """
+        offsets = as_offset_numbers(offsets)
         return await self._questions.one(CommitOffsets(offsets), group_id)
 
     async def remove_members(
@@ -104,4 +112,5 @@ class GroupOperations(OffsetOperations):
         >>> await admin.delete_offsets("old", [TopicPartition("orders", 0)])
         {TopicPartition(topic='orders', partition=0): None}
         """
+        partitions = as_partitions(partitions)
         return await self._questions.one(DeleteOffsets(partitions), group_id)

@@ -11,6 +11,7 @@ from odradek.client.admin.core.offset_calls import UNKNOWN_OFFSET, CommittedByPa
 from odradek.client.admin.core.replica_calls import ReadTimestamps
 from odradek.client.admin.group_lags import log_end_offsets
 from odradek.client.admin.topics import TopicOperations
+from odradek.client.arguments import as_offset_numbers, as_partition, as_partitions
 from odradek.client.connection.core.keyed_call import Outcomes
 from odradek.client.connection.requester import Deadline
 
@@ -28,6 +29,7 @@ class OffsetOperations(TopicOperations):
         >>> await admin.log_end_offsets([TopicPartition("orders", 0)])
         {TopicPartition(topic='orders', partition=0): 3}
         """
+        partitions = as_partitions(partitions)
         return await log_end_offsets(self._questions, partitions)
 
     async def offsets_at(
@@ -45,6 +47,7 @@ class OffsetOperations(TopicOperations):
         >>> (await admin.offsets_at([TopicPartition("orders", 0)], 1_767_225_600_000, timeout_s=10)).all()
         {TopicPartition(topic='orders', partition=0): 0}
         """
+        partitions = as_partitions(partitions)
         return await self._requester.ask(ListOffsetsAtLeast(timestamp_ms, at_least or {}), partitions, Deadline.after(timeout_s))
 
     async def timestamps_at(self, offsets: Mapping[TopicPartition, int], *, timeout_s: float) -> Outcomes[TopicPartition, int | None]:
@@ -52,6 +55,7 @@ class OffsetOperations(TopicOperations):
 
         >>> times = (await admin.timestamps_at({TopicPartition("orders", 0): 2}, timeout_s=10)).all()
         """
+        offsets = as_offset_numbers(offsets)
         return await self._requester.ask(ReadTimestamps(offsets), offsets, Deadline.after(timeout_s))
 
     async def plan_offsets(
@@ -63,6 +67,7 @@ class OffsetOperations(TopicOperations):
         >>> (await admin.plan_offsets(ToEarliest(), [TopicPartition("orders", 0)], {})).offsets
         {TopicPartition(topic='orders', partition=0): 0}
         """
+        partitions = as_partitions(partitions)
         from odradek.client.admin.core.offset_plan import PartitionEnds, ToTimestamp, plan_offsets
 
         earliest, latest = await self._offsets(partitions, EARLIEST_TIMESTAMP), await self._offsets(partitions, LATEST_TIMESTAMP)
@@ -80,6 +85,7 @@ class OffsetOperations(TopicOperations):
 
         >>> counted = await admin.superseded_records(TopicPartition("orders", 0))
         """
+        partition = as_partition(partition)
         from odradek.client.admin.core.record_calls import ReadBatches
         from odradek.client.admin.core.superseded_records import SupersededRecords
 
@@ -98,6 +104,7 @@ class OffsetOperations(TopicOperations):
         >>> (await admin.delete_records({TopicPartition("parcels", 0): -1})).all()
         {TopicPartition(topic='parcels', partition=0): 0}
         """
+        offsets = as_offset_numbers(offsets)
         from odradek.client.admin.core.record_calls import DeleteRecords
 
         return await self._questions.each(DeleteRecords(offsets), offsets)

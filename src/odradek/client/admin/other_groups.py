@@ -16,6 +16,7 @@ from odradek.client.admin.core.share_group_calls import (
 )
 from odradek.client.admin.core.streams_group_calls import DescribeStreamsGroups, StreamsGroupDescription
 from odradek.client.admin.requesting import Asking
+from odradek.client.arguments import as_names, as_offset_numbers
 from odradek.client.connection.core.keyed_call import Outcomes
 from odradek.client.errors import BrokerError
 
@@ -34,6 +35,7 @@ class ShareGroups:
 
         >>> groups = (await admin.share_groups.describe(["workers"])).all()
         """
+        group_ids = as_names(group_ids)
         return await self._questions.each(DescribeShareGroups(), group_ids)
 
     async def starts(
@@ -46,6 +48,7 @@ class ShareGroups:
 
         >>> starts = (await admin.share_groups.starts(["workers"])).all()["workers"]
         """
+        group_ids = as_names(group_ids)
         call = FetchShareStarts(include_unstarted=include_unstarted, require_all=require_all, include_unavailable=include_unavailable)
         return await self._questions.each(call, group_ids)
 
@@ -54,6 +57,7 @@ class ShareGroups:
 
         >>> errors = await admin.share_groups.set_starts("workers", {TopicPartition("orders", 0): 2})
         """
+        offsets = as_offset_numbers(offsets)
         return await self._questions.one(AlterShareStarts(offsets), group_id)
 
     async def forget_topics(self, group_id: str, topics: Collection[str]) -> Mapping[str, BrokerError | None]:
@@ -61,6 +65,7 @@ class ShareGroups:
 
         >>> errors = await admin.share_groups.forget_topics("workers", ["orders"])
         """
+        topics = as_names(topics)
         return await self._questions.one(DeleteShareStarts(topics), group_id)
 
 
@@ -78,4 +83,5 @@ class StreamsGroups:
 
         >>> groups = (await admin.streams_groups.describe(["totals"])).all()
         """
+        group_ids = as_names(group_ids)
         return await self._questions.each(DescribeStreamsGroups(), group_ids)

@@ -17,6 +17,7 @@ from odradek.client.admin.core.replica_calls import (
     Replica,
 )
 from odradek.client.admin.operations import Operations
+from odradek.client.arguments import as_partitions
 from odradek.client.connection.core.keyed_call import Outcomes
 from odradek.client.connection.requester import Deadline
 
@@ -49,6 +50,7 @@ class ReplicaOperations(Operations):
 
         >>> await admin.elect_preferred_leaders([TopicPartition("orders", 0)])
         """
+        partitions = as_partitions(partitions)
         await self._questions.each(ElectPreferredLeaders(), partitions)
 
     async def elect_leaders(self, partitions: Collection[TopicPartition], *, is_unclean: bool = False) -> Outcomes[TopicPartition, None]:
@@ -56,6 +58,7 @@ class ReplicaOperations(Operations):
 
         >>> outcomes = await admin.elect_leaders([TopicPartition("orders", 0)])
         """
+        partitions = as_partitions(partitions)
         return await self._questions.each(ElectLeaders(is_unclean=is_unclean), partitions)
 
     async def replica_ends(self, replicas: Collection[Replica], *, timeout_s: float) -> Outcomes[Replica, int]:
@@ -72,4 +75,5 @@ class ReplicaOperations(Operations):
 
         >>> sizes = await admin.replica_sizes(1, [TopicPartition("orders", 0)], timeout_s=10)
         """
+        partitions = as_partitions(partitions)
         return (await self._requester.ask(DescribeReplicaSizes(partitions), [broker_id], Deadline.after(timeout_s))).single()

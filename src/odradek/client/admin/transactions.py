@@ -23,6 +23,7 @@ from odradek.client.admin.core.transaction_calls import (
     named_as_wanted,
 )
 from odradek.client.admin.operations import Operations
+from odradek.client.arguments import as_names, as_partition, as_partitions
 from odradek.client.connection.core.keyed_call import Outcomes
 from odradek.client.errors import Refused, UnknownBroker
 
@@ -75,6 +76,7 @@ class TransactionOperations(Operations):
         >>> found.transactional_id
         'till'
         """
+        transactional_ids = as_names(transactional_ids)
         return await self._questions.each(DescribeTransactions(), transactional_ids)
 
     async def describe_producers(
@@ -84,6 +86,7 @@ class TransactionOperations(Operations):
 
         >>> producers = (await admin.describe_producers([TopicPartition("orders", 0)])).all()
         """
+        partitions = as_partitions(partitions)
         if broker_id is not None:
             # The address of the broker has to be known first.
             brokers = (await self._requester.cluster([], self._deadline())).brokers
@@ -99,6 +102,7 @@ class TransactionOperations(Operations):
         >>> await admin.hanging_transactions([TopicPartition("orders", 0)], older_than_ms=900_000, now_ms=wall_clock_ms())
         []
         """
+        partitions = as_partitions(partitions)
         producers = (await self.describe_producers(partitions, broker_id=broker_id)).all()
         candidates = open_longer_than(producers, older_than_ms, now_ms)
         if not candidates:
@@ -117,6 +121,7 @@ class TransactionOperations(Operations):
 
         >>> await admin.abort_transaction(TopicPartition("returns", 0), producer_id=7, producer_epoch=0, coordinator_epoch=0)
         """
+        partition = as_partition(partition)
         call = AbortTransaction(producer_id=producer_id, producer_epoch=producer_epoch, coordinator_epoch=coordinator_epoch)
         await self._questions.one(call, partition)
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 import random
 import re
 import time
-from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager, suppress
 from functools import partial
 from types import TracebackType
@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, Generic, Self, TypeVar, final, overload
 from odradek.base.errors import Misuse
 from odradek.base.identifiers import TopicPartition
 from odradek.base.real_time import real_monotonic_s
+from odradek.client.arguments import Offsets, check_rebalance_callbacks
 from odradek.client.blocking.call_bridge import CallBridge
 from odradek.client.blocking.lifetime import Lifetime
 from odradek.client.blocking.loop_thread import LoopThread
@@ -289,6 +290,7 @@ class Consumer(Generic[KeyOrBytes, ValueOrBytes]):
 
         >>> consumer.subscribe(["orders", "returns"])
         """
+        check_rebalance_callbacks(on_assigned=on_assigned, on_revoked=on_revoked, on_lost=on_lost)
         # Not every callable supports weak references, but `partial` does.
         callbacks = [None if callback is None else partial(callback) for callback in (on_assigned, on_revoked, on_lost)]
         assigned, revoked, lost = map(self._started_bridge().relayed, callbacks)
@@ -484,8 +486,8 @@ class Consumer(Generic[KeyOrBytes, ValueOrBytes]):
         """
         return self._call(self._consumer.offsets_to_commit)
 
-    def commit(self, offsets: Mapping[TopicPartition, int | OffsetAndMetadata] | None = None) -> None:
-        """Commit the offsets of the next records to read; by default the positions.
+    def commit(self, offsets: Offsets | None = None) -> None:
+        """Commit the offsets of the next records to read; by default the positions. A record commits the offset after it.
 
         >>> record = consumer.get()
         >>> consumer.commit()

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Any, Self, final
 
 from odradek.base.errors import Misuse
 from odradek.base.identifiers import TopicPartition
+from odradek.client.arguments import check_timestamp
 from odradek.client.blocking.abrupt_exit import DeliveryWait, child_may_end_abruptly, is_importing_for_worker, warn_in_daemon_worker
 from odradek.client.blocking.delivery_future import DeliveryFuture
 from odradek.client.blocking.direct_send import DirectSend
@@ -188,6 +189,8 @@ class Producer(PerProcessClient[asynchronous_producer.Producer]):
         >>> producer.send("drinks", "tea", key="anna").result().partition
         0
         """
+        if timestamp_ms is not None:
+            check_timestamp(timestamp_ms)
         future: Future[RecordMetadata] = (self._direct or self._opened_direct()).send(topic, key, value, partition, headers, timestamp_ms)
         if self._delivery_wait is not None:
             self._delivery_wait.wait(future)

@@ -28,8 +28,10 @@ def connector_for(settings: Settings, token: TokenSource | None = None) -> Conne
     """
     if settings[SECURITY_PROTOCOL].upper() == "PLAINTEXT":
         return connect_plaintext
+    from odradek.client.arguments import check_callback
     from odradek.client.connection.secure_connector import secure_connector_for
 
+    check_callback("token", token)
     return secure_connector_for(settings, token)
 
 

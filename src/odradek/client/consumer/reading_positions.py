@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import asyncio
 from abc import ABC, abstractmethod
-from collections.abc import Coroutine, Iterable, Mapping
+from collections.abc import Coroutine, Iterable
 from typing import Any, TypeVar
 
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import Misuse
 from odradek.base.identifiers import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP, TopicPartition
+from odradek.client.arguments import Offsets, as_offsets, as_partition, as_partitions, check_timestamp
 from odradek.client.connection.requester import Deadline, Requester
 from odradek.client.consumer.committing import OffsetCommitter
 from odradek.client.consumer.core.offsets import OffsetAndMetadata, as_offset
@@ -49,7 +50,7 @@ class ReadingPositions(ABC):
 
         >>> consumer.pause([TopicPartition("orders", 0)])
         """
-        for partition in partitions:
+        for partition in as_partitions(partitions):
             self._state(partition).is_paused = True
         # Their buffered records no longer hold back fetches for other partitions.
         self._fetcher.wake()
@@ -59,7 +60,7 @@ class ReadingPositions(ABC):
 
         >>> consumer.resume([TopicPartition("orders", 0)])
         """
-        for partition in partitions:
+        for partition in as_partitions(partitions):
             self._state(partition).is_paused = False
         self._fetcher.wake()
         self._fetcher.arrived.set()
@@ -105,6 +106,7 @@ class ReadingPositions(ABC):
 
         >>> await consumer.seek_to_time(1_767_225_600_000)
         """
+        check_timestamp(timestamp_ms)
         await self._seek_by_time(partitions, timestamp_ms)
 
     async def seek_to_committed(self, partitions: Iterable[TopicPartition] | None = None) -> None:
@@ -117,7 +119,7 @@ class ReadingPositions(ABC):
         >>> (await consumer.get()).value
         b'coffee'
         """
-        for state in self._positions.states() if partitions is None else [self._state(one) for one in partitions]:
+        for state in self._positions.states() if partitions is None else [self._state(one) for one in as_partitions(partitions)]:
             self._finder.go_to_committed(state)
 
     def set_offset_reset(self, topic: str, policy: str) -> None:
@@ -151,7 +153,7 @@ class ReadingPositions(ABC):
         return self._fetcher.track_history()
 
     async def _seek_by_time(self, partitions: Iterable[TopicPartition] | None, timestamp: int) -> None:
-        states = [self._state(partition) for partition in partitions or self._positions]
+        states = [self._state(partition) for partition in as_partitions(partitions or ()) or self._positions]
         offsets = await self._request(self._finder.offsets_at([state.partition for state in states], timestamp))
         for state in states:
             if self._positions.is_current(state):
@@ -166,7 +168,9 @@ class ReadingPositions(ABC):
         >>> await consumer.offsets_at(1_767_225_600_000)
         {TopicPartition(topic='orders', partition=0): 0}
         """
-        return await self._request(self._finder.offsets_at(list(self._positions) if partitions is None else partitions, timestamp_ms))
+        check_timestamp(timestamp_ms)
+        wanted = list(self._positions) if partitions is None else as_partitions(partitions)
+        return await self._request(self._finder.offsets_at(wanted, timestamp_ms))
 
     async def partition_count(self, topic: str) -> int:
         """The number of partitions of a topic.
@@ -251,8 +255,10 @@ class ReadingPositions(ABC):
         """
         return self._committer.offsets()
 
-    async def commit(self, offsets: Mapping[TopicPartition, int | OffsetAndMetadata] | None = None) -> None:
+    async def commit(self, offsets: Offsets | None = None) -> None:
         """Commit the offsets of the next records to read; by default the positions, which cover every record that was received.
+
+        A record, or a list of records, commits the offset after the last one of each partition. That also covers all earlier records.
 
         Raises:
             CommitFailed: the partitions have moved to other members, which read the records again.
@@ -260,6 +266,7 @@ class ReadingPositions(ABC):
 
         >>> record = await consumer.get()
         >>> await consumer.commit()
+        >>> await consumer.commit(record)
         >>> await consumer.commit({TopicPartition("orders", 0): OffsetAndMetadata(1, "checkpoint 7")})
         """
         if self._group_id is None:
@@ -268,7 +275,7 @@ class ReadingPositions(ABC):
             self._delivery.confirm()
             given = self._committer.offsets()
         else:
-            given = {partition: self._with_epoch(partition, as_offset(offset)) for partition, offset in offsets.items()}
+            given = {partition: self._with_epoch(partition, offset) for partition, offset in as_offsets(offsets).items()}
         if given:
             try:
                 await self._request(self._committer.commit(given))
@@ -299,11 +306,12 @@ class ReadingPositions(ABC):
         >>> await consumer.committed_offsets()
         {TopicPartition(topic='orders', partition=0): OffsetAndMetadata(offset=2, metadata='checkpoint 7', leader_epoch=None)}
         """
-        wanted = dict.fromkeys(self._positions if partitions is None else partitions)
+        wanted = dict.fromkeys(self._positions if partitions is None else as_partitions(partitions))
         found = await self._request(self._finder.committed(wanted))
         return {one: OffsetAndMetadata(found[one].offset, found[one].metadata, found[one].leader_epoch) for one in wanted if one in found}
 
     def _state(self, partition: TopicPartition) -> PartitionState:
+        partition = as_partition(partition)
         state = self._positions.get(partition)
         if state is None:
             raise Misuse(f"{partition} is not assigned to this consumer")

@@ -171,6 +171,8 @@ class RecordStream(ABC, Generic[Key, Value]):
         return joined(tables)
 
     def _batch_size(self, count_max: int | None) -> int:
+        if isinstance(count_max, float):
+            raise Misuse(f"count_max is a number of records, not {count_max}; pass a timeout as timeout_s=")
         if count_max is not None and count_max < 0:
             raise Misuse(f"count_max must not be negative, but is {count_max}")
         return count_max or self._max_poll_records
@@ -195,6 +197,8 @@ class RecordStream(ABC, Generic[Key, Value]):
 
     def _begin_poll(self, timeout_s: float | None) -> float | None:
         """Confirm the previous records, and return the deadline in the time of the running loop."""
+        if timeout_s == -1:
+            raise Misuse("to wait without a limit, pass timeout_s=None instead of -1")
         self._check_open()
         self._delivery.confirm()
         return None if timeout_s is None else asyncio.get_running_loop().time() + timeout_s

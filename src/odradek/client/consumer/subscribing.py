@@ -12,6 +12,7 @@ from typing import Final
 
 from odradek.base.errors import Misuse
 from odradek.base.identifiers import TopicPartition
+from odradek.client.arguments import as_assignment, check_rebalance_callbacks, check_topic_names
 from odradek.client.connection.requester import Requester
 from odradek.client.connection.topic_leaders import TopicLeaders
 from odradek.client.consumer.classic_member import ClassicMember
@@ -90,9 +91,11 @@ class PartitionSharing(ClosedWhenAbandoned):
         self._check_open()
         if self._group_id is None:
             raise Misuse("subscribe needs the setting group.id; use `assign` to read without a group")
+        check_rebalance_callbacks(on_assigned=on_assigned, on_revoked=on_revoked, on_lost=on_lost)
         if self._is_leaving:
             await self._wait_for_rebalance("subscribe")
         names = frozenset([topics] if isinstance(topics, str) else () if isinstance(topics, re.Pattern) else topics)
+        check_topic_names(names, "pass re.compile(...) to subscribe to the topics whose whole name matches a pattern")
         while self._member is None and self._positions:
             # Other members may own the manually assigned partitions.
             await self.unsubscribe()
@@ -129,11 +132,11 @@ class PartitionSharing(ClosedWhenAbandoned):
             await self._wait_for_rebalance("assign")
         if self._member is not None:
             raise Misuse("this consumer has subscribed, so its group assigns the partitions; `unsubscribe` first")
-        wanted = list(partitions)
-        for one in wanted:
-            if not isinstance(one, TopicPartition):
-                raise Misuse(f"assign takes TopicPartition(topic, number), not {one!r}; `subscribe` takes names of topics")
-        self._positions.assign(wanted)
+        start_by_partition = as_assignment(partitions)
+        self._positions.assign(list(start_by_partition))
+        for partition, start in start_by_partition.items():
+            if start is not None:
+                self._positions[partition].start_at(start.offset)
         self._on_partitions()
 
     def enforce_rebalance(self, reason: str = "the application requested it") -> None:
@@ -237,6 +240,8 @@ def assignors_of(settings: Settings, given: Sequence[PartitionAssignor] | None, 
     """The application's assignors, or those of `partition.assignment.strategy`. Raises Misuse if they could not take effect."""
     if given is None:
         return [BuiltInAssignor(name) for name in settings[setting.PARTITION_ASSIGNMENT_STRATEGY]]
+    if any(isinstance(assignor, type | str) or not hasattr(assignor, "subscription_user_data") for assignor in given):
+        raise Misuse("`assignors` takes instances of PartitionAssignor; for a built-in one, set partition.assignment.strategy to its name")
     if is_strategy_set:
         raise Misuse("pass either `assignors` or partition.assignment.strategy, not both")
     if settings[setting.GROUP_PROTOCOL].lower() == "consumer":

@@ -50,6 +50,7 @@ from odradek.client.producer.delivery import Delivery
 from odradek.client.producer.failure_log import FailureLog
 from odradek.client.producer.interceptors import Interceptor, notify_interceptors
 from odradek.client.producer.limits import limits_of
+from odradek.client.producer.partitioner_forms import as_partitioner
 from odradek.client.producer.placement import Partitioner, RecordPlacement, WaitingRecord, as_client_error
 from odradek.client.producer.retention_check import check_retention
 from odradek.client.producer.sender import Sender
@@ -152,7 +153,7 @@ class Producer(BulkSending, TransactionalSending, ClosedWhenAbandoned):
         if self._has_serializers != (self._key_serializer is not None, self._value_serializer is not None):
             self._pair_serializer = pair_serializer(key_serializer, value_serializer)
             self._key_serializer = self._value_serializer = None
-        self._partitioner = partitioner
+        self._partitioner = as_partitioner(partitioner)
         self._interceptors = interceptors
         self._rng = rng or random.Random()
         self._time_ns = time_ns

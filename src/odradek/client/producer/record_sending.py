@@ -8,6 +8,7 @@ from __future__ import annotations
 from abc import ABC, abstractmethod
 from typing import Any
 
+from odradek.client.arguments import check_timestamp
 from odradek.client.errors import BufferFull as BufferFull
 from odradek.client.producer.core.record_parts import Headers
 from odradek.client.producer.delivery import Delivery
@@ -45,6 +46,8 @@ class RecordSending(ABC):
         >>> written.topic, written.partition
         ('drinks', 0)
         """
+        if timestamp_ms is not None:
+            check_timestamp(timestamp_ms)
         if self._is_plain:
             delivery = self._placement.send(topic, key, value, partition, headers, timestamp_ms)
         else:

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Final
 
 from odradek.base.errors import Misuse
 from odradek.base.identifiers import TopicPartition
+from odradek.client.arguments import as_offsets
 from odradek.client.consumer.core.group_membership import GroupMembership
 from odradek.client.consumer.core.offsets import OffsetAndMetadata
 from odradek.client.errors import ClientError, Fenced, TransactionAborted
@@ -172,4 +173,6 @@ class TransactionalSending(ABC):
         ...     await producer.send_offsets_to_transaction({TopicPartition("orders", 0): 3}, "stock")
         """
         self._check_open()
-        await self._identity.commit_offsets(offsets, GroupMembership(group) if isinstance(group, str) else group)
+        if not isinstance(group, GroupMembership | str):
+            raise Misuse(f"the group must be `consumer.membership` or a group id, not {type(group).__name__}")
+        await self._identity.commit_offsets(as_offsets(offsets), GroupMembership(group) if isinstance(group, str) else group)

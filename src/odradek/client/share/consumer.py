@@ -21,6 +21,7 @@ from typing import Final, Generic, Self, final
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import Misuse, SettingError
 from odradek.base.identifiers import TopicPartition
+from odradek.client.arguments import check_topic_names
 from odradek.client.connection.broker_connection import VERSION, ClientIdentity
 from odradek.client.connection.connector import Connector, TokenSource, connector_for
 from odradek.client.connection.core.address import parse_addresses
@@ -189,6 +190,7 @@ class ShareConsumer(ClosedWhenAbandoned, Generic[KeyOrBytes, ValueOrBytes]):
         names = frozenset([topics] if isinstance(topics, str) else topics if isinstance(topics, Iterable) else ())
         if not names or not all(isinstance(name, str) and name for name in names):
             raise Misuse("`subscribe` needs a topic name or a list of topic names")
+        check_topic_names(names, "share groups do not support patterns")
         if not self._member.topics:
             self._tasks.begin(self._member.driver.run(), "heartbeats")
         self._member.subscribe(names)
@@ -299,6 +301,8 @@ class ShareConsumer(ClosedWhenAbandoned, Generic[KeyOrBytes, ValueOrBytes]):
             ClientError: the group or a topic cannot be used, for example because of ACLs.
         """
         count = self._settings[setting.MAX_POLL_RECORDS] if count_max is None else count_max
+        if isinstance(count, float):
+            raise Misuse(f"count_max is a number of records, not {count}; pass a timeout as timeout_s=")
         if count < 1:
             raise Misuse(f"count_max must be at least 1, not {count}")
         return await self._poll(count, timeout_s, is_for_handlers=False)

@@ -39,6 +39,12 @@ _ADVICE: Final = {
     "queue.buffering.max.kbytes": "set buffer.memory, in bytes",
     "queue.buffering.max.messages": "set buffer.memory, in bytes",
     "enable.auto.offset.store": "auto-commit covers a record only after the next poll; for more control, set enable.auto.commit=false",
+    "default.topic.config": "move its entries into the dictionary itself",
+    "error_cb": "calls raise their errors, and other problems are logged to odradek.client",
+    "oauth_cb": "pass the argument token, a function without parameters that returns the token",
+    "on_commit": "`commit` waits for the result, and a failed auto-commit is logged",
+    "on_delivery": "use the result of `send`",
+    "stats_cb": "call `statistics()`",
 }
 
 
@@ -48,13 +54,16 @@ def load_client_settings(table: Mapping[str, Setting[object]], given: Given) -> 
     Raises:
         SettingError: a name is unknown, a value is invalid or unsupported, or a required setting is missing.
     """
-    texts = {name: given_text(name, value) for name, value in given.items() if value is not None}
-    for name in texts:
+    given = {name: value for name, value in given.items() if value is not None}
+    for name, value in given.items():
+        if not isinstance(value, str) and name.endswith("serializer") and name.startswith(("key", "value")):
+            raise SettingError(f"{name} is not a setting that takes an object: pass the argument {name.replace('.', '_')}")
         if name in _ADVICE:
             raise SettingError(f"unknown setting {name!r}: {_ADVICE[name]}")
         if name not in table:
             meant = _OTHER_NAMES.get(name) or meant_by(name, table)
             raise SettingError(f"unknown setting {name!r}" + (f"; did you mean {meant}?" if meant in table else ""))
+    texts = {name: given_text(name, value) for name, value in given.items()}
     settings = Settings.of(table, texts)
     for name in texts:
         setting = table[name]

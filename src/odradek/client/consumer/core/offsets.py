@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from typing import final
+from numbers import Integral
+from typing import Any, final
 
 from odradek.base.errors import Misuse
 from odradek.base.quick_dataclass import dataclass
@@ -21,13 +22,26 @@ class OffsetAndMetadata:
     leader_epoch: int | None = None
 
 
-def as_offset(given: int | OffsetAndMetadata) -> OffsetAndMetadata:
-    """Accept a plain offset wherever an `OffsetAndMetadata` is expected.
+def as_offset(given: Any) -> OffsetAndMetadata:
+    """Accept a plain offset wherever an `OffsetAndMetadata` is expected, and also the equivalents of other Kafka libraries.
 
     Raises:
-        Misuse: the offset is negative.
+        Misuse: the offset is negative, or is not an integer.
     """
-    found = given if isinstance(given, OffsetAndMetadata) else OffsetAndMetadata(given)
+    found = given if isinstance(given, OffsetAndMetadata) else _converted(given)
+    if not isinstance(found.offset, Integral):
+        raise Misuse(f"{given!r} is not an offset: pass an int or an OffsetAndMetadata")
     if found.offset < 0:
-        raise Misuse(f"{found.offset} is not a valid offset")
+        raise Misuse(f"{found.offset} is not a valid offset; to read from either end, call `seek_to_beginning` or `seek_to_end`")
     return found
+
+
+def _converted(given: Any) -> OffsetAndMetadata:
+    if hasattr(given, "metadata") and hasattr(given, "offset"):
+        # kafka-python has -1 for an unknown epoch.
+        epoch = getattr(given, "leader_epoch", None)
+        return OffsetAndMetadata(given.offset, given.metadata or "", None if epoch == -1 else epoch)
+    if isinstance(given, tuple) and len(given) == 2 and isinstance(given[1], str):
+        # aiokafka accepts a pair of offset and metadata.
+        return OffsetAndMetadata(*given)
+    return OffsetAndMetadata(given)
