@@ -46,9 +46,11 @@ class SqlService:
 
         wait_until(copied)
 
-    def wait_for_audit(self, user, operation, resource, name, *, allowed):
-        wanted = {"principal": f"User:{user}", "operation": operation, "resource": resource, "name": name, "allowed": allowed}.items()
-        wait_until(lambda: any(wanted <= json.loads(line).items() for line in self._audit_file.read_text().split("\n")[:-1]), str(wanted))
+    def wait_for_audit(self, user, operation, resource, name, *, allowed, **more):
+        wanted = {"principal": f"User:{user}", "operation": operation, "resource": resource, "name": name, "allowed": allowed, **more}
+        wait_until(
+            lambda: any(wanted.items() <= json.loads(line).items() for line in self._audit_file.read_text().split("\n")[:-1]), str(wanted)
+        )
 
 
 def add_service_user(cluster):

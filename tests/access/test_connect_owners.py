@@ -113,6 +113,19 @@ def test_owner_is_hidden_and_cannot_be_forged(team, worker):
     assert team("GET /connectors/shop-owned/owner")[1] == {"owner": "User:shop", "approver": "User:admin"}
 
 
+def test_only_a_transfer_changes_the_owner_and_is_audited(cluster, team, worker, audit_file):
+    def transfers():
+        entries = map(json.loads, audit_file.read_text().split("\n")[:-1])
+        return [(one["name"], one["previous_owner"], one["owner"]) for one in entries if one["operation"] == "TRANSFER"]
+
+    cluster.add_user("heir", acl("heir", "ALL", "shop-*"), acl("heir", "READ", "shop-*", ResourceKind.GROUP))
+    create(team, "shop-moved", source("shop-moved"))
+    assert worker("PATCH /connectors/shop-moved/config", {"tasks.max": "1"})[0] == 200
+    assert worker("PATCH /connectors/shop-moved/config", {"odradek.owner": "heir"})[0] == 200
+    assert worker("GET /connectors/shop-moved/owner")[1]["owner"] == "User:heir"
+    eventually(transfers, [("shop-moved", "User:shop", "User:heir")])
+
+
 def test_pattern_matches_only_readable_topics(cluster, team, worker, target):
     produce(cluster, "bank-matched", b"theirs")
     create(team, "shop-pattern", sink(target.url, "") | {"topics.regex": ".*matched"})

@@ -94,6 +94,31 @@ def test_permissions_are_checked_before_the_first_change(platform, tmp_path):
     assert not platform.topics("shop-")
 
 
+def test_connector_keeps_its_owner_unless_the_folder_states_another(platform, tmp_path):
+    def folder(interval, **fields):
+        config = {"connector.class": "sample-source", "kafka.topic": "own-a", "iterations": 1, "max.interval": interval}
+        return write(tmp_path / "in", {"a.yaml": {"connectors": {"own-feed": {"config": config}}, **fields}})
+
+    def owner():
+        return platform.get("connect", "/connectors/own-feed/owner")["owner"]
+
+    for user in ("own-a", "own-b"):
+        platform.cluster.add_user(user, acl(user, "ALL", "own-*"), acl(user, "ALL", "own-*", ResourceKind.GROUP))
+    assert "owner: User:own-a" in platform.apply(folder(1, owner="own-a")).out
+    assert "owner" not in platform.apply(folder(2)).out
+    assert owner() == "User:own-a"
+
+    assert "another owner" in platform.apply(folder(2, owner="own-b"), user="own-a", code=1).err
+    assert "owner: User:own-a -> User:own-b" in platform.apply(folder(2, owner="own-b")).out
+    assert platform.run("export", tmp_path / "out").code == 0
+    assert yaml.safe_load((tmp_path / "out/connectors.yaml").read_text())["connectors"]["own-feed"]["owner"] == "User:own-b"
+
+    url = platform.urls["connect"].replace("//", f"//{':'.join(login('admin'))}@")
+    assert command("connect", "transfer", "own-feed", "--to", "own-a", "--url", url).code == 0
+    assert "owner: User:own-a -> User:own-b" in platform.apply(tmp_path / "out", "--check", code=1).out
+    platform.http.delete(platform.urls["connect"] + "/connectors/own-feed")
+
+
 @pytest.mark.parametrize(("service", "kind"), [("connect", "connectors"), ("sql", "sql")])
 def test_service_of_another_cluster_is_rejected(platform, kafka, tmp_path, monkeypatch, service, kind):
     monkeypatch.setenv(f"ODRADEK_{service.upper()}_TOKEN", token("admin"))

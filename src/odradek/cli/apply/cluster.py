@@ -87,6 +87,16 @@ class Cluster:
         except Misuse:
             return None
 
+    @cached_property
+    def has_authorizer(self) -> bool:
+        try:
+            self.run(self.admin.acls.list())
+        except Refused as error:
+            if error.code not in (ErrorCode.SECURITY_DISABLED, ErrorCode.CLUSTER_AUTHORIZATION_FAILED):
+                raise
+            return error.code != ErrorCode.SECURITY_DISABLED
+        return True
+
     def require_administrator(self, purpose: str) -> None:
         """For the requests that have no dry run. Reporting drift needs no such permission."""
         response = self.request(DescribeClusterRequest(include_cluster_authorized_operations=True), DescribeClusterResponse)

@@ -11,10 +11,12 @@ from typing import Any, Final
 from odradek.cli.apply.cluster import Cluster
 from odradek.cli.apply.definitions import Connector, Secret, setting_node
 from odradek.cli.apply.folder import Folder
+from odradek.cli.apply.owners import owner_details, transfer_cost
 from odradek.cli.apply.plan import Change, Plan
 from odradek.cli.connect.client import ConnectClient
 from odradek.cli.problems import CommandFailed
 from odradek.config.redaction import HIDDEN, reader_config, redacted_text, secrets_of
+from odradek.connect.core.owners import ASSIGNED_OWNER
 
 _DATA_TOPICS: Final = ("topics", "topic", "kafka.topic")
 _STATE_TOPICS: Final = (
@@ -46,7 +48,17 @@ class ConnectorTopics:
 
 
 def connector_configs(worker: ConnectClient) -> dict[str, dict[str, str]]:
-    return {name: one["info"]["config"] for name, one in sorted(worker.ask("GET", "connectors", query="expand=info").items())}
+    """The configurations without the setting that once selected an owner. `connector_owner` returns the current one."""
+    configs = {name: one["info"]["config"] for name, one in sorted(worker.ask("GET", "connectors", query="expand=info").items())}
+    for config in configs.values():
+        config.pop(ASSIGNED_OWNER, None)
+    return configs
+
+
+def connector_owner(worker: ConnectClient, name: str) -> str | None:
+    """The owner's principal. Java's workers report none."""
+    found = worker.find("connectors", name, "owner") if worker.is_odradek else None
+    return None if found is None else found["owner"]
 
 
 def plan_connectors(plan: Plan, cluster: Cluster, folder: Folder) -> ConnectorTopics:
@@ -57,7 +69,8 @@ def plan_connectors(plan: Plan, cluster: Cluster, folder: Folder) -> ConnectorTo
         cluster.progress.show(f"planning connector {name}")
         topics.add(name, connector.config)
         with plan.checking():
-            _plan_connector(plan, worker, name, connector, existing.get(name, {}))
+            owner = None if plan.ignores_owners else connector.owner or folder.owner
+            _plan_connector(plan, worker, name, connector, existing.get(name, {}), owner)
     for name in plan.pruned("connector", [one for one in existing if one not in folder.connectors and folder.covers("connectors", one)]):
         costs = ["its offsets and any replication slot remain, and a later connector of this name resumes from them"]
         plan.changes.append(Change("delete", "connector", name, partial(worker.ask, "DELETE", "connectors", name), (), costs))
@@ -75,16 +88,21 @@ def plan_connectors(plan: Plan, cluster: Cluster, folder: Folder) -> ConnectorTo
     return topics
 
 
-def _plan_connector(plan: Plan, worker: ConnectClient, name: str, connector: Connector, old: Mapping[str, str]) -> None:
+def _plan_connector(plan: Plan, worker: ConnectClient, name: str, connector: Connector, old: Mapping[str, str], owner: str | None) -> None:
+    """Without a stated `owner`, an existing connector keeps its owner, and a new one belongs to the caller."""
     new = {key: _value(connector, key, old) for key in connector.config}
-    if new == old:
+    if owner is not None and not worker.is_odradek:
+        raise connector.node.error(f"connector {name} has an owner, but only Odradek's workers enforce one", "remove the owner")
+    previous_owner = connector_owner(worker, name) if old and owner is not None else None
+    if new == old and owner == previous_owner:
         return
+    submitted = new if owner is None else new | {ASSIGNED_OWNER: owner}
     if any(HIDDEN in (value or "") for value in old.values()):
         raise connector.node.error(f"cannot compare connector {name}, because the worker hides its secrets from a read-only user")
     changed = {key: value for key, value in new.items() if old.get(key) != value and key != "name"}
     secret_names = {key for key, value in connector.config.items() if isinstance(value, Secret)}
     with _hiding(secrets_of(new, secret_names), f"{connector.node.location}: "):
-        result = worker.validate(new["connector.class"], new, with_permissions=plan.checks_permissions)
+        result = worker.validate(new["connector.class"], submitted, with_permissions=plan.checks_permissions)
     secret_names |= password_names([one["definition"] for one in result["configs"] if one["definition"]])
     secrets = secrets_of(new, secret_names)
     errors = [(one["value"]["name"], text) for one in result["configs"] if one["value"] for text in one["value"]["errors"]]
@@ -97,11 +115,14 @@ def _plan_connector(plan: Plan, worker: ConnectClient, name: str, connector: Con
 
     def put() -> None:
         with _hiding(secrets):
-            worker.ask("PUT", "connectors", name, "config", body=new)
+            worker.ask("PUT", "connectors", name, "config", body=submitted)
 
     details = [f"{key}: {value}" for key, value in reader_config(changed, secret_names).items()]
     details += [f"{key}: removed" for key in reader_config({key: "" for key in old if key not in new}, ())]
     costs = ["its tasks restart from their offsets, so earlier records are not copied again"] if old else []
+    details += owner_details(previous_owner, owner, is_new=not old)
+    if old and owner is not None and owner != previous_owner:
+        costs.append(transfer_cost(previous_owner, owner))
     plan.changes.append(Change("update" if old else "create", "connector", name, put, details, costs))
 
 

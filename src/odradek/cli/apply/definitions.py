@@ -16,8 +16,10 @@ from odradek.cli.common.text_file import read_text
 from odradek.cli.quota.arguments import EVERY_OTHER, QUOTA_TYPES
 from odradek.cli.user.arguments import MECHANISM_BY_NAME
 from odradek.client.admin.core.quota_calls import QuotaEntity
+from odradek.connect.core.owners import ASSIGNED_OWNER
 from odradek.security.acl import CLUSTER_NAME, OPERATIONS, WILDCARD, Acl, PatternType, Permission, ResourceKind
 from odradek.security.quota_keys import CLIENT_ID, IP, USER
+from odradek.web.access.caller import as_principal
 
 RESOURCES: Final = {kind.name.lower(): kind for kind in OPERATIONS}
 PATTERNS: Final = {"literal": PatternType.LITERAL, "prefixed": PatternType.PREFIXED}
@@ -63,8 +65,11 @@ class Quota:
 
 @dataclass(frozen=True)
 class Connector:
+    """`owner` is a principal."""
+
     node: Node
     config: dict[str, str | Secret]
+    owner: str | None = None
 
 
 def setting_node(resource: Topic | Connector, name: str) -> Node:
@@ -120,13 +125,32 @@ def read_quota(node: Node) -> Quota:
 
 
 def read_connector(name: str, node: Node, folder: Path) -> Connector:
-    settings = node.fields(["config"], required=["config"])["config"].entries()
+    fields = node.fields(["config", "owner"], required=["config"])
+    settings = dict(fields["config"].entries())
+    owner_nodes = [one for one in (fields.get("owner"), settings.pop(ASSIGNED_OWNER, None)) if one is not None]
+    if len(owner_nodes) > 1:
+        raise node.error(f"the connector has both `owner` and the setting {ASSIGNED_OWNER}", "remove the setting")
     config = {key: _secret(one, folder) if isinstance(one.value, dict) else _setting(one) for key, one in settings.items()}
     if not isinstance(config.get("connector.class"), str):
         raise node.error("the setting 'connector.class' is missing")
     if config.setdefault("name", name) != name.strip():
         raise node.error("the connector's name has spaces around it, or differs from its setting 'name'")
-    return Connector(node, config)
+    return Connector(node, config, _connector_owner(owner_nodes[0], folder) if owner_nodes else None)
+
+
+def _connector_owner(node: Node, folder: Path) -> str | None:
+    """Like any setting of a connector, it can come from the environment or a file."""
+    if not isinstance(node.value, dict):
+        return read_owner(node)
+    name = _secret(node, folder).value
+    return None if name is None else as_principal(name.strip())
+
+
+def read_owner(node: Node) -> str:
+    principal = as_principal(node.name().strip())
+    if principal in ("User:", "User:*"):
+        raise node.error("an owner must be one user")
+    return principal
 
 
 def _setting(node: Node) -> str:

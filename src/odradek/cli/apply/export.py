@@ -16,7 +16,7 @@ import yaml
 from odradek.base.error_codes import ErrorCode
 from odradek.cli.apply.access import mechanisms_by_user
 from odradek.cli.apply.cluster import Cluster, add_connection_arguments, open_cluster
-from odradek.cli.apply.connectors import connector_configs, password_names
+from odradek.cli.apply.connectors import connector_configs, connector_owner, password_names
 from odradek.cli.apply.definitions import ENTITIES, operation_name
 from odradek.cli.apply.folder import SCHEMAS
 from odradek.cli.apply.json_schema import folder_schema
@@ -193,7 +193,10 @@ class _Export:
                 self.notes.append(f"connector {name} is omitted, because the name of a setting contains a secret salt")
                 continue
             settings = {key: value if shown[key] == value else self._secret(name, key) for key, value in config.items() if key != "name"}
-            section[name] = {"config": settings}
+            owner = connector_owner(worker, name)
+            section[name] = {"config": settings} if owner is None else {"owner": owner, "config": settings}
+            if owner is None and worker.is_odradek and self._cluster.has_authorizer:
+                self.notes.append(f"connector {name} has no owner, so elsewhere it will belong to the user who applies it")
         return section
 
     def _secret(self, owner: str, key: str) -> dict[str, object]:

@@ -9,7 +9,18 @@ from itertools import islice
 from pathlib import Path
 from typing import Final
 
-from odradek.cli.apply.definitions import Connector, Quota, Topic, User, read_acls, read_connector, read_quota, read_topic, read_user
+from odradek.cli.apply.definitions import (
+    Connector,
+    Quota,
+    Topic,
+    User,
+    read_acls,
+    read_connector,
+    read_owner,
+    read_quota,
+    read_topic,
+    read_user,
+)
 from odradek.cli.apply.document import Node, add_entry, invalid, parse_documents
 from odradek.cli.apply.plan import Plan
 from odradek.cli.apply.variables import Variables
@@ -46,6 +57,8 @@ class Folder:
     compatibility: dict[str, str] = field(default_factory=dict)
     connectors: dict[str, Connector] = field(default_factory=dict)
     sql: dict[Path, str] = field(default_factory=dict)
+    # The principal who owns the connectors and SQL definitions that state no owner.
+    owner: str | None = None
     prefixes: dict[str, tuple[str, ...]] = field(default_factory=lambda: dict.fromkeys((*KINDS, "sql"), ()))
     ignored: list[Path] = field(default_factory=list)
     doubts: list[str] = field(default_factory=list)
@@ -114,7 +127,9 @@ class _Reader:
                 # As in Compose, keys that start with `x-` only hold anchors.
                 anchors = [key for key in document.entries() if key.startswith("x-")]
                 sections += [
-                    entry for entry in document.fields((*KINDS, "variables", "prefixes", *anchors)).items() if entry[0] not in anchors
+                    entry
+                    for entry in document.fields((*KINDS, "variables", "prefixes", "owner", *anchors)).items()
+                    if entry[0] not in anchors
                 ]
             folder.doubts += [f"{node.location}: `{key}` has no content" for key, node in sections if node.value is None]
             folder.doubts += [] if sections else [f"{file} is empty"]
@@ -134,6 +149,8 @@ class _Reader:
             with self._plan.checking():
                 if key == "prefixes":
                     self._add_prefixes(section, variables)
+                elif key == "owner":
+                    self._set_owner(variables.in_yaml(section))
                 elif key != "variables":
                     self._add_resources(key, variables.in_yaml(section))
         for file, text in self._folder.sql.items():
@@ -141,6 +158,14 @@ class _Reader:
                 self._folder.sql[file] = variables.in_sql(text, file)
         self._plan.raise_problems()
         return self._folder
+
+    def _set_owner(self, node: Node) -> None:
+        """It applies to the whole folder, which the author of a team's subfolder would not expect."""
+        if Path(node.location.rpartition(":")[0]).parent != self._path:
+            raise node.error("only a file directly in the folder can set `owner`", "state the owner of each connector and SQL file instead")
+        if self._folder.owner is not None:
+            raise node.error("the folder's `owner` is repeated")
+        self._folder.owner = read_owner(node)
 
     def _add_prefixes(self, section: Node, variables: Variables) -> None:
         for kind, node in section.fields(self._folder.prefixes).items():

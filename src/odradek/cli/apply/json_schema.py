@@ -32,13 +32,14 @@ def folder_schema() -> Schema:
     }
     sections = {
         "variables": _by_name({"anyOf": [_SCALAR, {"type": "null"}]}),
+        "owner": _SCALAR,
         "prefixes": _fields(dict.fromkeys((*KINDS, "sql"), _list(_SCALAR))),
         "topics": _by_name(_fields({"partitions": _COUNT, "replicas": _COUNT, "config": _fields(settings)}, "partitions")),
         "users": _by_name(_fields({"password": secret, "mechanisms": _list(_choice(MECHANISM_BY_NAME))}, "password")),
         "acls": _list(_fields(acl, "principal", "operations", one_of=RESOURCES)),
         "quotas": _list(_fields(dict.fromkeys((*ENTITIES, *QUOTA_TYPES), _SCALAR))),
         "subjects": _by_name(_fields({"compatibility": _choice(one.value for one in CompatibilityLevel)}, "compatibility")),
-        "connectors": _by_name(_fields({"config": _by_name({"anyOf": [_list(_SCALAR), secret]})}, "config")),
+        "connectors": _by_name(_fields({"config": _by_name({"anyOf": [_list(_SCALAR), secret]}), "owner": _SCALAR}, "config")),
     }
     return {
         "$schema": "http://json-schema.org/draft-07/schema#",

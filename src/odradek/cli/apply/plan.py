@@ -43,6 +43,8 @@ class Plan:
     prune: bool = False
     # Whether to ask the registry and Connect if the current ACLs allow each change.
     checks_permissions: bool = False
+    # Whether the folder's owners are skipped, because the cluster has no authorizer.
+    ignores_owners: bool = False
 
     def reject(self, what: str, why: str | None = None, help_line: str | None = None) -> None:
         self.problems.append(CommandFailed(what, why=why, help_line=help_line))

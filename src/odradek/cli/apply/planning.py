@@ -55,6 +55,9 @@ def make_plan(cluster: Cluster, folder: Folder) -> Plan:
     plan.checks_permissions = not cluster.options.check and not any(
         one.kind in ("user", "acl") and one.action == "create" for one in plan.changes
     )
+    plan.ignores_owners = cluster.options.allow_no_authorizer and _states_owners(folder) and not cluster.has_authorizer
+    if plan.ignores_owners:
+        plan.notes.append("THE OWNERS ARE NOT APPLIED: this cluster has no authorizer")
     plan_topics(plan, cluster, folder, existing)
     schemas = plan_schemas(plan, cluster, folder) if folder.schemas else {}
     topics = [one for name, one in sorted(existing.items()) if name not in folder.topics and folder.covers("topics", name)]
@@ -73,6 +76,11 @@ def make_plan(cluster: Cluster, folder: Folder) -> Plan:
 
 def topic_of(subject: str) -> str:
     return re.sub(r"-(key|value)$", "", subject)
+
+
+def _states_owners(folder: Folder) -> bool:
+    in_sql = any("ksql.owner" in text for text in folder.sql.values())
+    return in_sql or folder.owner is not None or any(connector.owner for connector in folder.connectors.values())
 
 
 def _check_folder(plan: Plan, folder: Folder) -> None:
@@ -108,6 +116,7 @@ def _plan_services(plan: Plan, cluster: Cluster, folder: Folder, schemas: Mappin
             topics={name: one.partitions for name, one in folder.topics.items()},
             schemas=schemas,
             configs={name: one.config for name, one in folder.topics.items()},
+            owner=folder.owner,
         )
         uses.add(footprint.readers, footprint.owns)
         deleted = footprint.deleted

@@ -45,7 +45,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--check", action="store_true", help="change nothing, and exit with 1 if the cluster differs")
     parser.add_argument("--prune", action="store_true", help="delete what the folder lacks, within its prefixes")
     parser.add_argument("--allow-data-loss", action="store_true", help="allow changes that delete records")
-    parser.add_argument("--allow-no-authorizer", action="store_true", help="skip the ACLs if the cluster cannot enforce them")
+    parser.add_argument("--allow-no-authorizer", action="store_true", help="skip the ACLs and owners if the cluster cannot enforce them")
     parser.add_argument("--reset-passwords", action="store_true", help="set the users' passwords without comparing them")
     parser.add_argument("--throttle", type=byte_rate, metavar="RATE", help="limit the copying of new replicas, such as 50MB")
     parser.set_defaults(concurrency=None)

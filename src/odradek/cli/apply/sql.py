@@ -11,6 +11,9 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
+from msgspec.structs import replace
+
+from odradek.cli.apply.owners import owner_details, transfer_cost
 from odradek.cli.apply.plan import Change, Plan
 from odradek.cli.common.context_services import ContextServices
 from odradek.cli.output.status_line import status_line
@@ -46,17 +49,25 @@ def plan_sql(
     topics: Mapping[str, int],
     schemas: Mapping[str, Schema],
     configs: Mapping[str, dict[str, str]],
+    owner: str | None = None,
 ) -> Footprint:
     """Return the footprint after the plan. `topics` are those that the folder declares, and `schemas` those that the plan registers."""
     texts = {str(path): text for path, text in files.items()}
     truncated = [one.name for one in plan.changes if one.kind == "topic" and one.loses_records]
-    found = connection.backend.plan_folder(Folder(texts, list(prefixes), prune, dict(topics), dict(configs), truncated, dict(schemas)))
+    folder = Folder(texts, list(prefixes), prune, dict(topics), dict(configs), truncated, dict(schemas), owner, plan.ignores_owners)
+    found = connection.backend.plan_folder(folder)
+    if found.owner_lacks_acls and not plan.checks_permissions:
+        found = connection.backend.plan_folder(replace(folder, checks_owner_acls=False))
     for message, hint, is_invalid in found.problems:
         what, _, why = message.partition("\n")
         code = ExitCode.WRONG_USAGE if is_invalid else ExitCode.REFUSED
         plan.problems.append(CommandFailed(what, why=" ".join(why.split()) or None, help_line=hint, code=code))
     for step in found.steps:
         details = "\n".join(step.statements).splitlines() if step.action == "update" or step.kind == "query" else []
+        details += owner_details(step.previous_owner, step.owner, is_new=step.action == "create")
+        costs = list(step.costs)
+        if step.action == "update" and step.owner is not None:
+            costs.append(transfer_cost(step.previous_owner, step.owner))
         plan.changes.append(
             Change(
                 step.action,
@@ -64,7 +75,7 @@ def plan_sql(
                 step.name,
                 partial(_run, connection, step),
                 details,
-                step.costs,
+                costs,
                 step.loses_records,
                 step.deleted_topic,
             )

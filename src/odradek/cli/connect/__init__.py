@@ -67,6 +67,14 @@ COMMAND: Final = Entry(
             "odradek.cli.connect.restart",
             examples=("odradek connect restart orders-to-search", "odradek connect restart orders-to-search --failed"),
         ),
+        "transfer": Entry(
+            "give connectors another owner",
+            "odradek.cli.connect.transfer",
+            examples=(
+                "odradek connect transfer orders-to-search --to payments",
+                "odradek connect transfer orders-to-search files-in --to User:ci",
+            ),
+        ),
         "offsets": Entry(
             "show or reset a connector's offsets",
             "odradek.cli.connect.offsets",

@@ -6,8 +6,10 @@ import argparse
 import json
 import os
 from base64 import b64encode
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
+from functools import cached_property
 from getpass import getpass
+from http import HTTPStatus
 from http.client import HTTPException
 from typing import Any, Final, final
 from urllib.parse import quote, unquote, urlsplit
@@ -64,6 +66,19 @@ class ConnectClient:
         Raises:
             CommandFailed: the worker is unreachable or returns an error.
         """
+        status, data = self._send(method, path, query, body)
+        if status >= 400:
+            raise refused(status, data)
+        return json.loads(data) if data else None
+
+    def find(self, *path: str) -> Any:
+        """Like a GET with `ask`, but returns None if the worker lacks the route or the resource."""
+        status, data = self._send("GET", path, "", None)
+        if status >= 400 and status != HTTPStatus.NOT_FOUND:
+            raise refused(status, data)
+        return None if status == HTTPStatus.NOT_FOUND else json.loads(data)
+
+    def _send(self, method: str, path: Sequence[str], query: str, body: object) -> tuple[int, bytes]:
         address = self._address
         headers = {"Accept": "application/json"} | ({} if body is None else {"Content-Type": "application/json"})
         if self._login is not None:
@@ -76,9 +91,12 @@ class ConnectClient:
         except (OSError, HTTPException) as error:
             shown = address._replace(netloc=address.netloc.rpartition("@")[2]).geturl()
             raise CommandFailed(f"cannot reach a worker at {shown}: {error}", help_line="`odradek connect run` starts one") from error
-        if status >= 400:
-            raise refused(status, data)
-        return json.loads(data) if data else None
+        return status, data
+
+    @cached_property
+    def is_odradek(self) -> bool:
+        """Whether the worker has Odradek's additional routes. Raises CommandFailed."""
+        return str(self.ask("GET").get("commit")).startswith("odradek-")
 
     def validate(self, connector_class: str, config: Mapping[str, str], *, with_permissions: bool = False) -> Any:
         """The worker's validation result, with `warnings`. Raises CommandFailed."""

@@ -14,7 +14,7 @@ from odradek.connect.store.state import State
 from odradek.connect.tasks.sink_task import GROUP_PREFIX
 from odradek.security.sentences import who
 from odradek.web.access.access import parse_authorization
-from odradek.web.access.caller import Caller
+from odradek.web.access.caller import Caller, as_principal
 from odradek.web.refusal import HttpRefusal
 
 SETTINGS_MAX: Final = 500
@@ -34,6 +34,11 @@ class Admission:
 
     def may_see(self, caller: Caller, name: str) -> bool:
         return not caller.has_acls or caller.may_manage(self._state.configs.connectors.get(name, {}).get(OWNER))
+
+    async def refresh_for(self, caller: Caller, config: Config) -> None:
+        """Call this before `owned`, because the selected owner and its ACLs may have been created just now."""
+        if caller.is_admin and ASSIGNED_OWNER in config:
+            await self.rights.access.refresh()
 
     def owned(self, caller: Caller, config: Config) -> Config:
         """Return the configuration with its stored settings, if the caller may have it validated."""
@@ -57,13 +62,13 @@ class Admission:
         return stored
 
     def _owner(self, caller: Caller, config: Config, current: Config | None) -> str | None:
-        owner = caller.owner if current is None else current.get(OWNER)
+        owner = caller.owner if current is None else caller.kept_owner(current.get(OWNER))
         assigned = config.get(ASSIGNED_OWNER, "").strip()
         if not assigned or (owner is not None and assigned == (current or {}).get(ASSIGNED_OWNER)):
             return owner
         if not self.rights.access.has_acls:
             raise HttpRefusal(400, f"{ASSIGNED_OWNER} is enforced only by a worker with --kafka-acls")
-        principal = assigned if assigned.startswith("User:") else f"User:{assigned}"
+        principal = as_principal(assigned)
         if principal == caller.principal:
             return caller.owner
         if not caller.is_admin:

@@ -9,10 +9,10 @@ from starlette.requests import Request
 
 from odradek.base.json_value import compact_json
 from odradek.connect.core.configs import TargetState, TaskId
-from odradek.connect.core.owners import STORED, public
+from odradek.connect.core.owners import APPROVER, OWNER, public
 from odradek.connect.routes.route import Endpoint, body_of, config_in, texts_in
 from odradek.connect.worker.connectors import NAME, Connectors
-from odradek.web.access.caller import Need
+from odradek.web.access.caller import Need, principal_of
 from odradek.web.application import Reply
 from odradek.web.host import caller_of
 from odradek.web.paths import quoted_segment
@@ -93,9 +93,8 @@ class ConnectorRoutes:
         return public(self._connectors.config(request.path_params["connector"]))
 
     async def owner(self, request: Request) -> object:
-        config, access = self._connectors.config(request.path_params["connector"]), self._connectors.admission.rights.access
-        owner, approver = (access.owner(config[name]).principal if access.has_acls and name in config else None for name in STORED)
-        return {"owner": owner, "approver": approver}
+        config = self._connectors.config(request.path_params["connector"])
+        return {"owner": principal_of(config.get(OWNER)), "approver": principal_of(config.get(APPROVER))}
 
     async def put_config(self, request: Request) -> object:
         name = request.path_params["connector"]

@@ -116,6 +116,7 @@ class ServerRoutes:
         connector = self._plugin(request)
         config = texts_in(body_of(request))
         config.setdefault(CLASS, canonical_name(connector))
+        await self._connectors.admission.refresh_for(caller_of(request), config)
         owned = self._connectors.admission.owned(caller_of(request), config)
         if request.query_params.get("permissions") == "true" and "name" in owned:
             self._connectors.admission.require_place(caller_of(request), owned)

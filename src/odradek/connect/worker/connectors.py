@@ -183,6 +183,7 @@ class Connectors:
         if config[NAME] != name:
             raise HttpRefusal(400, f"Connector name configuration ({config[NAME]}) doesn't match connector name in the URL ({name})")
         caller = caller or self.admission.rights.access.owner(None)
+        await self.admission.refresh_for(caller, config)
         before_validation = self.store.state.configs.connectors.get(name, {})
         config = self.admission.owned(caller, config)
         self.admission.require_place(caller, config)
@@ -200,9 +201,14 @@ class Connectors:
                 raise invalid(found.problems)
             for warning in found.warnings.values():
                 log.warning("a connector setting is ignored", extra={"connector": name, "reason": warning})
+            previous_owner = configs.connectors.get(name, {}).get(OWNER)
             before = [] if initial is None else [target_record(name, initial)]
             await self.write([*before, connector_record(name, config)])
         caller.audit("CREATE" if is_new else "ALTER", "CONNECTOR", name)
+        if is_new:
+            caller.audit_assignment("CONNECTOR", name, config.get(OWNER))
+        else:
+            caller.audit_transfer("CONNECTOR", name, previous_owner, config.get(OWNER))
         return is_new
 
     async def patch(self, name: str, changes: Mapping[str, str | None], caller: Caller) -> None:

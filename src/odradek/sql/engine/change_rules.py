@@ -54,8 +54,32 @@ def authorized_outcome(
 
 
 def audit_change(permissions: Permissions, before: State, outcome: Outcome) -> None:
+    caller, owners = permissions.caller, _owners(outcome.state)
     for effect in _effects(before, outcome):
-        permissions.caller.audit(*effect[:3])
+        caller.audit(*effect[:3])
+        if effect.operation == "CREATE" and (key := (effect.resource, effect.name)) in owners and not _is_edit(outcome):
+            caller.audit_assignment(*key, owners[key])
+
+
+def audit_transfer(permissions: Permissions, before: State, after: State) -> None:
+    previous = _owners(before)
+    for (resource, name), owner in _owners(after).items():
+        permissions.caller.audit_transfer(resource, name, previous[resource, name], owner)
+
+
+def _is_edit(outcome: Outcome) -> bool:
+    """A rename and a view's replacement create something, but for its existing owner."""
+    command = outcome.command
+    return command is not None and (command.renamed is not None or (command.start is not None and command.start.kind == "REPLACEMENT"))
+
+
+def _owners(state: State) -> dict[tuple[str, str], str | None]:
+    """The owner of each definition, by its resource type and name in the audit log."""
+    owners: dict[tuple[str, str], str | None] = {("TYPE", name): owner for name, owner in state.type_owners.items()}
+    for name, owner in state.source_owners.items():
+        source = state.catalog.sources.get(name)
+        owners["VIEW" if source is None or source.view else source.kind, name] = owner
+    return owners | {("QUERY", name): deployment.record.owner for name, deployment in state.deployments.items()}
 
 
 def _effects(before: State, outcome: Outcome) -> Iterator[_Effect]:

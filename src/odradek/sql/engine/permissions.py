@@ -49,6 +49,7 @@ class Permissions(TopicGuard):
 
     def __init__(self, services: Services, caller: Caller) -> None:
         self.caller = caller
+        self.access = services.access
         self.thread = thread_of(caller.principal)
         # A transaction sets this while one of its queries starts.
         self.before_read: Callable[[str], Awaitable[None]] | None = None

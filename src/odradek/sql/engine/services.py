@@ -19,7 +19,7 @@ from odradek.sql.engine.owner_registry import OwnerRegistry
 from odradek.sql.engine.plan_archive import PlanArchive
 from odradek.sql.engine.processing_log import ProcessingLog
 from odradek.sql.engine.secret_topics import SecretTopics
-from odradek.sql.engine.settings import ARITHMETIC, FUNCTIONS_FOLDER, REGISTRY_URL, SqlSettings
+from odradek.sql.engine.settings import ARITHMETIC, FUNCTIONS_FOLDER, OWNER, REGISTRY_URL, SqlSettings
 from odradek.sql.engine.state import Outcome, State, decode_record, replay
 from odradek.sql.errors import SqlError
 from odradek.sql.formats.codecs import Formats
@@ -48,6 +48,8 @@ class Services:
         self, settings: SqlSettings, access: Access, on_change: Callable[[], None], on_written: Callable[[Outcome], Awaitable[None]]
     ) -> None:
         """Call this in the event loop. Raises SettingError."""
+        if settings[OWNER]:
+            raise SettingError(f"{OWNER.name} is a property of a session: remove it from the server's settings, and use SET")
         self.settings = settings
         self.access = access
         self.cluster = Cluster(settings)

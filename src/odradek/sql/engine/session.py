@@ -50,7 +50,7 @@ from odradek.web.access.caller import Caller
 # Query ids in a trial run use numbers that no real command has.
 TRIAL_NUMBERS = 1 << 40
 _REFRESH_TIMEOUT_S = 300
-_CHANGING = (*COMMAND_STATEMENTS, s.InsertValues, s.ControlQuery, s.AlterSystem, s.CreateConnector, s.DropConnector)
+_CHANGING = (*COMMAND_STATEMENTS, s.InsertValues, s.ControlQuery, s.TransferOwner, s.AlterSystem, s.CreateConnector, s.DropConnector)
 # A statement that is in neither list is rejected.
 _READING = (s.QueryStatement, s.Print, s.Show, s.Describe, s.Explain, s.RefreshView, s.AssertTopic, s.AssertSchema, s.SetProperty, s.Define)
 _OPEN_QUERY_ID = re.compile(r"transient_.*|(query|print)_[0-9]+", re.IGNORECASE)
@@ -360,13 +360,15 @@ class EngineSession:
                 if isinstance(statement, s.CreateType | s.DropType) or (is_planning and isinstance(statement, COMMAND_STATEMENTS)):
                     real = permissions.environment(trial.settings)
                     environment = replace(real, topic=lambda name, real=real: created[name] if name in created else real.topic(name))  # type: ignore[misc]
-                    change = Change(statement=statement, text=statement.text, settings=trial.settings, permissions=permissions)
+                    change = Change(
+                        statement=statement, text=statement.text, settings=trial.settings, permissions=permissions, checks_owner_acls=False
+                    )
                     with as_sql_errors():
                         _, outcome = await permissions.thread.run(
                             plan_change, state, change, TRIAL_NUMBERS + state.command_count, environment
                         )
                     state, is_planning = outcome.state, is_planning and _note_effects(outcome, created)
-                is_planning &= not isinstance(statement, s.ControlQuery)
+                is_planning &= not isinstance(statement, s.ControlQuery | s.TransferOwner)
             except SqlError as error:
                 if statement is not None:
                     await permissions.thread.parse(piece.text, permissions.note_hidden, statement, error)

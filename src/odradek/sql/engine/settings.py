@@ -99,6 +99,7 @@ ADHOC_STRICT = boolean("ksql.query.adhoc.strict", False, "Whether an unreadable 
 ASSERT_TOPIC_MS = integer("ksql.assert.topic.default.timeout.ms", 1_000, "The default timeout of ASSERT TOPIC.", minimum=0)
 ASSERT_SCHEMA_MS = integer("ksql.assert.schema.default.timeout.ms", 1_000, "The default timeout of ASSERT SCHEMA.", minimum=0)
 SUBSTITUTION = boolean("ksql.variable.substitution.enable", True, "Whether ${name} is replaced.")
+OWNER = string("ksql.owner", "", "The owner of a session's new definitions; by default its user. A server cannot set it.")
 ARITHMETIC = string(
     "ksql.arithmetic",
     "exact",
@@ -160,7 +161,7 @@ OVERRIDABLE: Final = frozenset(
     one.name
     for one in (
         *(TABLE_SCANS, STREAM_PULLS, STANDBY_READS, PULL_TIMEOUT_MS, CATCH_UP_MS, ASSERT_TOPIC_MS, ASSERT_SCHEMA_MS, SUBSTITUTION),
-        *(RANGE_SCANS, PULL_LIMITS, ADHOC_STRICT),
+        *(RANGE_SCANS, PULL_LIMITS, ADHOC_STRICT, OWNER),
         *PLANNING,
         *(one for one in _UNSUPPORTED if one.name.startswith("ksql.") and one.effect is REFUSED),
     )

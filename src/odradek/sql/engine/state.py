@@ -19,13 +19,13 @@ from odradek.sql.catalog.catalog import Catalog, PersistentQuery
 from odradek.sql.catalog.plan import Read
 from odradek.sql.dialect import Dialect
 from odradek.sql.errors import SqlError, nearest
-from odradek.sql.planner.command import Command
+from odradek.sql.planner.command import Command, command_id
 from odradek.sql.planner.commands import plan_command
 from odradek.sql.planner.environment import Environment
 from odradek.sql.planner.replacing import switched
 from odradek.sql.planner.upgrades import outgrown_sources
 from odradek.sql.syntax.parser import parse_statement
-from odradek.sql.syntax.statements import ControlQuery, CreateAsSelect, CreatePlainView, CreateSource, CreateView, Statement
+from odradek.sql.syntax.statements import ControlQuery, CreateAsSelect, CreatePlainView, CreateSource, CreateView, Statement, TransferOwner
 
 RECORD_VERSION: Final = 1
 # The version of a command with an exact plan. An older server would plan it differently, so it must not run it.
@@ -36,6 +36,8 @@ VIEW_RECORD_VERSION: Final = 3
 OWNED_RECORD_VERSION: Final = 4
 # The version of a command for a view or an index. An older server would ignore the stored plan, or could not parse the statement.
 STORED_PLAN_RECORD_VERSION: Final = 5
+# The version of ALTER ... OWNER TO. An older server could not parse it.
+TRANSFER_RECORD_VERSION: Final = 6
 TERMINATE_CLUSTER: Final = "TERMINATE CLUSTER;"
 TERMINATE_CLUSTER_ID: Final = "cluster/TerminateCluster/terminate"
 _CONTROL_MESSAGES: Final = {
@@ -62,7 +64,7 @@ class CommandRecord(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     streams_properties: dict[str, str] = {}
     original_properties: dict[str, str] = {}
     facts: dict[str, Any] = {}
-    # With Kafka's ACLs: the statement's `Caller.owner`, and the queries that ALL stands for.
+    # With Kafka's ACLs: the `Caller.owner` of what the statement defines or transfers, and the queries that ALL stands for.
     owner: str | None = None
     query_ids: list[str] | None = None
     # In place of a statement: the query id of a replacement, and its next phase. `failure` is why it starts again.
@@ -138,7 +140,7 @@ def decode_record(data: bytes | None) -> CommandRecord:
         record = msgspec.json.decode(data or b"", type=CommandRecord)
     except msgspec.DecodeError as error:
         raise SqlError(f"it is not a command of Odradek ({error}); if ksqlDB uses this topic, choose another ksql.service.id") from None
-    if not RECORD_VERSION <= record.odradek_version <= STORED_PLAN_RECORD_VERSION:
+    if not RECORD_VERSION <= record.odradek_version <= TRANSFER_RECORD_VERSION:
         raise SqlError(f"it has the format {record.odradek_version}; upgrade this server")
     return record
 
@@ -163,6 +165,8 @@ def decide(
     state = replace(state, command_count=state.command_count + 1)
     if isinstance(statement, ControlQuery):
         return _control(state, statement, record.query_ids)
+    if isinstance(statement, TransferOwner):
+        return _transfer(state, statement, record.owner)
     command = plan_command(statement, record.statement, state.catalog, environment, record.number, facts)
     if command.warning is not None:
         return Outcome(state=state, command_id=command.command_id, message=command.warning, command=command)
@@ -205,7 +209,7 @@ def _with_statement(state: State, command: Command, statement: Statement, record
 
 
 def _with_provenance(state: State, command: Command, owner: str | None) -> State:
-    """A source belongs to the user who created or last replaced it."""
+    """The command of an edit has the existing owner, unless an earlier release wrote it."""
     catalog, query = command.catalog, command.start
     sources = {name: owner if one is command.created else state.source_owners.get(name) for name, one in catalog.sources.items()}
     for name, view in catalog.plain_views.items():
@@ -293,6 +297,47 @@ def _control(state: State, statement: ControlQuery, scope: list[str] | None) -> 
         state = replace(state, deployments={**state.deployments, **changed})
     subject = "ALL" if statement.query_id is None else query_ids[0]
     return Outcome(state=state, command_id=f"{action.lower()}/{subject}/execute", message=message)
+
+
+def _transfer(state: State, statement: TransferOwner, owner: str | None) -> Outcome:
+    """A stream, table or view moves together with the queries that maintain it. An INSERT INTO query is a separate definition."""
+    noun, name, catalog = statement.noun, statement.name, state.catalog
+    identifier = command_id(noun.removeprefix("materialized "), name, "transfer")
+    deployment = find_deployment(state, name) if noun == "query" else None
+    exists = {"query": deployment is not None, "type": name in catalog.types}.get(noun, catalog.noun(name) is not None)
+    if not exists:
+        message = f"The {noun} {name} does not exist."
+        if not statement.if_exists:
+            raise SqlError(message, statement.position)
+        return Outcome(state=state, command_id=identifier, message=message, command=Command(catalog, identifier, message, message))
+
+    query_ids = []
+    if noun == "type":
+        state = replace(state, type_owners={**state.type_owners, name: owner})
+    elif deployment is not None and deployment.query.kind == "INSERT":
+        query_ids = [deployment.query.id]
+    else:
+        if deployment is not None:
+            name = maintained_source(deployment.query)
+        elif noun not in (actual := str(catalog.noun(name)).removeprefix("Debezium "), "table"):
+            raise SqlError(f"{name} is a {actual}.", statement.position, f"Use ALTER {actual.upper()}.")
+        state = replace(state, source_owners={**state.source_owners, name: owner})
+        query_ids = [query.id for query in catalog.queries.values() if query.kind != "INSERT" and maintained_source(query) == name]
+
+    deployments = dict(state.deployments)
+    for query_id in query_ids:
+        # A query restarts when its record changes, and then calls the registry for its new owner.
+        if deployments[query_id].record.owner != owner:
+            record = msgspec.structs.replace(deployments[query_id].record, owner=owner)
+            deployments[query_id] = replace(deployments[query_id], record=record)
+    return Outcome(
+        state=replace(state, deployments=deployments), command_id=identifier, message=f"{name} now belongs to {statement.owner}."
+    )
+
+
+def maintained_source(query: PersistentQuery) -> str:
+    """The query of a source table has no sink."""
+    return query.sink or query.sources[0]
 
 
 def find_deployment(state: State, query_id: str) -> Deployment | None:

@@ -19,10 +19,11 @@ import msgspec
 from odradek.client import ClientError, NewTopic
 from odradek.client.history.core.divergence import LogDiverged
 from odradek.sql.catalog.model import Source
-from odradek.sql.engine.change_rules import audit_change, authorized_outcome
+from odradek.sql.engine.change_rules import audit_change, audit_transfer, authorized_outcome
 from odradek.sql.engine.cluster import Cluster, as_sql_errors
 from odradek.sql.engine.command_log import is_fenced
 from odradek.sql.engine.errors import Unavailable
+from odradek.sql.engine.ownership import check_owner_acls, check_owners_kept, intended_owner, recorded_owner
 from odradek.sql.engine.permissions import Permissions
 from odradek.sql.engine.settings import (
     INTERNAL_PREFIX,
@@ -39,6 +40,7 @@ from odradek.sql.engine.state import (
     RECORD_VERSION,
     STORED_PLAN_RECORD_VERSION,
     TERMINATE_CLUSTER,
+    TRANSFER_RECORD_VERSION,
     VIEW_RECORD_VERSION,
     CommandRecord,
     Deployment,
@@ -52,7 +54,7 @@ from odradek.sql.errors import LimitExceeded, SqlError
 from odradek.sql.planner.commands import VIEW_STATEMENTS
 from odradek.sql.planner.environment import EXACT_PLAN, Environment
 from odradek.sql.planner.view_query import view_plan_of
-from odradek.sql.syntax.statements import ControlQuery, Statement
+from odradek.sql.syntax.statements import ControlQuery, Statement, TransferOwner
 
 if TYPE_CHECKING:
     from odradek.sql.engine.services import Services
@@ -73,6 +75,8 @@ class Change:
     settings: SqlSettings
     permissions: Permissions
     overrides: dict[str, str] = field(default_factory=dict)
+    # A trial can precede the ACLs that another owner needs.
+    checks_owner_acls: bool = True
     id: str = field(default_factory=lambda: uuid.uuid4().hex)
 
 
@@ -91,21 +95,30 @@ def plan_change(state: State, change: Change, number: int, environment: Environm
     is_scoped = caller.has_acls and isinstance(change.statement, ControlQuery) and change.statement.query_id is None
     # A query can have the id CLUSTER, and its termination must not be replayed as that of the whole service.
     text = "TERMINATE `CLUSTER`;" if change.text == TERMINATE_CLUSTER else change.text
+    owner = recorded_owner(change.statement, state, settings, change.permissions)
+    is_transfer = isinstance(change.statement, TransferOwner)
+    version = OWNED_RECORD_VERSION if caller.has_acls or owner is not None else RECORD_VERSION
     record = CommandRecord(
-        odradek_version=OWNED_RECORD_VERSION if caller.has_acls else RECORD_VERSION,
+        odradek_version=TRANSFER_RECORD_VERSION if is_transfer else version,
         id=change.id,
         sequence=state.command_count,
         number=number,
         statement=text if change.statement is not None else TERMINATE_CLUSTER,
         streams_properties={name: text for name, text in normalized(change.overrides).items() if not name.startswith("ksql.")},
         original_properties=settings.planning,
-        owner=caller.owner,
+        owner=owner,
         query_ids=[name for name, one in state.deployments.items() if caller.may_manage(one.record.owner)] if is_scoped else None,
     )
     if change.statement is not None:
         plan = partial(decide, statement=change.statement, record=record, environment=environment, prefix=settings.topic_prefix, facts=None)
-        outcome = authorized_outcome(change.permissions, change.statement, state, settings, plan) if caller.has_acls else plan(state)
+        if caller.has_acls and not is_transfer:
+            outcome = authorized_outcome(change.permissions, change.statement, state, settings, plan)
+        else:
+            outcome = plan(state)
         check_readers(outcome.state)
+        check_owners_kept(change.statement, state, outcome.state, settings)
+        if change.checks_owner_acls:
+            check_owner_acls(state, outcome.state, change.permissions)
         if outcome.command is not None:
             if outcome.command.warning is not None:
                 return record, replace(outcome, state=state)
@@ -169,7 +182,10 @@ class Writer:
 
     async def write(self, change: Change, interruptible: Interruptible = nullcontext) -> Written:
         """Return once this engine has applied the command. Raises SqlError."""
-        services = self._services
+        services, caller = self._services, change.permissions.caller
+        if caller.is_admin and intended_owner(change.statement, services.state, change.settings, caller.principal) != caller.principal:
+            # The owner and its ACLs may have been created just now.
+            await services.access.refresh()
         with as_sql_errors():
             async with AsyncExitStack() as stack:
                 async with interruptible():
@@ -221,7 +237,10 @@ class Writer:
             record, outcome = await asyncio.to_thread(plan_change, state, change, append.number, environment)
             if outcome.command is not None and outcome.command.warning is not None:
                 return Written(outcome, None)
-            audit_change(change.permissions, state, outcome)
+            if isinstance(change.statement, TransferOwner):
+                audit_transfer(change.permissions, state, outcome.state)
+            else:
+                audit_change(change.permissions, state, outcome)
             await append.send(outcome.command_id, msgspec.json.encode(record))
             attempts.append(Written(outcome, append.number, await perform(services, state, outcome, change)))
             await append.commit()

@@ -11,7 +11,7 @@ from typing import Final, NamedTuple, TypeAlias, TypeVar
 from odradek.sql.catalog.references import map_references
 from odradek.sql.dialect import KSQLDB, Dialect
 from odradek.sql.engine.errors import Forbidden, Unavailable
-from odradek.sql.engine.settings import LOG_STREAM, SqlSettings, normalized
+from odradek.sql.engine.settings import LOG_STREAM, OWNER, SqlSettings, normalized
 from odradek.sql.engine.state import CommandRecord, State
 from odradek.sql.errors import LimitExceeded, SqlError
 from odradek.sql.planner.view_query import view_plan_of
@@ -22,6 +22,7 @@ from odradek.sql.syntax.parser import parse_statement
 from odradek.sql.syntax.queries import Query
 from odradek.sql.syntax.tokens import StatementText, scan, split_statements, tokenize
 from odradek.sql.types.sql_types import SqlType
+from odradek.web.access.caller import as_principal, principal_of
 
 V = TypeVar("V")
 
@@ -41,13 +42,14 @@ _KINDS: Final = {
 
 @dataclass(frozen=True)
 class Definition:
-    """`settings` are those that its file sets, or that its command recorded."""
+    """`settings` are those that its file sets, or that its command recorded. `owner` is a principal."""
 
     statement: Defining
     settings: dict[str, str] = field(default_factory=dict)
     file: str = ""
     line: int = 0
     query_id: str | None = None
+    owner: str | None = None
 
     @property
     def kind(self) -> str:
@@ -78,17 +80,21 @@ class Piece(NamedTuple):
         statement = parse_statement(self.text, types=types, dialect=self.dialect)
         if not isinstance(statement, Defining):
             hint = "Use CREATE, INSERT INTO ... SELECT and SET. Connectors and variables belong in YAML, and --prune drops definitions."
+            if isinstance(statement, s.TransferOwner):
+                hint = f"State the owner with SET '{OWNER.name}' = 'NAME'; before the definition."
             raise SqlError("A folder cannot have this statement, because it does not define a SQL object.", hint=hint)
+        settings = dict(self.settings)
+        owner = settings.pop(OWNER.name, "")
         if isinstance(statement, Relation):
             statement = replace(statement, or_replace=False, if_not_exists=False)
         elif isinstance(statement, s.CreateType):
             # `text_of` writes types in ksqlDB's dialect.
-            settings = KSQLDB.settings if self.dialect.is_standard else self.settings
-            return Definition(s.CreateType(statement.name, statement.type), settings, self.file, self.text.line)
+            settings = KSQLDB.settings if self.dialect.is_standard else settings
+            statement = s.CreateType(statement.name, statement.type)
         elif isinstance(statement, s.CreateIndex):
             name = statement.name or f"{statement.view}_{'_'.join(statement.columns)}_IDX".upper()
             statement = replace(statement, name=name, if_not_exists=False)
-        return Definition(statement, self.settings, self.file, self.text.line)
+        return Definition(statement, settings, self.file, self.text.line, owner=as_principal(owner) if owner else None)
 
 
 class InvalidDefinition(SqlError):
@@ -168,13 +174,16 @@ def read_catalog(state: State, server: SqlSettings, only: str | None = None) -> 
     def chosen(entries: Mapping[str, V]) -> Mapping[str, V]:
         return entries if only is None else {only: entries[only]} if only in entries else {}
 
-    def recorded(statement: s.Statement, record: CommandRecord, query_id: str | None) -> Definition:
+    def recorded(statement: s.Statement, record: CommandRecord, query_id: str | None, owner: str | None) -> Definition:
         assert isinstance(statement, Defining)
         settings = KSQLDB.settings | record.original_properties | record.streams_properties
-        return Definition(statement, settings, query_id=query_id)
+        return Definition(statement, settings, query_id=query_id, owner=principal_of(owner))
 
     catalog = state.catalog
-    found = [Definition(s.CreateType(name, one), KSQLDB.settings) for name, one in chosen(catalog.types).items()]
+    found = [
+        Definition(s.CreateType(name, one), KSQLDB.settings, owner=principal_of(state.type_owners[name]))
+        for name, one in chosen(catalog.types).items()
+    ]
     writers = {query.sink: query for query in catalog.queries.values() if query.kind != "INSERT"}
     sources = [name for name, one in chosen(catalog.sources).items() if one.statement and name != server[LOG_STREAM]]
     for name in (*sources, *chosen(catalog.plain_views)):
@@ -182,9 +191,10 @@ def read_catalog(state: State, server: SqlSettings, only: str | None = None) -> 
         if (query := writers.get(name)) and isinstance(statement, s.CreateView):
             statement, record = view_plan_of(query).statement, state.deployments[query.id].record
         assert isinstance(statement, Relation)
-        found.append(recorded(replace(statement, name=name, or_replace=False, if_not_exists=False), record, query.id if query else None))
+        statement = replace(statement, name=name, or_replace=False, if_not_exists=False)
+        found.append(recorded(statement, record, query.id if query else None, state.source_owners[name]))
     inserts = [one.id for one in catalog.queries.values() if one.kind == "INSERT" and only in (None, one.sink)]
-    found += [recorded(*state.statements["query", query_id], query_id) for query_id in inserts]
+    found += [recorded(*state.statements["query", query_id], query_id, state.deployments[query_id].record.owner) for query_id in inserts]
     found += [Definition(s.CreateIndex(one.name, one.view, one.columns, one.is_unique)) for one in chosen(catalog.indexes).values()]
     by_key: dict[Key, Definition] = {}
     for one in found:

@@ -8,7 +8,7 @@ from contextlib import suppress
 from dataclasses import replace
 
 from odradek.sql.dialect import KSQLDB
-from odradek.sql.engine.settings import SERVICE_ID, SqlSettings
+from odradek.sql.engine.settings import OWNER, SERVICE_ID, SqlSettings
 from odradek.sql.errors import SqlError
 from odradek.sql.folders.comparison import DEFAULT_SETTINGS, TOPIC_PROPERTIES, difference, unstated_properties
 from odradek.sql.folders.definitions import Defining, Definition, Piece, read_catalog, text_of
@@ -29,7 +29,8 @@ _DIFFERS = "-- This statement no longer gives the existing definition, because i
 
 def export_folder(trial: Trial) -> Export:
     files: dict[str, str] = {}
-    for existing in read_catalog(trial.visible, trial.services.settings).values():
+    definitions = read_catalog(trial.visible, trial.services.settings).values()
+    for existing in definitions:
         stem = re.sub(r"[^a-z0-9_-]", "-", existing.name.lower())[:100]
         while f"sql/{stem}.sql" in files:
             stem += "_"
@@ -37,6 +38,9 @@ def export_folder(trial: Trial) -> Export:
     notes = [
         f"{name} no longer gives the existing definition; see its comment" for name, text in files.items() if text.startswith(_DIFFERS)
     ]
+    unowned = [one.name for one in definitions if one.owner is None and one.kind != "index"]
+    if unowned and trial.permissions.caller.has_acls:
+        notes.append(f"these definitions have no owner, so elsewhere they will belong to the user who applies them: {', '.join(unowned)}")
     return Export(files, trial.footprint(), [*notes, *_sampling_notes(trial)])
 
 
@@ -58,7 +62,8 @@ def _file(existing: Definition, trial: Trial) -> str:
         if name != SERVICE_ID.name and not value == DEFAULT_SETTINGS.get(name) == server.get(name)
     }
     settings = trial.settings(overrides)
-    head = "".join(f"SET {string_literal(name)} = {string_literal(value)};\n" for name, value in sorted(overrides.items()))
+    stated = overrides if existing.owner is None else overrides | {OWNER.name: existing.owner}
+    head = "".join(f"SET {string_literal(name)} = {string_literal(value)};\n" for name, value in sorted(stated.items()))
     texts = [text_of(one, settings.dialect) for one in _spellings(existing.statement, trial, settings)]
     for text in texts:
         with suppress(SqlError):

@@ -9,8 +9,11 @@ from msgspec import Struct
 from odradek.serde.registered_schema import Schema
 
 
-class Folder(Struct, forbid_unknown_fields=True):
-    """When the steps run, `topics` will have these partition counts and `configs`, and the `truncated` ones will have lost records."""
+class Folder(Struct, forbid_unknown_fields=True, omit_defaults=True):
+    """When the steps run, `topics` will have these partition counts and `configs`, and the `truncated` ones will have lost records.
+
+    Defaults are not sent, so an older server accepts a folder that uses no newer field.
+    """
 
     files: dict[str, str]
     prefixes: list[str] = []
@@ -19,6 +22,10 @@ class Folder(Struct, forbid_unknown_fields=True):
     configs: dict[str, dict[str, str]] = {}
     truncated: list[str] = []
     schemas: dict[str, Schema] = {}
+    # The owner of the definitions whose file sets none.
+    owner: str | None = None
+    ignores_owners: bool = False
+    checks_owner_acls: bool = True
 
 
 class Step(Struct):
@@ -30,6 +37,9 @@ class Step(Struct):
     costs: list[str] = []
     loses_records: bool = False
     deleted_topic: str | None = None
+    # Principals, if the step creates a definition that has an owner, or changes its owner.
+    owner: str | None = None
+    previous_owner: str | None = None
 
 
 class Footprint(Struct):
@@ -53,6 +63,8 @@ class FolderPlan(Struct):
     problems: list[tuple[str, str | None, bool]]
     notes: list[str]
     footprint: Footprint
+    # Whether more ACLs for an owner could solve a problem.
+    owner_lacks_acls: bool = False
 
 
 class Export(Struct):

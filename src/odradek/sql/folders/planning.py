@@ -12,6 +12,8 @@ from odradek.sql.catalog.catalog import PersistentQuery
 from odradek.sql.catalog.plan import Join
 from odradek.sql.catalog.references import map_references
 from odradek.sql.engine.errors import Forbidden, Unavailable
+from odradek.sql.engine.ownership import OwnerLacksAcl
+from odradek.sql.engine.settings import OWNER
 from odradek.sql.engine.state import transition
 from odradek.sql.errors import SqlError
 from odradek.sql.folders.comparison import OFFSET_RESET, difference
@@ -36,7 +38,7 @@ from odradek.sql.planner.topics import topic_to_create
 from odradek.sql.planner.view_query import view_plan_of
 from odradek.sql.syntax import statements as s
 from odradek.sql.syntax.expressions import Literal
-from odradek.sql.syntax.formatting import quoted_if_needed
+from odradek.sql.syntax.formatting import quoted_if_needed, string_literal
 from odradek.sql.syntax.parser import parse_statement
 from odradek.sql.syntax.queries import SourceRef
 from odradek.sql.types.sql_types import BOOLEAN
@@ -54,6 +56,7 @@ class _Planner:
     def __init__(self, trial: Trial) -> None:
         self._trial, self._folder, self._server = trial, trial.folder, trial.services.settings
         self._steps: list[Step] = []
+        self._owner_lacks_acls = False
         self._existing = read_catalog(trial.visible, self._server)
         types = {name: one for name, one in trial.visible.catalog.types.items() if not (self._folder.prune and self._has_prefix(name))}
         self._wanted, self._errors = read_files(self._folder.files, self._server, types)
@@ -77,9 +80,8 @@ class _Planner:
         ]
         footprint = self._trial.footprint()
         footprint.owned |= self._created_topics
-        return FolderPlan(
-            [] if errors else self._steps, [(one.message, one.hint, isinstance(one, InvalidDefinition)) for one in errors], notes, footprint
-        )
+        problems = [(one.message, one.hint, isinstance(one, InvalidDefinition)) for one in errors]
+        return FolderPlan([] if errors else self._steps, problems, notes, footprint, bool(errors) and self._owner_lacks_acls)
 
     def _broken_by_growth(self) -> Iterator[SqlError]:
         """A view reads new partitions, but the state of another query is partitioned like its sources."""
@@ -125,8 +127,30 @@ class _Planner:
         # Otherwise the results would depend on how soon after its connector a query is created.
         is_query = isinstance(wanted.statement, s.CreateAsSelect | s.InsertSelect)
         settings = ({OFFSET_RESET: "earliest"} if is_query and OFFSET_RESET not in self._server.given else {}) | wanted.settings
+        owner = self._stated_owner(wanted)
         if (existing := self._existing.get(wanted.key)) is None:
-            return self._attempt(Step("create", wanted.kind, wanted.name, settings), [wanted.statement], wanted)
+            return self._attempt(Step("create", wanted.kind, wanted.name, settings | self._creating_for(owner)), [wanted.statement], wanted)
+        # If the new owner may run only the new query, the transfer succeeds in the round after the update.
+        transfer_problem = self._transfer(existing, owner) if owner not in (None, existing.owner) else None
+        return self._update(wanted, self._existing[wanted.key], settings) or transfer_problem
+
+    def _stated_owner(self, wanted: Definition) -> str | None:
+        """An index belongs to its view."""
+        return None if self._folder.ignores_owners or wanted.kind == "index" else wanted.owner or self._folder.owner
+
+    def _creating_for(self, owner: str | None) -> dict[str, str]:
+        return {} if owner in (None, self._trial.permissions.caller.principal) else {OWNER.name: str(owner)}
+
+    def _transfer(self, existing: Definition, owner: str | None) -> SqlError | None:
+        name = quoted_if_needed(str(existing.query_id) if existing.kind == "query" else existing.name)
+        statement = parse_statement(f"ALTER {existing.kind.upper()} {name} OWNER TO {string_literal(str(owner))};")
+        step = Step("update", existing.kind, existing.name, owner=owner, previous_owner=existing.owner)
+        if problem := self._attempt(step, [statement]):
+            return Conflict(f"The {existing.kind} {existing.name} cannot be transferred to {owner}: {problem.message}", hint=problem.hint)
+        self._existing[existing.key] = replace(existing, owner=owner)
+        return None
+
+    def _update(self, wanted: Definition, existing: Definition, settings: dict[str, str]) -> SqlError | None:
         try:
             with self._trial.undoing_on_error():
                 ways = list(self._ways_to_change(wanted, existing))
@@ -136,10 +160,14 @@ class _Planner:
             return error
         errors = []
         for statements in ways:
-            if (problem := self._attempt(Step("update", wanted.kind, wanted.name, settings), statements, wanted)) is None:
+            # A definition that is dropped and created again keeps its owner.
+            kept = self._creating_for(existing.owner) if len(statements) > 1 else {}
+            if (problem := self._attempt(Step("update", wanted.kind, wanted.name, settings | kept), statements, wanted)) is None:
                 return None
             errors.append(problem)
         for first in errors[:1]:
+            if isinstance(first, OwnerLacksAcl):
+                return Forbidden(f"The {existing.kind} {existing.name} cannot be changed: {first.message}", hint=first.hint)
             hint = _NEW_NAME_HINT if first.hint is None or "Drop" in first.hint or "ALTER" in first.hint else first.hint
             kind = Forbidden if isinstance(first, Forbidden) else SqlError
             return kind(f"The {existing.kind} {existing.name} cannot be changed: {first.message}", first.position, hint)
@@ -199,7 +227,12 @@ class _Planner:
         except Unavailable:
             raise
         except SqlError as error:
+            self._owner_lacks_acls |= isinstance(error, OwnerLacksAcl)
             return error
+        if wanted is not None:
+            previous, owner = self._existing.get(wanted.key), existing[wanted.key].owner
+            if previous is None or previous.owner != owner:
+                step.owner, step.previous_owner = owner, previous.owner if previous else None
         self._existing |= existing
         self._steps.append(step)
         return None

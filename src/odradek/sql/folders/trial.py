@@ -179,7 +179,14 @@ class Trial:
             raise self.permissions.denial("WRITE", "STATEMENT", None, "change definitions without the Write permission")
         settings = self.settings(overrides)
         text = text_of(statement, settings.dialect)
-        change = Change(statement=statement, text=text, settings=settings, permissions=self.permissions, overrides=overrides)
+        change = Change(
+            statement=statement,
+            text=text,
+            settings=settings,
+            permissions=self.permissions,
+            overrides=overrides,
+            checks_owner_acls=self.folder.checks_owner_acls,
+        )
         _, outcome = plan_change(self.state, change, TRIAL_NUMBERS + self.state.command_count, self.environment(settings))
         self.state = outcome.state
         if (command := outcome.command) is not None:

@@ -259,15 +259,29 @@ class StatementParser:
 
     def _alter(self) -> Statement:
         cursor = self._cursor
-        what = "MATERIALIZED VIEW" if self._accept_view() else cursor.one_of("STREAM", "TABLE", "SYSTEM", "VIEW")
+        what = "MATERIALIZED VIEW" if self._accept_view() else cursor.one_of("STREAM", "TABLE", "SYSTEM", "VIEW", "TYPE", "QUERY")
         if what == "SYSTEM":
             return ast.AlterSystem(cursor.string(), self._assigned_string())
-        if_exists, name = cursor.accept("IF", "EXISTS"), self._source_name()
+        if_exists = cursor.accept("IF", "EXISTS")
+        name = cursor.name() if what in ("TYPE", "QUERY") else self._source_name()
+        if what in ("TYPE", "QUERY") or cursor.at("OWNER"):
+            cursor.expect("OWNER", "TO")
+            return ast.TransferOwner(what.lower(), name, self._user_name(), if_exists)
         if cursor.accept("RENAME", "TO"):
             return ast.RenameView(what.lower(), name, self._source_name(), if_exists)
         if if_exists or what not in ("STREAM", "TABLE"):
-            raise cursor.unexpected("Expected RENAME TO. To change a view's query or columns, use CREATE OR REPLACE.")
+            raise cursor.unexpected("Expected RENAME TO or OWNER TO. To change a view's query or columns, use CREATE OR REPLACE.")
         return ast.AlterSource(cast("SourceKind", what), name, cursor.separated(self._added_column))
+
+    def _user_name(self) -> str:
+        """Kafka's user names have a case, so even an unquoted one keeps it."""
+        cursor = self._cursor
+        if cursor.peek().key in ("CURRENT_USER", "CURRENT_ROLE", "SESSION_USER"):
+            raise cursor.unexpected("Write the user's name.")
+        name = cursor.string() if cursor.peek().kind == "string" else cursor.name(keep_case=True)
+        if not name.removeprefix("User:").strip():
+            raise cursor.error("A user's name cannot be empty")
+        return name
 
     def _added_column(self) -> ast.ColumnDefinition:
         cursor = self._cursor

@@ -94,6 +94,16 @@ class RenameView(Statement):
 
 
 @dataclass(frozen=True)
+class TransferOwner(Statement):
+    """`ALTER noun name OWNER TO owner`. `noun` is stream, table, view, materialized view, type or query."""
+
+    noun: str
+    name: str
+    owner: str
+    if_exists: bool = False
+
+
+@dataclass(frozen=True)
 class CreateIndex(Statement):
     """`name` is empty if the statement has none."""
 

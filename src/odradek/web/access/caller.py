@@ -45,6 +45,16 @@ class Identity:
         return cls(unquote(principal), "scram" in flags, "super" in flags)
 
 
+def principal_of(owner: str | None) -> str | None:
+    """The principal in a stored `Caller.owner`."""
+    return None if owner is None else Identity.decode(owner).principal
+
+
+def as_principal(user: str) -> str:
+    """Users can name an owner with or without `User:`."""
+    return user if user.startswith("User:") else f"User:{user}"
+
+
 class Caller:
     """This class allows everything, as a service without authentication does. Its subclasses decide by the current permissions.
 
@@ -67,6 +77,13 @@ class Caller:
     def owner(self) -> str | None:
         """ASCII text to store with what this user creates, for `Access.owner`. It has no secret. None without Kafka's ACLs."""
         return None
+
+    def kept_owner(self, owner: str | None) -> str | None:
+        """What to store after this user has edited something with this stored owner.
+
+        An owner's own edit renews the identity, so that a former super user cannot give new work those permissions.
+        """
+        return self.owner if self.has_acls and principal_of(owner) == self.principal else owner
 
     @property
     def is_admin(self) -> bool:
@@ -102,7 +119,21 @@ class Caller:
 
     def audit(self, operation: str, resource: str, name: str | None, *, allowed: bool = True) -> None:
         """Record a decision, such as `audit("DELETE", "CONNECTOR", "orders")`. Thread-safe."""
+        self._record({"operation": operation, "resource": resource, "name": name}, allowed=allowed)
+
+    def audit_assignment(self, resource: str, name: str, owner: str | None) -> None:
+        """Record that this user has created something with this stored owner, if that is another user."""
+        if owner is not None and principal_of(owner) != self.principal:
+            self._record({"operation": "ASSIGN", "resource": resource, "name": name, "owner": principal_of(owner)}, allowed=True)
+
+    def audit_transfer(self, resource: str, name: str, previous: str | None, owner: str | None) -> None:
+        """Record a change from one stored owner to another, if they are different users."""
+        if principal_of(previous) != principal_of(owner):
+            owners = {"owner": principal_of(owner), "previous_owner": principal_of(previous)}
+            self._record({"operation": "TRANSFER", "resource": resource, "name": name, **owners}, allowed=True)
+
+    def _record(self, fields: dict[str, str | None], *, allowed: bool) -> None:
         self.audited = allowed
         if self._audit.is_enabled:
             source = {"principal": self.principal, "host": self.address, "via": self.via, "request": self.request}
-            self._audit.record({**source, "operation": operation, "resource": resource, "name": name}, allowed=allowed)
+            self._audit.record({**source, **fields}, allowed=allowed)
