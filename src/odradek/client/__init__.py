@@ -47,6 +47,7 @@ if TYPE_CHECKING:
     from odradek.client.history.core.divergence import LogDiverged
     from odradek.client.history.core.position import LogPosition
     from odradek.client.metrics.core.statistics import Statistics
+    from odradek.client.processing.core.retry import Retry
     from odradek.client.producer.block_delivery import BlockDelivery
     from odradek.client.producer.consumed_batch import ConsumedBatch
     from odradek.client.producer.core.librdkafka_partitioner import librdkafka_partitioner
@@ -124,6 +125,7 @@ else:
             "Resource": "odradek.client.admin.core.config_calls",
             "ResourceKind": "odradek.security.acl",
             "ResourceType": "odradek.config.resource_type",
+            "Retry": "odradek.client.processing.core.retry",
             "ScramMechanism": "odradek.client.admin.core.credential_calls",
             "SettingError": "odradek.base.errors",
             "ShareConsumer": "odradek.client.share.consumer",
@@ -212,6 +214,7 @@ __all__ = [
     "Resource",
     "ResourceKind",
     "ResourceType",
+    "Retry",
     "ScramMechanism",
     "SettingError",
     "ShareConsumer",

@@ -1,212 +1,277 @@
 """Operators whose function is a coroutine function.
 
 Calls for different keys run concurrently, and calls for one key run one after the other. Results are forwarded in input order, so
-downstream operators see the same sequence however long each call takes. A task does not commit before all its calls have finished.
-
-If an operator feeds a stateful one, the task's other inputs wait for its calls. A join then sees both sides in timestamp order.
+downstream operators see the same sequence however long each call takes. `runtime/async_operators.py` decides what a commit waits for.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections import deque
-from collections.abc import Awaitable, Callable, Hashable, Iterable
+import random
+from collections.abc import Awaitable, Callable, Hashable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass
+from dataclasses import dataclass, field
+from functools import partial
 from typing import Any, Final, TypeAlias, final
 
-from odradek.streams.context import SavedContext
+from odradek.client import Retry
+from odradek.client.processing.core.scheduler import Job, Scheduler
+from odradek.client.processing.failure_log import RetryLog
+from odradek.client.runtime.signals import Signal, first_of
+from odradek.streams.context import SavedContext, logger
 from odradek.streams.processors.node import NodeContext, Operator, Process
-from odradek.streams.processors.task import Task
-from odradek.streams.records import RecordMetadata
-from odradek.streams.topology.nodes import ProcessorNode
+from odradek.streams.records import RawRecord, RecordMetadata
 
+Results: TypeAlias = Sequence[tuple[Any, Any]]
 # Takes the key, the value and the record's metadata, and returns the keys and values to forward.
-AsyncFunction: TypeAlias = Callable[[Any, Any, RecordMetadata], Awaitable[Iterable[tuple[Any, Any]]]]
+AsyncFunction: TypeAlias = Callable[[Any, Any, RecordMetadata], Awaitable[Results]]
 
 # Calls may finish ahead of a slow one until this many times `concurrency` records are in progress.
 _WINDOW_FACTOR: Final = 2
+# A wait for the next finished call is repeated at this interval.
+WAIT_S: Final = 60.0
 
 
-def async_operator(function: AsyncFunction, concurrency: int, timeout_ms: int) -> Operator:
-    """`concurrency` applies to each task. A call that takes longer than `timeout_ms` fails with TimeoutError."""
+@dataclass(frozen=True, slots=True, kw_only=True)
+class CallPolicy:
+    """`concurrency` applies to each task. An attempt that takes longer than `timeout_ms` fails with TimeoutError."""
 
+    concurrency: int
+    timeout_ms: int
+    retry: Retry | None
+
+
+def async_operator(function: AsyncFunction, policy: CallPolicy) -> Operator:
     def operator(node: NodeContext) -> Process:
-        calls = AsyncCalls(node, function, concurrency, timeout_ms)
+        calls = AsyncCalls(node, function, policy)
         node.on_drain, node.on_close = calls, calls.close
         return calls.submit
 
     return operator
 
 
+class _Call(Job):
+    __slots__ = ("context", "error", "group", "key", "metadata", "results", "value")
+
+    def __init__(self, key: Any, value: Any, metadata: RecordMetadata, context: SavedContext, group: _Group) -> None:
+        super().__init__(_lane(key))
+        self.key = key
+        self.value = value
+        self.metadata = metadata
+        self.context = context
+        self.group = group
+        self.results: Results = ()
+        self.error: BaseException | None = None
+
+
 @dataclass(slots=True, eq=False)
-class _Call:
-    key: Any
-    value: Any
-    metadata: RecordMetadata
-    context: SavedContext
-    # Calls with equal lanes run in order. A record without a key has no lane.
-    lane: Hashable
+class _Group:
+    """Calls whose results are forwarded together. In a replayable operator, these are all calls of one input record."""
+
+    record: RawRecord | None
+    calls: list[_Call] = field(default_factory=list)
+    unfinished_count: int = 0
 
 
 @final
 class AsyncCalls:
-    """The unfinished records of one operator in one task."""
+    """The unfinished records of one operator in one task. `changed` is set when a call finishes."""
 
-    def __init__(self, node: NodeContext, function: AsyncFunction, concurrency: int, timeout_ms: int) -> None:
+    def __init__(self, node: NodeContext, function: AsyncFunction, policy: CallPolicy) -> None:
         self.node = node
+        self.changed = Signal()
         # True if the runtime's event loop runs the calls. Otherwise, as in the test driver, draining the operator does.
         self.is_adopted = False
+        # True if a record has no effect until its results are forwarded, so that it can be read again instead of being waited for.
+        self.is_replayable = False
+        # While this is set, no call starts.
+        self.is_halted = False
         self._function = function
-        self._timeout_ms = timeout_ms
-        self._window = concurrency * _WINDOW_FACTOR
-        self._slots = asyncio.Semaphore(concurrency)
-        self._waiting: deque[_Call] = deque()
-        self._started: deque[tuple[_Call, asyncio.Task[Iterable[tuple[Any, Any]]]]] = deque()
-        self._last_in_lane: dict[Hashable, asyncio.Task[Any]] = {}
+        self._policy = policy
+        self._scheduler = Scheduler[_Call](policy.concurrency)
+        self._groups: dict[_Group, None] = {}
+        self._call_count = 0
+        self._unfinished_count = 0
+        self._running: dict[asyncio.Task[Results], None] = {}
+        self._retry_timers: dict[_Call, asyncio.TimerHandle] = {}
+        self._retry_log = RetryLog(logger)
+        self._rng = random.Random(f"{node.context.task_id} {node.name} {node.context.now_ms()}")
         self._own_loop: asyncio.AbstractEventLoop | None = None
 
     def __len__(self) -> int:
-        return len(self._waiting) + len(self._started)
+        return self._call_count
+
+    @property
+    def is_running(self) -> bool:
+        return bool(self._running)
 
     @property
     def free_slots(self) -> int:
-        return max(self._window - len(self), 0)
+        """How many more records the operator should receive now."""
+        if self._delays_commit:
+            return 0
+        return max(self._policy.concurrency * _WINDOW_FACTOR - self._call_count, 0)
+
+    @property
+    def _delays_commit(self) -> bool:
+        """Whether a commit would have to wait for a call that is not running."""
+        return not self.is_replayable and self._unfinished_count > len(self._running)
+
+    def pending_records(self) -> Iterator[RawRecord]:
+        """The input records whose results were not forwarded yet."""
+        return (group.record for group in self._groups if group.record is not None)
 
     def submit(self, key: Any, value: Any) -> None:
         """Queue a record."""
         context = self.node.context
-        self._waiting.append(_Call(key, value, context.metadata(), context.save(), _lane(key)))
+        group = next(reversed(self._groups), None)
+        if group is None or not self.is_replayable or group.record is not context.record:
+            group = _Group(context.record)
+            self._groups[group] = None
+        call = _Call(key, value, context.metadata(), context.save(), group)
+        group.calls.append(call)
+        group.unfinished_count += 1
+        self._call_count += 1
+        self._unfinished_count += 1
+        self._scheduler.add(call)
+        if self.is_adopted:
+            self.start_calls()
+            context.is_interrupted |= self._delays_commit
 
-    def start(self, loop: asyncio.AbstractEventLoop) -> asyncio.Task[Any] | None:
-        """Start as many queued calls as the window allows. Return the call whose result is due next."""
-        while self._waiting and len(self._started) < self._window:
-            call = self._waiting.popleft()
-            task = loop.create_task(self._run(call, self._last_in_lane.get(call.lane)), name=self.node.name)
-            if call.lane is not None:
-                self._last_in_lane[call.lane] = task
-            self._started.append((call, task))
-        return self._started[0][1] if self._started else None
+    def start_calls(self) -> None:
+        """Start the calls that have a slot and no unfinished predecessor. Each call that ends does this again."""
+        while not self.is_halted and (call := self._scheduler.start_next()) is not None:
+            task = asyncio.create_task(self._attempt(call), name=self.node.name)
+            self._running[task] = None
+            task.add_done_callback(partial(self._on_attempt_done, call))
 
-    async def _run(self, call: _Call, previous: asyncio.Task[Any] | None) -> Iterable[tuple[Any, Any]]:
-        if previous is not None:
-            await asyncio.wait([previous])
-            previous = None
-        async with self._slots:
+    async def _attempt(self, call: _Call) -> Results:
+        timeout_ms = self._policy.timeout_ms
+        try:
+            async with asyncio.timeout(timeout_ms / 1_000) as limit:
+                return await self._function(call.key, call.value, call.metadata)
+        except TimeoutError:
+            if limit.expired():
+                raise TimeoutError(f"the call did not finish within its timeout of {timeout_ms} ms") from None
+            raise
+
+    def _on_attempt_done(self, call: _Call, task: asyncio.Task[Results]) -> None:
+        error = RuntimeError("the call was cancelled") if task.cancelled() else task.exception()
+        if task not in self._running:
+            # The operator was closed.
+            return
+        del self._running[task]
+        if error is None:
+            call.results = task.result()
+            self._scheduler.finish(call)
+            self._end(call)
+        else:
+            self._on_failure(call, error)
+        self.start_calls()
+        self.changed.set()
+
+    def _on_failure(self, call: _Call, error: BaseException) -> None:
+        # The call keeps its lane, also after its last attempt: if the error stops the application, later records of the key must not run.
+        self._scheduler.suspend(call)
+        call.failed_attempts += 1
+        delay_s = None
+        if self._policy.retry is not None and isinstance(error, Exception):
             try:
-                async with asyncio.timeout(self._timeout_ms / 1_000) as limit:
-                    return list(await self._function(call.key, call.value, call.metadata))
-            except TimeoutError:
-                if limit.expired():
-                    raise TimeoutError(f"the call did not finish within its timeout of {self._timeout_ms} ms") from None
-                raise
+                delay_s = self._policy.retry.delay_s(error, call.failed_attempts, self._rng)
+            except Exception as policy_error:  # from the application's `final` function
+                error = policy_error
+        if delay_s is None:
+            call.error = error
+            self._end(call)
+            if any(other.lane == call.lane and other.sequence > call.sequence for other in call.group.calls):
+                # The error is handled when its whole group has finished, so the group's other calls cannot wait for that.
+                self._release_lane(call)
+            return
+        self._retry_log.note(f"operator {self.node.name} of task {self.node.context.task_id}", call.failed_attempts, delay_s, error)
+        self._retry_timers[call] = asyncio.get_running_loop().call_later(delay_s, self._retry, call)
+
+    def _retry(self, call: _Call) -> None:
+        del self._retry_timers[call]
+        self._scheduler.resume(call)
+        self.start_calls()
+
+    def _release_lane(self, failed: _Call) -> None:
+        self._scheduler.withdraw(lambda call: call is failed)
+
+    def _end(self, call: _Call) -> None:
+        group = call.group
+        group.unfinished_count -= 1
+        self._unfinished_count -= 1
+        # A group with nothing to forward has no place in the order of the results, and does not wait for earlier ones.
+        if not group.unfinished_count and not any(member.results or member.error is not None for member in group.calls):
+            self._remove(group)
+
+    def _remove(self, group: _Group) -> None:
+        del self._groups[group]
+        self._call_count -= len(group.calls)
 
     def forward_finished(self) -> None:
-        """Forward results up to the first call that is still running."""
-        while self._started and self._started[0][1].done():
-            call, task = self._started.popleft()
-            if self._last_in_lane.get(call.lane) is task:
-                del self._last_in_lane[call.lane]
-            self.node.context.load(call.context)
-            error = RuntimeError("the call was cancelled") if task.cancelled() else task.exception()
-            if isinstance(error, Exception):
-                self.node.handle(error)
-                continue
-            for key, value in task.result():
+        """Forward results up to the first call that has not finished."""
+        self.changed.clear()
+        while (group := next(iter(self._groups), None)) is not None and not group.unfinished_count:
+            self._remove(group)
+            for call in group.calls:
+                self._forward(call)
+        if self.is_adopted:
+            self.start_calls()
+
+    def _forward(self, call: _Call) -> None:
+        self.node.context.load(call.context)
+        if call.error is None:
+            for key, value in call.results:
                 self.node.forward(key, value)
+        elif isinstance(call.error, Exception):
+            self.node.handle(call.error)
+            self._release_lane(call)
+        else:
+            raise call.error
 
     def __call__(self) -> None:
         """Drain the operator."""
         while len(self) and not self.is_adopted:
-            self._own_loop = self._own_loop or asyncio.new_event_loop()
-            self._wait_on_own_loop([task] if (task := self.start(self._own_loop)) else [])
+            self._run_on_own_loop(self._wait_for_call)
             self.forward_finished()
 
-    def _wait_on_own_loop(self, tasks: list[asyncio.Task[Any]]) -> None:
-        if self._own_loop is None or not tasks:
-            return
+    async def _wait_for_call(self) -> None:
+        self.start_calls()
+        await first_of([self.changed], WAIT_S)
+
+    def _run_on_own_loop(self, work: Callable[[], Awaitable[object]]) -> None:
+        self._own_loop = self._own_loop or asyncio.new_event_loop()
         try:
             asyncio.get_running_loop()
         except RuntimeError:
-            self._own_loop.run_until_complete(asyncio.wait(tasks))
+            self._own_loop.run_until_complete(work())
         else:
             # One thread cannot run two loops, and an asynchronous test has one already.
             with ThreadPoolExecutor(1) as thread:
-                thread.submit(self._own_loop.run_until_complete, asyncio.wait(tasks)).result()
+                thread.submit(self._own_loop.run_until_complete, work()).result()
 
     def close(self) -> None:
         """Cancel the unfinished calls. Their records were not committed."""
-        tasks = [task for _, task in self._started]
-        self._waiting.clear()
-        self._started.clear()
-        self._last_in_lane.clear()
+        tasks = list(self._running)
+        self.is_halted = True
+        self._running.clear()
+        self._groups.clear()
+        self._call_count = self._unfinished_count = 0
+        for timer in self._retry_timers.values():
+            timer.cancel()
         for task in tasks:
             task.cancel()
-            task.add_done_callback(lambda done: done.cancelled() or done.exception())
         if self._own_loop is not None:
-            self._wait_on_own_loop(tasks)
+            if tasks:
+                self._run_on_own_loop(partial(asyncio.wait, tasks))
             self._own_loop.close()
             self._own_loop = None
 
 
-@final
-class AsyncOperators:
-    """The runtime's view of the async operators of a started task. It is false if there are none."""
-
-    def __init__(self, task: Task) -> None:
-        self._task = task
-        self._operators = [node.on_drain for node in task.nodes.values() if isinstance(node.on_drain, AsyncCalls)]
-        for calls in self._operators:
-            calls.is_adopted = True
-        self._blockers: dict[str, list[AsyncCalls]] = {}
-
-    def __bool__(self) -> bool:
-        return bool(self._operators)
-
-    @property
-    def is_pending(self) -> bool:
-        """Whether any record is not finished."""
-        return any(map(len, self._operators))
-
-    def blocks(self, topic: str) -> bool:
-        """Whether a record of this topic could reach a store before the results of earlier records."""
-        if topic not in self._blockers:
-            source = self._task.sub_topology.source_for(topic, self._task.topology)
-            reached = self._downstream(source.name) if source else set()
-            stateful = {node.name for node in self._task.sub_topology.nodes if isinstance(node, ProcessorNode) and node.stores}
-            bypassed = (calls for calls in self._operators if calls.node.name not in reached)
-            self._blockers[topic] = [calls for calls in bypassed if self._downstream(calls.node.name) & stateful]
-        return any(map(len, self._blockers[topic]))
-
-    def _downstream(self, name: str) -> set[str]:
-        found = {name}
-        for node in self._task.sub_topology.nodes:
-            if not found.isdisjoint(node.parents):
-                found.add(node.name)
-        return found
-
-    def free_slots(self) -> int:
-        """How many more input records the task should take now."""
-        return min(calls.free_slots for calls in self._operators)
-
-    def next_calls(self) -> list[asyncio.Task[Any]]:
-        """Start queued calls, and return the one of each operator whose result is due next."""
-        return [task for calls in self._operators if (task := calls.start(asyncio.get_running_loop())) is not None]
-
-    def forward_finished(self) -> None:
-        """Forward the results that are due."""
-        for calls in self._operators:
-            self._task.run(calls.node, calls.forward_finished)
-        self._task.limit_cache()
-
-    async def finish(self) -> None:
-        """Wait for all calls, and forward their results."""
-        while due := self.next_calls():
-            await asyncio.wait(due, return_when=asyncio.FIRST_COMPLETED)
-            self.forward_finished()
-
-
 def _lane(key: Any) -> Hashable:
+    """A record without a key has no lane."""
     try:
         hash(key)
     except TypeError:

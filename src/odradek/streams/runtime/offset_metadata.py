@@ -8,7 +8,10 @@ import zlib
 from collections.abc import Mapping
 from typing import Final
 
+from odradek.client import OffsetAndMetadata
 from odradek.client.history.table_watch import CAUGHT_UP
+from odradek.client.processing.core import finished_offsets
+from odradek.client.processing.core.finished_offsets import FinishedOffsets
 from odradek.streams.stores.signatures import SIGNATURE_PREFIX
 
 UNKNOWN_TIME: Final = -1
@@ -47,13 +50,35 @@ def encode_offset_metadata(partition_time_ms: int, values: Mapping[str, int]) ->
     return base64.b64encode(b"".join(parts)).decode()
 
 
+def with_finished_offsets(metadata: str, finished: FinishedOffsets) -> str:
+    """Append the records past the offset that async operators have finished. Java and earlier releases ignore what follows the values."""
+    data = base64.b64decode(metadata)
+    if len(data) == _HEAD.size:
+        data += struct.pack(">i", 0)
+    encoded = finished_offsets.encode(finished, _BYTES_MAX - len(data))
+    if not encoded:
+        return metadata
+    return base64.b64encode(data + encoded).decode()
+
+
+def decode_finished_offsets(committed: OffsetAndMetadata) -> FinishedOffsets | None:
+    """What `with_finished_offsets` has appended."""
+    _, _, rest = _decode(committed.metadata)
+    return finished_offsets.decode(rest, committed.offset)
+
+
 def decode_offset_metadata(text: str) -> tuple[int, dict[str, int]]:
     """The partition time and the values. Text of any other origin, such as a tool that reset the offset, gives neither."""
+    partition_time_ms, values, _ = _decode(text)
+    return partition_time_ms, values
+
+
+def _decode(text: str) -> tuple[int, dict[str, int], bytes]:
     try:
         data = base64.b64decode(text, validate=True)
         version, partition_time_ms = _HEAD.unpack_from(data)
         if not 1 <= version <= _VERSION:
-            return UNKNOWN_TIME, {}
+            return UNKNOWN_TIME, {}, b""
         values: dict[str, int] = {}
         position = _HEAD.size + 4
         for _ in range(struct.unpack_from(">i", data, _HEAD.size)[0] if version == _VERSION and len(data) > _HEAD.size else 0):
@@ -62,5 +87,5 @@ def decode_offset_metadata(text: str) -> tuple[int, dict[str, int]]:
             values[name.decode()] = value
             position += 4 + size + 8
     except (ValueError, struct.error):
-        return UNKNOWN_TIME, {}
-    return partition_time_ms, values
+        return UNKNOWN_TIME, {}, b""
+    return partition_time_ms, values, data[position:]

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from typing import Final, final
+from typing import Final, TypeAlias, final
 
-from odradek.client import OffsetAndMetadata, TopicPartition
+from odradek.client import ConsumerRecord, OffsetAndMetadata, TopicPartition
+from odradek.client.consumer.core.positions import NO_EPOCH
+from odradek.client.processing.core.finished_offsets import finished_offsets
 from odradek.streams.assignment.task_id import TaskId
-from odradek.streams.processors.async_calls import AsyncOperators
 from odradek.streams.records import OutputRecord
+from odradek.streams.runtime.async_operators import AsyncOperators
 from odradek.streams.runtime.input_queues import InputQueues
 from odradek.streams.runtime.join_order_check import JoinOrderCheck
 from odradek.streams.runtime.offset_metadata import (
@@ -16,12 +18,16 @@ from odradek.streams.runtime.offset_metadata import (
     RESET,
     UNKNOWN_TIME,
     changelog_end_name,
+    decode_finished_offsets,
     decode_offset_metadata,
     encode_offset_metadata,
+    with_finished_offsets,
 )
 from odradek.streams.runtime.task_state import TaskState
 from odradek.streams.stores.signatures import signature_name
 from odradek.streams.watermarks.task_progress import TaskProgress
+
+Positions: TypeAlias = Mapping[TopicPartition, OffsetAndMetadata]
 
 # A task that holds back more changelog records than this requests a commit, which waits for its async calls.
 _HELD_RECORDS_MAX: Final = 10_000
@@ -53,6 +59,9 @@ class RunningTask:
         # None unless something in or after this task waits for watermarks.
         self.progress: TaskProgress | None = None
         self.async_calls = AsyncOperators(core)
+        # The records past the committed offsets that the previous owner has finished, until a commit has passed them.
+        decoded = {partition: decode_finished_offsets(offset) for partition, offset in committed.items()}
+        self._inherited = {partition: finished for partition, finished in decoded.items() if finished is not None}
         self._held_changes: list[OutputRecord] = []
         extractors = {one: core.timestamp_of for one in partitions if core.has_timestamp_extractor(one.topic)}
         preloaded = {one for one in partitions if core.is_preloaded(one.topic)}
@@ -83,12 +92,25 @@ class RunningTask:
             del values[name]
         self.on_flushed({one: position for one, position in self.state.positions.items() if position})
 
-    def start(self) -> None:
+    def start(self, *, has_watermarks: bool) -> None:
         """Initialize the operators, which may already write to the stores."""
         self.state.is_dirty = True
         self.core.start()
-        self.async_calls = AsyncOperators(self.core)
+        self.async_calls = AsyncOperators(self.core, has_watermarks=has_watermarks)
         self._join_order = JoinOrderCheck(self.core, self.partitions)
+
+    def add(self, partition: TopicPartition, records: list[ConsumerRecord], positions: Callable[[], Positions]) -> None:
+        """Queue the next records of a partition, except those that have already finished. `positions` are the consumer's."""
+        finished = self._inherited.get(partition)
+        if finished is not None and records[0].offset < finished.end:
+            leader_epoch = positions()[partition].leader_epoch
+            is_rewritten = leader_epoch is not None and leader_epoch > finished.leader_epoch
+            if is_rewritten or records[0].offset < finished.start:
+                del self._inherited[partition]
+            else:
+                records = [record for record in records if record.offset not in finished]
+        if records:
+            self.queues.add(partition, records)
 
     def process(self, count_max: int, lag_of: Callable[[TopicPartition], int | None], now_ms: int) -> int:
         """Process up to `count_max` records, and return their number."""
@@ -98,7 +120,7 @@ class RunningTask:
             count_max = 0
         count_before, process = self.queues.count, self.core.process
         if self.async_calls:
-            self.async_calls.forward_finished()
+            self._forward_results()
             count_max = min(count_max, self.async_calls.free_slots())
         for topic, run in self.queues.take(count_max, lag_of, now_ms, self.async_calls.blocks if self.async_calls else None):
             self.state.is_dirty = True
@@ -106,17 +128,33 @@ class RunningTask:
             if self.core.context.is_interrupted:
                 self.queues.put_back(list(remaining))
                 break
-        self.async_calls.next_calls()
         self.records_processed += count_before - self.queues.count
         return count_before - self.queues.count
+
+    def _forward_results(self) -> None:
+        self.state.is_dirty |= self.async_calls.is_pending
+        self.async_calls.forward_finished()
 
     def punctuate(self) -> None:
         """Run the wall-clock punctuators that are due."""
         was_dirty, self.state.is_dirty = self.state.is_dirty, True
         self.state.is_dirty = self.core.punctuate_wall_clock() or was_dirty
 
+    def prepare_flush(self, advance_time: Callable[[RunningTask], None]) -> bool:
+        """Start the async calls that `flush` would wait for. Return True if there are none left."""
+        if not self.async_calls.may_delay_commits:
+            return True
+        self._forward_results()
+        if self.state.is_dirty and not self.async_calls.delays_commit:
+            self.core.flush()
+        if self.progress is not None and not self.async_calls.delays_commit:
+            advance_time(self)
+        return not self.async_calls.delays_commit
+
     async def flush(self, advance_time: Callable[[RunningTask], None]) -> None:
-        """Finish everything that the processed records have started: calls of async operators, cached updates, and due windows."""
+        """Finish what the commit has to include: calls of async operators, cached updates, and due windows."""
+        if self.async_calls:
+            self._forward_results()
         await self._flush_operators()
         if self.progress is not None:
             advance_time(self)
@@ -127,7 +165,7 @@ class RunningTask:
         while self.state.is_dirty:
             await self.async_calls.finish()
             self.core.flush()
-            if not self.async_calls.is_pending:
+            if not self.async_calls.delays_commit:
                 return
 
     def positions(self, consumed: Mapping[TopicPartition, int]) -> dict[TopicPartition, int]:
@@ -142,7 +180,7 @@ class RunningTask:
         call then failed, nothing would emit the record again.
         """
         output = self.core.take_output()
-        if not is_transactional and self.async_calls.is_pending:
+        if not is_transactional and self.async_calls.delays_commit:
             topics = {one.topic for one in self.state.changelogs}
             self._held_changes += [record for record in output if record[0] in topics]
             self.core.context.commit_requested |= len(self._held_changes) > _HELD_RECORDS_MAX
@@ -154,6 +192,7 @@ class RunningTask:
     def changed_offsets(self, positions: Mapping[TopicPartition, OffsetAndMetadata]) -> dict[TopicPartition, OffsetAndMetadata]:
         """The offsets that differ from the committed ones. Without a waiting record, the consumer's position also passes markers."""
         found = {}
+        replayable = self.async_calls.replayable_offsets()
         for partition in self.partitions:
             first_offset = self.queues.first_offset(partition)
             position = positions.get(partition)
@@ -163,6 +202,12 @@ class RunningTask:
             if position is not None:
                 time_ms = self.core.partition_times.get(partition.topic, UNKNOWN_TIME)
                 metadata, before = encode_offset_metadata(time_ms, self.core.context.offset_metadata), self.committed.get(partition)
+                if partition in replayable or partition in self._inherited:
+                    leader_epoch = NO_EPOCH if position.leader_epoch is None else position.leader_epoch
+                    unfinished = replayable.get(partition, ())
+                    finished = finished_offsets(unfinished, position.offset, leader_epoch, self._inherited.get(partition))
+                    metadata = with_finished_offsets(metadata, finished)
+                    position = OffsetAndMetadata(finished.start, "", position.leader_epoch)
                 if before is None or (before.offset, before.metadata) != (position.offset, metadata):
                     found[partition] = OffsetAndMetadata(position.offset, metadata, position.leader_epoch)
         return found
@@ -178,6 +223,9 @@ class RunningTask:
         """Kafka has committed everything that the task has processed, so the local state can follow."""
         own = {one: offsets[one] for one in self.partitions if one in offsets}
         self.committed |= own
+        self._inherited = {
+            partition: finished for partition, finished in self._inherited.items() if self.committed[partition].offset < finished.end
+        }
         if self.progress is not None:
             self.progress.on_committed()
         self.state.positions |= {one: offset.offset for one, offset in own.items() if one in self.state.changelogs}

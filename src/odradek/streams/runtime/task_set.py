@@ -263,8 +263,10 @@ class TaskSet:
             self._warnings.add(f"records were processed again after a failure. {_REPEATED}")
             log.warning("the state of a task includes records that it will process again: %s", _REPEATED, extra={"task": str(task_id)})
         self._check_expired_windows(task)
-        task.start()
-        if (plan := self._factory.watermarks) is not None and not plan.needed.isdisjoint(task.core.nodes):
+        plan = self._factory.watermarks
+        has_watermarks = plan is not None and any(node.name in plan.needed for node in task.core.sub_topology.nodes)
+        task.start(has_watermarks=has_watermarks)
+        if plan is not None and has_watermarks:
             task.progress = TaskProgress(task.core, plan, partitions, self._clients.settings)
 
     def _check_completeness(self, task: RunningTask, partition: TopicPartition) -> None:
@@ -315,7 +317,7 @@ class TaskSet:
     def add_records(self, records: list[ConsumerRecord]) -> None:
         """Queue the result of a poll. The consumer delivers only partitions of running tasks, because all others are paused."""
         for partition, run in by_partition(records):
-            self._task_of[partition].queues.add(partition, run)
+            self._task_of[partition].add(partition, run, self._consumer.offsets_to_commit)
             self._completeness.on_records(partition, len(run))
             self.growth_guard.check(self._task_of[partition], partition, run)
 

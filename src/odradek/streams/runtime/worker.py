@@ -18,6 +18,7 @@ from odradek.base.error_codes import ErrorCode
 from odradek.client import AdminClient, BrokerError, ClientError, CommitFailed, Fenced, TopicPartition
 from odradek.client.history.core.divergence import LogDiverged
 from odradek.client.history.table_watch import TableWatch
+from odradek.client.runtime.signals import first_of
 from odradek.client.services.core.progress import PartPositions
 from odradek.streams.assignment.task_id import TaskId
 from odradek.streams.backends.snapshots import Snapshots
@@ -120,6 +121,8 @@ class Worker:
         self._commit_due_s = self._slow_until_s = 0.0
         self._processing: RunningTask | None = None
         self._is_stopping = self._is_busy = False
+        # True while a due commit waits for async calls. The tasks take no input meanwhile, but the worker keeps polling.
+        self._is_draining = False
         self._needs_reset = True
         # A restored cluster can give this worker's producer id to another producer.
         self._needs_producer = False
@@ -255,6 +258,7 @@ class Worker:
     async def _commit_finally(self) -> None:
         self._set_state(State.PENDING_SHUTDOWN)
         try:
+            await _finish_running_calls(self._tasks.running.values())
             if self._needs_reset or await self._commit(is_last=True):
                 return
             reason = "the group is rebalancing, or its coordinator is not available"
@@ -313,10 +317,11 @@ class Worker:
             self._tasks.reconcile()
             self._set_state(State.REBALANCING if self._membership.is_rebalancing or self._tasks.restoring else State.RUNNING)
             await self._process()
-            if self._is_commit_due():
-                await self._commit()
-                await self._rest()
-            elif self._watermarks is not None and (publishers := self._watermarks.due_publishers()):
+            if self._is_draining or self._is_commit_due():
+                if self._prepare_commit():
+                    await self._commit()
+                    await self._rest()
+            elif self._watermarks is not None and (publishers := self._watermarks.due_publishers()) and self._prepare_commit():
                 await self._commit(None if self._settings.is_exactly_once else publishers)
         except (ClientError, PartitionCountUnknown) as error:
             self._recover(error)
@@ -385,8 +390,10 @@ class Worker:
                 self._tasks.limit_input(task)
                 continue
             self._current, self._processing, batch_start_s = task, task, self._clock()
-            count = task.process(0 if task.id in ahead else count_max, lambda partition: lags().get(partition), now_ms)
-            task.punctuate()
+            is_waiting = self._is_draining or task.id in ahead
+            count = task.process(0 if is_waiting else count_max, lambda partition: lags().get(partition), now_ms)
+            if not self._is_draining:
+                task.punctuate()
             if self._handover:
                 self._handover.deliver(task)
             self._tasks.limit_input(task)
@@ -442,6 +449,18 @@ class Worker:
     def _has_backlog(self) -> bool:
         lags, running = self._membership.consumer.lag(), self._tasks.running.values()
         return any(task.queues.count or any(lags.get(one, 0) > _BACKLOG_OFFSETS for one in task.partitions) for task in running)
+
+    def _prepare_commit(self) -> bool:
+        """Return False if the commit has to wait for async calls. Waiting inside the commit could exceed `max.poll.interval.ms`."""
+        self._is_draining = False
+        for task in self._tasks.running.values():
+            if task.async_calls.may_delay_commits:
+                self._current = task
+                was_requested = task.core.context.commit_requested
+                self._is_draining |= not task.prepare_flush(partial(self._advance_time, self._membership.consumer.positions()))
+                task.core.context.commit_requested |= was_requested
+        self._current = None
+        return not self._is_draining
 
     async def _commit(self, only: list[RunningTask] | None = None, *, is_last: bool = False) -> bool:
         """Return False if only the offsets of an at-least-once commit were not accepted. The tasks can then continue.
@@ -524,6 +543,7 @@ class Worker:
         """If the commit fails, all tasks return to their last one, because they share the transaction."""
         try:
             if not self._needs_reset:
+                await _finish_running_calls([task for task in self._tasks.running.values() if task.id in task_ids])
                 await self._commit(is_last=True)
         except BaseException as error:
             self._recover(error)
@@ -664,9 +684,15 @@ def _is_recoverable(error: BaseException) -> bool:
 
 
 async def _first_finished(tasks: Collection[RunningTask]) -> None:
-    await asyncio.wait(
-        [call for task in tasks for call in task.async_calls.next_calls()], timeout=_SHORT_POLL_S, return_when=asyncio.FIRST_COMPLETED
-    )
+    await first_of([signal for task in tasks for signal in task.async_calls.signals], _SHORT_POLL_S)
+
+
+async def _finish_running_calls(tasks: Collection[RunningTask]) -> None:
+    """Call this before the last commit of tasks, so that their next owner does not repeat the calls that have started."""
+    for task in tasks:
+        task.async_calls.halt()
+    for task in list(tasks):
+        await task.async_calls.finish_running()
 
 
 async def _cancel(task: asyncio.Task[None]) -> None:

@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 from numbers import Integral
-from typing import Any, final
+from typing import Any, Final, final
 
 from odradek.base.errors import Misuse
 from odradek.base.quick_dataclass import dataclass
+
+# Marks the metadata of `Consumer.process`, which lists the finished records past the committed offset. The number is its version.
+FINISHED_OFFSETS_PREFIX: Final = "odradek-finished:1:"
 
 
 @final

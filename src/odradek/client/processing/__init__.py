@@ -1,0 +1,1 @@
+"""`Consumer.process`: concurrent handlers with ordering, retries, dead letters and safe commits."""

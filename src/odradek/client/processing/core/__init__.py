@@ -1,0 +1,1 @@
+"""The pure parts of concurrent processing. Streams and share consumers use them too."""
