@@ -48,6 +48,7 @@ if TYPE_CHECKING:
     from odradek.client.history.core.position import LogPosition
     from odradek.client.metrics.core.statistics import Statistics
     from odradek.client.processing.core.retry import Retry
+    from odradek.client.processing.errors import ProcessingFailed
     from odradek.client.producer.block_delivery import BlockDelivery
     from odradek.client.producer.consumed_batch import ConsumedBatch
     from odradek.client.producer.core.librdkafka_partitioner import librdkafka_partitioner
@@ -115,6 +116,7 @@ else:
             "PartitionAssignor": "odradek.client.consumer.core.partition_assignor",
             "PatternType": "odradek.security.acl",
             "Permission": "odradek.security.acl",
+            "ProcessingFailed": "odradek.client.processing.errors",
             "Producer": "odradek.client.producer.producer",
             "RecordDeserializer": "odradek.client.serialization",
             "RecordMetadata": "odradek.client.producer.delivery",
@@ -204,6 +206,7 @@ __all__ = [
     "PartitionAssignor",
     "PatternType",
     "Permission",
+    "ProcessingFailed",
     "Producer",
     "RecordDeserializer",
     "RecordMetadata",

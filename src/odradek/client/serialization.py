@@ -43,6 +43,8 @@ TopicSerializer = Callable[[str, Any], Any]
 Serializer = Callable[..., bytes | bytearray | memoryview | str | None] | SerializerObject
 # A function of the same arguments that returns an object.
 Deserializer = Callable[..., Value] | DeserializerObject[Value]
+# What `deserializing` returns. It takes the topic, the bytes of a key or value, and the record's headers.
+FieldDeserializer = Callable[[str, bytes | None, Sequence[Header]], Any]
 # Serializes both the key and the value of a record, and may append to its headers.
 PairSerializer = Callable[[str, Any, Any, list[Header]], tuple[bytes | None, bytes | None]]
 
@@ -141,7 +143,7 @@ def serializing(
 
 def deserializing(
     deserializer: Deserializer | RecordDeserializer | None, *, is_key: bool, argument: str | None = None
-) -> Callable[[str, bytes | None, Sequence[Header]], Any]:
+) -> FieldDeserializer:
     """Adapt any form of deserializer to one signature. Without a deserializer, the bytes are returned unchanged. Raises Misuse."""
     if deserializer is None:
         return lambda topic, data, headers: data

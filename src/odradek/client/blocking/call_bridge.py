@@ -110,13 +110,13 @@ class CallBridge:
         try:
             self._calls.add(call)
             context = copy_context() if running is None else running.context.copy()
-            if self._is_closed or not self._post(self._start, call, work, runs_callbacks and running is None, context):
+            if self._is_closed or not self.post(self._start, call, work, runs_callbacks and running is None, context):
                 raise ConsumerClosed
             while isinstance(message := call.mailbox.get(), _Callback):
                 self._run_callback(message)
             self._calls.discard(call)
         except BaseException:
-            self._post(self._abandon, call, undo)
+            self.post(self._abandon, call, undo)
             self._calls.discard(call)
             raise
         return cast("Result", cast("_Outcome", message).result())
@@ -163,7 +163,8 @@ class CallBridge:
         if self.is_in_loop:
             raise Misuse("a deserializer or a coroutine callback cannot call the blocking consumer; use a plain function as the callback")
 
-    def _post(self, function: Callable[..., None], *arguments: object) -> bool:
+    def post(self, function: Callable[..., None], *arguments: object) -> bool:
+        """Call `function` in the event loop, without waiting. Return False if the loop has stopped."""
         with suppress(RuntimeError):  # the loop is closed
             self._loop.call_soon_threadsafe(function, *arguments)
             return True
@@ -179,7 +180,7 @@ class CallBridge:
             outcome = _Outcome(error=error)
         finally:
             self._running.pop(thread_id, None)
-        self._post(callback.finish, outcome)
+        self.post(callback.finish, outcome)
 
     # In the event loop
 

@@ -6,6 +6,7 @@ The event loop only fills the window and never moves a position itself, so Ctrl-
 
 from __future__ import annotations
 
+import inspect
 import random
 import re
 import time
@@ -20,6 +21,7 @@ from odradek.base.identifiers import TopicPartition
 from odradek.base.real_time import real_monotonic_s
 from odradek.client.arguments import Offsets, check_rebalance_callbacks
 from odradek.client.blocking.call_bridge import CallBridge
+from odradek.client.blocking.handler_threads import process_in_threads
 from odradek.client.blocking.lifetime import Lifetime
 from odradek.client.blocking.loop_thread import LoopThread
 from odradek.client.connection.streams import Connector, TokenSource
@@ -38,6 +40,8 @@ from odradek.client.keywords import (
     SecurityProtocol,
 )
 from odradek.client.metrics.core.statistics import Statistics
+from odradek.client.processing.core.options import BUFFER_BYTES, BUFFER_RECORDS, DEFAULT_RETRY, Order, ProcessOptions, check_handler
+from odradek.client.processing.core.retry import Retry
 from odradek.client.record_types import KeyOrBytes, ValueOrBytes
 from odradek.client.serialization import Deserializer, RecordDeserializer
 from odradek.config.client.load import Given
@@ -275,6 +279,59 @@ class Consumer(Generic[KeyOrBytes, ValueOrBytes]):
         ...     length = len(record.value)
         """
         return self._consumer.processing(record)
+
+    # Handlers
+
+    def process(
+        self,
+        handler: Callable[[ConsumerRecord[KeyOrBytes, ValueOrBytes]], object],
+        *,
+        concurrency: int = 1,
+        order: Order = "key",
+        retry: Retry | None = DEFAULT_RETRY,
+        timeout_s: float | None = None,
+        dead_letter: str | None = None,
+        buffer_records: int = BUFFER_RECORDS,
+        buffer_bytes: int = BUFFER_BYTES,
+    ) -> None:
+        """Call `handler` for each record, in up to `concurrency` threads, until `stop` is called. Only finished records are committed.
+
+        The arguments are those of the asyncio consumer. A thread cannot be cancelled, so an attempt that exceeds `timeout_s` is not
+        retried, and its key waits until the thread returns. Ctrl-C stops as `stop` does, and a second one abandons the handlers.
+
+        >>> consumer.process(lambda record: consumer.stop(), concurrency=8)
+        """
+        check_handler(handler)
+        if inspect.iscoroutinefunction(handler):
+            raise Misuse("the blocking Consumer needs a plain function; use odradek.client.Consumer for a coroutine")
+        options = ProcessOptions(
+            concurrency=concurrency,
+            order=order,
+            retry=retry,
+            timeout_s=timeout_s,
+            dead_letter=dead_letter,
+            buffer_records=buffer_records,
+            buffer_bytes=buffer_bytes,
+        )
+        bridge = self._started_bridge()
+        if bridge.is_in_callback:
+            raise Misuse("a rebalance callback cannot call `process`: it runs inside a poll")
+        try:
+            process_in_threads(self._consumer, bridge, handler, options)
+        finally:
+            if self._consumer._closing is not None:
+                # A callback may have started closing, and then no other thread finishes it.
+                self.close()
+
+    def stop(self) -> None:
+        """Make `process` commit and return once the running handlers have finished. Any thread or a signal handler may call this.
+
+        >>> consumer.stop()
+        """
+        if self._bridge is None:
+            self._consumer.stop()
+        else:
+            self._bridge.post(self._consumer.stop)
 
     # Choosing partitions
 

@@ -22,6 +22,8 @@ from odradek.client.keywords import (
     SaslMechanism,
     SecurityProtocol,
 )
+from odradek.client.processing.core.options import check_finished
+from odradek.client.processing.core.retry import Retry
 from odradek.client.record_types import KeyOrBytes, ValueOrBytes
 from odradek.client.serialization import Deserializer, RecordDeserializer
 from odradek.client.share import consumer as asynchronous
@@ -113,15 +115,18 @@ class ShareConsumer(Generic[KeyOrBytes, ValueOrBytes]):
         """
         self._run(partial(self._consumer.subscribe, topics))
 
-    def process(self, handler: Callable[[ShareRecord[KeyOrBytes, ValueOrBytes]], object], *, concurrency: int = 1) -> None:
+    def process(
+        self, handler: Callable[[ShareRecord[KeyOrBytes, ValueOrBytes]], object], *, concurrency: int = 1, retry: Retry | None = None
+    ) -> None:
         """Call `handler` for each record until `stop` is called. A record is accepted if it returns, and released if it raises.
 
         With a concurrency of 1 the handler runs in the calling thread, and Ctrl-C interrupts it and releases its record. Otherwise
         handlers run in a thread pool, and Ctrl-C waits for those that are running.
+        With `retry`, a record is rejected after its last attempt.
 
         >>> consumer.process(lambda record: consumer.stop())
         """
-        handlers.check_arguments(handler, concurrency)
+        handlers.check_arguments(handler, concurrency, retry)
         if inspect.iscoroutinefunction(handler):
             raise Misuse("the blocking ShareConsumer needs a plain function; use odradek.client.ShareConsumer for a coroutine")
         thread = self._open_thread()
@@ -140,7 +145,7 @@ class ShareConsumer(Generic[KeyOrBytes, ValueOrBytes]):
                 return []
 
         def handle(record: ShareRecord) -> None:
-            acknowledge_type = self._call_handler(handler, record)
+            acknowledge_type = self._call_handler(handler, record, retry)
             with thread.lock:
                 self._consumer._finish(record, acknowledge_type)
                 unfinished.discard(record)
@@ -169,26 +174,44 @@ class ShareConsumer(Generic[KeyOrBytes, ValueOrBytes]):
     ) -> None:
         running: set[Future[None]] = set()
         with ThreadPoolExecutor(concurrency, thread_name_prefix="odradek handler") as pool:
-            while self._is_processing:
-                done, running = wait(running, None if len(running) >= concurrency else 0, FIRST_COMPLETED)
-                for future in done:
-                    future.result()
-                for record in take(concurrency - len(running)):
-                    future = pool.submit(handle, record)
-                    future.add_done_callback(lambda finished: self.stop() if finished.exception() else None)
-                    running.add(future)
+            try:
+                while self._is_processing:
+                    done, running = wait(running, None if len(running) >= concurrency else 0, FIRST_COMPLETED)
+                    for future in done:
+                        future.result()
+                    for record in take(concurrency - len(running)):
+                        future = pool.submit(handle, record)
+                        future.add_done_callback(lambda finished: self.stop() if finished.exception() else None)
+                        running.add(future)
+            finally:
+                # The pool waits for its handlers, which must not start further retries after Ctrl-C or an error.
+                self.stop()
         for future in running:
             future.result()
 
-    @staticmethod
-    def _call_handler(handler: Callable[[ShareRecord[KeyOrBytes, ValueOrBytes]], object], record: ShareRecord) -> AcknowledgeType:
+    def _call_handler(
+        self, handler: Callable[[ShareRecord[KeyOrBytes, ValueOrBytes]], object], record: ShareRecord, retry: Retry | None
+    ) -> AcknowledgeType:
+        failed_attempts = 0
+        while True:
+            try:
+                returned = handler(record)
+            except Exception as error:  # from the application's code
+                failed_attempts += 1
+                outcome = handlers.after_failure(record, error, failed_attempts, retry, self._consumer._pool.rng)
+            else:
+                check_finished(returned)
+                return AcknowledgeType.ACCEPT
+            if isinstance(outcome, AcknowledgeType):
+                return outcome
+            if not self._wait_for_retry(record, outcome):
+                return AcknowledgeType.RELEASE
+
+    def _wait_for_retry(self, record: ShareRecord, delay_s: float) -> bool:
         try:
-            returned = handler(record)
-        except Exception as error:  # from the application's code
-            handlers.log_failure(record, error)
-            return AcknowledgeType.RELEASE
-        handlers.check_finished(returned)
-        return AcknowledgeType.ACCEPT
+            return self._run(partial(self._consumer._wait_for_retry, record, delay_s))
+        except ConsumerClosed:
+            return False
 
     def stop(self) -> None:
         """Make `process` return once the running handlers have finished. Any thread or a signal handler may call this.

@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Callable, Mapping, Sequence
-from typing import Final, final
+from typing import Final, TypeAlias, final
 
 from odradek.base.error_codes import ErrorCode
 from odradek.base.identifiers import ZERO_UUID, TopicPartition, Uuid
@@ -25,6 +25,8 @@ from odradek.client.errors import ClientError, DeadlinePassed, Refused
 from odradek.client.runtime.client_tasks import ClientTasks
 
 log = logging.getLogger("odradek.client")
+
+Offsets: TypeAlias = dict[TopicPartition, OffsetAndMetadata]
 
 # A poll waits this long for the auto-commit that it starts; after that, the commit continues in the background.
 AUTO_COMMIT_WAIT_S: Final = 0.5
@@ -54,6 +56,8 @@ class OffsetCommitter:
         self.interval_s = interval_s
         # `close` limits the time that automatic commits may take.
         self.automatic_calls = ExpiringCalls()
+        # Set while `Consumer.process` runs, which commits by itself. It replaces positions by the offsets of finished records.
+        self.finished_offsets: Callable[[Offsets], Offsets] | None = None
         self._positions = positions
         self._requester = requester
         self._tasks = tasks
@@ -84,7 +88,9 @@ class OffsetCommitter:
         if self.interval_s is None or now_s < self._due_s or (self._background is not None and not self._background.done()):
             return
         self.restart_interval()
-        if offsets := self._automatic_offsets():
+        if self.finished_offsets is not None:
+            return
+        if offsets := self.automatic_offsets():
             self._background = self._tasks.begin(
                 self._commit_or_log(offsets, self._states_of(offsets), self._topic_ids_of(offsets)), "auto-commit"
             )
@@ -93,15 +99,16 @@ class OffsetCommitter:
 
     async def commit_before_revoking(self) -> None:
         """Auto-commit if that is on. In any case, let commits that are in progress finish while the partitions are still owned."""
-        offsets = self._automatic_offsets() if self.interval_s is not None else {}
+        offsets = self.automatic_offsets() if self.interval_s is not None else {}
         if offsets or self._turn.locked():
             await self._commit_or_log(offsets, self._states_of(offsets), self._topic_ids_of(offsets))
 
     def offsets(self) -> dict[TopicPartition, OffsetAndMetadata]:
         """The positions, except those in the predecessor of a recreated topic."""
-        return {one: offset for one, offset in self._positions.offsets().items() if not self._positions[one].is_in_former_topic}
+        offsets = {one: offset for one, offset in self._positions.offsets().items() if not self._positions[one].is_in_former_topic}
+        return offsets if self.finished_offsets is None else self.finished_offsets(offsets)
 
-    def _automatic_offsets(self) -> dict[TopicPartition, OffsetAndMetadata]:
+    def automatic_offsets(self) -> dict[TopicPartition, OffsetAndMetadata]:
         # Older brokers identify topics by name, so a position in a deleted topic would be applied to a new topic of that name.
         return {
             partition: offset

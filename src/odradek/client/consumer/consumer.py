@@ -41,7 +41,7 @@ from odradek.client.consumer.position_finder import PositionFinder
 from odradek.client.consumer.reading_positions import ReadingPositions
 from odradek.client.consumer.rebalancing import ConsumerRebalancing
 from odradek.client.consumer.record_delivery import RecordDelivery
-from odradek.client.consumer.record_stream import RecordStream
+from odradek.client.consumer.record_processing import RecordProcessing
 from odradek.client.consumer.subscribing import PartitionSharing, assignors_of
 from odradek.client.keywords import (
     GroupProtocol,
@@ -75,6 +75,8 @@ Result = TypeVar("Result")
 
 # The default time that `close` waits for brokers, as in Kafka's consumer.
 CLOSE_TIMEOUT_S: Final = 30.0
+# The share of that time for the running handlers of `process`. The rest is for the commit.
+HANDLERS_SHARE_OF_CLOSE: Final = 0.8
 # At least this often, a call for records does the work of a full poll and lets the background tasks run.
 FULL_POLL_INTERVAL_S: Final = 0.1
 # The turns of the event loop that those tasks get then. A heartbeat needs several to get from its timer to the socket.
@@ -84,7 +86,7 @@ WAKE_INTERVAL_S_MIN: Final = 0.01
 
 
 @final
-class Consumer(RecordStream[KeyOrBytes, ValueOrBytes], ReadingPositions, PartitionSharing):
+class Consumer(RecordProcessing[KeyOrBytes, ValueOrBytes], ReadingPositions, PartitionSharing):
     """Reads records. Common settings are keywords, and `settings` takes any setting by its Kafka name.
 
     >>> async with Consumer("127.0.0.1:9092", group_id="billing", auto_offset_reset="earliest") as consumer:
@@ -163,7 +165,8 @@ class Consumer(RecordStream[KeyOrBytes, ValueOrBytes], ReadingPositions, Partiti
         self._is_started = self._is_torn_down = False
         self._closing: asyncio.Task[None] | None = None
         self._polled_s = self._yielded_s = 0.0
-        self._build_requesters(connector or connector_for(self._settings, token), rng)
+        self._connector = connector or connector_for(self._settings, token)
+        self._build_requesters(self._connector, rng)
         background._build_fetching()
         background._build_committing()
         self._delivery = RecordDelivery(
@@ -241,7 +244,7 @@ class Consumer(RecordStream[KeyOrBytes, ValueOrBytes], ReadingPositions, Partiti
             self._positions,
             self._committer.commit_before_revoking,
             self._on_partitions,
-            lambda: self._member is not None and self._member.membership.is_lost,
+            self._is_evicted,
         )
         # A waiting poll wakes up to auto-commit, and to show that the application is still polling.
         self._wake_s = max(min(self._max_poll_interval_s / 2, self._timeout_s if interval_s is None else interval_s), WAKE_INTERVAL_S_MIN)
@@ -294,12 +297,15 @@ class Consumer(RecordStream[KeyOrBytes, ValueOrBytes], ReadingPositions, Partiti
 
         >>> await consumer.close()
         """
+        self._check_not_in_handler("close")
         self._note_close()
         if not self._is_started:
             return
         if self._closing is None:
             self._delivery.window.close()
             deadline_s = self._clock() + timeout_s
+            if self._run is not None:
+                self._run.close_by(self._clock() + timeout_s * HANDLERS_SHARE_OF_CLOSE)
             self._committer.automatic_calls.expire_at(deadline_s)
             self._closing = asyncio.create_task(self._shut_down(is_for_good, deadline_s), name="close consumer")
             self._fetcher.arrived.set()
@@ -334,6 +340,8 @@ class Consumer(RecordStream[KeyOrBytes, ValueOrBytes], ReadingPositions, Partiti
     async def _shut_down(self, is_for_good: bool, deadline_s: float) -> None:
         try:
             await self._rebalancing.wait(None)
+            if self._run is not None:
+                await self._run.ended.wait()
             self._start_leaving(is_for_good=is_for_good, deadline_s=deadline_s)
             await self._rebalancing.wait(None)
         finally:
@@ -465,6 +473,9 @@ class Consumer(RecordStream[KeyOrBytes, ValueOrBytes], ReadingPositions, Partiti
         idle_s = self._clock() - self._polled_s - self._fresh_s
         return idle_s < self._max_poll_interval_s or self._rebalancing.is_poll_waiting_for_commit
 
+    def _is_evicted(self) -> bool:
+        return self._member is not None and self._member.membership.is_lost
+
     def _wake_for_error(self) -> None:
         if self._topics.find_error():
             self._fetcher.arrived.set()
@@ -493,5 +504,7 @@ class Consumer(RecordStream[KeyOrBytes, ValueOrBytes], ReadingPositions, Partiti
         self._fetcher.arrived.set()
 
     def _on_partitions(self) -> None:
+        if self._run is not None:
+            self._run.on_assignment()
         self._topics.update()
         self._wake()

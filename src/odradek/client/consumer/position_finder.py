@@ -17,6 +17,7 @@ from odradek.client.admin.core.current_offsets import FetchOffsetsAsMember
 from odradek.client.admin.core.offset_calls import UNKNOWN_OFFSET, CommittedByPartition, ListOffsets
 from odradek.client.connection.core.keyed_call import ApiResult, Ask
 from odradek.client.connection.requester import Deadline, Requester
+from odradek.client.consumer.core.offsets import OffsetAndMetadata
 from odradek.client.consumer.core.positions import NO_EPOCH, PartitionState, Positions
 from odradek.client.consumer.core.truncation import Truncation
 from odradek.client.consumer.errors import NoOffset as NoOffset
@@ -209,6 +210,7 @@ class PositionFinder:
         for state in self._pending(unknown, lookup):
             if (found := committed.get(state.partition)) is not None:
                 state.start_at(found.offset, NO_EPOCH if found.leader_epoch is None else found.leader_epoch)
+                state.resume_from(OffsetAndMetadata(found.offset, found.metadata or ""))
             elif state.start_offset is not None:
                 state.seek(state.start_offset)
             elif (timestamp := self._reset_timestamp(state.partition, now_ms)) is not None:

@@ -271,6 +271,8 @@ class ReadingPositions(ABC):
         """
         if self._group_id is None:
             raise Misuse("this consumer has no group.id")
+        if offsets is not None and self._committer.finished_offsets is not None:
+            raise Misuse("`process` commits the finished records itself, and these offsets could pass unfinished ones; call `commit()`")
         if offsets is None:
             self._delivery.confirm()
             given = self._committer.offsets()

@@ -14,7 +14,7 @@ import inspect
 import logging
 from collections.abc import Awaitable, Callable, Collection
 from contextvars import ContextVar
-from typing import Final, final
+from typing import Final, Protocol, final
 
 from odradek.base.identifiers import TopicPartition
 from odradek.client.consumer.core.positions import Positions
@@ -30,6 +30,14 @@ _WAIT_S: Final = 3_600.0
 _INVOCATION: Final[ContextVar[object | None]] = ContextVar("odradek_rebalance_callback", default=None)
 
 
+class Processing(Protocol):
+    """Work on records that continues between polls."""
+
+    async def before_revoking(self, revoked: Collection[TopicPartition]) -> None: ...
+
+    async def before_losing(self, lost: Collection[TopicPartition]) -> None: ...
+
+
 @final
 class ConsumerRebalancing:
     """Runs one step at a time. `start` and `wait` are for the consumer; `take`, `revoke` and `lose` are for its group member."""
@@ -41,6 +49,8 @@ class ConsumerRebalancing:
         self.on_assigned: OnPartitions | None = None
         self.on_revoked: OnPartitions | None = None
         self.on_lost: OnPartitions | None = None
+        # Set while `Consumer.process` runs. It replaces `commit`.
+        self.processing: Processing | None = None
         self._positions = positions
         self._commit = commit
         self._on_change = on_change
@@ -131,21 +141,26 @@ class ConsumerRebalancing:
     async def revoke(self, partitions: Collection[TopicPartition]) -> None:
         """Hand these partitions over, after an auto-commit."""
         log.info("revoking partitions", extra={"partitions": ",".join(map(str, sorted(partitions)))})
-        await self.commit_first()
+        await self.commit_first(partitions)
         await self._call(self.on_lost if self._is_lost() else self.on_revoked, partitions)
         self._drop(partitions)
 
     async def lose(self, partitions: Collection[TopicPartition]) -> None:
         """Drop these partitions without a commit: other members may already own them."""
+        if self.processing is not None:
+            await self.processing.before_losing(partitions)
         await self._call(self.on_lost, partitions)
         self._drop(partitions)
 
-    async def commit_first(self) -> None:
+    async def commit_first(self, revoked: Collection[TopicPartition]) -> None:
         """Auto-commit. If the poll has returned meanwhile, wait for the next one."""
         self._is_committing = True
         self._progress.set()
         try:
-            await self._commit()
+            if self.processing is None:
+                await self._commit()
+            else:
+                await self.processing.before_revoking(revoked)
         finally:
             self._is_committing = False
         while not self._waiters_count:

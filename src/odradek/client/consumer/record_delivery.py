@@ -13,10 +13,18 @@ from typing import TYPE_CHECKING, Final, final
 from odradek.base.errors import CorruptRecords
 from odradek.client.consumer.core.fetched_part import TAKEN_BYTES_MAX, ConsumerRecord, FetchedPart
 from odradek.client.consumer.core.malformed_batch import locate_malformed
-from odradek.client.consumer.core.positions import NO_EPOCH, Positions
+from odradek.client.consumer.core.positions import NO_EPOCH, PartitionState, Positions
 from odradek.client.consumer.core.record_window import RecordWindow
 from odradek.client.consumer.fetcher import Fetcher
-from odradek.client.serialization import Deserializer, RecordDeserializer, UnreadableRecord, WouldWait, deserializing, without_waiting
+from odradek.client.serialization import (
+    Deserializer,
+    FieldDeserializer,
+    RecordDeserializer,
+    UnreadableRecord,
+    WouldWait,
+    deserializing,
+    without_waiting,
+)
 
 if TYPE_CHECKING:
     import pyarrow as pa
@@ -136,6 +144,31 @@ class RecordDelivery:
         self._fetcher.counters.records += count
         self._fetcher.wake()
         return count
+
+    @property
+    def deserializers(self) -> tuple[FieldDeserializer, FieldDeserializer] | None:
+        """The functions for keys and for values, or None if both stay bytes."""
+        return (self._key_of, self._value_of) if self._is_deserializing else None
+
+    def take_raw(self, take: Callable[[PartitionState, FetchedPart], int | None]) -> None:
+        """Offer each partition's next records to `take`, which peeks at them and returns how many it took, or None to pass.
+
+        Raises:
+            CorruptRecords: the next batch of a partition is damaged.
+        """
+        self._raise_error()
+        self.window.close()
+        for state in self._positions.in_turn():
+            part = state.parts[0]
+            try:
+                count = take(state, part)
+            except CorruptRecords as error:
+                raise locate_malformed(part.partition, part.data, part.next_offset, error) from error
+            if count is not None:
+                part.advance(count)
+                self._fetcher.counters.records += count
+                if state.took(part):
+                    self._fetcher.on_consumed(state)
 
     def tables(self) -> list[pa.Table]:
         """All buffered records, as one table for each fetched part.

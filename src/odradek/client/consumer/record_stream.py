@@ -37,6 +37,10 @@ class RecordStream(ABC, Generic[Key, Value]):
         """Raise Misuse unless the consumer is open."""
 
     @abstractmethod
+    def _check_not_processing(self, action: str) -> None:
+        """Raise Misuse while `process` runs."""
+
+    @abstractmethod
     async def _await_records(self, deadline_s: float | None) -> bool:
         """Do the work of a poll until a partition has records or an error. Return False if the deadline passes first."""
 
@@ -200,5 +204,6 @@ class RecordStream(ABC, Generic[Key, Value]):
         if timeout_s == -1:
             raise Misuse("to wait without a limit, pass timeout_s=None instead of -1")
         self._check_open()
+        self._check_not_processing("polling for records")
         self._delivery.confirm()
         return None if timeout_s is None else asyncio.get_running_loop().time() + timeout_s

@@ -59,6 +59,10 @@ class PartitionSharing(ClosedWhenAbandoned):
         """Raise Misuse unless the consumer is open."""
 
     @abstractmethod
+    def _check_not_in_handler(self, call: str) -> None:
+        """Raise Misuse if the caller is a handler of `process`."""
+
+    @abstractmethod
     def _note_poll(self) -> None:
         """Restart `max.poll.interval.ms`."""
 
@@ -205,6 +209,7 @@ class PartitionSharing(ClosedWhenAbandoned):
 
     async def _wait_for_rebalance(self, call: str) -> None:
         self._check_open()
+        self._check_not_in_handler(call)
         if self._rebalancing.is_in_callback:
             raise Misuse(f"`{call}` cannot be called from this rebalance callback")
         await self._rebalancing.wait(None)
@@ -218,7 +223,7 @@ class PartitionSharing(ClosedWhenAbandoned):
         member = self._member
         try:
             if member is None:
-                await self._rebalancing.commit_first()
+                await self._rebalancing.commit_first(self.assignment)
             else:
                 await member.release()
                 self._heartbeats.cancel()

@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import asyncio
 import inspect
+import itertools
 import logging
 import random
 from collections.abc import Callable, Iterable, Sequence
@@ -36,10 +37,12 @@ from odradek.client.keywords import (
     SecurityProtocol,
     client_settings,
 )
+from odradek.client.processing.core.options import check_finished
+from odradek.client.processing.core.retry import Retry
 from odradek.client.record_types import KeyOrBytes, ValueOrBytes
 from odradek.client.runtime.abandonment import ClosedWhenAbandoned
 from odradek.client.runtime.client_tasks import ClientTasks
-from odradek.client.runtime.signals import first_of
+from odradek.client.runtime.signals import Signal, first_of
 from odradek.client.serialization import Deserializer, RecordDeserializer, UnreadableRecord
 from odradek.client.share import handlers
 from odradek.client.share.core.locks import NEVER, AcknowledgeType, Locks, SharePartition
@@ -128,6 +131,8 @@ class ShareConsumer(ClosedWhenAbandoned, Generic[KeyOrBytes, ValueOrBytes]):
         self._session_by_locks: dict[Locks, ShareSession] = {}
         self._session_tasks: list[asyncio.Task[None]] = []
         self._is_started = self._is_stopping = False
+        # Ends the waits for retries.
+        self._stop_signal = Signal()
         self._closing: asyncio.Task[None] | None = None
 
     # Starting and closing
@@ -157,6 +162,7 @@ class ShareConsumer(ClosedWhenAbandoned, Generic[KeyOrBytes, ValueOrBytes]):
         self._note_close()
         if self._is_started:
             self._closing = self._closing or asyncio.create_task(self._shut_down(timeout_s), name="close share consumer")
+            self._stop_signal.set()
             self._inbox.changed.set()
             await asyncio.shield(self._closing)
 
@@ -199,18 +205,22 @@ class ShareConsumer(ClosedWhenAbandoned, Generic[KeyOrBytes, ValueOrBytes]):
 
     # Handlers
 
-    async def process(self, handler: Callable[[ShareRecord[KeyOrBytes, ValueOrBytes]], object], *, concurrency: int = 1) -> None:
+    async def process(
+        self, handler: Callable[[ShareRecord[KeyOrBytes, ValueOrBytes]], object], *, concurrency: int = 1, retry: Retry | None = None
+    ) -> None:
         """Call `handler` for each record, in up to `concurrency` tasks, until `stop` is called.
 
         A record is accepted when its handler returns, and released when the handler raises an exception, which is logged. A handler
         may also call `acknowledge` itself. Locks are renewed for as long as a handler runs. Cancelling this call cancels the handlers
         and releases their records.
 
+        With `retry`, a failed record keeps its lock and its slot while it waits for the next attempt, and is rejected after the last one.
+
         >>> async def pack(record):
         ...     consumer.stop()
         >>> await consumer.process(pack)
         """
-        handlers.check_arguments(handler, concurrency)
+        handlers.check_arguments(handler, concurrency, retry)
         running: dict[asyncio.Task[None], ShareRecord] = {}
         errors: list[BaseException] = []
 
@@ -228,7 +238,7 @@ class ShareConsumer(ClosedWhenAbandoned, Generic[KeyOrBytes, ValueOrBytes]):
                         await asyncio.wait(running, return_when=asyncio.FIRST_COMPLETED)
                         continue
                     for record in await self._take_work(concurrency - len(running)):
-                        task = asyncio.create_task(self._handle(handler, record), name="share record handler")
+                        task = asyncio.create_task(self._handle(handler, record, retry), name="share record handler")
                         running[task] = record
                         task.add_done_callback(on_done)
             except Exception as error:  # raised below, after the running handlers have finished
@@ -244,19 +254,35 @@ class ShareConsumer(ClosedWhenAbandoned, Generic[KeyOrBytes, ValueOrBytes]):
         if errors:
             raise errors[0]
 
-    async def _handle(self, handler: Callable[[ShareRecord[KeyOrBytes, ValueOrBytes]], object], record: ShareRecord) -> None:
-        try:
-            returned = handler(record)
-            if inspect.isawaitable(returned):
-                returned = await returned
-        except Exception as error:  # from the application's code
-            handlers.log_failure(record, error)
-            return
-        handlers.check_finished(returned)
+    async def _handle(
+        self, handler: Callable[[ShareRecord[KeyOrBytes, ValueOrBytes]], object], record: ShareRecord, retry: Retry | None
+    ) -> None:
+        """A record that this does not acknowledge is released when the task ends."""
+        for failed_attempts in itertools.count(1):
+            try:
+                returned = handler(record)
+                if inspect.isawaitable(returned):
+                    returned = await returned
+                break
+            except Exception as error:  # from the application's code
+                outcome = handlers.after_failure(record, error, failed_attempts, retry, self._pool.rng)
+            if isinstance(outcome, AcknowledgeType):
+                self._finish(record, outcome)
+                return
+            if not await self._wait_for_retry(record, outcome):
+                return
+        check_finished(returned)
         task = asyncio.current_task()
         # A handler that suppresses its cancellation has not necessarily finished its work.
         if task is not None and not task.cancelling():
             self._finish(record, AcknowledgeType.ACCEPT)
+
+    async def _wait_for_retry(self, record: ShareRecord, delay_s: float) -> bool:
+        """Return False if the record should not be retried here after all."""
+        await first_of([self._stop_signal], delay_s)
+        lock = record._lock
+        is_held = lock is not None and not lock.is_acknowledged and not lock.is_lost
+        return is_held and not self._stop_signal.is_set and self._closing is None
 
     def stop(self) -> None:
         """Make `process` return once the running handlers have finished. A handler or a signal handler of the loop may call this.
@@ -264,6 +290,7 @@ class ShareConsumer(ClosedWhenAbandoned, Generic[KeyOrBytes, ValueOrBytes]):
         >>> consumer.stop()
         """
         self._is_stopping = True
+        self._stop_signal.set()
         self._inbox.changed.set()
 
     async def _take_work(self, count_max: int) -> list[ShareRecord[KeyOrBytes, ValueOrBytes]]:
@@ -283,6 +310,7 @@ class ShareConsumer(ClosedWhenAbandoned, Generic[KeyOrBytes, ValueOrBytes]):
 
     def _end_processing(self) -> None:
         self._is_stopping = False
+        self._stop_signal.clear()
         self._inbox.unmet_count = 0
         self._inbox.renew_until_s = asyncio.get_running_loop().time() + self._settings[MAX_POLL_INTERVAL_MS] / 1_000
 

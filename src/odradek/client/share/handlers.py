@@ -1,32 +1,38 @@
-"""The rules for record handlers that the asyncio and the blocking `process` share."""
+"""What the asyncio and the blocking `ShareConsumer.process` do when a handler fails."""
 
 from __future__ import annotations
 
-import inspect
 import logging
+import random
 
 from odradek.base.errors import Misuse
+from odradek.client.processing.core.options import check_handler
+from odradek.client.processing.core.retry import Retry, check_retry
+from odradek.client.share.core.locks import AcknowledgeType
 from odradek.client.share.record import ShareRecord
 
 log = logging.getLogger("odradek.client")
 
 
-def check_arguments(handler: object, concurrency: int) -> None:
+def check_arguments(handler: object, concurrency: int, retry: Retry | None) -> None:
     """Raises Misuse before any record is acquired."""
-    if not callable(handler) or inspect.isgeneratorfunction(handler) or inspect.isasyncgenfunction(handler):
-        raise Misuse("the handler must be a function that takes a record, and not a generator")
+    check_handler(handler)
+    check_retry(retry)
     if concurrency < 1:
         raise Misuse(f"concurrency must be at least 1, not {concurrency}")
 
 
-def check_finished(returned: object) -> None:
-    """Raises Misuse if the handler returned work that has not run, so that its record is not accepted."""
-    if inspect.isawaitable(returned) or inspect.isgenerator(returned) or inspect.isasyncgen(returned):
-        if inspect.iscoroutine(returned):
-            returned.close()
-        raise Misuse(f"the handler returned a {type(returned).__name__} without running it; it must finish its work before it returns")
-
-
-def log_failure(record: ShareRecord, error: BaseException) -> None:
+def after_failure(
+    record: ShareRecord, error: Exception, failed_attempts: int, retry: Retry | None, rng: random.Random
+) -> float | AcknowledgeType:
+    """Log a failed attempt. Return the delay before the next one, or how to acknowledge the record if there is none."""
     extra = {"partition": f"{record.topic}-{record.partition}", "offset": record.offset, "delivery_count": record.delivery_count}
-    log.warning("handler failed; the record is released", extra=extra, exc_info=error)
+    if retry is None:
+        log.warning("handler failed; the record is released", extra=extra, exc_info=error)
+        return AcknowledgeType.RELEASE
+    delay_s = retry.delay_s(error, failed_attempts, rng)
+    if delay_s is None:
+        log.warning("handler failed for good; the record is rejected", extra=extra | {"attempts": failed_attempts}, exc_info=error)
+        return AcknowledgeType.REJECT
+    log.warning("handler failed; the record will be retried", extra=extra | {"attempts": failed_attempts, "reason": repr(error)})
+    return delay_s

@@ -16,7 +16,7 @@ from typing import Final, Protocol, final
 
 from odradek.base.identifiers import ZERO_UUID, TopicPartition, Uuid
 from odradek.client.consumer.core.fetched_part import FetchedPart
-from odradek.client.consumer.core.offsets import OffsetAndMetadata
+from odradek.client.consumer.core.offsets import FINISHED_OFFSETS_PREFIX, OffsetAndMetadata
 from odradek.client.history.core.position import LogPosition
 
 # One part is delivered while the next one is fetched.
@@ -58,7 +58,9 @@ class PartitionState:
     __slots__ = (
         "_error",
         "_indexes",
+        "_is_full",
         "_is_paused",
+        "_is_paused_by_application",
         "_leader_epoch",
         "_position",
         "checked_epoch",
@@ -75,6 +77,7 @@ class PartitionState:
         "replica_id",
         "replica_until_ms",
         "reset_to",
+        "resumed_from",
         "served_turn",
         "skipped_count",
         "source_id",
@@ -94,7 +97,10 @@ class PartitionState:
         self.is_prefetch_suspended = False
         # Set while a window holds records of this partition.
         self.window: Window | None = None
-        self._is_paused = False
+        # A partition is paused while the application wants that, or `Consumer.process` has no space for its records.
+        self._is_paused = self._is_paused_by_application = self._is_full = False
+        # A commit of `Consumer.process` that lists finished records, for as long as the partition is read on from there.
+        self.resumed_from: OffsetAndMetadata | None = None
         self.high_watermark: int | None = None
         self.last_stable_offset: int | None = None
         # The leader epochs of the last records before `position` and before `fetch_offset`; `core.truncation` compares them.
@@ -160,17 +166,37 @@ class PartitionState:
 
     @is_paused.setter
     def is_paused(self, is_paused: bool) -> None:
+        self._is_paused_by_application = is_paused
+        self._update_paused()
+
+    def set_full(self, *, is_full: bool) -> None:
+        self._is_full = is_full
+        self._update_paused()
+
+    def _update_paused(self) -> None:
+        is_paused = self._is_paused_by_application or self._is_full
         if is_paused:
             self._close_window()
         self._is_paused = is_paused
         self._update_ready()
+
+    def resume_from(self, commit: OffsetAndMetadata) -> None:
+        """The position was set to this commit."""
+        self.resumed_from = commit if commit.metadata.startswith(FINISHED_OFFSETS_PREFIX) else None
+
+    @property
+    def metadata(self) -> str:
+        """The metadata to commit with the position. A list of finished records stays valid until the position moves."""
+        if self.resumed_from is None or self.resumed_from.offset != self.position:
+            return ""
+        return self.resumed_from.metadata
 
     def seek(self, offset: int, leader_epoch: int = NO_EPOCH) -> None:
         """Continue at `offset`, after a record of this epoch if it is known. Buffered records are discarded."""
         self._discard()
         self._position = self.fetch_offset = offset
         self._leader_epoch = self.fetch_epoch = leader_epoch
-        self.reset_to = self.error = None
+        self.reset_to = self.error = self.resumed_from = None
         self._indexes.unpositioned.pop(self, None)
         self._indexes.in_progress.pop(self, None)
 
@@ -191,7 +217,7 @@ class PartitionState:
     def reset(self, timestamp: int | None) -> None:
         """Drop the position. The new one is looked up by `timestamp`, or is the committed offset for None."""
         self._discard()
-        self._position = None
+        self._position = self.resumed_from = None
         self.reset_to = timestamp
         self._indexes.unpositioned[self] = None
         self._indexes.in_progress.pop(self, None)
@@ -318,7 +344,7 @@ class Positions:
     def offsets(self) -> dict[TopicPartition, OffsetAndMetadata]:
         """The known positions, with their leader epochs."""
         return {
-            partition: OffsetAndMetadata(position, "", None if state.leader_epoch == NO_EPOCH else state.leader_epoch)
+            partition: OffsetAndMetadata(position, state.metadata, None if state.leader_epoch == NO_EPOCH else state.leader_epoch)
             for partition, state in self._states.items()
             if (position := state.position) is not None
         }

@@ -1,0 +1,172 @@
+"""The consumer's methods for running a handler on each record. `client/processing` does the work, and is imported on first use."""
+
+from __future__ import annotations
+
+from abc import abstractmethod
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Any
+
+from odradek.base.errors import Misuse
+from odradek.client.connection.connector import Connector
+from odradek.client.connection.requester import Requester
+from odradek.client.consumer.committing import OffsetCommitter
+from odradek.client.consumer.core.consumer_record import ConsumerRecord
+from odradek.client.consumer.core.positions import Positions
+from odradek.client.consumer.group_topics import WatchedTopics
+from odradek.client.consumer.rebalancing import ConsumerRebalancing
+from odradek.client.consumer.record_stream import RecordStream
+from odradek.client.processing.core.options import BUFFER_BYTES, BUFFER_RECORDS, DEFAULT_RETRY, Order, ProcessOptions, check_handler
+from odradek.client.processing.core.retry import Retry
+from odradek.client.record_types import KeyOrBytes, ValueOrBytes
+from odradek.config.client.consumer_settings import AUTO_COMMIT_INTERVAL_MS
+from odradek.config.settings import Settings
+
+if TYPE_CHECKING:
+    from odradek.client.metrics.tracing import Tracing
+    from odradek.client.processing.dead_letter_topic import DeadLetterTopic
+    from odradek.client.processing.run import ConsumerParts, ProcessingRun
+
+
+class RecordProcessing(RecordStream[KeyOrBytes, ValueOrBytes]):
+    """A part of `Consumer`."""
+
+    _settings: Settings
+    _group_id: str | None
+    _positions: Positions
+    _topics: WatchedTopics
+    _committer: OffsetCommitter
+    _rebalancing: ConsumerRebalancing
+    _requester: Requester
+    _connector: Connector
+    _tracing: Tracing | None
+    _time_ns: Callable[[], int]
+    _max_poll_interval_s: float
+    # Set while `process` runs.
+    _run: ProcessingRun | None = None
+    _is_stop_pending = False
+
+    @abstractmethod
+    def _is_evicted(self) -> bool:
+        """Whether the consumer has lost its partitions, and has not joined the group again."""
+
+    @abstractmethod
+    def _wake(self) -> None:
+        """Make the fetcher and a waiting poll check the partitions again."""
+
+    async def process(
+        self,
+        handler: Callable[[ConsumerRecord[KeyOrBytes, ValueOrBytes]], object],
+        *,
+        concurrency: int = 1,
+        order: Order = "key",
+        retry: Retry | None = DEFAULT_RETRY,
+        timeout_s: float | None = None,
+        dead_letter: str | None = None,
+        buffer_records: int = BUFFER_RECORDS,
+        buffer_bytes: int = BUFFER_BYTES,
+    ) -> None:
+        """Call `handler` for each record, up to `concurrency` at a time, until `stop` is called. Only finished records are committed.
+
+        `order` selects the records that run one after the other: those with the same key, those of a partition, or none.
+        An exception, or an attempt that exceeds `timeout_s`, is retried by `retry`. After the last attempt, the record is written to the
+        topic `dead_letter`, as is a record that cannot be deserialized. `buffer_records` and `buffer_bytes` limit the unfinished records.
+        Cancelling this call cancels the handlers, and commits what has finished.
+
+        Raises:
+            ProcessingFailed: a record failed for good, and there is no dead-letter topic or it rejected the record.
+            What `get_many` raises. In either case, the running handlers have finished and were committed.
+
+        >>> async def ship(record):
+        ...     consumer.stop()
+        >>> await consumer.process(ship, concurrency=64, dead_letter="orders.dead")
+        """
+        check_handler(handler)
+        options = ProcessOptions(
+            concurrency=concurrency,
+            order=order,
+            retry=retry,
+            timeout_s=timeout_s,
+            dead_letter=dead_letter,
+            buffer_records=buffer_records,
+            buffer_bytes=buffer_bytes,
+        )
+        await self._process(handler, options, is_threaded=False)
+
+    def stop(self) -> None:
+        """Make `process` commit and return once the running handlers have finished. A handler or a signal handler of the loop may call it.
+
+        If `process` is not running, its next call returns immediately.
+
+        >>> consumer.stop()
+        """
+        if self._run is None:
+            self._is_stop_pending = True
+        else:
+            self._run.stop()
+
+    async def _process(self, function: Callable[[ConsumerRecord[Any, Any]], object], options: ProcessOptions, *, is_threaded: bool) -> None:
+        from odradek.client.processing.run import ProcessingRun
+        from odradek.client.processing.workers import Handler
+
+        self._check_can_process(options)
+        if self._is_stop_pending:
+            self._is_stop_pending = False
+            return
+        self._delivery.confirm()
+        self._delivery.window.close()
+        span = None if self._tracing is None else self._tracing.processing
+        handler = Handler(function=function, is_threaded=is_threaded, deserializers=self._delivery.deserializers, span=span)
+        dead_letters = None if options.dead_letter is None else self._dead_letter_topic(options.dead_letter)
+        run = ProcessingRun(self._parts(), handler, options, dead_letters)
+        self._run = self._rebalancing.processing = run
+        self._committer.finished_offsets = run.backlog.commits
+        try:
+            await run.run()
+        finally:
+            self._run = self._rebalancing.processing = self._committer.finished_offsets = None
+            run.ended.set()
+            if dead_letters is not None:
+                await dead_letters.close()
+
+    def _check_can_process(self, options: ProcessOptions) -> None:
+        self._check_open()
+        self._check_not_processing("a second `process`")
+        if self._rebalancing.is_in_callback:
+            raise Misuse("a rebalance callback cannot call `process`: it runs inside a poll")
+        subscription = self._topics.subscription
+        topics = {partition.topic for partition in self._positions}
+        if subscription is None and not topics:
+            raise Misuse("this consumer would wait forever: `subscribe` to topics, or `assign` partitions to it")
+        name = options.dead_letter
+        if name is not None and (name in topics or (subscription is not None and name in subscription.topics_of([name]))):
+            raise Misuse(f"this consumer reads its own dead-letter topic {name!r}; choose another name, or exclude it from the pattern")
+
+    def _parts(self) -> ConsumerParts:
+        from odradek.client.processing.run import ConsumerParts
+
+        return ConsumerParts(
+            positions=self._positions,
+            delivery=self._delivery,
+            committer=None if self._group_id is None else self._committer,
+            await_records=self._await_records,
+            wake_fetcher=self._wake,
+            is_evicted=self._is_evicted,
+            group_id=self._group_id,
+            commit_interval_s=self._settings[AUTO_COMMIT_INTERVAL_MS] / 1_000,
+            max_poll_interval_s=self._max_poll_interval_s,
+            max_poll_records=self._max_poll_records,
+            rng=self._requester.pool.rng,
+        )
+
+    def _dead_letter_topic(self, name: str) -> DeadLetterTopic:
+        from odradek.client.processing.dead_letter_topic import DeadLetterTopic
+
+        return DeadLetterTopic(name, self._settings, self._connector, self._requester.pool.rng, self._time_ns, self._group_id)
+
+    def _check_not_processing(self, action: str) -> None:
+        if self._run is not None:
+            raise Misuse(f"{action} is not possible while `process` runs, because it takes all records; call `stop` first")
+
+    def _check_not_in_handler(self, call: str) -> None:
+        if self._run is not None and self._run.workers.is_caller_a_handler:
+            raise Misuse(f"a handler cannot call `{call}`, which would wait for that handler; call `stop`")

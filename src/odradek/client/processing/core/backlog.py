@@ -1,0 +1,178 @@
+"""The records that `Consumer.process` has taken and not finished: which offsets can be committed, and how many more records fit.
+
+All partitions share one limit for records and one for bytes. A partition may take more while it holds less than is still free. So a
+partition that is stuck uses at most half of the space that the others leave, and never blocks them. It is also full when the offsets of
+its finished records might no longer fit into a commit's metadata.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Sequence
+from typing import Final, final
+
+from odradek.base.identifiers import TopicPartition
+from odradek.client.consumer.core.consumer_record import ConsumerRecord
+from odradek.client.consumer.core.offsets import OffsetAndMetadata
+from odradek.client.consumer.core.positions import NO_EPOCH, PartitionState
+from odradek.client.processing.core import finished_offsets as finished
+from odradek.client.processing.core.options import ProcessOptions
+from odradek.client.processing.core.scheduler import Job, Scheduler
+
+# The default of the broker's `offset.metadata.max.bytes`.
+METADATA_CHARACTERS_MAX: Final = 4_096
+_HEADER_BYTES: Final = 128
+
+
+@final
+class RecordJob(Job):
+    """A raw record. `size` is what it counts towards `buffer_bytes`."""
+
+    __slots__ = ("partition", "record", "size")
+
+    def __init__(self, lane: object, record: ConsumerRecord, size: int, partition: PartitionBacklog) -> None:
+        self.lane = lane
+        self.failed_attempts = 0
+        self.record = record
+        self.size = size
+        self.partition = partition
+
+
+@final
+class PartitionBacklog:
+    """The unfinished records of one assigned partition. A partition that is revoked and assigned again gets a new one."""
+
+    __slots__ = ("_inherited", "_inherited_commit", "is_released", "jobs", "resume_count", "size", "state")
+
+    def __init__(self, state: PartitionState) -> None:
+        self.state = state
+        # In the order in which they were taken.
+        self.jobs: dict[RecordJob, None] = {}
+        self.size = 0
+        # If the partition is full, it is checked again when no more than this many records are left.
+        self.resume_count = -1
+        # True once the partition is being handed over, after which none of its records starts.
+        self.is_released = False
+        self._inherited_commit: OffsetAndMetadata | None = None
+        self._inherited: finished.FinishedOffsets | None = None
+
+    def inherited(self) -> finished.FinishedOffsets | None:
+        """What the previous owner has finished, as long as the partition is read on from that owner's commit."""
+        commit = self.state.resumed_from
+        if commit is not self._inherited_commit:
+            self._inherited_commit = commit
+            self._inherited = None if commit is None else finished.from_metadata(commit.metadata, commit.offset)
+        return self._inherited
+
+    def commit(self, position: int, metadata_bytes_max: int) -> OffsetAndMetadata:
+        """The offset and the metadata to commit. `position` is the offset after the records that were taken."""
+        leader_epoch = self.state.leader_epoch
+        offsets = [job.record.offset for job in self.jobs]
+        progress = finished.finished_offsets(offsets, position, leader_epoch, self.inherited())
+        metadata = finished.to_metadata(progress, metadata_bytes_max)
+        # The epoch of a later record also reveals a truncation below the offset.
+        return OffsetAndMetadata(progress.start, metadata, None if leader_epoch == NO_EPOCH else leader_epoch)
+
+    def metadata_size_bound(self, added_count: int) -> int:
+        """The size that the metadata can reach after this many more records are taken."""
+        if not self.jobs:
+            return 0
+        position = self.state.position or 0
+        first_offset = next(iter(self.jobs)).record.offset
+        return finished.size_bound(len(self.jobs) + added_count, max(position - first_offset, 0) + added_count)
+
+
+@final
+class Backlog:
+    """Passes the records that it takes to `scheduler`."""
+
+    def __init__(self, options: ProcessOptions) -> None:
+        self.scheduler = Scheduler[RecordJob](options.concurrency)
+        self.partitions: dict[TopicPartition, PartitionBacklog] = {}
+        self.metadata_characters_max = METADATA_CHARACTERS_MAX
+        self._order = options.order
+        self._free_records = options.buffer_records
+        self._free_bytes = options.buffer_bytes
+
+    def of(self, state: PartitionState) -> PartitionBacklog:
+        if state.partition not in self.partitions:
+            self.partitions[state.partition] = PartitionBacklog(state)
+        return self.partitions[state.partition]
+
+    def allowance(self, partition: PartitionBacklog, count_max: int) -> int:
+        """How many more records the partition may take now, up to `count_max`. `take` also applies the limit for bytes."""
+        if partition.is_released or partition.size >= self._free_bytes:
+            return 0
+        count = min((self._free_records - len(partition.jobs) + 1) // 2, count_max)
+        capacity = finished.metadata_capacity(self.metadata_characters_max)
+        # If the broker accepts no useful metadata, waiting would not prevent repeats.
+        while count > 0 and capacity > finished.size_bound(0, 0) and partition.metadata_size_bound(count) > capacity:
+            count //= 2
+        return max(count, 0)
+
+    def take(self, partition: PartitionBacklog, records: Sequence[ConsumerRecord], leader_epoch: int) -> int:
+        """Queue the next records of a partition, which all have this epoch. Return how many were taken or skipped, at least one."""
+        inherited = partition.inherited()
+        if inherited is not None and (leader_epoch > inherited.leader_epoch or records[0].offset >= inherited.end):
+            inherited = partition.state.resumed_from = None
+        topic_partition = partition.state.partition
+        is_by_key = self._order == "key"
+        lane: object = topic_partition if self._order == "partition" else None
+        size_max = (self._free_bytes - partition.size) // 2
+        jobs = partition.jobs
+        count_before = len(jobs)
+        taken_count = taken_size = 0
+        for record in records:
+            taken_count += 1
+            if inherited is not None and record.offset in inherited:
+                continue
+            key = record.key
+            if is_by_key:
+                lane = None if key is None else (topic_partition, key)
+            size = len(key or b"") + len(record.value or b"")
+            for name, value in record.headers:
+                size += _HEADER_BYTES + len(name) + len(value or b"")
+            job = RecordJob(lane, record, size, partition)
+            jobs[job] = None
+            self.scheduler.add(job)
+            taken_size += size
+            if taken_size > size_max:
+                break
+        partition.size += taken_size
+        self._free_bytes -= taken_size
+        self._free_records -= len(jobs) - count_before
+        return taken_count
+
+    def finish(self, job: RecordJob) -> bool:
+        """Allow commits to pass a record. Return True if its partition was full and should be checked again."""
+        partition = job.partition
+        jobs = partition.jobs
+        if job not in jobs:
+            # The partition was dropped while the handler ran.
+            return False
+        del jobs[job]
+        partition.size -= job.size
+        self._free_bytes += job.size
+        self._free_records += 1
+        return len(jobs) == partition.resume_count
+
+    def release(self, partitions: Collection[PartitionBacklog]) -> None:
+        """Start no more records of these partitions. Their unfinished records still limit commits."""
+        for partition in partitions:
+            partition.is_released = True
+        self.scheduler.withdraw(lambda job: job.partition.is_released)
+
+    def drop(self, partition: PartitionBacklog) -> None:
+        """Forget a released partition."""
+        del self.partitions[partition.state.partition]
+        self._free_bytes += partition.size
+        self._free_records += len(partition.jobs)
+        partition.jobs.clear()
+
+    def commits(self, positions: dict[TopicPartition, OffsetAndMetadata]) -> dict[TopicPartition, OffsetAndMetadata]:
+        """Replace the consumer's positions by what is safe to commit."""
+        capacity = finished.metadata_capacity(self.metadata_characters_max)
+        commits = {}
+        for topic_partition, position in positions.items():
+            partition = self.partitions.get(topic_partition)
+            commits[topic_partition] = position if partition is None else partition.commit(position.offset, capacity)
+        return commits

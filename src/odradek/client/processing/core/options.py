@@ -1,0 +1,69 @@
+"""The arguments of `Consumer.process`, and the rules for handlers that all `process` methods share."""
+
+from __future__ import annotations
+
+import inspect
+import math
+from dataclasses import dataclass
+from typing import Final, Literal, TypeAlias, final, get_args
+
+from odradek.base.errors import Misuse
+from odradek.client.processing.core.retry import Retry, check_retry
+
+Order: TypeAlias = Literal["key", "partition", "none"]
+
+DEFAULT_RETRY: Final = Retry()
+BUFFER_RECORDS: Final = 20_000
+BUFFER_BYTES: Final = 64 << 20
+
+
+@final
+@dataclass(frozen=True, slots=True, kw_only=True)
+class ProcessOptions:
+    """The constructor raises Misuse for an invalid value."""
+
+    concurrency: int
+    order: Order
+    retry: Retry | None
+    timeout_s: float | None
+    dead_letter: str | None
+    buffer_records: int
+    buffer_bytes: int
+
+    def __post_init__(self) -> None:
+        for name in ("concurrency", "buffer_records", "buffer_bytes"):
+            count = getattr(self, name)
+            if type(count) is not int or count < 1:
+                raise Misuse(f"{name} must be an integer of at least 1, not {count!r}")
+        if self.order not in get_args(Order):
+            raise Misuse(f"order must be 'key', 'partition' or 'none', not {self.order!r}")
+        check_retry(self.retry)
+        if self.timeout_s is not None and not (isinstance(self.timeout_s, int | float) and 0 < self.timeout_s < math.inf):
+            raise Misuse(f"timeout_s must be a positive number of seconds, or None; not {self.timeout_s!r}")
+        if self.dead_letter is not None and not (isinstance(self.dead_letter, str) and self.dead_letter):
+            raise Misuse(f"dead_letter must be the name of a topic, or None; not {self.dead_letter!r}")
+        if self.buffer_records < 2 * self.concurrency - 1:
+            raise Misuse(f"buffer_records ({self.buffer_records}) cannot fill {self.concurrency} slots; make it twice the concurrency")
+
+
+def check_handler(handler: object) -> None:
+    """Raise Misuse unless `handler` can be called with one record. Otherwise every record would fail, and become a dead letter."""
+    if not callable(handler) or inspect.isgeneratorfunction(handler) or inspect.isasyncgenfunction(handler):
+        raise Misuse("the handler must be a function that takes a record, and not a generator")
+    try:
+        # A decorator may supply further arguments of the function that it wraps.
+        signature = inspect.signature(handler, follow_wrapped=False)
+    except (TypeError, ValueError):
+        return
+    try:
+        signature.bind(None)
+    except TypeError as error:
+        raise Misuse(f"the handler must take one argument, the record: {error}") from None
+
+
+def check_finished(returned: object) -> None:
+    """Raise Misuse if the handler returned work that has not run, so that its record does not count as processed."""
+    if inspect.isawaitable(returned) or inspect.isgenerator(returned) or inspect.isasyncgen(returned):
+        if inspect.iscoroutine(returned):
+            returned.close()
+        raise Misuse(f"the handler returned a {type(returned).__name__} without running it; it must finish its work before it returns")

@@ -1,0 +1,90 @@
+"""Writes the dead letters of `Consumer.process`, with the consumer's addresses and credentials."""
+
+from __future__ import annotations
+
+import random
+from collections.abc import Callable, Mapping
+from functools import partial
+from typing import Final, final
+
+from odradek.base.error_codes import ErrorCode
+from odradek.client.admin.admin import Admin
+from odradek.client.admin.core.topic_calls import NewTopic
+from odradek.client.connection.connector import Connector
+from odradek.client.consumer.core.consumer_record import ConsumerRecord
+from odradek.client.errors import BrokerError, BufferFull
+from odradek.client.processing.core.dead_letter import SHORT_TEXT_BYTES_MAX, TEXT_BYTES_MAX, Stage, dead_letter_headers
+from odradek.client.producer.producer import Producer
+from odradek.config.client.admin_settings import ADMIN_SETTINGS
+from odradek.config.client.producer_settings import PRODUCER_SETTINGS
+from odradek.config.setting import Setting
+from odradek.config.settings import Settings
+from odradek.records.record import Header
+
+# Any record that the consumer could fetch must fit, so that only the topic's own limit applies.
+_RECORD_BYTES_MAX: Final = 128 << 20
+_PRODUCER_SETTINGS: Final = {"acks": "all", "max.request.size": _RECORD_BYTES_MAX, "buffer.memory": _RECORD_BYTES_MAX, "linger.ms": 0}
+
+
+@final
+class DeadLetterTopic:
+    """The producer starts with the first dead letter."""
+
+    def __init__(
+        self, name: str, settings: Settings, connector: Connector, rng: random.Random, time_ns: Callable[[], int], group_id: str | None
+    ) -> None:
+        self.name = name
+        self._settings = settings
+        self._connector = connector
+        self._rng = rng
+        self._time_ns = time_ns
+        self._group_id = group_id
+        self._producer: Producer | None = None
+
+    async def ensure_exists(self) -> None:
+        """Create the topic with the broker's defaults if it is missing. A wrong name then fails before any record does."""
+        async with Admin(settings=self._shared_settings(ADMIN_SETTINGS), connector=self._connector, rng=self._rng) as admin:
+            described = (await admin.describe_topics([self.name])).topics.get(self.name)
+            code = ErrorCode.UNKNOWN_TOPIC_OR_PARTITION if described is None else described.error_code
+            if code in (ErrorCode.TOPIC_AUTHORIZATION_FAILED, ErrorCode.INVALID_TOPIC_EXCEPTION):
+                raise BrokerError(code, f"the dead-letter topic {self.name!r} cannot be used; check its name, and allow Write on it")
+            if code != ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
+                return
+            try:
+                (await admin.create_topics({self.name: NewTopic()})).all()
+            except BrokerError as error:
+                if error.code != ErrorCode.TOPIC_ALREADY_EXISTS:
+                    problem = f"the dead-letter topic {self.name!r} does not exist, and could not be created; create it: {error.message}"
+                    raise BrokerError(error.code, problem) from error
+
+    async def send(self, record: ConsumerRecord, error: Exception, stage: Stage, attempts: int) -> None:
+        """Return when all in-sync replicas have the dead letter. Raises ClientError."""
+        headers = partial(dead_letter_headers, record, error, stage=stage, attempts=attempts, group_id=self._group_id)
+        try:
+            await self._send(record, headers(text_bytes_max=TEXT_BYTES_MAX))
+        except BrokerError as rejection:
+            if rejection.code != ErrorCode.MESSAGE_TOO_LARGE:
+                raise
+            await self._send(record, headers(text_bytes_max=SHORT_TEXT_BYTES_MAX))
+
+    async def _send(self, record: ConsumerRecord, headers: list[Header]) -> None:
+        if self._producer is None:
+            settings = {**self._shared_settings(PRODUCER_SETTINGS), **_PRODUCER_SETTINGS}
+            self._producer = await Producer(settings=settings, connector=self._connector, rng=self._rng, time_ns=self._time_ns).start()
+        while True:
+            try:
+                # It gets the current time, because retention would delete a dead letter from an old backlog immediately.
+                delivery = self._producer.send(self.name, record.value, key=record.key, headers=headers)
+            except BufferFull:
+                await self._producer.wait_for_buffer_space()
+            else:
+                await delivery
+                return
+
+    def _shared_settings(self, table: Mapping[str, Setting[object]]) -> dict[str, str]:
+        return {name: text for name, text in self._settings.given.items() if name in table and table[name].acts}
+
+    async def close(self) -> None:
+        """The records of dead letters that are still pending were not committed, so this does not wait for them."""
+        if self._producer is not None:
+            await self._producer.close(timeout_s=0)

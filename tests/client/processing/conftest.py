@@ -1,0 +1,1 @@
+from tests.client.consumer.conftest import node  # noqa: F401

@@ -1,0 +1,65 @@
+"""The retry policy in `ShareConsumer.process`."""
+
+import asyncio
+from collections import Counter
+
+import pytest
+
+from odradek.client import Retry, blocking
+from odradek.testing import Kafka
+from tests.client.share.queue_scenarios import BROKER_SETTINGS, Queue
+
+KINDS = pytest.mark.parametrize("kind", ["asyncio", "blocking"])
+
+
+@pytest.fixture(scope="module")
+def kafka():
+    with Kafka(BROKER_SETTINGS) as started:
+        yield started
+
+
+def process(kind, queue, handle, retry):
+    """`handle` takes the consumer and the record."""
+    if kind == "blocking":
+        with blocking.ShareConsumer(queue.bootstrap, queue.settings) as consumer:
+            consumer.subscribe(queue.name)
+            consumer.process(lambda record: handle(consumer, record), retry=retry)
+        return
+
+    async def run():
+        consumer = await queue.consumer()
+        await consumer.process(lambda record: handle(consumer, record), retry=retry)
+        await consumer.close()
+
+    asyncio.run(run())
+
+
+@KINDS
+def test_record_is_retried_within_one_delivery_and_then_rejected(kafka, kind):
+    queue, attempts = Queue(kafka.bootstrap, f"retried-{kind}"), Counter()
+    asyncio.run(queue.fill(3))
+
+    def handle(consumer, record):
+        attempts[record.value, record.delivery_count] += 1
+        if record.value == b"0":
+            raise KeyError
+        if record.value == b"1" or attempts[b"2", 1] == 1:
+            raise ConnectionError
+        consumer.stop()
+
+    process(kind, queue, handle, Retry(attempts=3, backoff_s=0.001, final=KeyError))
+    assert attempts == {(b"0", 1): 1, (b"1", 1): 3, (b"2", 1): 2}
+    assert asyncio.run(queue.rest()) == []
+
+
+@KINDS
+def test_stop_releases_a_record_that_waits_for_its_retry(kafka, kind):
+    queue = Queue(kafka.bootstrap, f"stopped-{kind}")
+    asyncio.run(queue.fill(1))
+
+    def handle(consumer, record):
+        consumer.stop()
+        raise ConnectionError
+
+    process(kind, queue, handle, Retry(backoff_s=3_600, backoff_max_s=3_600))
+    assert asyncio.run(queue.rest()) == [0]
