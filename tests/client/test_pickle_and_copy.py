@@ -11,7 +11,7 @@ import uuid
 
 import pytest
 
-from odradek.client import BrokerError, ConsumedBatch, ConsumerRecord, ErrorCode, Header, Misuse, TopicPartition
+from odradek.client import BrokerError, ConsumedBatch, ConsumerRecord, ErrorCode, Header, Misuse, RecordMetadata, TopicPartition
 from odradek.streams import serdes
 from tools.generate_reference import PACKAGES
 
@@ -26,6 +26,8 @@ HANDLES = """
 """
 PARTITION = TopicPartition("orders", 1)
 RECORD = ConsumerRecord("orders", 1, 7, 1_000, b"anna", {"cups": 2}, (Header("trace", b"1"),))
+# A compiled class has no annotations to build an example from.
+COMPILED = {ConsumerRecord: RECORD, RecordMetadata: RecordMetadata("orders", 1, 7, 1_000)}
 # Arguments by annotation. One that names another class is built from that class's constructor.
 ARGUMENTS = {
     r"str|Key|Value|[KVT]|Any|object|TypeName": "string",
@@ -58,8 +60,8 @@ def exported_classes():
 def example_of(cls):
     if issubclass(cls, enum.Enum):
         return next(iter(cls))
-    if cls is ConsumerRecord:
-        return RECORD
+    if cls in COMPILED:
+        return COMPILED[cls]
     constructor = cls.__init__ if inspect.isfunction(cls.__init__) else cls.__new__
     if not inspect.isfunction(constructor):
         return cls("message")

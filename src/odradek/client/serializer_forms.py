@@ -151,7 +151,7 @@ def _function_form(function: Callable[..., Any], prefers_data: bool) -> Form:
 
 
 def _form_of_two(function: Callable[..., Any], first: str, second: str) -> Form:
-    """Tell `(topic, data)` from `(data, ctx)`."""
+    """Distinguish `(topic, data)` from `(data, ctx)`."""
     if first.strip("_") in _TOPIC_NAMES:
         return Form.TOPIC_AND_DATA
     if second.strip("_") in _DATA_NAMES or first.strip("_") in _POSSIBLE_TOPIC_NAMES:
@@ -164,7 +164,7 @@ def _form_of_two(function: Callable[..., Any], first: str, second: str) -> Form:
 
 
 def _form_with_optional(names: Sequence[str]) -> Form:
-    """Tell `(topic, data=None)` from `(data, option=None)`."""
+    """Distinguish `(topic, data=None)` from `(data, option=None)`."""
     first = names[0].strip("_")
     if first in _TOPIC_NAMES:
         return Form.TOPIC_AND_DATA

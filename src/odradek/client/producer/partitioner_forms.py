@@ -1,4 +1,4 @@
-"""Tells aiokafka's partitioners from ours. Both take three arguments, so the wrong call would hash the topic's name as the key."""
+"""Distinguishes aiokafka's partitioners from ours. Both take three arguments, so the wrong call would hash the topic's name as the key."""
 
 from __future__ import annotations
 
