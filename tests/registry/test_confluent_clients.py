@@ -18,7 +18,9 @@ from google.protobuf import descriptor_pb2, descriptor_pool, message_factory
 from google.protobuf.descriptor_pb2 import FieldDescriptorProto
 from kafka import KafkaConsumer, KafkaProducer  # type: ignore[import-untyped]
 
+from odradek.base.dependency_errors import DependencyUnavailable
 from odradek.client import TopicPartition, blocking
+from odradek.client.serialization import deserializing
 from odradek.streams import Streams
 from odradek.streams.errors import FatalError
 from odradek.streams.serdes import Serde, SerdeUse
@@ -81,13 +83,15 @@ def test_our_clients_and_streams_accept_the_registry_serializers(broker: Kafka, 
     assert {"tabs-key", "tabs-value", "copies-value"} <= set(client.get_subjects())
 
 
-def test_streams_does_not_blame_the_record_when_the_registry_of_a_confluent_serde_is_down() -> None:
+def test_record_is_not_blamed_when_the_registry_of_a_confluent_serde_is_down() -> None:
     with socket.socket() as not_listening:
         not_listening.bind(("127.0.0.1", 0))
         client = SchemaRegistryClient({"url": f"http://127.0.0.1:{not_listening.getsockname()[1]}", "max.retries": 0})
         decode = Serde.of(AvroSerializer(client, ORDER), AvroDeserializer(client)).decoder(SerdeUse("tabs", is_key=False))
         with pytest.raises(FatalError, match="unavailable"):
             decode(b"\0\0\0\0\1\2\0")
+        with pytest.raises(DependencyUnavailable):
+            deserializing(AvroDeserializer(client), is_key=False)("tabs", b"\0\0\0\0\1\2\0", ())
 
 
 def test_json_record_is_read_as_it_was_written(registry: RegistryServer) -> None:

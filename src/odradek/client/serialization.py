@@ -13,6 +13,7 @@ from contextlib import contextmanager
 from contextvars import ContextVar
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol, final, runtime_checkable
 
+from odradek.base.dependency_errors import DependencyUnavailable
 from odradek.base.errors import Misuse
 from odradek.base.identifiers import TopicPartition
 from odradek.client.errors import ClientError
@@ -49,6 +50,8 @@ FieldDeserializer = Callable[[str, bytes | None, Sequence[Header]], Any]
 PairSerializer = Callable[[str, Any, Any, list[Header]], tuple[bytes | None, bytes | None]]
 
 _FORMS_WITH_HEADERS: Final = (Form.RECORD, Form.METHOD_WITH_HEADERS, Form.DATA_AND_CONTEXT)
+# The registry's responses for an unknown, incompatible or invalid schema.
+_RECORD_FAULT_STATUSES: Final = (404, 409, 422)
 _IS_IN_LOOP: Final[ContextVar[bool]] = ContextVar("odradek_is_in_loop", default=False)
 
 
@@ -159,8 +162,8 @@ def deserializing(
         plain = _without_headers(function, form, argument)
         return lambda topic, data, headers: plain(topic, data)
     call = _with_headers(function, form, is_key)
-    # Any call of Confluent's registry deserializers may send a blocking request.
-    may_wait = is_from(function, "confluent_kafka.schema_registry")
+    # Any call may send a blocking request.
+    may_wait = _uses_confluent_registry(function)
 
     def deserialize(topic: str, data: bytes | None, headers: Sequence[Header]) -> Any:
         if may_wait:
@@ -209,7 +212,29 @@ def _with_headers(function: Callable[..., Any], form: Form, is_key: bool) -> Cal
     confluent = sys.modules.get("confluent_kafka.serialization")
     context = _Context if confluent is None else confluent.SerializationContext
     field = _field(is_key) if confluent is None else confluent.MessageField(_field(is_key))
-    return lambda topic, data, headers: None if data is None else function(data, context(topic, field, headers))
+    uses_registry = _uses_confluent_registry(function)
+
+    def call_with_context(topic: str, data: Any, headers: list[Header]) -> Any:
+        try:
+            return None if data is None else function(data, context(topic, field, headers))
+        except Exception as error:
+            if uses_registry and _is_registry_outage(error):
+                raise DependencyUnavailable(f"the schema registry is unavailable: {error}") from error
+            raise
+
+    return call_with_context
+
+
+def _uses_confluent_registry(function: object) -> bool:
+    return is_from(function, "confluent_kafka.schema_registry")
+
+
+def _is_registry_outage(error: Exception) -> bool:
+    """Whether Confluent's client could not reach the registry or was denied access."""
+    status = getattr(error, "http_status_code", None)
+    if status is not None:
+        return status not in _RECORD_FAULT_STATUSES
+    return isinstance(error, ConnectionError | TimeoutError) or is_from(error, "httpx") or is_from(error, "httpx2")
 
 
 class _Context(NamedTuple):

@@ -3,20 +3,18 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any, Final, TypeVar
+from typing import Any, TypeVar
 
+from odradek.base.dependency_errors import DependencyUnavailable
 from odradek.base.errors import Misuse
 from odradek.client.producer.core.record_parts import as_bytes
 from odradek.client.serialization import deserializing, serializing
-from odradek.client.serializer_forms import Form, Method, Recognized, is_from, recognize
+from odradek.client.serializer_forms import Form, Method, Recognized, recognize
 from odradek.streams.errors import FatalError, TopologyError
 from odradek.streams.serdes.registry import RegistrySerde
 from odradek.streams.serdes.serde import Serde, SerdeUse
 
 T = TypeVar("T")
-
-# The registry's responses for an unknown, incompatible or invalid schema.
-_RECORD_STATUSES: Final = (404, 409, 422)
 
 
 def object_serde(given: Any) -> Serde[Any]:
@@ -40,7 +38,7 @@ class AdaptedSerde(Serde[T]):
         function = self._encode.function
         if self._encode.form is not Form.DATA:
             adapted = serializing(self._serializer, is_key=use.is_key, argument="the serde's serializer")
-            function = RegistrySerde(_RecordCall(adapted, self._serializer)).encoder(use)
+            function = RegistrySerde(_RecordCall(adapted)).encoder(use)
 
         def encode(value: T) -> Any:
             data = function(value)
@@ -52,33 +50,23 @@ class AdaptedSerde(Serde[T]):
         if self._decode.form is Form.DATA:
             return self._decode.function
         adapted = deserializing(self._deserializer, is_key=use.is_key, argument="the serde's deserializer")
-        return RegistrySerde[T](_RecordCall(adapted, self._deserializer)).decoder(use)
+        return RegistrySerde[T](_RecordCall(adapted)).decoder(use)
 
 
 class _RecordCall:
     """Gives an adapted function the interface that `RegistrySerde` calls, which manages the record's headers."""
 
-    def __init__(self, adapted: Callable[[str, Any, Any], Any], given: object) -> None:
+    def __init__(self, adapted: Callable[[str, Any, Any], Any]) -> None:
         self._adapted = adapted
-        self._uses_registry = is_from(given, "confluent_kafka.schema_registry")
 
     def serialize(self, topic: str, data: Any, *, is_key: bool, headers: Any) -> Any:
         try:
             return self._adapted(topic, data, headers)
-        except Exception as error:
-            if self._uses_registry and _is_outage(error):
-                raise FatalError(f"the schema registry serde for topic {topic} is unavailable: {error}") from error
-            raise
+        except DependencyUnavailable as error:
+            # The record is not at fault, so no error handler may drop it.
+            raise FatalError(f"the serde for topic {topic} is unavailable: {error}") from error
 
     deserialize = serialize
-
-
-def _is_outage(error: Exception) -> bool:
-    """An unreachable registry or a denied request is not the record's fault, and must not drop it."""
-    status = getattr(error, "http_status_code", None)
-    if status is not None:
-        return status not in _RECORD_STATUSES
-    return isinstance(error, ConnectionError | TimeoutError) or is_from(error, "httpx") or is_from(error, "httpx2")
 
 
 def _recognize(given: Any, method: Method) -> Recognized:
