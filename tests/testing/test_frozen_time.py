@@ -3,11 +3,11 @@
 import os
 import subprocess
 import sys
+from importlib.util import find_spec
 
 import pytest
 
-pytest.importorskip("freezegun")
-pytest.importorskip("time_machine")
+pytestmark = pytest.mark.skipif(not (find_spec("freezegun") and find_spec("time_machine")), reason="needs freezegun and time-machine")
 
 TESTS = """
 from datetime import UTC, datetime
