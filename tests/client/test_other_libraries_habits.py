@@ -146,7 +146,6 @@ def test_producer_share_consumer_and_admin_name_the_remedy(address, producer, ad
     with ShareConsumer(address, group_id="queue") as sharing:
         calls = [
             (lambda: producer.send("keyed", b"", timestamp_ms=time.time()), r"\* 1000"),
-            (lambda: producer.send_many("keyed", "tea"), "not a string"),
             (lambda: sharing.subscribe(["^orders.*"]), "do not support patterns"),
             (lambda: sharing.poll(1.0), "timeout_s="),
             (lambda: admin.create_topics([confluent_kafka.admin.NewTopic("invoices", 1)]), "by name"),

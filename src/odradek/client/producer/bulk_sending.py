@@ -104,8 +104,6 @@ class BulkSending(RecordSending):
         2
         """
         self._check_may_send()
-        if isinstance(values, str | bytes) or isinstance(keys, str | bytes):
-            raise Misuse("send_many takes lists of values and keys, not a string; `send` takes a single record")
         pending: set[PendingBatch] = set()
         with self._as_a_whole():
             if self._sees_each_record:
