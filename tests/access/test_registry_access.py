@@ -131,7 +131,7 @@ def test_team_uses_confluents_client_with_its_kafka_password_or_a_token(cluster,
     with pytest.raises(SchemaRegistryError, match="needs Write on the topic payroll"):
         client.register_schema("payroll-value", Schema('"string"', "AVRO"))
     assert client.get_subjects() == ["shop-orders-value"]
-    for user, status in (("shop", 200), ("other", 404)):
+    for user, status in (("shop", 200), ("other", 403)):
         assert registry.get(f"/schemas/ids/{schema_id}", headers={"Authorization": f"Bearer {token(user)}"}).status_code == status
         assert registry.get(f"/schemas/ids/{schema_id}", auth=ADMIN, headers={"Odradek-Owner": f"User:{user}"}).status_code == status
     assert [registry.get("/metrics", auth=one).status_code for one in (None, login("shop"), ADMIN)] == [401, 403, 200]

@@ -2,19 +2,27 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections.abc import Iterator, Sequence
+from contextlib import nullcontext
 from dataclasses import dataclass
 from threading import Event
 from typing import Any
 
 import pytest
 
+from odradek.base.dependency_errors import DependencyUnavailable
+from odradek.base.error_codes import ErrorCode
+from odradek.client.errors import BrokerError, OperationTimedOut
+from odradek.connect.core.error_handling import ErrorRules, Failure, Stage
 from odradek.connect.data.record import ConnectRecord
 from odradek.connect.plugin.connector import SinkConnector
-from odradek.connect.plugin.errors import RetriableError
+from odradek.connect.plugin.errors import DependencyFailed, RetriableError
 from odradek.connect.plugin.settings import setting
+from odradek.connect.tasks.record_errors import RecordErrors
 from odradek.testing import Kafka
 from tests.connect.worker_server import WorkerServer
+from tests.serde.scripted_registry import ScriptedRegistry
 from tests.support.polling import wait_until
 
 SEEN: dict[str, list[Any]] = {}
@@ -133,3 +141,50 @@ def test_task_that_blocks_its_thread_holds_up_nobody(worker: WorkerServer, broke
     finally:
         RELEASED.set()
     wait_until(lambda: 6 in SEEN.get("stuck", ()))
+
+
+@pytest.mark.parametrize(
+    "fault", [(403, {"error_code": 40301, "message": "denied"}), (503, b"down"), (404, b"<html>"), (200, {"status": "another server"})]
+)
+def test_registry_failure_is_neither_skipped_nor_a_dead_letter(worker, broker, fault):
+    name = f"registry-{fault[0]}"
+    settings = {"errors_tolerance": "all", "errors_deadletterqueue_topic_name": f"{name}-dlq", "restart_delay_ms": "50"}
+    settings |= {"errors_deadletterqueue_topic_replication_factor": "1", "value_converter": "io.confluent.connect.avro.AvroConverter"}
+    with ScriptedRegistry() as registry:
+        registry.answer("POST", f"/subjects/{name}-value/versions", {"schema": '"int"'})
+        registry.faults += [fault] * 10_000
+        for value in (b"malformed", b"\0\0\0\0\1\2", b"\0\xff\xff\xff\xff\2", b"\0\0\0\0\1\4"):
+            broker.topic(name).send(value)
+        converter = {"value_converter_schema_registry_url": registry.url, "value_converter_max_retries": "0"}
+        worker(f"PUT /connectors/{name}/config", shelf(name, **settings, **converter))
+
+        def traces():
+            return "".join(task.get("trace", "") for task in worker(f"GET /connectors/{name}/status")[1].get("tasks", []))
+
+        wait_until(lambda: "The record is not at fault" in traces())
+        registry.faults.clear()
+
+        wait_until(lambda: SEEN.get(name) == [1, 2])
+        worker(f"DELETE /connectors/{name}")
+    assert {record.value for record in broker.topic(f"{name}-dlq").records()} == {b"malformed", b"\0\xff\xff\xff\xff\2"}
+
+
+@pytest.mark.parametrize(
+    ("stage", "error", "is_skipped"),
+    [
+        (Stage.KAFKA_PRODUCE, BrokerError(ErrorCode.MESSAGE_TOO_LARGE), True),
+        (Stage.KAFKA_PRODUCE, BrokerError(ErrorCode.TOPIC_AUTHORIZATION_FAILED), False),
+        (Stage.KAFKA_PRODUCE, OperationTimedOut("delivery.timeout.ms has passed"), False),
+        (Stage.TRANSFORMATION, ValueError("no such field"), True),
+        (Stage.TRANSFORMATION, RetriableError("the lookup service is busy"), False),
+        (Stage.TRANSFORMATION, ConnectionRefusedError(), False),
+        (Stage.VALUE_CONVERTER, ImportError("no protobuf"), False),
+        (Stage.TASK_PUT, DependencyUnavailable("denied"), False),
+    ],
+)
+def test_only_a_fault_of_the_record_is_tolerated(stage, error, is_skipped):
+    dropped = []
+    errors = RecordErrors(ErrorRules(is_tolerant=True), None, None, None, lambda reason, _: dropped.append(reason))
+    with nullcontext() if is_skipped else pytest.raises(DependencyFailed):
+        asyncio.run(errors.give_up(Failure(task=None, stage=stage, class_name="", error=error), None))
+    assert len(dropped) == is_skipped

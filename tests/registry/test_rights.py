@@ -60,8 +60,9 @@ def ask(broker: Kafka, tmp_path_factory) -> Iterator[Ask]:
         ("GET /subjects/missing/versions/1", None, 403),
         ("POST /subjects/secret", {"schema": '"int"'}, 403),
         ("POST /compatibility/subjects/secret/versions", {"schema": '"int"'}, 403),
-        ("GET /schemas/ids/2", None, 404),
-        ("GET /schemas/ids/2/versions", None, 404),
+        ("GET /schemas/ids/2", None, 403),
+        ("GET /schemas/ids/2/versions", None, 403),
+        ("GET /schemas/ids/999", None, 404),
         ("GET /config/secret", None, 403),
         ("GET /config", None, 403),
         ("PUT /config", {"compatibility": "NONE"}, 403),
@@ -81,7 +82,7 @@ def test_subject_is_not_seen_in_lists_or_through_others_by_who_may_not_read_it(a
     assert "secret" in ask("root", "GET /subjects")[1]
     assert {one for one in ask("shop", "GET /subjects")[1] if not one.startswith("shop-")} == {"shared"}
     assert {one["subject"] for one in ask("shop", "GET /schemas?subjectPrefix=:*:")[1]} & {"secret", ":.other:hidden"} == set()
-    assert ask("shop", f"GET /schemas/guids/{guid}")[0] == 404
+    assert ask("shop", f"GET /schemas/guids/{guid}")[0] == 403
     assert ask("shop", "POST /subjects/shop-b/versions", {"schema": '"secret"', "references": [reference]})[0] == 403
     # An alias shows what stands behind it.
     assert ask("shop", "PUT /config/shop-c", {"alias": "secret"})[0] == 200

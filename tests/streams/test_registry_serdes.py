@@ -44,3 +44,16 @@ def test_a_registry_outage_is_never_skipped_as_a_malformed_record():
     app.stream("in", value=Unreachable())
     with app.test(CONTINUE) as driver, pytest.raises(FatalError, match="unavailable"):
         driver.send_raw("in", b"\0\0\0\0\1")
+
+
+def test_dependency_failure_of_any_deserializer_or_operator_is_never_skipped():
+    def look_up(value):
+        try:
+            raise RegistryUnreachable("no response")
+        except RegistryUnreachable as error:
+            raise ValueError("the lookup failed") from error
+
+    app = Streams("app")
+    app.stream("in", value=bytes).map_values(look_up)
+    with app.test({**CONTINUE, "processing.exception.handler": "continue"}) as driver, pytest.raises(FatalError, match="no response"):
+        driver.send("in", b"x")

@@ -19,13 +19,13 @@ from uuid import UUID
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from odradek.base.errors import OdradekError
+from odradek.base.dependency_errors import DependencyUnavailable, dependency_failure
 from odradek.changes.envelopes import row_type
 from odradek.iceberg.event_columns import stored_row
 from odradek.iceberg.registered_keys import DecodedKey, key_decoder
 from odradek.records.record import Header
 from odradek.schema.parsed_schema import SchemaType
-from odradek.serde.errors import RegistryError, RegistryRefused, SerdeError
+from odradek.serde.errors import RegistryRefused, SerdeError
 from odradek.serde.evolution import Evolution, RegistrySubjects
 from odradek.serde.formats.codec import Codec, Decoding
 from odradek.serde.frame import find_frame
@@ -249,15 +249,13 @@ def _decoded(reader: RecordReader[T], topic: str, raw: pa.Table, part: str) -> I
             if frame is not None and frame.schema_id not in unknown:
                 try:
                     result = reader.read(topic, data, headers)
-                except RegistryRefused as error:
-                    if error.refusal.status not in (400, 404, 422):
-                        raise
-                    unknown.add(frame.schema_id)
                 except ImportError as error:
-                    raise OdradekError(str(error)) from error
+                    raise DependencyUnavailable(str(error)) from error
                 except SerdeError as error:
-                    if isinstance(error, RegistryError):
+                    if dependency_failure(error):
                         raise
+                    if isinstance(error, RegistryRefused):
+                        unknown.add(frame.schema_id)
             yield result
 
 

@@ -86,6 +86,10 @@ class SchemasTopic:
     async def __aexit__(self, *_: object) -> None:
         await self._stack.aclose()
 
+    @property
+    def admin(self) -> AdminClient:
+        return self._admin
+
     async def _load(self) -> StateTopics:
         """Replay the whole topic with new clients."""
         settings = self._settings

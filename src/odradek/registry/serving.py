@@ -6,11 +6,11 @@ import asyncio
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
-from functools import partial
 from itertools import chain
 from socket import gethostname
 from typing import Final, final
 
+from starlette.requests import Request
 from starlette.routing import Route
 
 from odradek.registry.context_prefix import without_context_prefix
@@ -29,7 +29,9 @@ from odradek.registry.routes.server import ServerRoutes
 from odradek.registry.routes.settings import SettingsRoutes
 from odradek.registry.routes.subjects import SubjectRoutes
 from odradek.registry.schema_reader import Parse, SchemaReader
+from odradek.registry.schema_usage import SchemaUsage
 from odradek.registry.schemas_topic import SchemasTopic, TopicSettings
+from odradek.registry.sharing import Sharing
 from odradek.web.access.settings import AccessSettings, open_access
 from odradek.web.application import JsonApplication
 from odradek.web.host import HostSettings, hosting
@@ -71,7 +73,8 @@ async def serving_registry(settings: RegistrySettings, parse: Parse) -> AsyncIte
             leadership = Leadership(settings.election, leader_topic, read_to_end=topic.read_to_end, catch_up=topic.catch_up)
             registry = Registry(state, topic, SchemaReader(parse, work), settings.rules, leadership)
             metrics = HttpMetrics(PREFIX, lambda: chain(families(state, leadership), topic.health.families()))
-            answering = application(registry, settings, topic.cluster_id, metrics, topic.health.problems)
+            sharing = Sharing(state, SchemaUsage(topic.admin))
+            answering = application(registry, sharing, settings, topic.cluster_id, metrics, topic.health.problems)
             async with hosting(answering, settings.host, callers, fast_path=answering.at_once) as served:
                 identity = _identity(served, settings.election, settings.topic.topic)
                 async with topic.group_access(settings.election.group, identity.url) as access:
@@ -105,15 +108,25 @@ def all_routes(registry: Registry, cluster_id: str, group_id: str = GROUP_DEFAUL
 
 
 def application(
-    registry: Registry, settings: RegistrySettings, cluster_id: str, metrics: HttpMetrics, problems: Callable[[], Sequence[str]]
+    registry: Registry,
+    sharing: Sharing,
+    settings: RegistrySettings,
+    cluster_id: str,
+    metrics: HttpMetrics,
+    problems: Callable[[], Sequence[str]],
 ) -> JsonApplication:
     """Build the HTTP application of a registry."""
+
+    def prepare(request: Request) -> None:
+        check_topic(request, settings.topic.topic)
+        request.state.sharing = sharing
+
     return JsonApplication(
         all_routes(registry, cluster_id, settings.election.group),
         media_types=MediaTypes(MEDIA_TYPES, (*MEDIA_TYPES, "application/octet-stream")),
         metrics=metrics,
         problems=problems,
-        guard=partial(check_topic, topic=settings.topic.topic),
+        guard=prepare,
         rewrite=without_context_prefix,
         known=AnswersAtOnce(registry.state),
     )

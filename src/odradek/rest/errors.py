@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from typing import Final, final
 
+from odradek.base.dependency_errors import dependency_failure
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import OdradekError
 from odradek.client.errors import AuthenticationFailed, BrokerError, ClientError, CredentialsRejected
-from odradek.serde.errors import RegistryRefused, RegistryUnreachable, SerdeError
+from odradek.serde.errors import RegistryRefused, SerdeError
 
 KAFKA_BAD_REQUEST: Final = 40002
 NOT_AUTHENTICATED: Final = 40101
@@ -66,13 +67,14 @@ def rest_error(error: OdradekError) -> RestError:
             code = NOT_AUTHENTICATED
         case BrokerError() if error.code in _BY_KAFKA_CODE:
             code = _BY_KAFKA_CODE[error.code]
-        case RegistryUnreachable() | AuthenticationFailed():
+        case RegistryRefused() if error.refusal.status in (401, 403):
+            code = NOT_AUTHORIZED
+        case AuthenticationFailed():
             code = 503
-        case RegistryRefused():
-            status = error.refusal.status
-            code = (
-                503 if status >= 429 else {401: NOT_AUTHORIZED, 403: NOT_AUTHORIZED, 422: INVALID_SCHEMA}.get(status, SERIALIZATION_FAILED)
-            )
+        case _ if dependency_failure(error):
+            code = 503
+        case RegistryRefused() if error.refusal.status == 422:
+            code = INVALID_SCHEMA
         case SerdeError():
             code = SERIALIZATION_FAILED
         case _:

@@ -114,6 +114,13 @@ class Authorizer:
             return Verdict(True, Reason.ENTRY, allowing)
         return _NONE_ALLOWS if is_concerned else self._without_entries
 
+    def entries_on(self, resource: ResourceKind, name: str) -> Iterator[Acl]:
+        """Yield the ACLs of all principals that apply to a resource."""
+        if resource in self._by_resource:
+            for entries_by_client in self._by_resource[resource].concerning(name):
+                for entries in entries_by_client.values():
+                    yield from entries
+
     def verdict_on_any(self, principal: str, host: str, operation: AclOperation, resource: ResourceKind) -> Verdict:
         """Decide whether a principal may perform an operation on at least one resource of a type. The resource need not exist.
 

@@ -7,15 +7,16 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 from dataclasses import replace
-from functools import lru_cache
+from functools import cached_property, lru_cache
 from typing import Final, final
 
-from odradek.security.acl import WILDCARD, Acl, AclOperation, Permission, ResourceKind
+from odradek.security.acl import WILDCARD, Acl, AclOperation, PatternType, Permission, ResourceKind
 from odradek.security.authorizer import EVERYBODY, Authorizer
 
 DECISIONS_MAX: Final = 20_000
 # Callers choose names, so longer ones are not cached.
 CACHED_NAME_LENGTH_MAX: Final = 512
+_WRITING: Final = (AclOperation.WRITE, AclOperation.ALL)
 
 
 @final
@@ -36,6 +37,33 @@ class ServiceAuthorizer:
     def has_grants(self, principal: str) -> bool:
         return principal in self._grantees or EVERYBODY in self._grantees
 
+    def denies_subject(self, principal: str, subject: str) -> bool:
+        """Whether a deny ACL, and not only the lack of an allow ACL, keeps a principal from reading a subject."""
+        return any(self._denies(principal, AclOperation.READ, topic) for topic in _topics_of_subject(subject))
+
+    def writers(self, topic: str) -> set[str]:
+        """The principals that may be able to write to a topic, from any host. Super users are not included."""
+        return {acl.principal for acl in self._grants.entries_on(ResourceKind.TOPIC, topic) if acl.operation in _WRITING}
+
+    def has_owner(self, topic: str) -> bool:
+        """Whether an ACL allows writing to a topic by its name or prefix."""
+        return any(acl.operation in _WRITING and acl.name != WILDCARD for acl in self._grants.entries_on(ResourceKind.TOPIC, topic))
+
+    def writable_prefixes(self, principal: str) -> list[str]:
+        """The topic prefixes of a principal's own allow ACLs for writing, shortest first."""
+        own = (acl for acl in self.acls if acl.principal == principal and acl.resource is ResourceKind.TOPIC)
+        writing = (acl for acl in own if acl.permission is Permission.ALLOW and acl.operation in _WRITING)
+        prefixes = {acl.name for acl in writing if acl.pattern is PatternType.PREFIXED}
+        return sorted(prefixes, key=lambda prefix: (len(prefix), prefix))
+
+    @cached_property
+    def _grants(self) -> Authorizer:
+        return Authorizer(acl for acl in self.acls if acl.permission is Permission.ALLOW)
+
+    def _denies(self, principal: str, operation: AclOperation, topic: str) -> bool:
+        verdict = self._authorizer.verdict(principal, WILDCARD, operation, ResourceKind.TOPIC, topic)
+        return not verdict.is_allowed and verdict.entry is not None
+
     def _decide(self, principal: str, operation: AclOperation, kind: ResourceKind | None, name: str) -> bool:
         if kind is not None:
             return self._authorizer.verdict(principal, WILDCARD, operation, kind, name).is_allowed
@@ -44,13 +72,19 @@ class ServiceAuthorizer:
         return any(self._allows_subject(principal, one, name) for one in operations)
 
     def _allows_subject(self, principal: str, operation: AclOperation, subject: str) -> bool:
+        if any(self._denies(principal, operation, topic) for topic in _topics_of_subject(subject)):
+            return False
         topic = topic_of_subject(subject)
-        if not subject.endswith(("-key", "-value")) and "-" in topic:
-            # The subject may be TOPIC-RECORD, from TopicRecordNameStrategy.
-            verdict = self._authorizer.verdict(principal, WILDCARD, operation, ResourceKind.TOPIC, topic.rpartition("-")[0])
-            if not verdict.is_allowed and verdict.entry is not None:
-                return False
         return bool(topic) and self._decide(principal, operation, ResourceKind.TOPIC, topic)
+
+
+def _topics_of_subject(subject: str) -> list[str]:
+    """The topics whose deny ACLs apply to a subject."""
+    topic = topic_of_subject(subject)
+    if not subject.endswith(("-key", "-value")) and "-" in topic:
+        # The subject may be TOPIC-RECORD, from TopicRecordNameStrategy.
+        return [topic, topic.rpartition("-")[0]]
+    return [topic]
 
 
 def topic_of_subject(subject: str) -> str:

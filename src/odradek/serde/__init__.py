@@ -8,7 +8,15 @@ from odradek.base.structured_log import show_fields_of
 if TYPE_CHECKING:
     from odradek.serde.avro_serde import AvroSerde
     from odradek.serde.class_types import Digits
-    from odradek.serde.errors import MissingLibrary, RegistryError, RegistryRefused, RegistryUnreachable, SerdeError, UnfitValue
+    from odradek.serde.errors import (
+        MissingLibrary,
+        RegistryError,
+        RegistryRefused,
+        RegistryUnavailable,
+        RegistryUnreachable,
+        SerdeError,
+        UnfitValue,
+    )
     from odradek.serde.frame_serializer import FrameSerializer
     from odradek.serde.json_schema_serde import JsonSchemaSerde
     from odradek.serde.protobuf_serde import ProtobufSerde
@@ -29,6 +37,7 @@ else:
             "RegistryClient": "odradek.serde.registry_client",
             "RegistryError": "odradek.serde.errors",
             "RegistryRefused": "odradek.serde.errors",
+            "RegistryUnavailable": "odradek.serde.errors",
             "RegistryUnreachable": "odradek.serde.errors",
             "RuleFailed": "odradek.serde.rules",
             "Schema": "odradek.serde.registered_schema",
@@ -51,6 +60,7 @@ __all__ = [
     "RegistryClient",
     "RegistryError",
     "RegistryRefused",
+    "RegistryUnavailable",
     "RegistryUnreachable",
     "RuleFailed",
     "Schema",

@@ -33,7 +33,7 @@ class UnfitValue(SerdeError):
 
 
 @final
-class MissingLibrary(SerdeError):
+class MissingLibrary(SerdeError, DependencyUnavailable):
     """The library that runs a rule type is not installed."""
 
     def __init__(self, type_: str) -> None:

@@ -10,12 +10,12 @@ from typing import Any, Final, Protocol, final
 
 from odradek.schema.parsed_schema import SchemaType
 from odradek.serde.bounded_cache import BoundedCache
-from odradek.serde.errors import SerdeError, refusal_error
+from odradek.serde.errors import SerdeError, is_about_schema, refusal_error
 from odradek.serde.formats.codec import Codec, Decoding, open_codec
 from odradek.serde.formats.resolved import ResolvedCodec
 from odradek.serde.projection import Columns, Projection, ProjectionResolver
-from odradek.serde.registered_schema import Refusal, Schema, registered_schema_of
-from odradek.serde.registry_client import RegistryClient, registry_path
+from odradek.serde.registered_schema import Refusal, Schema
+from odradek.serde.registry_client import RegistryClient, registry_path, schema_in_response
 from odradek.serde.resolution import branches, closest_branch
 from odradek.values.model import Type
 
@@ -44,12 +44,12 @@ class RegistrySubjects:
     def versions(self, subject: str) -> Sequence[Schema]:
         if (response := self._get(subject, "latest")) is None:
             return ()
-        latest = registered_schema_of(response)
+        latest = schema_in_response(response)
 
         def load() -> Sequence[Schema]:
             numbers = [] if latest.version == 1 else sorted(self._get(subject) or (), reverse=True)[:VERSIONS_MAX]
             responses = (response if number == latest.version else self._get(subject, str(number)) for number in numbers)
-            return [registered_schema_of(one).schema for one in responses if one is not None] or [latest.schema]
+            return [schema_in_response(one).schema for one in responses if one is not None] or [latest.schema]
 
         return self._versions.get((subject, latest.schema, latest.version), load)
 
@@ -59,7 +59,7 @@ class RegistrySubjects:
             return response
         if response.status == 403:
             log.warning("records are read without the other versions of their schema", extra={"subject": subject, "reason": str(response)})
-        elif response.status != 404:
+        elif not is_about_schema(response):
             raise refusal_error(f"the versions of {subject} cannot be read", response)
         return None
 

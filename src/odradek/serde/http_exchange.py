@@ -17,6 +17,7 @@ from dataclasses import dataclass
 from typing import Any, Final, final
 
 from odradek.base.backoff import Backoff
+from odradek.base.dependency_errors import DependencyUnavailable
 from odradek.base.errors import Misuse
 from odradek.client.serialization import check_may_wait
 from odradek.net.http_client import HttpClient
@@ -29,6 +30,10 @@ RETRIED: Final = frozenset({408, 429, 500, 502, 503, 504})
 SUCCEEDED: Final = frozenset({200, 204, 207})
 # A proxy's error page may be long, and its start is enough to identify it.
 FOREIGN_TEXT_MAX: Final = 200
+
+
+class _InvalidToken(Misuse, DependencyUnavailable):
+    """No request can succeed with this token."""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -120,7 +125,7 @@ class HttpExchange:
         if (authorization := self._authorization(address)) is not None:
             # http.client would put the whole header into its error message.
             if "\n" in authorization or "\r" in authorization:
-                raise Misuse("the bearer token contains a line break; strip it if the token was read from a file")
+                raise _InvalidToken("the bearer token contains a line break; strip it if the token was read from a file")
             headers["Authorization"] = authorization
         response = self._clients[address].request(method, address.prefix + path, data, headers)
         return response.status, response.body

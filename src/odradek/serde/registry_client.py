@@ -29,7 +29,7 @@ from odradek.config.settings import Settings
 from odradek.net.client_tls import tls_context
 from odradek.net.registry_address import RegistryAddress, parse_registry_address
 from odradek.serde.bounded_cache import BoundedCache
-from odradek.serde.errors import RegistryRefused, refusal_error
+from odradek.serde.errors import RegistryRefused, RegistryUnavailable, refusal_error
 from odradek.serde.http_exchange import HttpExchange, Patience
 from odradek.serde.registered_schema import Refusal, RegisteredSchema, Schema, registered_schema_of
 
@@ -38,6 +38,8 @@ REFERENCE_DEPTH_MAX: Final = 100
 _TLS_PREFIX: Final = "schema.registry."
 _TLS_SETTINGS: Final = {row.name: row for row in SECURITY_SETTINGS if row.name.startswith("ssl.")}
 _NOT_FOUND: Final = 404
+_SCHEMA_NOT_FOUND: Final = 40403
+_ID_MAX: Final = 2**31 - 1
 _UNREGISTERED_VERSION: Final = 2**31 - 1
 _INCOMPATIBLE: Final = 409
 _is_dry_run: Final = ContextVar("is_dry_run", default=False)
@@ -128,9 +130,12 @@ class RegistryClient:
         """
 
         def load() -> RegisteredSchema:
+            if isinstance(id, int) and id > _ID_MAX:
+                # Registries answer such an id with a plain 404, as for a wrong URL. But only a malformed record can have it.
+                raise RegistryRefused(f"schema {id} was not found", Refusal(_NOT_FOUND, _SCHEMA_NOT_FOUND, "Schema not found"))
             path = f"/schemas/guids/{id}" if isinstance(id, UUID) else f"/schemas/ids/{id}"
-            answer = self._get(path, f"schema {id} was not found", fetchMaxId="false", subject=subject, format=form)
-            found = registered_schema_of(answer)
+            answer = self._get(path, f"schema {id}", f"schema {id} was not found", fetchMaxId="false", subject=subject, format=form)
+            found = schema_in_response(answer)
             # The response omits the requested id or GUID.
             return replace(found, guid=id) if isinstance(id, UUID) else replace(found, id=id)
 
@@ -151,7 +156,7 @@ class RegistryClient:
             answer = self._exchange.ask("POST", path, schema.as_json())
             if isinstance(answer, Refusal):
                 raise refusal_error(f"the schema was not registered as {subject}", answer, _way_out(answer, subject))
-            return registered_schema_of(answer, schema)
+            return schema_in_response(answer, schema)
 
         return self._registered.get((subject, schema, path), load)
 
@@ -185,7 +190,7 @@ class RegistryClient:
             answer = self._exchange.ask("POST", path, schema.as_json())
             if isinstance(answer, Refusal):
                 raise refusal_error(f"{subject} does not have this schema", answer, "register it first, or enable auto.register.schemas")
-            return registered_schema_of(answer, schema)
+            return schema_in_response(answer, schema)
 
         return self._registered.get((subject, schema, path), load)
 
@@ -204,7 +209,7 @@ class RegistryClient:
                 if wanted
                 else registry_path("subjects", subject, "versions", "latest")
             )
-            return registered_schema_of(self._get(path, f"{subject} has no such schema", format=form))
+            return schema_in_response(self._get(path, f"the latest version of {subject}", f"{subject} has no such schema", format=form))
 
         return self._latest.get((subject, f"{form}?{query}"), load)
 
@@ -217,7 +222,8 @@ class RegistryClient:
 
         def load() -> RegisteredSchema:
             path = registry_path("subjects", subject, "versions", str(version))
-            return registered_schema_of(self._get(path, f"version {version} of {subject} was not found", deleted="true", format=form))
+            what = f"version {version} of {subject}"
+            return schema_in_response(self._get(path, what, f"{what} was not found", deleted="true", format=form))
 
         return self._by_version.get((subject, version, form), load)
 
@@ -248,12 +254,13 @@ class RegistryClient:
         """
         return self._exchange.ask(method, path, body)
 
-    def _get(self, path: str, what: str, **query: str | None) -> Mapping[str, Any]:
+    def _get(self, path: str, what: str, if_missing: str, **query: str | None) -> Mapping[str, Any]:
         """Raises RegistryRefused for an error response."""
         text = urlencode({name: value for name, value in query.items() if value})
         answer = self._exchange.ask("GET", path + ("&" if "?" in path else "?") * bool(text) + text)
         if isinstance(answer, Refusal):
-            raise refusal_error(what, answer, _way_out(answer, None))
+            problem = if_missing if answer.status == _NOT_FOUND else f"{what} cannot be read"
+            raise refusal_error(problem, answer, _way_out(answer, None))
         found: Mapping[str, Any] = answer
         return found
 
@@ -261,6 +268,14 @@ class RegistryClient:
 def registry_path(*segments: str) -> str:
     """Builds a path for `ask`. Segments are escaped, because a subject may contain any character."""
     return "".join(f"/{quote(segment, safe='')}" for segment in segments)
+
+
+def schema_in_response(response: Any, asked: Schema | None = None) -> RegisteredSchema:
+    """Parse a successful response. Raises RegistryUnavailable if it comes from another kind of server."""
+    try:
+        return registered_schema_of(response, asked)
+    except (ValueError, TypeError, LookupError, AttributeError) as error:
+        raise RegistryUnavailable(f"the schema registry's response cannot be read: {error}; check schema.registry.url") from error
 
 
 def _unregistered(subject: str, schema: Schema) -> RegisteredSchema:
@@ -271,6 +286,8 @@ def _way_out(refusal: Refusal, subject: str | None) -> str:
     match refusal.status:
         case 401 | 403:
             return "check basic.auth.user.info or bearer.auth.token, and this user's permissions"
+        case 404 if refusal.code == _NOT_FOUND:
+            return "check schema.registry.url"
         case 409 if subject is not None:
             return f"give new fields a default and keep old ones, or change the compatibility level of {subject}"
         case _:
@@ -288,11 +305,18 @@ def _authorization(rows: Settings, token: Callable[[], str] | None) -> Callable[
 
     def authorization(address: RegistryAddress) -> str | None:
         if token is not None or static_token is not None:
-            return f"Bearer {token() if token is not None else static_token}"
+            return f"Bearer {static_token if token is None else _current_token(token)}"
         basic = user_info or address.user_info
         return None if basic is None else f"Basic {base64.b64encode(basic.encode()).decode()}"
 
     return authorization
+
+
+def _current_token(token: Callable[[], str]) -> str:
+    try:
+        return token()
+    except Exception as error:  # the user's function, which may call an identity provider
+        raise RegistryUnavailable(f"no bearer token for the schema registry is available: {type(error).__name__}: {error}") from error
 
 
 def _headers(rows: Settings) -> dict[str, str]:

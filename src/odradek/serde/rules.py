@@ -13,8 +13,9 @@ from enum import StrEnum
 from functools import lru_cache
 from typing import Any, Final, final
 
+from odradek.base.dependency_errors import DependencyUnavailable
 from odradek.serde import cel_rules, jsonata_rules
-from odradek.serde.errors import MissingLibrary, SerdeError
+from odradek.serde.errors import SerdeError
 from odradek.serde.migrations import Migration, mode_of
 from odradek.serde.registered_schema import RegisteredSchema
 
@@ -88,12 +89,12 @@ class Rules:
     def _carried_out(self, rule: Mapping[str, Any], value: Any, *, is_writing: bool) -> Any:
         executor = self._executors.get(str(rule.get("type")).upper())
         if executor is None:
-            raise RuleFailed(
-                rule, f"no executor is registered for rules of the type {rule.get('type')}; pass rules={{'{rule.get('type')}': function}}"
-            )
+            kind = rule.get("type")
+            problem = f"no executor is registered for rules of the type {kind}; pass rules={{'{kind}': function}}"
+            raise RuleFailed(rule, problem) from DependencyUnavailable(problem)
         try:
             outcome = executor(rule, value)
-        except MissingLibrary as error:
+        except DependencyUnavailable as error:
             raise RuleFailed(rule, str(error)) from error
         except Exception as error:
             if _is_ignored(rule, is_writing=is_writing):

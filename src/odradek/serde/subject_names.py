@@ -15,7 +15,7 @@ from odradek.base.errors import Misuse
 from odradek.config.client import serde_settings as setting
 from odradek.config.settings import Settings
 from odradek.serde.bounded_cache import BoundedCache
-from odradek.serde.errors import SerdeError, refusal_error
+from odradek.serde.errors import RegistryUnavailable, SerdeError, refusal_error
 from odradek.serde.registered_schema import Refusal
 from odradek.serde.registry_client import RegistryClient
 
@@ -71,6 +71,8 @@ class NamedSubjects:
             if found.status in (404, 405):  # a registry without associations
                 return None
             raise refusal_error(f"cannot look up the subject associated with {topic}", found)
+        if not isinstance(found, list) or not all(isinstance(entry, dict) and "subject" in entry for entry in found):
+            raise RegistryUnavailable(f"the response about the subject of {topic} is not from a schema registry; check schema.registry.url")
         if len(found) > 1:
             names = ", ".join(str(one["subject"]) for one in found)
             raise SerdeError(

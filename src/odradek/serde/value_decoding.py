@@ -1,6 +1,7 @@
 """Decodes keys and values with their writer schema. Data that cannot be decoded stays bytes.
 
 The reason for a failure is reported once per schema. An unreachable registry is not queried again for a while, so records keep printing.
+A caller that selects records by their content sets `is_required`, because a record that stays bytes would be dropped.
 """
 
 from __future__ import annotations
@@ -10,6 +11,7 @@ from collections.abc import Callable
 from typing import Any, Final, final
 from uuid import UUID
 
+from odradek.base.dependency_errors import DependencyUnavailable, dependency_failure
 from odradek.base.errors import OdradekError
 from odradek.client.consumer.core.fetched_part import ConsumerRecord
 from odradek.client.display.shown_data import Decoded
@@ -35,9 +37,11 @@ class SchemaDecoder:
         tell: Callable[[str], None],
         *,
         is_expected: bool,
+        is_required: bool = False,
         now_s: Callable[[], float] = time.monotonic,
     ) -> None:
-        """With `is_expected`, a value without a schema is also reported."""
+        """With `is_expected`, a value without a schema is also reported. With `is_required`, a failed dependency raises its error."""
+        self._is_required = is_required
         self._tell = tell
         self._is_expected = is_expected
         self._now_s = now_s
@@ -68,14 +72,19 @@ class SchemaDecoder:
             return data
         try:
             return self._read(record, data, frame, is_key=is_key)
-        except RegistryUnreachable as error:
-            self._asks_from_s = self._now_s() + ASK_AGAIN_S
-            self._say("registry", record, error)
         except (OdradekError, ImportError) as error:
+            if self._is_required and dependency_failure(error):
+                raise
+            if self._is_required and isinstance(error, ImportError):
+                raise DependencyUnavailable(str(error)) from error
+            if isinstance(error, RegistryUnreachable):
+                self._asks_from_s = self._now_s() + ASK_AGAIN_S
+                self._say("registry", record, error)
+                return data
             # Any data that starts with a zero byte, such as a serialized Java number, looks like it has a schema id.
             if isinstance(error, RegistryRefused | ImportError) and len(self._refused) < REFUSED_MAX:
                 self._refused.add(frame.schema_id)
-            if not is_key:
+            if not is_key or dependency_failure(error):
                 self._say(frame.schema_id, record, error)
         return data
 

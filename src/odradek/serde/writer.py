@@ -13,8 +13,8 @@ from odradek.serde.errors import SerdeError, refusal_error
 from odradek.serde.formats.codec import open_codec
 from odradek.serde.formats.frame_cells import cell_adapter
 from odradek.serde.primitives import PRIMITIVES
-from odradek.serde.registered_schema import Refusal, RegisteredSchema, registered_schema_of
-from odradek.serde.registry_client import RegistryClient, registry_path
+from odradek.serde.registered_schema import Refusal, RegisteredSchema
+from odradek.serde.registry_client import RegistryClient, registry_path, schema_in_response
 from odradek.values.conversion import nullable
 from odradek.values.model import TypeTooLarge
 
@@ -23,7 +23,7 @@ def latest_schema(registry: RegistryClient, subject: str) -> RegisteredSchema | 
     """Return None if the subject does not exist. Unlike `RegistryClient.latest`, this is not cached. Raises RegistryError."""
     response = registry.ask("GET", registry_path("subjects", subject, "versions", "latest"))
     if not isinstance(response, Refusal):
-        return registered_schema_of(response)
+        return schema_in_response(response)
     # A plain 404 comes from a wrong URL.
     if response.code in (40401, 40402, 40403, 40404):
         return None

@@ -14,9 +14,11 @@ import pytest
 
 from odradek.base.identifiers import TopicPartition
 from odradek.base.install_hint import install_command
+from odradek.cli.records import record_printing
 from odradek.client.blocking import Consumer, Producer
 from odradek.serde.avro_serde import AvroSerde
 from tests.registry.registry_server import RegistryServer
+from tests.serde.scripted_registry import ScriptedRegistry
 from tests.support.node_in_process import NodeInProcess
 from tests.support.shell_line import run_line
 
@@ -185,6 +187,21 @@ def test_registry_that_is_away_keeps_no_record_from_being_shown() -> None:
 
     assert ran.out == "\0\0\0\0\1a\n\0\0\0\0\2b\n"
     assert len(ran.err.splitlines()) == 1
+
+
+def test_filter_skips_no_record_for_which_the_registry_fails_or_is_missing():
+    assert run_line("odradek produce denied", b"\0\0\0\0\1a\n").code == 0
+    consume = "odradek consume denied -e --where 'value.id > 1' --skip-errors"
+    with ScriptedRegistry(faults=[(403, {"error_code": 40301, "message": "no permission"})] * 10) as denying:
+        denied = run_line(f"{consume} --registry {denying.url}")
+        searched = run_line(f"odradek consume denied -e --contains a --registry {denying.url}")
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(record_printing, "registry_of", lambda options: None)
+        missing = run_line(consume)
+
+    assert all(ran.code != 0 for ran in (denied, searched, missing))
+    assert "no permission" in denied.err
+    assert "pass --registry" in missing.err
 
 
 def test_message_pack_is_looked_into_and_printed_as_json_where_asked_for(node: NodeInProcess) -> None:

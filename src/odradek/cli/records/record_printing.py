@@ -47,7 +47,10 @@ class RecordPrinting:
         self._unwanted: ConsumerRecord | None = None
         self._unwanted_count = 0
         self._is_any_wanted = False
-        self._steps, self.waits = _decoding(options, line, is_terminal=is_terminal)
+        self._steps, self.waits = _decoding(options, line, is_terminal=is_terminal, is_filtered=bool(predicates))
+        # Without a registry, a record with a schema id is not at fault, so `--skip-errors` does not apply to it.
+        lacks_registry = options.decode not in (NOT, MESSAGE_PACK) and options.output != RAW and not self.waits
+        self._schema_filter = RecordFilter(predicates) if predicates and options.skip_errors and lacks_registry else None
         # If no record needs inspection, the values of many records can be written in bulk.
         self.is_plain = (
             options.output == VALUE
@@ -63,12 +66,15 @@ class RecordPrinting:
             shown = record
             for step in self._steps:
                 shown = step(shown)
+            record_filter, remedy = self._filter, "correct the condition, or skip such records with --skip-errors"
+            if self._schema_filter is not None and _has_schema_id(shown):
+                record_filter, remedy = self._schema_filter, "pass --registry URL, or --decode none if the records have no schemas"
             try:
                 # MessagePack is decoded for matching only. The printed record is unchanged.
-                is_wanted = self._filter is None or self._filter(_without_message_pack(shown))
+                is_wanted = record_filter is None or record_filter(_without_message_pack(shown))
             except InvalidInput as error:
                 write_stdout(b"".join(printed))
-                raise InvalidInput(str(error), "correct the condition, or skip such records with --skip-errors") from error
+                raise InvalidInput(str(error), remedy) from error
             if not is_wanted:
                 self._unwanted = shown
                 self._unwanted_count += 1
@@ -90,7 +96,9 @@ class RecordPrinting:
         return f"none of {self._unwanted_count:,} records matched{readable(fields.encode(errors='backslashreplace'))}"
 
 
-def _decoding(options: argparse.Namespace, line: StatusLine | PlainLines, *, is_terminal: bool) -> tuple[list[Step], bool]:
+def _decoding(
+    options: argparse.Namespace, line: StatusLine | PlainLines, *, is_terminal: bool, is_filtered: bool
+) -> tuple[list[Step], bool]:
     """Return the decoding steps to apply before filtering, and whether they may query a registry."""
     steps: list[Step] = [partial(_with_primitives, options.keys, options.values)] if options.keys or options.values else []
     if options.decode == NOT or options.output == RAW:
@@ -105,11 +113,19 @@ def _decoding(options: argparse.Namespace, line: StatusLine | PlainLines, *, is_
             line.clear()
             print(f"note: {reason}", file=sys.stderr)
 
-        steps.append(SchemaDecoder(registry, tell, is_expected=options.registry is not None).record)
+        decoder = SchemaDecoder(registry, tell, is_expected=options.registry is not None, is_required=is_filtered)
+        steps.append(decoder.record)
     # Pipes get the original bytes unless `--decode` requests MessagePack.
     if options.decode == MESSAGE_PACK or (is_terminal and options.output == VALUE and options.format is None):
         steps.append(_without_message_pack)
     return steps, registry is not None
+
+
+def _has_schema_id(record: ConsumerRecord) -> bool:
+    from odradek.serde.frame import find_frame
+
+    frame = find_frame(record.value, record.headers, is_key=False) if isinstance(record.value, bytes) else None
+    return frame is not None and frame.schema_id != 0
 
 
 def _with_primitives(keys: str | None, values: str | None, record: ConsumerRecord) -> ConsumerRecord:

@@ -77,7 +77,9 @@ def _selection(options: argparse.Namespace) -> Selection | None:
         return lambda records: list(filter(matches, records))
     from odradek.serde.value_decoding import SchemaDecoder
 
-    decoder = SchemaDecoder(registry, lambda reason: print(f"note: {reason}", file=sys.stderr), is_expected=options.registry is not None)
+    decoder = SchemaDecoder(
+        registry, lambda reason: print(f"note: {reason}", file=sys.stderr), is_expected=options.registry is not None, is_required=True
+    )
     return lambda records: [record for record in records if matches(decoder.record(record))]
 
 

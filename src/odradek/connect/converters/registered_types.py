@@ -16,7 +16,7 @@ from odradek.connect.data.logical_types import DATE_NAME, DECIMAL_NAME, TIME_NAM
 from odradek.connect.data.schema import Field, Schema, replace_schema
 from odradek.serde import registered_schema
 from odradek.serde.bounded_cache import BoundedCache
-from odradek.serde.errors import RegistryRefused
+from odradek.serde.errors import RegistryRefused, RegistryUnavailable
 from odradek.serde.schema_choice import SchemaChoice
 from odradek.serde.subject_names import NamelessSubject
 
@@ -74,6 +74,8 @@ class RegisteredTypes:
             subject = choice.subject(topic, self._is_key, schema.name)
             registered = (choice.for_writing(subject, None) if choice.is_given_by_registry else choice.registry.latest(subject)).schema
             return self._retyped.get((registered, schema), lambda: _retyped(schema, self._translate(registered, schema)))
+        except RegistryUnavailable:
+            raise
         except (NamelessSubject, RegistryRefused, DataError):
             return None  # the serializer reports what matters
 

@@ -25,6 +25,13 @@ class AccessDenied(ConnectError):
     """The connector's owner lacks a permission. `errors.tolerance` never applies."""
 
 
+class DependencyFailed(ConnectError):
+    """A record cannot be processed because the registry, Kafka or a library is unavailable or denies access. The task restarts."""
+
+    def __init__(self, cause: BaseException) -> None:
+        super().__init__(f"{cause}. The record is not at fault, so errors.tolerance does not apply")
+
+
 class ToleranceExceeded(ConnectError):
     """A record has failed, and `errors.tolerance` does not allow skipping it."""
 

@@ -5,19 +5,29 @@ from __future__ import annotations
 import asyncio
 import logging
 import random
-from collections.abc import Awaitable, Callable
-from typing import Protocol, TypeVar, final
+from collections.abc import Awaitable, Callable, Iterator
+from typing import Final, Protocol, TypeVar, final
 
+from odradek.base.dependency_errors import dependency_failure
 from odradek.base.error_codes import ErrorCode
 from odradek.client.consumer.core.fetched_part import ConsumerRecord
-from odradek.client.errors import BrokerError
-from odradek.connect.core.error_handling import ErrorRules, Failure
-from odradek.connect.plugin.errors import AccessDenied, RetriableError, ToleranceExceeded
+from odradek.client.errors import BrokerError, ClientError
+from odradek.connect.core.error_handling import ErrorRules, Failure, Stage
+from odradek.connect.plugin.errors import DependencyFailed, RetriableError, ToleranceExceeded
 from odradek.serde.errors import RegistryRefused
 
 log = logging.getLogger("odradek.connect")
 
 Result = TypeVar("Result")
+# The errors with which a broker rejects a record for its own size, content or topic name.
+_RECORD_ERRORS: Final = (
+    ErrorCode.MESSAGE_TOO_LARGE,
+    ErrorCode.RECORD_LIST_TOO_LARGE,
+    ErrorCode.INVALID_RECORD,
+    ErrorCode.CORRUPT_MESSAGE,
+    ErrorCode.INVALID_TIMESTAMP,
+    ErrorCode.INVALID_TOPIC_EXCEPTION,
+)
 
 
 class Letters(Protocol):
@@ -77,10 +87,17 @@ class RecordErrors:
 
         Raises:
             ToleranceExceeded: errors are not tolerated.
-            AccessDenied: a missing permission caused the failure.
+            DependencyFailed: the record is not at fault, so it is neither skipped nor written to the DLQ.
+            AccessDenied: the connector's owner has lost a permission.
         """
-        if self._confirm_rights is not None:
-            await _raise_denial(failure.error, self._confirm_rights)
+        if (cause := _other_cause(failure)) is not None:
+            if self._confirm_rights is not None and isinstance(cause, RegistryRefused | BrokerError):
+                # The registry or a broker can apply a revocation before the worker does. The worker's message names the ACL.
+                await self._confirm_rights()
+            raise DependencyFailed(cause) from failure.error
+        if self._confirm_rights is not None and any(isinstance(error, RegistryRefused) for error in _causes(failure.error)):
+            # Older registries report a schema that the owner may not read as missing.
+            await self._confirm_rights()
         if self._rules.is_logged or not self._rules.is_tolerant:
             log.error(failure.sentence(names_record=self._rules.names_records), exc_info=failure.error)
         if self._letters is not None and record is not None:
@@ -90,14 +107,24 @@ class RecordErrors:
         self._on_dropped(f"{failure.stage.lower().replace('_', '-')}-error", 1)
 
 
-async def _raise_denial(error: BaseException | None, confirm_rights: Callable[[], Awaitable[None]]) -> None:
-    """The registry or a broker can apply a revocation before the worker does. That is no fault of the record, which must not be skipped."""
+def _other_cause(failure: Failure) -> BaseException | None:
+    """Return the error that shows that something other than the record has failed, if there is one."""
+    if (unavailable := dependency_failure(failure.error)) is not None:
+        return unavailable
+    if failure.stage is Stage.TASK_PUT:
+        # The connector has decided that its target rejects this record.
+        return None
+    if isinstance(failure.error, TimeoutError):
+        return failure.error
+    for error in _causes(failure.error):
+        if isinstance(error, BrokerError) and error.code in _RECORD_ERRORS:
+            return None
+        if isinstance(error, ClientError | RetriableError | ImportError | ConnectionError):
+            return error
+    return None
+
+
+def _causes(error: BaseException | None) -> Iterator[BaseException]:
     while error is not None:
-        if isinstance(error, RegistryRefused):
-            # The registry reports a schema that the owner may not read as missing.
-            await confirm_rights()
-            if error.refusal.status in (401, 403):
-                raise AccessDenied(str(error)) from error
-        elif isinstance(error, BrokerError) and error.code == ErrorCode.TOPIC_AUTHORIZATION_FAILED:
-            raise AccessDenied(str(error)) from error
-        error = error.__cause__ or error.__context__
+        yield error
+        error = error.__cause__

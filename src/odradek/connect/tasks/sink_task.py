@@ -35,7 +35,7 @@ from odradek.connect.core.owners import OWNER
 from odradek.connect.data.losses import counted_on_success, counting_losses
 from odradek.connect.data.record import ConnectRecord
 from odradek.connect.plugin.connector import SinkConnector
-from odradek.connect.plugin.errors import ConnectError, RetriableError, ToleranceExceeded
+from odradek.connect.plugin.errors import ConnectError, DependencyFailed, RetriableError, ToleranceExceeded
 from odradek.connect.tasks.host import Host, Signals, TaskPlan
 from odradek.connect.tasks.record_errors import RecordErrors
 from odradek.connect.tasks.sink_completeness import SinkCompleteness, watching, without_findings
@@ -331,7 +331,7 @@ class SinkTask:
 
     async def _read(
         self, records: Sequence[ConsumerRecord], positions: dict[TopicPartition, int]
-    ) -> tuple[list[ConnectRecord], ToleranceExceeded | None]:
+    ) -> tuple[list[ConnectRecord], ConnectError | None]:
         """Convert records up to the first that fails the task. In that case, rewind `positions` to the first unconverted offsets."""
         for topic in (new_topics := {record.topic for record in records} - self._topics):
             # The subscription proves nothing, because the group's leader can assign any partition.
@@ -354,10 +354,10 @@ class SinkTask:
             except Exception as error:  # any converter or transformation error, including third-party ones
                 try:
                     converted = await self._read_again(record, error)
-                except ToleranceExceeded as exceeded:
+                except (ToleranceExceeded, DependencyFailed) as failure:
                     for unread in reversed(records[index:]):
                         positions[TopicPartition(unread.topic, unread.partition)] = unread.offset
-                    return ready, exceeded
+                    return ready, failure
             if converted is not None:
                 ready.append(converted)
         return ready, None

@@ -41,12 +41,12 @@ class TopicReader:
     """Reads `partitions` of a topic for one search."""
 
     def __init__(self, access: Access, topic: str, partitions: Sequence[int], search: Search) -> None:
-        self.decoder = Decoder(access.registry, search.view)
         self._admin = access.admin
         self._topic = topic
         self._partitions = [TopicPartition(topic, index) for index in partitions]
         self._search = search
         self.filter = filter_of(search)
+        self.decoder = Decoder(access.registry, search.view, is_filtered=self.filter is not None)
 
     async def ends(self) -> dict[int, int]:
         """The last stable offsets."""

@@ -49,11 +49,14 @@ class Row:
 class Decoder:
     """Decodes with the registry except in the views `text` and `hex`. `notes` has the reasons for failures."""
 
-    def __init__(self, registry: RegistryClient | None, view: str) -> None:
+    def __init__(self, registry: RegistryClient | None, view: str, *, is_filtered: bool = False) -> None:
+        """With `is_filtered`, a registry failure is raised, because the search would miss records."""
         self.notes: list[str] = []
         self._view = view
         self._registry = registry if view not in ("text", "hex") else None
-        self._schemas = None if self._registry is None else SchemaDecoder(self._registry, self.notes.append, is_expected=False)
+        self._schemas: SchemaDecoder | None = None
+        if self._registry is not None:
+            self._schemas = SchemaDecoder(self._registry, self.notes.append, is_expected=False, is_required=is_filtered)
 
     def decode(self, record: ConsumerRecord) -> ConsumerRecord:
         return record if self._schemas is None else self._schemas.record(record)

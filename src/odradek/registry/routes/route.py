@@ -18,6 +18,8 @@ from odradek.registry.core.subjects import canonical
 from odradek.registry.forwarding import forwarded
 from odradek.registry.leadership import LedElsewhere
 from odradek.registry.routes.rights import READ, may_read, permitted
+from odradek.registry.schema_usage import SearchUnfinished
+from odradek.registry.sharing import team_import
 from odradek.security.acl import AclOperation
 from odradek.web.access.caller import Need
 from odradek.web.application import Handler, Reply, json_route
@@ -40,6 +42,9 @@ def route(method: str, path: str, handler: Handler, operation: AclOperation) -> 
             return await _led_elsewhere(request, elsewhere)
         except Refusal as refusal:
             raise _as_http(refusal) from refusal
+        except SearchUnfinished as error:
+            message = f"It is not known yet whether a topic that you may read uses this schema: {error}"
+            raise HttpRefusal(503, message, headers={"Retry-After": "1"}) from error
 
     refusing.__name__ = getattr(handler, "__name__", "route")
     return json_route(method, path, refusing, Need.READ if operation is READ else Need.WRITE)
@@ -69,6 +74,9 @@ def subject_in(request: Request, state: State) -> str:
         HttpRefusal: the request is not authorized for the subject.
     """
     named = canonical(request.path_params["subject"])
+    own_import = team_import(caller_of(request), named)
+    if own_import is not None and (request.method == "POST" or state.versions(own_import, deleted=True)):
+        named = own_import
     subject = behind_alias(state, named)
     if subject != named and not may_read(request, subject):
         # The error must not reveal the target of another team's alias.

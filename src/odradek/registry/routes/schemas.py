@@ -17,7 +17,7 @@ from odradek.registry.core.schema_version import SchemaVersion
 from odradek.registry.core.scopes import aliases_with_prefix, behind_alias, carriers_of, of_subject
 from odradek.registry.core.subjects import canonical, context_of, has_prefix
 from odradek.registry.registry import Registry
-from odradek.registry.routes.rights import READ, may_read
+from odradek.registry.routes.rights import READ, may_read, may_read_shared
 from odradek.registry.routes.route import part, plain, route
 from odradek.registry.routes.version_json import formatted, version_json
 from odradek.schema.parsed_schema import SchemaType
@@ -55,38 +55,36 @@ class SchemaRoutes:
         ]
 
     async def by_id(self, request: Request) -> object:
-        found = self._with_id(request)
+        found = await self._with_id(request)
         data = await version_json(request, self._registry, found)
         del data["id"]
+        if not may_read(request, found.subject):
+            del data["subject"], data["version"]
         if flag(request, "fetchMaxId"):
             data["maxId"] = self._state.ids(context_of(found.subject)).highest
         if flag(request, "includeSubjects"):
             # Without this field, Karapace's REST proxy rejects records that specify a schema ID.
-            data["subjects"] = self._subjects(request)
+            data["subjects"] = await self._subjects(request)
         return data
 
     async def text_by_id(self, request: Request) -> object:
-        return plain(await formatted(request, self._registry, self._with_id(request), request.query_params.get("format", "")))
+        return plain(await formatted(request, self._registry, await self._with_id(request), request.query_params.get("format", "")))
 
     async def subjects_of_id(self, request: Request) -> object:
-        return part(request, self._subjects(request))
+        return part(request, await self._subjects(request))
 
     async def versions_of_id(self, request: Request) -> object:
-        versions = sorted((one.subject, one.version) for one in self._carriers(request))
+        versions = sorted((one.subject, one.version) for one in await self._carriers(request))
         return [{"subject": subject, "version": version} for subject, version in part(request, versions)]
 
     async def by_guid(self, request: Request) -> object:
-        _, _, found = next(self._with_guid(request), (None, None, None))
-        if found is None:
-            raise schema_not_found(request.path_params["guid"])
+        found = (await self._with_guid(request))[0]
         data = await version_json(request, self._registry, found)
         return {name: value for name, value in data.items() if name not in ("subject", "version", "id")}
 
     async def ids_of_guid(self, request: Request) -> object:
-        found: list[JsonObject] = [{"context": context, "id": schema_id} for context, schema_id, _ in self._with_guid(request)]
-        if not found:
-            raise schema_not_found(request.path_params["guid"])
-        return found
+        ids = dict.fromkeys((context_of(version.subject), version.id) for version in await self._with_guid(request))
+        return [{"context": context, "id": schema_id} for context, schema_id in ids]
 
     async def types(self, _: Request) -> object:
         return [SchemaType.JSON, SchemaType.PROTOBUF, SchemaType.AVRO]
@@ -119,41 +117,55 @@ class SchemaRoutes:
         permitted = [one for one in aliases if may_read(request, one)]
         return {"aliases": list(permitted)} if permitted else {}
 
-    def _with_id(self, request: Request) -> SchemaVersion:
+    async def _with_id(self, request: Request) -> SchemaVersion:
         """Return a version that uses the ID, preferably in the requested subject, and otherwise in its context."""
         schema_id = whole_number(request.path_params["id"])
         wanted = canonical(request.query_params.get("subject", ""))
         subject = behind_alias(self._state, wanted)
-        permitted = _readable(request, carriers_of(self._state, schema_id, subject))
+        permitted = await _readable(request, carriers_of(self._state, schema_id, subject))
         found = of_subject(permitted, subject)
         if found is None:
             raise schema_not_found(schema_id)
         return found
 
-    def _subjects(self, request: Request) -> list[JsonValue]:
-        return [*sorted({one.subject for one in self._carriers(request)})]
+    async def _subjects(self, request: Request) -> list[JsonValue]:
+        return [*sorted({one.subject for one in await self._carriers(request)})]
 
-    def _carriers(self, request: Request) -> list[SchemaVersion]:
-        found = self._with_id(request)
+    async def _carriers(self, request: Request) -> list[SchemaVersion]:
+        found = await self._with_id(request)
         # The subject in the query only selects the context.
         carriers = self._state.with_id(found.id, context_of(found.subject))
         return [one for one in carriers if may_read(request, one.subject) and (flag(request, "deleted") or not one.is_deleted)]
 
-    def _with_guid(self, request: Request) -> Iterator[tuple[str, int, SchemaVersion]]:
+    async def _with_guid(self, request: Request) -> list[SchemaVersion]:
+        """Return the readable versions with the GUID, in all contexts. There is at least one."""
+        text = request.path_params["guid"]
         try:
-            guid = UUID(request.path_params["guid"])
+            guid = UUID(text)
         except ValueError:
-            return
+            raise schema_not_found(text) from None
+        versions: list[SchemaVersion] = []
         for context in self._state.all_contexts():
-            schema_id = self._state.ids(context).id_of(guid.bytes)
-            versions = [] if schema_id is None else _readable(request, self._state.with_id(schema_id, context))
-            if versions:
-                yield context, versions[0].id, versions[0]
+            if (schema_id := self._state.ids(context).id_of(guid.bytes)) is not None:
+                versions += self._state.with_id(schema_id, context)
+        if not versions:
+            raise schema_not_found(text)
+        return await _readable(request, versions)
 
 
-def _readable(request: Request, versions: Sequence[SchemaVersion]) -> list[SchemaVersion]:
-    """The response does not distinguish a hidden schema from a missing one, but the audit log does."""
-    readable = [one for one in versions if may_read(request, one.subject)]
-    if versions and not readable:
-        caller_of(request).audit(READ.name, "SUBJECT", versions[0].subject, allowed=False)
-    return readable
+async def _readable(request: Request, versions: Sequence[SchemaVersion]) -> list[SchemaVersion]:
+    """Select among versions with the same content.
+
+    Raises:
+        HttpRefusal: the caller may read none. Clients would take a 404 for a malformed record, and skip it.
+    """
+    readable = [version for version in versions if may_read(request, version.subject)]
+    if readable or not versions:
+        return readable
+    if await may_read_shared(request, versions):
+        return [versions[0]]
+    caller = caller_of(request)
+    what = "read this schema, which needs Read on its subject"
+    if caller.has_acls:
+        what = "read this schema, which needs Read on the topic of its subject; the audit log has the subject's name"
+    raise caller.denial(READ.name, "SUBJECT", versions[0].subject, what)

@@ -14,18 +14,21 @@ from odradek.registry.core.refusal import schema_not_found, subject_not_found
 from odradek.registry.core.registration import SchemaRequest
 from odradek.registry.core.schema_tags import tagged_content
 from odradek.registry.core.schema_version import Content, SchemaVersion
-from odradek.registry.core.subjects import ALL_CONTEXTS_PREFIX, has_prefix
+from odradek.registry.core.subjects import ALL_CONTEXTS_PREFIX, canonical, has_prefix
 from odradek.registry.registry import Registry
 from odradek.registry.routes.rights import (
     DELETE,
     READ,
     WRITE,
     may_read,
+    may_read_shared,
+    sharing_of,
     with_permitted_references,
 )
 from odradek.registry.routes.route import body_of, existing_version, part, plain, read_subject_in, route, subject_in, version_number
 from odradek.registry.routes.version_json import formatted, version_json
 from odradek.schema.parsed_schema import SchemaType
+from odradek.web.host import caller_of
 from odradek.web.query import flag
 
 # The text of a .proto file always has a semicolon or a brace, so it never matches.
@@ -88,10 +91,11 @@ class SubjectRoutes:
         return await version_json(request, self._registry, found)
 
     async def version(self, request: Request) -> object:
-        return await version_json(request, self._registry, self._wanted(request))
+        return await version_json(request, self._registry, await self._shared_or_wanted(request))
 
     async def text(self, request: Request) -> object:
-        return plain(await formatted(request, self._registry, self._wanted(request), request.query_params.get("format", "")))
+        found = await self._shared_or_wanted(request)
+        return plain(await formatted(request, self._registry, found, request.query_params.get("format", "")))
 
     async def referrers(self, request: Request) -> object:
         found = self._wanted(request)
@@ -99,7 +103,8 @@ class SubjectRoutes:
         return part(request, sorted({one.id for one in referrers if may_read(request, one.subject)}))
 
     async def versions(self, request: Request) -> object:
-        subject, only_deleted = subject_in(request, self._state), flag(request, "deletedOnly")
+        subject = await self._shared_subject(request) or subject_in(request, self._state)
+        only_deleted = flag(request, "deletedOnly")
         is_negative = flag(request, "deletedAsNegative")
         versions = self._state.versions(subject, deleted=flag(request, "deleted") or only_deleted or is_negative)
         found = [-one.version if is_negative and one.is_deleted else one.version for one in versions if one.is_deleted or not only_deleted]
@@ -137,6 +142,24 @@ class SubjectRoutes:
             if version.content.metadata is not None and wanted.items() <= dict(version.content.metadata.properties).items():
                 return await version_json(request, self._registry, version)
         raise schema_not_found()
+
+    async def _shared_subject(self, request: Request) -> str | None:
+        """The subject in the path, if the caller may read it only because a topic's records use it."""
+        subject = canonical(request.path_params["subject"])
+        if may_read(request, subject) or not await sharing_of(request).is_subject_needed(caller_of(request), subject):
+            return None
+        return subject
+
+    async def _shared_or_wanted(self, request: Request) -> SchemaVersion:
+        """Like `_wanted`, but also returns a version that a readable schema or topic needs."""
+        subject = canonical(request.path_params["subject"])
+        if not caller_of(request).has_acls or may_read(request, subject):
+            return self._wanted(request)
+        number = version_number(request)
+        version = self._state.version(subject, number)
+        if (version is not None and await may_read_shared(request, [version])) or await self._shared_subject(request):
+            return existing_version(self._state, subject, number, deleted=flag(request, "deleted"))
+        return self._wanted(request)
 
     def _wanted(self, request: Request) -> SchemaVersion:
         subject = read_subject_in(request, self._state)

@@ -12,7 +12,7 @@ from odradek.registry.core.schema_tags import schema_tags_json
 from odradek.registry.core.schema_version import SchemaVersion
 from odradek.registry.core.subjects import context_of, in_context
 from odradek.registry.registry import Registry
-from odradek.registry.routes.rights import require_references
+from odradek.registry.routes.rights import require_stored_references
 
 QUALIFIED: Final = "qualified"
 
@@ -34,5 +34,5 @@ async def version_json(request: Request, registry: Registry, version: SchemaVers
 async def formatted(request: Request, registry: Registry, version: SchemaVersion, form: str) -> str:
     """A version's text in a format, which may inline its references. Raises HttpRefusal unless the caller may read those."""
     if form:
-        require_references(request, registry.state, version.subject, version.content.references)
+        await require_stored_references(request, registry.state, version)
     return await registry.formatted(version, form)

@@ -10,13 +10,14 @@ from uuid import UUID
 
 import msgspec
 
+from odradek.base.dependency_errors import dependency_failure
 from odradek.client.consumer.core.fetched_part import ConsumerRecord
 from odradek.client.display.record_json import json_line
 from odradek.client.display.shown_data import Decoded, compact_json
 from odradek.rest.errors import DESERIALIZATION_FAILED, RestError
 from odradek.rest.schemas import SCHEMA_TYPES, Schemas
 from odradek.schema.parsed_schema import SchemaType
-from odradek.serde.errors import RegistryError, RegistryRefused, SerdeError
+from odradek.serde.errors import RegistryRefused, SerdeError
 from odradek.serde.formats.codec import Codec, Decoding
 from odradek.serde.frame import find_frame, without_schema_header
 from odradek.serde.reader import RecordReader
@@ -43,7 +44,7 @@ class V2Format:
                 if data is not None and self.name != "binary":
                     parts[part] = self._readers[part].read(record.topic, data, record.headers) if self._readers else _json_text(data)
             except (SerdeError, ValueError, RecursionError, msgspec.DecodeError) as error:
-                if _is_registry_failure(error):
+                if dependency_failure(error):
                     raise
                 what = f"the {part} at offset {record.offset} of {record.topic}-{record.partition} is not valid {self.name}: {error}"
                 advice = f"seek to offset {record.offset + 1} to skip it, or use the binary format"
@@ -70,11 +71,6 @@ def _v2_decoder(registry: RegistryClient, codec: Decoding) -> Callable[[bytes], 
     return lambda payload: MessageToDict(empty.FromString(payload), always_print_fields_with_no_presence=True)
 
 
-def _is_registry_failure(error: Exception) -> bool:
-    """Whether the record itself may be fine."""
-    return isinstance(error, RegistryError) and not (isinstance(error, RegistryRefused) and error.refusal.code // 100 == 404)
-
-
 @final
 class EventFormat:
     """Data that only looks as if it had a schema id stays as it is, and the event has `key_error` or `value_error`."""
@@ -94,7 +90,7 @@ class EventFormat:
                 parts[part] = reader.read(record.topic, parts[part], headers)
                 headers = without_schema_header(headers, is_key=part == "key")
             except SerdeError as error:
-                if _is_registry_failure(error):
+                if dependency_failure(error):
                     raise
                 errors[f"{part}_error"] = str(error)
                 if isinstance(error, RegistryRefused) and len(self._unknown) < UNKNOWN_IDS_MAX:

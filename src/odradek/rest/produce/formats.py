@@ -9,6 +9,7 @@ from typing import Final
 
 import msgspec
 
+from odradek.base.dependency_errors import dependency_failure
 from odradek.rest.errors import RestError
 from odradek.serde.errors import RegistryError, SerdeError, UnfitValue
 
@@ -46,6 +47,8 @@ def serialized(encode: Encode, text: bytes, part: str) -> bytes | None:
     except RegistryError:
         raise
     except (SerdeError, ValueError, ArithmeticError, RecursionError, msgspec.DecodeError) as error:
+        if dependency_failure(error):
+            raise
         path, reason = (
             (error.path, error.reason) if isinstance(error, UnfitValue) else (".".join(_PROTOBUF_FIELD.findall(str(error))), error)
         )

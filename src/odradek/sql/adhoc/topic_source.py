@@ -174,7 +174,13 @@ class TopicSource:
         registry = self._formats.registry
         frames = [find_frame(data, one.headers, is_key=is_key) for one in sample if (data := one.key if is_key else one.value) is not None]
         ids = [frame.schema_id for frame in frames if frame is not None]
-        if registry is None or 2 * len(ids) < len(frames):
+        if 2 * len(ids) < len(frames):
+            return None
+        if registry is None:
+            if not is_key and any(ids):
+                self._run.warn(
+                    f"The values of {self._topic} seem to have schema ids, but are not decoded: no schema registry is configured."
+                )
             return None
         latest = registry.latest(subject_of(self._topic, is_key))
         # GUIDs have no order, so the last one counts.

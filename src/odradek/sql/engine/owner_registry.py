@@ -41,20 +41,21 @@ class OwnerRegistry:
         return self._own
 
     def schema(self, schema_id: int | UUID) -> Schema | None:
-        if (found := self._own.schema(schema_id)) is not None or self._application_id is None:
-            return found
-        subjects = self._service.subjects_of(schema_id)
-        if any(map(self._is_internal, subjects)):
+        if self._application_id is not None and any(map(self._is_internal, self._service.subjects_of(schema_id))):
             return self._service.schema(schema_id)
-        if any(self._caller.allows_subject(AclOperation.READ, one) for one in subjects):
-            # The registry has seen a revocation before this server.
+        found = self._own.schema(schema_id)
+        if found is None and self._application_id is not None and self._service.schema(schema_id) is not None:
+            # Older registries report a schema that the user may not read as missing.
             raise RegistryUnavailable(f"the schema registry denies {who(self._caller.principal)} the schema {schema_id}")
-        return None
+        return found
 
     def latest(self, subject: str) -> RegisteredSchema | None:
         return self._client(AclOperation.READ, subject).latest(subject)
 
     def versions(self, subject: str) -> Sequence[Schema]:
+        if not subject.endswith(("-key", "-value")):
+            # Only the registry knows which topics use a subject that is named after a record. This call is never cached.
+            return (self._service if self._is_internal(subject) else self._own).versions(subject)
         return self._client(AclOperation.READ, subject).versions(subject)
 
     def referenced(self, schema: Schema) -> Mapping[str, Schema]:

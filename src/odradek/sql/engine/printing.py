@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import asyncio
 import datetime
-from collections.abc import AsyncGenerator, Callable, Sequence
-from contextlib import suppress
+from collections.abc import AsyncGenerator, Callable, Iterator, Sequence
+from contextlib import contextmanager, suppress
 from typing import Final, final
 from uuid import UUID
 
 import msgspec
 
+from odradek.base.dependency_errors import dependency_failure
 from odradek.base.errors import OdradekError
 from odradek.base.identifiers import LATEST_TIMESTAMP
 from odradek.client import ConsumerRecord, Header
@@ -105,7 +106,7 @@ class _Guesser:
 
     def _guess(self, data: bytes, headers: Sequence[Header]) -> tuple[str, str]:
         if (frame := find_frame(data, headers, is_key=self._is_key)) and (reader := self._reader(frame.schema_id)):
-            with suppress(OdradekError):
+            with _unless_undecodable():
                 return reader[0], reader[1](data, headers)
         with suppress(UnicodeError):
             if (text := " ".join(data.decode().splitlines())).expandtabs().isprintable():
@@ -120,7 +121,7 @@ class _Guesser:
     def _reader(self, schema_id: int | UUID) -> tuple[str, Callable[[bytes, Sequence[Header]], str]] | None:
         if schema_id not in self._readers and schema_id and len(self._readers) < _SCHEMAS_MAX:
             self._readers[schema_id] = None
-            with suppress(OdradekError):
+            with _unless_undecodable():
                 if (registry := self._formats.registry) and (schema := registry.schema(schema_id)):
                     self._readers[schema_id] = FORMAT_NAMES[schema.schema_type], self._new_reader(schema)
         return self._readers.get(schema_id)
@@ -135,3 +136,13 @@ class _Guesser:
             return encode(values[0] if spec.unwrap else {one.name: value for one, value in zip(columns, values, strict=True)}).decode()
 
         return text
+
+
+@contextmanager
+def _unless_undecodable() -> Iterator[None]:
+    """Data may only look as if it had a schema id. A failed registry says nothing about the data, so its error is raised."""
+    try:
+        yield
+    except OdradekError as error:
+        if dependency_failure(error):
+            raise

@@ -9,6 +9,7 @@ from functools import lru_cache, partial
 from typing import Any, Protocol, TypeAlias
 from uuid import UUID
 
+from odradek.base.dependency_errors import dependency_failure
 from odradek.changes.envelopes import JsonParts, Part
 from odradek.records.record import Header
 from odradek.serde.errors import RegistryError, SerdeError
@@ -234,6 +235,8 @@ def _guarded(convert: Callable[..., Any], fail: Callable[[Exception], Exception]
         except struct.error as error:
             raise fail(ValueError(f"the data does not have the size or range of its type ({error})")) from error
         except Exception as error:
+            if dependency_failure(error):
+                raise
             # The decoding libraries raise many undocumented kinds of error for damaged data.
             raise fail(error) from error
 

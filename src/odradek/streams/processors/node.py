@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, TypeAlias
 
+from odradek.base.dependency_errors import dependency_failure
 from odradek.client import Header
 from odradek.streams.context import TaskContext, logger
 from odradek.streams.errors import ErrorHandler, FatalError, ProcessingError, RecordError, TopologyError, fail
@@ -143,6 +144,8 @@ class NodeContext:
         """Pass a failure to an error handler, by default the processing handler. Raises unless the handler skips the record."""
         if isinstance(error, UNSKIPPABLE):
             raise error
+        if (unavailable := dependency_failure(error)) is not None:
+            raise FatalError(f"a dependency of operator {self.name} ({self.location}) is unavailable: {unavailable}") from error
         failure = kind(self.name, self.location, self.context.task_id, self.context.record, error)
         try:
             response = (handler or self.environment.on_processing_error)(failure)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 from typing import NamedTuple
 
+from odradek.base.dependency_errors import dependency_failure
 from odradek.client import Header
 from odradek.streams.context import TaskContext
 from odradek.streams.errors import FatalError
@@ -51,7 +52,9 @@ def as_changelog(
             key_bytes = None if key is None else encode_key(key)
         except (FatalError, MemoryError):
             raise
-        except Exception:
+        except Exception as error:
+            if (unavailable := dependency_failure(error)) is not None:
+                raise FatalError(f"a dependency of the table of topic {topic} is unavailable: {unavailable}") from error
             if not may_skip:
                 yield record
         else:

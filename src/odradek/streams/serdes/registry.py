@@ -6,7 +6,8 @@ from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Any, TypeVar
 
 import odradek.serde
-from odradek.serde import MissingLibrary, RegistryError, RegistryRefused
+from odradek.base.dependency_errors import dependency_failure
+from odradek.serde import SerdeError
 from odradek.serde.frame import without_schema_header
 from odradek.streams.errors import FatalError
 from odradek.streams.serdes.serde import Serde, SerdeUse
@@ -46,7 +47,7 @@ class RegistrySerde(Serde[T]):
             headers = [] if context is None else list(context.headers)
             try:
                 data: bytes = serialize(topic, value, is_key=is_key, headers=headers)
-            except (RegistryError, MissingLibrary) as error:
+            except SerdeError as error:
                 _raise_if_fatal(error, topic)
                 raise
             if context is not None:
@@ -63,7 +64,7 @@ class RegistrySerde(Serde[T]):
         def decode(data: bytes) -> T:
             try:
                 value: T = deserialize(topic, data, is_key=is_key, headers=() if context is None else context.headers)
-            except (RegistryError, MissingLibrary) as error:
+            except SerdeError as error:
                 _raise_if_fatal(error, topic)
                 raise
             if context is not None and context.headers:
@@ -75,5 +76,5 @@ class RegistrySerde(Serde[T]):
 
 def _raise_if_fatal(error: Exception, topic: str) -> None:
     """An unknown or incompatible schema is the record's fault. An outage or a denied request is not, and must not drop records."""
-    if not isinstance(error, RegistryRefused) or error.refusal.status not in (404, 409, 422):
+    if dependency_failure(error):
         raise FatalError(f"the schema registry serde for topic {topic} is unavailable: {error}") from error

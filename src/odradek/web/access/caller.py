@@ -9,6 +9,7 @@ from urllib.parse import quote, unquote
 
 from odradek.security.acl import AclOperation, ResourceKind
 from odradek.security.sentences import action, who
+from odradek.security.service_authorizer import ServiceAuthorizer
 from odradek.web.access.audit import Audit
 from odradek.web.refusal import HttpRefusal
 
@@ -84,6 +85,11 @@ class Caller:
         An owner's own edit renews the identity, so that a former super user cannot give new work those permissions.
         """
         return self.owner if self.has_acls and principal_of(owner) == self.principal else owner
+
+    @property
+    def acls(self) -> ServiceAuthorizer | None:
+        """The ACLs of all users. None without Kafka's ACLs, and once this user is revoked."""
+        return None
 
     @property
     def is_admin(self) -> bool:

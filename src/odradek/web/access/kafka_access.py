@@ -12,6 +12,7 @@ from odradek.base.errors import StartRefused
 from odradek.client import Admin
 from odradek.client.connection.core.address import Address, parse_addresses
 from odradek.security.acl import CLUSTER_NAME, AclOperation, ResourceKind
+from odradek.security.service_authorizer import ServiceAuthorizer
 from odradek.web.access.access import LOGINS_MAX, Access, unauthorized
 from odradek.web.access.acl_copy import POLL_S, AclCopy
 from odradek.web.access.audit import Audit, connection_settings
@@ -106,6 +107,10 @@ class _KafkaCaller(Caller):
     @property
     def owner(self) -> str:
         return self._identity.encode()
+
+    @property
+    def acls(self) -> ServiceAuthorizer | None:
+        return None if self._is_revoked() else self._access.acls.authorizer
 
     def _is_revoked(self) -> bool:
         if self._login is not None:
