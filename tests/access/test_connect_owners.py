@@ -193,12 +193,15 @@ def test_avro_needs_no_password_and_reveals_no_foreign_schema(cluster, team, wor
     url = {"value.converter.schema.registry.url": registry.url.replace("127.0.0.1", "localhost")}
     with RegistryClient(registry.url, {"basic.auth.user.info": ":".join(login("admin"))}) as client:
         theirs = client.register("bank-secret-value", Schema('{"type": "enum", "name": "E", "symbols": ["m4rker"]}')).id
-    produce(cluster, "shop-avro", b"\0" + theirs.to_bytes(4) + b"\0")
     create(team, "shop-avro-in", source("shop-avro") | AVRO)
     create(team, "shop-avro-out", sink(target.url, "shop-avro") | AVRO | url | {"errors.tolerance": "all", DLQ: "shop-avro-dlq"})
     eventually(lambda: "".join(delivered(target)).count("orderid"), 3)
-    [letter] = team("GET /connectors/shop-avro-out/dlq")[1]
-    assert "m4rker" not in str([delivered(target), letter])
+    produce(cluster, "shop-avro", b"\0" + theirs.to_bytes(4) + b"\0")
+    status = wait_until(
+        lambda: str(team("GET /connectors/shop-avro-out/status")[1]), accept=lambda text: "may not read this schema" in text
+    )
+    assert team("GET /connectors/shop-avro-out/dlq")[1] == []
+    assert not any(secret in str([delivered(target), status]) for secret in ("m4rker", "bank-secret"))
 
 
 def test_another_registry_gets_no_credentials(team):

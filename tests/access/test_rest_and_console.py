@@ -318,8 +318,9 @@ def test_team_sees_its_application_and_mirror_but_no_foreign_schema_through_its_
     for path in ("streams", "connect/mirrors", "flow"):
         assert [name in client.get(path).text for name in ("team-a", OTHER)] == [True, False], path
     assert SECRET not in client.get("topic/team-a/export").text
-    with client_of(site, REST, "team").events("team-a") as events:
-        assert SECRET not in str(next(one for one in events if one["data"].get("offset") == 1))
+    denied = client_of(site, REST, "team").get("/topics/team-a/events?from=earliest")
+    assert "may not read this schema" in denied.text
+    assert SECRET not in denied.text
 
 
 @TABLES
