@@ -35,6 +35,7 @@ NEEDS = {
     **{f"POST {ONE}/{name}/discard": {"read dlq"} for name in ("dlq", "letters")},
     **{f"GET {path}": {"describe cluster"} for path in ("/metrics", "/admin/loggers", "/admin/loggers/{logger}")},
     **{route: {"tables"} for route in (f"GET {ONE}/tables", f"POST {ONE}/tables/compare", f"POST {ONE}/tables/repair")},
+    f"GET {ONE}/slot": {"tables"},
     f"PUT {PLUGIN}/validate": set(),
     f"GET {ONE}/offsets": {"describe group"},
     f"PATCH {ONE}/offsets": {"read group", "read in"},

@@ -48,6 +48,7 @@ from odradek.connect.routes.guard import Guard
 from odradek.connect.routes.letters import LetterRoutes
 from odradek.connect.routes.offsets import OffsetRoutes
 from odradek.connect.routes.server import ServerRoutes
+from odradek.connect.routes.slots import SlotRoutes
 from odradek.connect.routes.tables import TableRoutes
 from odradek.connect.store.memory_store import MemoryStore
 from odradek.connect.store.state import Kind, State, Store
@@ -273,6 +274,7 @@ async def _assembled(
             *ConnectorRoutes(connectors).routes(),
             *OffsetRoutes(connectors, offsets, statuses, settings).routes(),
             *TableRoutes(connectors, offsets).routes(),
+            *SlotRoutes(connectors).routes(),
             *LetterRoutes(LetterBox(connectors, client)).routes(),
             *ServerRoutes(connectors, logs, worker.log_levels, fencing).routes(),
         ]

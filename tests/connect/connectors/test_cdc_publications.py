@@ -1,13 +1,14 @@
 """The PostgreSQL source never makes an application's statement fail, and reports the changes that it cannot capture."""
 
 import random
-from contextlib import closing
+from contextlib import closing, suppress
 
 import pg8000.dbapi
 import pytest
 
 from odradek.connect import ConnectError
 from odradek.connect.connectors.postgres_changes.replica_identity import rejection_warnings
+from odradek.connect.plugin.errors import RetriableError
 from tests.connect.connectors.test_cdc_recovery import events, only_postgres, polled
 from tests.connect.connectors.test_cdc_recovery import server as server
 from tests.connect.connectors.test_cdc_recovery import servers as servers
@@ -44,6 +45,8 @@ MIGRATIONS = [
     "ALTER TABLE {t} DETACH PARTITION {t}_a",
     "ALTER TABLE {t} SET LOGGED",
     "DROP INDEX {t}_i",
+    "DROP INDEX CONCURRENTLY {t}_i",
+    "ALTER TABLE {t} DROP COLUMN id; ALTER TABLE {t} ADD id INT",
     "CREATE TABLE {t}_c PARTITION OF {t} FOR VALUES FROM (2) TO (3)",
 ]
 WRITES = ["INSERT INTO {t} (id, a) VALUES (1, 1), (2, 2)", "UPDATE {t} SET a = 3", "DELETE FROM {t} WHERE id = 1", "TRUNCATE {t}"]
@@ -210,6 +213,20 @@ def test_the_task_removes_a_table_that_lost_its_key_when_its_user_cannot_create_
     with shop.running() as poll:
         shop.sql("ALTER TABLE t DROP CONSTRAINT t_pkey")
         polled(poll, lambda _: outcome(shop, "DELETE FROM t") == "done")
+
+
+@pytest.mark.parametrize("migration", ["ADD b INT", "DROP CONSTRAINT t_pkey, ADD PRIMARY KEY (a)"])
+def test_a_snapshot_yields_to_a_migration_and_loses_no_row(shop, migration):
+    shop.sql("CREATE TABLE t (id INT PRIMARY KEY, a INT)", "INSERT INTO t SELECT n, -n FROM generate_series(1, 50) n")
+    shop.configure(max_batch_size="5")
+    with shop.running() as poll:
+        records = list(poll())
+        shop.sql("SET lock_timeout = '30s'", f"ALTER TABLE t {migration}")
+        with suppress(RetriableError):
+            while len(records) < 50:
+                records += poll()
+        records += polled(poll, lambda later: len({record.value["after"]["id"] for record in records + later}) == 50)
+    assert len(records) == 50 or "PRIMARY KEY" in migration
 
 
 def test_concurrent_migrations_succeed_and_the_task_adds_the_table_that_the_trigger_missed(shop, server):

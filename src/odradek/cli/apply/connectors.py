@@ -106,8 +106,11 @@ def _plan_connector(plan: Plan, worker: ConnectClient, name: str, connector: Con
     secret_names |= password_names([one["definition"] for one in result["configs"] if one["definition"]])
     secrets = secrets_of(new, secret_names)
     errors = [(one["value"]["name"], text) for one in result["configs"] if one["value"] for text in one["value"]["errors"]]
+    losses = []
     for warning in result.get("warnings", ()):
-        if warning["name"] in changed and "is not a known setting" in warning["message"]:
+        if warning.get("needs_confirmation"):
+            losses.append(redacted_text(warning["message"], secrets))
+        elif warning["name"] in changed and "is not a known setting" in warning["message"]:
             errors.append((warning["name"], warning["message"]))
         else:
             plan.notes.append(f"connector {name}: {redacted_text(warning['message'], secrets)}")
@@ -123,7 +126,7 @@ def _plan_connector(plan: Plan, worker: ConnectClient, name: str, connector: Con
     details += owner_details(previous_owner, owner, is_new=not old)
     if old and owner is not None and owner != previous_owner:
         costs.append(transfer_cost(previous_owner, owner))
-    plan.changes.append(Change("update" if old else "create", "connector", name, put, details, costs))
+    plan.changes.append(Change("update" if old else "create", "connector", name, put, details, [*costs, *losses]))
 
 
 def password_names(definitions: list[dict[str, Any]]) -> set[str]:

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import asyncio
+from contextlib import suppress
 from functools import partial
 from typing import Final, final
 
 from starlette.requests import Request
 
-from odradek.base.json_value import JsonObject
+from odradek.base.errors import SettingError
+from odradek.base.json_value import JsonObject, JsonValue
 from odradek.client.connection.broker_connection import VERSION
 from odradek.connect.access.rights import WRITE, Use, first_denial
 from odradek.connect.connectors.files import FileSource
@@ -22,6 +24,7 @@ from odradek.connect.error_redaction import with_texts_changed
 from odradek.connect.plugin.catalog import ConnectorClass, UnknownConnector, canonical_name
 from odradek.connect.plugin.connector import SinkConnector
 from odradek.connect.plugin.settings import definitions_of
+from odradek.connect.repair.compaction_warning import compaction_warning, repairing_settings
 from odradek.connect.routes.plugins import other_definitions, other_plugins
 from odradek.connect.routes.route import FORWARD, Endpoint, body_of, forwarded, texts_in
 from odradek.connect.tasks.task_process import call_in_process
@@ -33,7 +36,8 @@ from odradek.connect.worker.log_levels import LogLevels, is_level
 from odradek.connect.worker.recent_logs import RecentLogs
 from odradek.connect.worker.refusals import invalid
 from odradek.connect.worker.validation import CLASS, validated
-from odradek.web.access.caller import Need
+from odradek.security.acl import AclOperation, ResourceKind
+from odradek.web.access.caller import Caller, Need
 from odradek.web.application import Reply
 from odradek.web.host import caller_of
 from odradek.web.json_body import parsed
@@ -127,8 +131,24 @@ class ServerRoutes:
         infos = found.infos(config)
         # Only on request: Java clients that parse the response strictly reject an unknown field.
         if request.query_params.get("warnings") == "true":
-            infos["warnings"] = [{"name": name, "message": message} for name, message in found.warnings.items()]
+            warnings: list[JsonValue] = [{"name": name, "message": message} for name, message in found.warnings.items()]
+            if not found.problems and (message := await self._compaction_warning(connector, owned, caller_of(request))):
+                warnings.append({"name": "topic.repair", "message": message, "needs_confirmation": True})
+            infos["warnings"] = warnings
         return infos
+
+    async def _compaction_warning(self, connector: ConnectorClass, config: Config, caller: Caller) -> str:
+        providers, state, admission = self._connectors.providers, self._connectors.store.state, self._connectors.admission
+        if (settings := repairing_settings(connector, providers.resolved(config))) is None:
+            return ""
+        name = config.get("name", "")
+        old, used = None, set[str]()
+        if name in state.configs.connectors and admission.may_see(caller, name):
+            used = state.statuses.topics.get(name, set())
+            with suppress(SettingError):
+                old = repairing_settings(connector, providers.resolved(state.configs.connectors[name]))
+        is_visible = partial(caller.allows, AclOperation.DESCRIBE, ResourceKind.TOPIC)
+        return await compaction_warning(admission.rights.client.of_connector(config), settings, old, used, is_visible)
 
     async def dry_run(self, request: Request) -> object:
         """Return the first records as the connector would convert and transform them, without writing them."""

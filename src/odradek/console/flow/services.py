@@ -51,8 +51,10 @@ def _connector(name: str, status: Mapping[str, Any], config: Mapping[str, str]) 
     if state == "FAILED" or states["FAILED"]:
         what = f"{states['FAILED']} {of_all}" if states["FAILED"] else "The connector"
         step = replace(step, state="FAILED", failure=f"{what} failed. The connector's page has the error.")
-    elif stalled := sum(bool(task.get("trace")) for task in tasks):
+    elif stalled := sum("makes no progress" in task.get("trace", "") for task in tasks):
         step = replace(step, state="RETRYING", warning=f"{stalled} {of_all} cannot make progress. The connector's page has the error.")
+    elif warned := sum(bool(task.get("trace")) for task in tasks):
+        step = replace(step, warning=f"{warned} {of_all} reported a warning. The connector's page has it.")
     elif state == "UNASSIGNED" or states["UNASSIGNED"]:
         step = replace(step, state="UNASSIGNED", warning="The connector or one of its tasks has no worker.")
     if status.get("type") == "source" or not (config.get("topics") or config.get("topics.regex")):

@@ -26,10 +26,11 @@ from odradek.console.view.formats import as_text
 routes: Final = Routes()
 
 CLASS: Final = "connector.class"
+REPAIR: Final = "topic.repair"
 CONTROLS: Final = {"pause": ("PUT", "Paused"), "resume": ("PUT", "Resumed"), "restart": ("POST", "Restarted")}
 NOT_FOUND: Final = 404
 # A new connector starts with these values if it has the settings. The worker's defaults stay those of earlier releases.
-RECOMMENDED: Final = {"topic.repair": "true"}
+RECOMMENDED: Final = {REPAIR: "true"}
 SHOWN_KEYS_MAX: Final = 5
 _CDC_CLASS: Final = re.compile(r"(?:^|\.)(?:postgres|mysql|mariadb)(?:[-_]?changes)?(?:connector)?$", re.IGNORECASE)
 
@@ -87,7 +88,10 @@ async def connector_page(page: Page) -> Response:
     secrets = _secrets(config, shown)
     values: dict[str, Any] = {"config": shown, "hide": lambda text: redacted_text(text, secrets)}
     values["is_cdc"] = bool(_CDC_CLASS.search(config.get(CLASS, "")))
-    if tab == "tables":
+    if tab == "status" and values["is_cdc"] and "postgres" in config[CLASS].lower():
+        with hiding(secrets):
+            values["slot"] = await _extension(page, "GET", "connectors", name, "slot")
+    elif tab == "tables":
         with hiding(secrets):
             found = await _extension(page, "GET", "connectors", name, "tables")
         values |= {"found": found, "tables": page.sliced(found["tables"] if found else []), "keys_max": SHOWN_KEYS_MAX}
@@ -118,7 +122,9 @@ async def connector_form(page: Page) -> Response:
             groups.setdefault("" if is_basic else one["group"] or "Connector", []).append(one)
     others = {key: value for key, value in values.items() if key not in definitions and key not in ("name", CLASS)}
     lines = "\n".join(f"{key}={value}".replace("\n", "\\n") for key, value in others.items())
-    return page.render("connect/form.html", name=name, plugin=plugin, groups=groups, values=values, others=lines)
+    return page.render(
+        "connect/form.html", name=name, plugin=plugin, groups=groups, values=values, others=lines, can_repair=REPAIR in definitions
+    )
 
 
 async def _submitted_config(page: Page) -> dict[str, str]:
@@ -161,6 +167,17 @@ async def dry_run(page: Page) -> Response:
     )
 
 
+async def _reject_compaction(page: Page, config: Mapping[str, str]) -> None:
+    """Raises Failure if the configuration would compact existing topics."""
+    if REPAIR not in config:
+        return
+    infos = await _worker(page).call("PUT", "connector-plugins", config[CLASS], "config", "validate", query="warnings=true", body=config)
+    for warning in infos.get("warnings", ()):
+        if warning.get("needs_confirmation"):
+            detail = f'{warning["message"]}. To accept this, select "Compact existing topics" and save again.'
+            raise Failure("Confirm the compaction", detail, status=409)
+
+
 @routes.action("/connect/save")
 def save(page: Page) -> Change:
     name = page.form.required("name")
@@ -169,6 +186,8 @@ def save(page: Page) -> Change:
         config = await _submitted_config(page)
         secrets = secrets_of(config, await password_settings(_worker(page), config))
         with hiding(secrets):
+            if not page.form.flag("compact"):
+                await _reject_compaction(page, config)
             if page.form.flag("exists"):
                 await _worker(page).call("PUT", "connectors", name, "config", body=config)
             else:
@@ -181,7 +200,7 @@ def save(page: Page) -> Change:
         return f"Saved the connector {name}."
 
     return Change(
-        command=_command(page, "create", "connector.json"),
+        command=_command(page, "create", "connector.json", *(["--yes"] if page.form.flag("compact") else [])),
         audit=("ALTER" if page.form.flag("exists") else "CREATE", "CONNECTOR", name),
         run=run,
         next_url=page.url("connector", name=name),

@@ -34,6 +34,8 @@ RETRY_S: Final = 1.0
 _WRITE_TIMEOUT_S: Final = 86_400
 # A global sql_select_limit would end a snapshot early, without an error.
 _SESSION: Final = f"SET time_zone = '+00:00', net_write_timeout = {_WRITE_TIMEOUT_S}, sql_select_limit = {2**64 - 1}"
+# The application's writes queue behind a lock request, so the task soon withdraws it, and retries later.
+_LOCK_WAIT_S: Final = 1
 _PARSE_ERROR: Final = 1064
 # Too many connections, shutdown, a killed query or connection, a lock timeout, and the client's errors for a lost connection.
 _TRANSIENT_ERRORS: Final = frozenset({0, 1040, 1053, 1152, 1160, 1161, 1205, 1317, 1412, 1927, 2003, 2006, 2013, 2055})
@@ -166,7 +168,7 @@ class Server:
                 return self._mariadb_position(connection, status["binlog_snapshot_file"], int(status["binlog_snapshot_position"])), True
             # MySQL writes a transaction to the binlog before it becomes visible, and adds its GTID afterwards. A lock waits for that.
             may_lock = self._settings.snapshot_locking_mode.lower() != "none"
-            _query(connection, "SET SESSION lock_wait_timeout = 10")
+            _query(connection, f"SET SESSION lock_wait_timeout = {_LOCK_WAIT_S}")
             is_locked = may_lock and _is_permitted(connection, "FLUSH TABLES WITH READ LOCK")
             file, pos, *_ = self.binlog_status()
             position = self._mysql_position(connection, file, pos, "gtid_executed")

@@ -14,8 +14,7 @@ from odradek.connect.connectors.postgres_changes.publication_pair import Publica
 from odradek.connect.connectors.postgres_changes.replica_identity import (
     SCHEMAS_VERSION,
     full_identity_statements,
-    later_tables_warning,
-    rejection_warnings,
+    harm_warnings,
     table_list,
 )
 from odradek.connect.connectors.postgres_changes.replication import Replication
@@ -167,8 +166,7 @@ class Publication:
 
     def review(self, tables: Sequence[CapturedTable]) -> None:
         """Warn of the application's statements that fail, and of the captured changes that the server does not send."""
-        rejections = rejection_warnings(self._run, self._replication.version, self._name)
-        harm = [*rejections, *filter(None, [later_tables_warning(self._run, self._name)])]
+        harm = harm_warnings(self._run, self._replication.version, self._name)
         for warning in harm:
             if warning not in self._harm:
                 log.warning("the publication can make the application's statements fail", extra={"reason": warning})

@@ -60,6 +60,11 @@ _REJECTING: Final = f"""
 _IS_OPEN_ENDED: Final = "SELECT 1 FROM pg_publication WHERE pubname = %s AND puballtables AND (pubupdate OR pubdelete)"
 
 
+def harm_warnings(run: Query, version: int, publication: str) -> list[str]:
+    """The warnings for the tables that exist, and for those that are created later."""
+    return [*rejection_warnings(run, version, publication), *_later_tables_warnings(run, publication)]
+
+
 def rejection_warnings(run: Query, version: int, publication: str) -> list[str]:
     """One warning, with its remedy, for each way in which the publication makes the application's statements fail."""
     by_cause: dict[str, list[tuple[str, str]]] = {}
@@ -73,15 +78,14 @@ def rejection_warnings(run: Query, version: int, publication: str) -> list[str]:
     return warnings
 
 
-def later_tables_warning(run: Query, publication: str) -> str:
-    """Empty unless the publication will harm any table without a key that is created later."""
+def _later_tables_warnings(run: Query, publication: str) -> list[str]:
     if not run(_IS_OPEN_ENDED, publication):
-        return ""
-    return (
+        return []
+    return [
         f"the publication {publication} is FOR ALL TABLES, so PostgreSQL rejects UPDATE and DELETE on any table that is created without a "
         "primary key or REPLICA IDENTITY FULL. To have the connector create a safe publication, stop it, run "
-        f"DROP PUBLICATION {quoted(publication)}; and drop its slot, reset its offsets and resume it, which takes a new snapshot"
-    )
+        f"DROP PUBLICATION {quoted(publication)}; drop its slot, reset its offsets and resume it, which takes a new snapshot"
+    ]
 
 
 def _explanation(cause: str, publication: str, tables: Sequence[tuple[str, str]]) -> str:

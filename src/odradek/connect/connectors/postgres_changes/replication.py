@@ -32,17 +32,22 @@ _OWN: Final = "(database = current_database() AND plugin = 'pgoutput')"
 _FAILOVER_VERSION: Final = 17
 
 
+def database_of(settings: ChangesSettings) -> Database:
+    """It connects on first use."""
+    host = settings.database_hostname
+    host = f"[{host}]" if ":" in host and not host.startswith("[") else host
+    url = f"postgresql://{host}:{settings.database_port}/{quote(settings.database_dbname, safe='')}"
+    password = None if settings.database_password is None else str.__str__(settings.database_password)
+    return Database(url, settings.database_user, password, lambda _: settings.tls)
+
+
 @final
 class Replication:
     """Holds the slot's lock and one connection, and reconnects after they were lost."""
 
     def __init__(self, settings: ChangesSettings) -> None:
         self._settings = settings
-        host = settings.database_hostname
-        host = f"[{host}]" if ":" in host and not host.startswith("[") else host
-        url = f"postgresql://{host}:{settings.database_port}/{quote(settings.database_dbname, safe='')}"
-        password = None if settings.database_password is None else str.__str__(settings.database_password)
-        self._database = Database(url, settings.database_user, password, lambda _: settings.tls)
+        self._database = database_of(settings)
         self._connection: Connection | None = None
         self._lock: SlotLock | None = None
         self._was_locked = False

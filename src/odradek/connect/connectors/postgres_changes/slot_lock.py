@@ -2,6 +2,8 @@
 
 The lock is a lease on a dedicated connection. A thread renews it, and the server ends a session that stops doing so. If a renewal gets no
 response, the thread shuts down the task's other connections, so that none of them hangs or continues without the lock.
+
+The same thread ends a snapshot's session if the application's DDL waits for it, because all other statements would queue behind that DDL.
 """
 
 from __future__ import annotations
@@ -27,6 +29,11 @@ SLOT_RETRY_S: Final = 0.02
 LEASE_S_MIN: Final = 2
 LEASE_S_MAX: Final = 30
 _RENEWALS_PER_LEASE: Final = 4
+BLOCKING_CHECK_S: Final = 0.25
+# A reader holds only ACCESS SHARE locks, so only ACCESS EXCLUSIVE requests can wait for it.
+_END_IF_BLOCKING: Final = """
+    SELECT pg_terminate_backend(%(pid)s) WHERE EXISTS (
+        SELECT FROM pg_locks WHERE CASE WHEN NOT granted AND locktype = 'relation' THEN %(pid)s = ANY (pg_blocking_pids(pid)) END)"""
 
 
 class SlotInUse(ConnectError):
@@ -56,6 +63,7 @@ class SlotLock:
         """Raises SlotInUse, or the database's error."""
         self._ended, self._sockets_lock = threading.Event(), threading.Lock()
         self._sockets: set[socket.socket] = set()
+        self._yielding_pid: int | None = None
         with ExitStack() as stack:
             self._connection = stack.enter_context(own_session(engine)).execution_options(isolation_level="AUTOCOMMIT")
             stack.enter_context(self.guarding(descriptor_of(self._connection)))
@@ -106,12 +114,29 @@ class SlotLock:
                 with self._sockets_lock:
                     self._sockets.discard(copy)
 
+    @contextmanager
+    def yielding(self, connection: Connection) -> Iterator[None]:
+        """End this session during the block if another one waits for its lock on a table. Only one session can yield at a time."""
+        self._yielding_pid = connection.exec_driver_sql("SELECT pg_backend_pid()").scalar_one()
+        try:
+            yield
+        finally:
+            self._yielding_pid = None
+
     def _renew(self) -> None:
-        while not self._ended.wait(self._lease_s / _RENEWALS_PER_LEASE):
+        due_s = time.monotonic() + self._lease_s / _RENEWALS_PER_LEASE
+        while not self._ended.wait(BLOCKING_CHECK_S):
+            pid = self._yielding_pid
+            if pid is None and time.monotonic() < due_s:
+                continue
+            due_s = time.monotonic() + self._lease_s / _RENEWALS_PER_LEASE
             deadline = threading.Timer(self._lease_s, self._end)
             deadline.start()
             try:
-                self._connection.exec_driver_sql("SELECT")
+                if pid is None:
+                    self._connection.exec_driver_sql("SELECT")
+                else:
+                    self._connection.exec_driver_sql(_END_IF_BLOCKING, {"pid": pid})
             except sqlalchemy.exc.SQLAlchemyError:
                 self._end()
             finally:

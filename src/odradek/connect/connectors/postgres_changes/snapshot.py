@@ -5,6 +5,7 @@ from __future__ import annotations
 import logging
 import time
 from collections.abc import Generator, Sequence
+from contextlib import ExitStack
 from typing import Any, Final
 
 from odradek.connect.connectors.cdc.incremental import KeyRange
@@ -48,7 +49,7 @@ def snapshot_batches(
     held: list[ConnectRecord] = []
     for table in captured:
         position = table.position
-        with replication.snapshot_connection() as connection:
+        with replication.snapshot_connection() as connection, ExitStack() as stack:
             tables.check_readable(connection, table.table)
             layout = tables.snapshot_layout(connection, table, has_generated=settings.is_debezium and not settings.topic_repair)
             published = (name for name in layout.columns if tables.selection.has_column(layout.lineage, name))
@@ -56,7 +57,11 @@ def snapshot_batches(
                 log.warning("generated columns are only in the snapshot", extra={"table": str(table.table), "columns": generated})
             builder = tables.records(connection, layout)
             key_indexes = [list(layout.columns).index(name) for name in layout.primary_key if name in layout.columns]
-            after = _resume_key(reached, layout) if position == started else ()
+            # A table without a key would be read again from its start, which repeats its rows.
+            if layout.primary_key:
+                stack.enter_context(replication.lock.yielding(connection))
+            is_same_order = tables.keeps_snapshot_order(layout)
+            after = _resume_key(reached, layout) if position == started and is_same_order else ()
             for rows in tables.rows(connection, table, layout, KeyRange(layout.primary_key, after)):
                 source: dict[str, Any] = builder.source(time.time_ns() // 1_000, *origin) | {"snapshot": "true"}
                 batch = [builder.record("r", None, row, source.copy(), source["ts_ms"]) for row in rows]

@@ -21,6 +21,7 @@ from typing import TYPE_CHECKING, Any, ClassVar, Final, TypeVar, final
 
 from odradek.base.errors import Misuse, SettingError
 from odradek.base.install_hint import install_command
+from odradek.base.json_value import JsonObject
 from odradek.connect.connectors.cdc.gaps import HISTORY, Gap
 from odradek.connect.connectors.cdc.incremental import IncrementalSnapshot
 from odradek.connect.connectors.cdc.notifications import INITIAL, notify
@@ -46,6 +47,7 @@ from odradek.connect.connectors.postgres_changes.publication import Definition, 
 from odradek.connect.connectors.postgres_changes.replication import Replication
 from odradek.connect.connectors.postgres_changes.rewrites import Rewrites
 from odradek.connect.connectors.postgres_changes.settings import IGNORED, UNSUPPORTED, ChangesSettings
+from odradek.connect.connectors.postgres_changes.slot_status import slot_status
 from odradek.connect.connectors.postgres_changes.snapshot import is_in_snapshot, snapshot_batches
 from odradek.connect.connectors.postgres_changes.tables import CapturedTable, Tables
 from odradek.connect.connectors.postgres_changes.wal_records import WalRecords
@@ -126,6 +128,11 @@ class PostgresChanges(CdcSource[ChangesSettings]):
                 "slot.drop.on.stop=true loses the changes made while the task is stopped, which exactly.once.support=required forbids"
             )
         return problems
+
+    @classmethod
+    async def slot_status(cls, settings: ChangesSettings) -> JsonObject:
+        """Query the slot and the publication. It blocks, so the worker calls it in a separate thread. Raises ConnectError."""
+        return slot_status(settings)
 
     async def open(self) -> None:
         """Create the publication and the slot if needed. Raises PositionLost if changes are missing."""

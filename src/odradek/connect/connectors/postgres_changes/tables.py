@@ -133,6 +133,7 @@ class Tables:
         self._settings = settings
         self.selection = Selection(settings, prefers_root=settings.publish_via_partition_root)
         self._types = TypeCatalog()
+        self._snapshot_orders: dict[str, object] = {}
         self._pair = PublicationPair(settings.publication_name)
         self._headers = context_headers(settings, CONNECTOR)
 
@@ -172,6 +173,13 @@ class Tables:
         logged = [name for name in columns if captured.streams(catalog[name])]
         self._check_key(table, lineage, key, catalog, catalog.keys() - logged)
         return TableLayout(table, lineage, columns, list(columns), key, _record_key(connection, table, key, key, logged), catalog)
+
+    def keeps_snapshot_order(self, layout: TableLayout) -> bool:
+        """Record how a snapshot orders a table. False if DDL has changed that since the last call, so that no key marks its progress."""
+        order = (layout.target.id, [(name, layout.columns.get(name)) for name in layout.primary_key])
+        previous = self._snapshot_orders.get(str(layout.target), order)
+        self._snapshot_orders[str(layout.target)] = order
+        return previous == order
 
     def _check_key(
         self, table: Table, lineage: Sequence[Table], key: Sequence[str], columns: Iterable[str], omitted: Collection[str]
