@@ -61,7 +61,8 @@ class SlotRoutes:
         try:
             settings: object = settings_from(connector.settings_class, providers.resolved(config))
             query = getattr(connector, "slot_status")  # noqa: B009
-            return await isolated(lambda: query(settings), QUERY_S, name)
+            status: JsonObject = await isolated(lambda: query(settings), QUERY_S, name)
+            return status
         except TimeoutError:
             return {"problem": f"the database has not responded within {QUERY_S:g} s"}
         except OdradekError as error:

@@ -23,9 +23,9 @@ _MAIN_COMMENT: Final = "Odradek lists the tables that have a replica identity he
 _COMPANION_COMMENT: Final = "Odradek publishes the inserts of tables without a replica identity here."
 
 # DDL locks each table whose identity it changes, also through a cascade.
-_LOCKED_TABLES: Final = """ARRAY(
-    SELECT relation FROM pg_locks WHERE pid = pg_backend_pid() AND locktype = 'relation'
-        AND mode IN ('ShareUpdateExclusiveLock', 'ShareLock', 'ShareRowExclusiveLock', 'AccessExclusiveLock'))"""
+_LOCKED_TABLES: Final = f"""ARRAY(
+    SELECT c.oid FROM pg_locks k JOIN pg_class c ON c.oid = k.relation WHERE k.pid = pg_backend_pid() AND {CAN_BE_PUBLISHED}
+        AND k.mode IN ('ShareUpdateExclusiveLock', 'ShareLock', 'ShareRowExclusiveLock', 'AccessExclusiveLock'))"""
 _DECLARATIONS: Final = "DECLARE leaf record; member regclass; touched oid[]; withdrawn oid[] := '{}';"
 
 
@@ -131,6 +131,7 @@ class PublicationPair:
                 RETURN;
             ELSIF tg_event = 'ddl_command_end' THEN
                 touched := {_LOCKED_TABLES};
+                IF touched = '{{}}' THEN RETURN; END IF;
                 {self._withdrawal(is_touched)}
                 {self._admission(is_touched)}
             ELSIF current_query() ~* 'set\s+unlogged' THEN
