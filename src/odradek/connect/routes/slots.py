@@ -47,7 +47,7 @@ class SlotRoutes:
         config = self._connectors.config(name)
         connector = self._connectors.catalog.of(config)
         if connector is None or not hasattr(connector, "slot_status"):
-            raise HttpRefusal(404, f"The connector {name} is not a PostgreSQL CDC source, so it has no replication slot")
+            raise HttpRefusal(400, f"The connector {name} is not a PostgreSQL CDC source, so it has no replication slot")
         if denial := self._connectors.admission.rights.denial(config):
             return {"problem": f"the connector's owner may not {denial.what}"}
         now_s = time.monotonic()

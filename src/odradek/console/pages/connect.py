@@ -9,6 +9,7 @@ import asyncio
 import re
 from collections import Counter, defaultdict
 from collections.abc import Mapping
+from contextlib import suppress
 from typing import Any, Final
 
 from starlette.responses import Response
@@ -88,9 +89,10 @@ async def connector_page(page: Page) -> Response:
     secrets = _secrets(config, shown)
     values: dict[str, Any] = {"config": shown, "hide": lambda text: redacted_text(text, secrets)}
     values["is_cdc"] = bool(_CDC_CLASS.search(config.get(CLASS, "")))
-    if tab == "status" and values["is_cdc"] and "postgres" in config[CLASS].lower():
-        with hiding(secrets):
-            values["slot"] = await _extension(page, "GET", "connectors", name, "slot")
+    if tab == "status" and values["is_cdc"]:
+        # MySQL has no slot, and another worker has no such route.
+        with suppress(Failure):
+            values["slot"] = await _worker(page).call("GET", "connectors", name, "slot")
     elif tab == "tables":
         with hiding(secrets):
             found = await _extension(page, "GET", "connectors", name, "tables")
