@@ -72,6 +72,7 @@ help:
 	@echo 'make fuzz-c           compare the C modules with their Python equivalents under sanitizers (CASES=500000)'
 	@echo 'make soak             the whole pipeline under kills, restores, failovers and renewals for MINUTES=60 (SEED=)'
 	@echo 'make churn            group members join, leave, die and stall for SECONDS=120 (PROTOCOL=, SEED=, AGAINST=kafka)'
+	@echo 'make handlers         stop and kill workers of Consumer.process in COUNT=200 histories (SEED=, AGAINST=kafka)'
 	@echo 'make exactly-once     copy 100,000 records in transactions while the clients and the node are killed, ROUNDS=5 times'
 	@echo 'make generations      test the client and the command line with Apache Kafka 2.1, 2.8, 3.9 and 4.3 (ten minutes)'
 	@echo 'make migration        migrate real ZooKeeper clusters of Apache Kafka 2.8 and 3.9 (RELEASE=3.9; ten minutes)'
@@ -138,7 +139,7 @@ endif
 # A seed takes a few seconds. SCENARIO= (formerly STORY=) selects one scenario, and SEEDS=0 then runs until Ctrl-C. A failing seed is
 # printed with the command that replays it, and is added to the tests.
 simulate: $(VENV)/.development $(VENV)/.compiled
-	@for scenario in $(or $(SCENARIO),$(STORY),records coordinators cluster cluster-moments cluster-coordinators disks durability client application share streams-group); do \
+	@for scenario in $(or $(SCENARIO),$(STORY),records coordinators cluster cluster-moments cluster-coordinators disks durability client application handlers share streams-group); do \
 	  PYTHONPATH=src:. $(BIN)/python -m tests.simulator.simulate --scenario $$scenario --seeds $(or $(SEEDS),200) --seconds $(or $(SECONDS),20) \
 	    $(if $(FIRST),--first $(FIRST)) --keep tests/system/simulation/kept_seeds_of_$$scenario.txt || failed=1; \
 	done; exit $${failed:-0}
@@ -205,6 +206,10 @@ fuzz-c: $(VENV)/.development $(VENV)/.compiled
 churn: $(VENV)/.development $(VENV)/.compiled
 	PYTHONPATH=src:. $(BIN)/python -m tests.system.integration.churn --seconds $(or $(SECONDS),120) \
 	  $(if $(SEED),--seed $(SEED)) $(if $(PROTOCOL),--protocol $(PROTOCOL)) $(if $(AGAINST),--against $(AGAINST))
+
+.PHONY: handlers
+handlers: $(VENV)/.development $(VENV)/.compiled
+	$(BIN)/python -m tests.system.integration.handler_histories --count $(or $(COUNT),200) $(if $(SEED),--first $(SEED)) $(if $(AGAINST),--against $(AGAINST))
 
 # Uses librdkafka and, if Java is installed, Apache Kafka's client. A round takes about three minutes.
 exactly-once: $(VENV)/.development $(VENV)/.compiled

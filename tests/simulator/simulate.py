@@ -24,6 +24,7 @@ from tests.simulator.cluster_simulation import plan_of, simulate_cluster, stalli
 from tests.simulator.coordinator_simulation import CoordinatedPlan, simulate_coordinators
 from tests.simulator.durability.simulation import simulate_durability
 from tests.simulator.elasticity.simulation import simulate_elasticity
+from tests.simulator.handler_simulation import simulate_handlers
 from tests.simulator.record_simulation import SECONDS_DEFAULT, Outcome, SimulationPlan, simulate
 from tests.simulator.share_simulation import simulate_share_group
 from tests.simulator.streams_group_simulation import simulate_streams_group
@@ -57,6 +58,7 @@ SCENARIOS: Mapping[str, Callable[[int, int, int | None], Outcome]] = {
     "share": lambda seed, seconds, lines_max: simulate_share_group(seed, seconds, lines_max=lines_max),
     "streams-group": lambda seed, seconds, lines_max: simulate_streams_group(seed, seconds, lines_max=lines_max),
     "streams": lambda seed, seconds, lines_max: simulate_streams(seed, plan_of(seed, seconds), lines_max=lines_max),
+    "handlers": lambda seed, seconds, lines_max: simulate_handlers(seed, plan_of(seed, seconds), lines_max=lines_max),
     "application": lambda seed, seconds, lines_max: simulate_application(seed, plan_of(seed, seconds), lines_max=lines_max),
 }
 

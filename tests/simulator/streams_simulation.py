@@ -26,6 +26,7 @@ from odradek.streams.runtime.clients import Environment
 from odradek.streams.runtime.instance import Instance
 from odradek.streams.settings import StreamsSettings
 from tests.simulator.checkers.history import BrokenPromise
+from tests.simulator.clients.group_witness import NoWitness
 from tests.simulator.clients.programs import CONNECT_TIMEOUT_MS, NS_PER_MS, Machine
 from tests.simulator.cluster_coordinators import SETTINGS
 from tests.simulator.cluster_faults import ClusterFaults
@@ -87,12 +88,6 @@ def simulate_streams(seed: int, plan: ClusterPlan | None = None, *, lines_max: i
         return run_scenario(world, _Scenario(scene, plan, Path(directory)).run(), scene)
 
 
-class _NoWitness:
-    def sent(self, frame: bytes) -> None: ...
-
-    def received(self, data: bytes) -> None: ...
-
-
 class StreamsMachine:
     """Runs one instance at a time."""
 
@@ -117,7 +112,7 @@ class StreamsMachine:
         scene = self._scene
         self._life = Life(self.name)
         environment = Environment(
-            connector=connector_of(scene.around.loop, self._host, self._life, _NoWitness),
+            connector=connector_of(scene.around.loop, self._host, self._life, NoWitness),
             new_rng=lambda: random.Random(self._rng.random()),
             time_ns=lambda: scene.now_ms * NS_PER_MS,
             uses_threads=False,

@@ -89,6 +89,7 @@ SHARES: Mapping[str, tuple[int, Callable[[int], str | None]]] = {
     "share": (3, _of_simulator("share", CLUSTER_SECONDS)),
     "streams-group": (3, _of_simulator("streams-group", CLUSTER_SECONDS)),
     "streams": (1, _of_simulator("streams", CLUSTER_SECONDS)),
+    "handlers": (1, _of_simulator("handlers", CLUSTER_SECONDS)),
     "application": (1, _of_simulator("application", SECONDS)),
     "elasticity": (1, _of_simulator("elasticity", SECONDS)),
 }

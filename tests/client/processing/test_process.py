@@ -327,3 +327,26 @@ def test_invalid_arguments_fail_before_any_record(node, options, message):
                 await consumer.process(**{"handler": print} | options)
 
     run(scenario())
+
+
+@BOTH_PROTOCOLS
+def test_member_that_cannot_reach_its_coordinator_cancels_its_handlers_and_resumes_afterwards(protocol, caplog):
+    settings = {"group.min.session.timeout.ms": "100", "offsets.topic.num.partitions": "1", "group.initial.rebalance.delay.ms": "0"}
+    settings |= {"group.consumer.min.heartbeat.interval.ms": "50", "group.consumer.heartbeat.interval.ms": "50"}
+    with Kafka(settings) as node:
+        orders = Orders(node, "aa", protocol=protocol)
+
+        async def scenario():
+            calls = Calls("a0")
+            async with orders.consumer({"session.timeout.ms": 2_000}) as consumer:
+                processing = await started(consumer, orders.name, calls)
+                await until(lambda: calls.started)
+                heartbeat = "Heartbeat" if protocol == "classic" else "ConsumerGroupHeartbeat"
+                with node.faults.fail(heartbeat, "COORDINATOR_LOAD_IN_PROGRESS"):
+                    await until(lambda: "handlers are suspended" in caplog.text and not consumer._run.workers.running)
+                    calls.release()
+                    assert calls.finished == []
+                await until(lambda: calls.finished == ["a0", "a1"])
+            await processing
+
+        run(scenario())

@@ -96,3 +96,9 @@ class GroupWitness:
                     )
                 )
         return commits
+
+
+class NoWitness:
+    def sent(self, frame: bytes) -> None: ...
+
+    def received(self, data: bytes) -> None: ...

@@ -16,7 +16,7 @@ from odradek.client.admin.admin import Admin
 from odradek.client.connection.connector import Connector
 from odradek.client.consumer.consumer import Consumer
 from odradek.client.producer.producer import Producer
-from tests.simulator.clients.group_witness import GroupWitness
+from tests.simulator.clients.group_witness import GroupWitness, NoWitness
 from tests.simulator.cluster_scene import ClusterScene
 from tests.simulator.machine.stream import connector_of
 from tests.simulator.machine.virtual_loop import LIFE, Life
@@ -50,8 +50,10 @@ ASKING_MS_MAX: Final = 5_000
 class Machine:
     """Runs one program at a time; `life` is that of the program that runs."""
 
-    def __init__(self, scene: ClusterScene, name: str) -> None:
+    def __init__(self, scene: ClusterScene, name: str, *, has_ledger: bool = True) -> None:
+        """With `has_ledger`, the scene checks the heartbeats and commits of its consumers."""
         self.name = name
+        self._has_ledger = has_ledger
         self.rng: random.Random = scene.rng_for(f"{name}/machine")
         self._scene = scene
         self._host = scene.around.network.host(name)
@@ -107,6 +109,8 @@ class Machine:
 
     @property
     def _connector(self) -> Connector:
+        if not self._has_ledger:
+            return connector_of(self._scene.around.loop, self._host, self._life, NoWitness)
         return connector_of(self._scene.around.loop, self._host, self._life, lambda: GroupWitness(self._scene, self.name, self._is_asking))
 
     def _is_asking(self) -> bool:

@@ -15,7 +15,7 @@ from collections.abc import Callable, Mapping
 
 from odradek.base.clock import Clock
 from odradek.base.errors import StorageFailure
-from odradek.base.structured_log import ROOT_LOGGER_NAME, fields_of
+from odradek.base.structured_log import ROOT_LOGGER_NAME, fields_of, plain_message
 from tests.simulator.machine.virtual_loop import LIFE
 
 LINES_KEPT_DEFAULT = 400
@@ -91,5 +91,5 @@ class TraceHandler(logging.Handler):
         if record.exc_info and record.exc_info[1] is not None:
             fields["error"] = repr(record.exc_info[1])
             if record.levelno >= logging.ERROR and not is_of_the_disk(record.exc_info[1]):
-                self.mistakes.append(f"{record.getMessage()}: {logging.Formatter().formatException(record.exc_info)}")
-        self._trace.note(life.machine, f"{record.levelname} {record.getMessage()}", fields)
+                self.mistakes.append(f"{plain_message(record)}: {logging.Formatter().formatException(record.exc_info)}")
+        self._trace.note(life.machine, f"{record.levelname} {plain_message(record)}", fields)

@@ -9,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import inspect
 import logging
+import math
 from collections.abc import Callable
 from typing import final
 
@@ -49,6 +50,7 @@ class ClassicMember(GroupMember):
         self._join_reason: str | None = None
         self._joining: asyncio.Task[None] | None = None
         self._join_retries = Retries(coordinator.requester.pool.rng)
+        self._committed_in_join_s = -math.inf
         # The result of a join, until a poll applies it.
         self._assignment: Assignment | None = None
         # On the leader: the partition counts that the current assignment is based on.
@@ -57,6 +59,15 @@ class ClassicMember(GroupMember):
     @property
     def is_rebalancing(self) -> bool:
         return not self._state.is_member or self._joining is not None or self._assignment is not None or self._join_reason is not None
+
+    def session_left_s(self, now_s: float) -> float:
+        # A member sends no heartbeats while it waits for the others to join, but its commits renew the session too.
+        after_commit_s = self._committed_in_join_s + self._state.session_s - now_s
+        return max(self._state.session_left_s(now_s), after_commit_s)
+
+    def on_commit_accepted(self, sent_s: float) -> None:
+        if self._joining is not None:
+            self._committed_in_join_s = sent_s
 
     def on_commit_rejected(self, sent_as: GroupMembership, code: int) -> None:
         # Until the next heartbeat, the member would deliver records of partitions that have new owners.

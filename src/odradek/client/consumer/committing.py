@@ -147,8 +147,11 @@ class OffsetCommitter:
                 if member is not None:
                     self._check_ownership(member, offsets, states)
                 sent_as = None if member is None else member.membership
+                sent_s = asyncio.get_running_loop().time()
                 error = await self._send(CommitOffsets(offsets, sent_as, topic_ids), deadline)
                 if error is None:
+                    if member is not None:
+                        member.on_commit_accepted(sent_s)
                     return
                 if member is not None and sent_as is not None:
                     member.on_commit_rejected(sent_as, error.code)

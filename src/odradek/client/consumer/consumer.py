@@ -476,6 +476,11 @@ class Consumer(RecordProcessing[KeyOrBytes, ValueOrBytes], ReadingPositions, Par
     def _is_evicted(self) -> bool:
         return self._member is not None and self._member.membership.is_lost
 
+    def _session_share_left(self) -> float:
+        if self._member is None:
+            return 1.0
+        return self._member.session_left_s(self._clock()) / (self._settings[setting.SESSION_TIMEOUT_MS] / 1_000)
+
     def _wake_for_error(self) -> None:
         if self._topics.find_error():
             self._fetcher.arrived.set()

@@ -63,6 +63,12 @@ class ConsumerMember(GroupMember, EpochAdapter[ConsumerGroupHeartbeatResponse]):
     def is_rebalancing(self) -> bool:
         return not self._state.is_member or self._target is not None
 
+    def session_left_s(self, now_s: float) -> float:
+        return self._state.session_left_s(now_s, self._settings.session_timeout_ms / 1_000)
+
+    def on_commit_accepted(self, sent_s: float) -> None:
+        """In this protocol, only heartbeats renew the session."""
+
     def on_commit_rejected(self, sent_as: GroupMembership, code: int) -> None:
         # Only a heartbeat can establish that the member was fenced.
         if code in EVICTIONS:

@@ -81,6 +81,14 @@ class GroupMember(ABC):
         """Whether the member is joining, or has an assignment that it has not applied yet."""
 
     @abstractmethod
+    def session_left_s(self, now_s: float) -> float:
+        """How long the member is sure to keep its partitions if it cannot reach the coordinator. Negative if they may have moved."""
+
+    @abstractmethod
+    def on_commit_accepted(self, sent_s: float) -> None:
+        """The coordinator has accepted a commit that was sent at this time."""
+
+    @abstractmethod
     def on_commit_rejected(self, sent_as: GroupMembership, code: int) -> None:
         """The coordinator has rejected a commit that carried this identity."""
 

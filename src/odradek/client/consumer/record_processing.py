@@ -50,6 +50,10 @@ class RecordProcessing(RecordStream[KeyOrBytes, ValueOrBytes]):
         """Whether the consumer has lost its partitions, and has not joined the group again."""
 
     @abstractmethod
+    def _session_share_left(self) -> float:
+        """The share of the session timeout for which the consumer is sure to keep its partitions."""
+
+    @abstractmethod
     def _wake(self) -> None:
         """Make the fetcher and a waiting poll check the partitions again."""
 
@@ -151,6 +155,7 @@ class RecordProcessing(RecordStream[KeyOrBytes, ValueOrBytes]):
             await_records=self._await_records,
             wake_fetcher=self._wake,
             is_evicted=self._is_evicted,
+            session_share_left=self._session_share_left,
             group_id=self._group_id,
             commit_interval_s=self._settings[AUTO_COMMIT_INTERVAL_MS] / 1_000,
             max_poll_interval_s=self._max_poll_interval_s,

@@ -100,10 +100,12 @@ class EpochDriver(Generic[Response]):
         state, adapter = self._state, self._adapter
         former, previous_code, is_resync = state.identity if state.is_member else None, state.error_code, state.on_send()
         try:
+            sent_s = asyncio.get_running_loop().time()
             request = adapter.request(state.epoch, is_resync=is_resync)
             response: Response = await self._coordinator.ask(request, adapter.response_type, self._timeout_s)
             outcome = state.on_response(response, asyncio.get_running_loop().time())
             if outcome is Outcome.ACCEPTED:
+                state.renewed_s = sent_s
                 await adapter.on_accepted(response, has_joined=former is None, is_resync=is_resync)
         except ClientError:
             state.on_failure()

@@ -1,7 +1,8 @@
 """One call of `Consumer.process`: it polls, pauses full partitions, commits, and hands partitions over.
 
 Invariants: a commit never passes an unfinished record. A revoked partition is committed and released only after its running handlers have
-ended. When the run ends, each position is at its first unfinished record, so later polls and commits of the consumer lose nothing.
+ended. Handlers run only while the session with the coordinator cannot have expired, because the partitions may then have new owners.
+When the run ends, each position is at its first unfinished record, so later polls and commits of the consumer lose nothing.
 """
 
 from __future__ import annotations
@@ -37,6 +38,9 @@ log = logging.getLogger("odradek.client")
 _POLL_S: Final = 0.1
 # A rebalance waits for running handlers for this share of `max.poll.interval.ms`. After the whole interval, the member would be evicted.
 _HANDOVER_SHARE: Final = 0.8
+# While the coordinator is unreachable, no handler starts once this share of the session is left, and at the second all are cancelled.
+_SESSION_SHARE_TO_START: Final = 0.25
+_SESSION_SHARE_TO_RUN: Final = 0.05
 # The time for cancelled handlers to clean up, and for the commit of a run that was cancelled.
 _CLEANUP_S: Final = 5.0
 # The last commit is retried for this long while the group is rebalancing.
@@ -44,6 +48,7 @@ _LAST_COMMIT_S: Final = 30.0
 # A full partition is resumed when this share of its records is left, so that it is not paused and resumed for each record.
 _RESUME_SHARE: Final = 0.75
 _LOST: Final = "the member has lost their partitions"
+_UNREACHABLE: Final = "the session is about to expire"
 _TOO_SLOW: Final = "they did not finish in time for a rebalance; set timeout_s, or raise max.poll.interval.ms"
 
 
@@ -59,6 +64,7 @@ class ConsumerParts:
     await_records: Callable[[float], Awaitable[bool]]
     wake_fetcher: Callable[[], None]
     is_evicted: Callable[[], bool]
+    session_share_left: Callable[[], float]
     group_id: str | None
     commit_interval_s: float
     max_poll_interval_s: float
@@ -68,11 +74,11 @@ class ConsumerParts:
 
 @final
 class ProcessingRun:
-    """The consumer calls `before_revoking` and `before_losing` from its rebalance task."""
+    """Implements `WorkerOwner`. The consumer calls `before_revoking` and `before_losing` from its rebalance task."""
 
     def __init__(self, parts: ConsumerParts, handler: Handler, options: ProcessOptions, dead_letters: DeadLetterTopic | None) -> None:
         self.backlog = Backlog(options)
-        self.workers = Workers(self.backlog, handler, options, dead_letters, parts.rng, self._resume_if_possible, self._fail)
+        self.workers = Workers(self.backlog, handler, options, dead_letters, parts.rng, self)
         self._parts = parts
         self._dead_letters = dead_letters
         self._clock = asyncio.get_running_loop().time
@@ -81,6 +87,7 @@ class ProcessingRun:
         self._commit_due_s = self._clock() + parts.commit_interval_s
         self._periodic_commit: asyncio.Task[bool] | None = None
         self._close_deadline_s = math.inf
+        self._is_session_expiring = False
         self.ended = asyncio.Event()
 
     def stop(self) -> None:
@@ -92,7 +99,10 @@ class ProcessingRun:
         self.stop()
         self._close_deadline_s = deadline_s
 
-    def _fail(self, error: BaseException) -> None:
+    def may_start(self) -> bool:
+        return self._parts.session_share_left() > _SESSION_SHARE_TO_START
+
+    def fail(self, error: BaseException) -> None:
         if self._error is None:
             self._error = error
         elif error is not self._error:
@@ -145,8 +155,9 @@ class ProcessingRun:
     # Polling
 
     async def _poll(self) -> None:
+        self._check_session()
         for partition in list(self._full):
-            self._resume_if_possible(partition)
+            self.resume_if_possible(partition)
         try:
             await self._parts.await_records(self._clock() + _POLL_S)
             # That also times out while a rebalance waits for handlers, and the partitions that stay must not wait for those.
@@ -161,8 +172,16 @@ class ProcessingRun:
             if isinstance(error, ClientError) and error.retriable:
                 log.warning("a poll failed and will be retried: %s", error)
             elif self._error is None:
-                self._fail(error)
+                self.fail(error)
             await asyncio.sleep(_POLL_S)
+
+    def _check_session(self) -> None:
+        was_expiring = self._is_session_expiring
+        self._is_session_expiring = bool(self.backlog.partitions) and self._parts.session_share_left() < _SESSION_SHARE_TO_RUN
+        if self._is_session_expiring and not was_expiring:
+            log.warning("handlers are suspended until the group coordinator is reachable again: group %s", self._parts.group_id)
+            self._cancel_handlers(self.backlog.partitions.values(), _UNREACHABLE)
+        self.workers.wake()
 
     def _take(self, state: PartitionState, part: FetchedPart) -> int | None:
         """Return the number of records that were taken from the start of `part`, or None if the partition is full."""
@@ -179,7 +198,7 @@ class ProcessingRun:
             return 0
         return self.backlog.take(partition, records, part.leader_epoch)
 
-    def _resume_if_possible(self, partition: PartitionBacklog) -> None:
+    def resume_if_possible(self, partition: PartitionBacklog) -> None:
         if partition in self._full and not self.workers.is_halted and self.backlog.allowance(partition, 1):
             del self._full[partition]
             partition.resume_count = -1
@@ -223,7 +242,7 @@ class ProcessingRun:
                 if error.retriable:
                     self._warn_of_commit(str(error))
                 else:
-                    self._fail(error)
+                    self.fail(error)
             break
         return True
 
@@ -245,13 +264,13 @@ class ProcessingRun:
         partitions = self._release_assigned(revoked)
         deadline_s = self._clock() + _HANDOVER_SHARE * self._parts.max_poll_interval_s
         if not await self._wait_for_handlers(partitions, deadline_s):
-            await self._cancel_handlers(partitions, _LOST if self._parts.is_evicted() else _TOO_SLOW)
+            await self._end_handlers(partitions, _LOST if self._parts.is_evicted() else _TOO_SLOW)
         if not await self._commit() and partitions:
             self._warn_of_commit("the member was evicted before it could hand its partitions over")
 
     async def before_losing(self, lost: Collection[TopicPartition]) -> None:
         """Other members may already own these partitions, so their handlers must end now."""
-        await self._cancel_handlers(self._release_assigned(lost), _LOST)
+        await self._end_handlers(self._release_assigned(lost), _LOST)
 
     def on_assignment(self) -> None:
         """Forget the partitions that are no longer assigned."""
@@ -282,15 +301,20 @@ class ProcessingRun:
             await first_of([workers.job_ended], _POLL_S)
         return True
 
-    async def _cancel_handlers(self, partitions: Collection[PartitionBacklog], reason: str) -> None:
+    async def _end_handlers(self, partitions: Collection[PartitionBacklog], reason: str) -> None:
+        if tasks := self._cancel_handlers(partitions, reason):
+            await asyncio.wait(tasks, timeout=_CLEANUP_S)
+
+    def _cancel_handlers(self, partitions: Collection[PartitionBacklog], reason: str) -> list[asyncio.Task[None]]:
         cancelled = set(partitions)
-        tasks = [task for job, task in self.workers.running.items() if job.partition in cancelled]
-        threads = [job for job in self.workers.threads if job.partition in cancelled]
+        threads = {job for job in self.workers.threads if job.partition in cancelled}
+        # A thread keeps running, and its result still counts if the partition stays.
+        continuing = {job for job in threads if not job.partition.is_released}
+        tasks = [task for job, task in self.workers.running.items() if job.partition in cancelled and job not in continuing]
         if threads:
             log.warning("handlers cannot be cancelled, and the next owner may run their keys too: %d threads; %s", len(threads), reason)
         elif tasks:
-            log.warning("handlers were cancelled, and the next owner repeats their records: %d of them; %s", len(tasks), reason)
+            log.warning("handlers were cancelled, and their records will be repeated: %d of them; %s", len(tasks), reason)
         for task in tasks:
             self.workers.cancel(task)
-        if tasks:
-            await asyncio.wait(tasks, timeout=_CLEANUP_S)
+        return tasks

@@ -14,7 +14,7 @@ from collections.abc import Callable
 from contextlib import AbstractContextManager
 from contextvars import ContextVar
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Final, final
+from typing import TYPE_CHECKING, Any, Final, Protocol, final
 
 from odradek.base.backoff import Backoff
 from odradek.base.dependency_errors import dependency_failure
@@ -58,6 +58,17 @@ class Handler:
     span: Callable[[ConsumerRecord], AbstractContextManager[None]] | None
 
 
+class WorkerOwner(Protocol):
+    def may_start(self) -> bool:
+        """Whether handlers may start in this turn of the event loop. The owner calls `wake` when they may again."""
+
+    def resume_if_possible(self, partition: PartitionBacklog) -> None:
+        """A full partition has finished enough records."""
+
+    def fail(self, error: BaseException) -> None:
+        """Halt the workers, and raise this error from `process`."""
+
+
 class _Unreadable(Exception):
     def __init__(self, stage: Stage, error: Exception) -> None:
         self.stage = stage
@@ -66,7 +77,7 @@ class _Unreadable(Exception):
 
 @final
 class Workers:
-    """`on_space` is called when a full partition has finished enough records, and `on_error` when processing has to stop."""
+    """`running` has the worker of each job whose attempt is in progress."""
 
     def __init__(
         self,
@@ -75,8 +86,7 @@ class Workers:
         options: ProcessOptions,
         dead_letters: DeadLetterTopic | None,
         rng: random.Random,
-        on_space: Callable[[PartitionBacklog], None],
-        on_error: Callable[[BaseException], None],
+        owner: WorkerOwner,
     ) -> None:
         # While this is set, no job starts.
         self.is_halted = False
@@ -91,8 +101,7 @@ class Workers:
         self._options = options
         self._dead_letters = dead_letters
         self._rng = rng
-        self._on_space = on_space
-        self._on_error = on_error
+        self._owner = owner
         self._loop = asyncio.get_running_loop()
         self._tasks: dict[asyncio.Task[None], None] = {}
         # The workers that are about to take their first job, or are waiting for the next turn.
@@ -100,6 +109,7 @@ class Workers:
         # `Task.cancelling` cannot replace this: before Python 3.13, a TaskGroup that fails in a handler leaves it raised.
         self._cancelled: set[asyncio.Task[None]] = set()
         self._turn_end_s: float | None = None
+        self._may_start_in_turn = True
         self._retry_timers: dict[RecordJob, asyncio.TimerHandle] = {}
         self._dependency_failures = 0
         self._retry_log = RetryLog(log)
@@ -113,9 +123,10 @@ class Workers:
 
     def wake(self, count_max: int = 1) -> None:
         """Add workers if there are more startable jobs than idle workers."""
-        if self.is_halted:
+        count = min(self._scheduler.startable_count - len(self._idle), count_max)
+        if count <= 0 or self.is_halted or not self._owner.may_start():
             return
-        for _ in range(min(self._scheduler.startable_count - len(self._idle), count_max)):
+        for _ in range(count):
             task = self._loop.create_task(self._work(), name="record handler")
             self._tasks[task] = None
             self._idle.add(task)
@@ -144,7 +155,7 @@ class Workers:
         self._idle.discard(task)
         self._cancelled.discard(task)
         if not task.cancelled() and (error := task.exception()) is not None:
-            self._on_error(error)
+            self._owner.fail(error)
         self.wake()
 
     async def _work(self) -> None:
@@ -160,7 +171,7 @@ class Workers:
                 await asyncio.sleep(0)
                 continue
             self._idle.discard(task)
-            job = scheduler.start_next()
+            job = scheduler.start_next() if self._may_start_in_turn else None
             if job is None:
                 return
             if new_workers_max or not self._idle:
@@ -171,10 +182,12 @@ class Workers:
             try:
                 retry_delay_s = await self._run(job, task)
             except (asyncio.CancelledError, GeneratorExit):
-                self._check_cancellation(job)
+                self._check_cancellation(job, task)
+                # The record runs again if the member keeps its partition.
+                retry_delay_s = 0.0
                 raise
             except BaseException as error:  # also SystemExit, which has to reach the application through `process`
-                self._on_error(error)
+                self._owner.fail(error)
             finally:
                 del self.running[job]
                 self._after_attempt(job, retry_delay_s)
@@ -183,16 +196,16 @@ class Workers:
         now_s = self._loop.time()
         if self._turn_end_s is None:
             self._turn_end_s = now_s + _TURN_S
+            self._may_start_in_turn = self._owner.may_start()
             self._loop.call_soon(self._begin_turn)
         return now_s > self._turn_end_s
 
     def _begin_turn(self) -> None:
         self._turn_end_s = None
 
-    def _check_cancellation(self, job: RecordJob) -> None:
-        """If the application cancels a worker, its record is unfinished, and the later records of its lane must not overtake it."""
-        if not self.is_halted and not job.partition.is_released:
-            self._on_error(ProcessingFailed(job.record, "was not finished, because the application cancelled the task of its handler"))
+    def _check_cancellation(self, job: RecordJob, task: asyncio.Task[None]) -> None:
+        if task not in self._cancelled and not self.is_halted:
+            self._owner.fail(ProcessingFailed(job.record, "was not finished, because the application cancelled the task of its handler"))
 
     def _after_attempt(self, job: RecordJob, retry_delay_s: float | None) -> None:
         if self.threads:
@@ -293,7 +306,7 @@ class Workers:
 
     def _finish(self, job: RecordJob) -> None:
         if self._backlog.finish(job):
-            self._on_space(job.partition)
+            self._owner.resume_if_possible(job.partition)
 
     # Failures
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from math import inf
 from random import Random
 from typing import Final, Protocol, final
 
@@ -48,6 +49,8 @@ class EpochState:
         self.needs_resync = False
         # The error code of the latest response, and since when it has been the same.
         self.error_code: int = ErrorCode.NONE
+        # When the latest heartbeat that was accepted was sent. The coordinator's session timer started no earlier.
+        self.renewed_s = -inf
         self._error_since_s = 0.0
         self._interval_s: float | None = None
         self._retries = Retries(rng)
@@ -63,6 +66,10 @@ class EpochState:
     def delay_s(self) -> float:
         """The wait before the next heartbeat."""
         return self._retries.delay_s(self._interval_s)
+
+    def session_left_s(self, now_s: float, assumed_session_s: float) -> float:
+        """The coordinator does not report its session timeout, which must be well above the heartbeat interval that it does report."""
+        return self.renewed_s + max(assumed_session_s, 2 * (self._interval_s or 0)) - now_s
 
     def on_send(self) -> bool:
         """Return whether this heartbeat must resynchronize. A change made while it is in flight sets `needs_resync` again."""
