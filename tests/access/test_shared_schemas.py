@@ -19,6 +19,7 @@ from odradek.serde.evolution import RegistrySubjects
 from odradek.serde.frame import header_of, prefix_of
 from odradek.web.access.settings import AccessSettings
 from tests.access.cluster import acl, login, secured_cluster
+from tests.access.sql_service import add_service_user, sql_service
 from tests.registry.registry_server import RegistryServer
 
 NUMBERS = count()
@@ -123,6 +124,19 @@ def test_unfinished_search_is_an_outage(url, monkeypatch):
     registered = register(url, "com.pay.Slow", record("com.pay.Slow"))
     monkeypatch.setattr(schema_usage, "SEARCH_S", 0)
     assert status(url, f"/schemas/ids/{registered.id}") == 503
+
+
+def test_reader_declares_and_queries_a_topic_whose_subjects_are_named_after_records(cluster, url, tmp_path):
+    cluster.admin.create_topics({"pay-totals": NewTopic()}).all()
+    cluster.add_user("analyst", acl("analyst", "READ", "pay-totals"))
+    add_service_user(cluster)
+    schema = Schema(json.dumps({"type": "record", "name": "com.pay.Total", "fields": [{"name": "n", "type": "int"}]}))
+    produce(cluster, "pay", "pay-totals", prefix_of(register(url, "com.pay.Total", schema)) + b"\2")
+    settings = {"ksql.schema.registry.url": url, "ksql.schema.registry.basic.auth.user.info": ":".join(login("sql"))}
+
+    with sql_service(cluster, tmp_path, settings) as sql:
+        sql.run("analyst", "CREATE STREAM totals (n INT) WITH (KAFKA_TOPIC='pay-totals', VALUE_FORMAT='AVRO')")
+        assert sql.rows("analyst", "SELECT n FROM totals") == sql.rows("analyst", "SELECT n FROM `pay-totals`") == [[1]]
 
 
 def order_class(money_field, money_type):

@@ -64,6 +64,9 @@ class OwnerRegistry:
     def check(self, subject: str, schema: Schema) -> None:
         self._client(AclOperation.READ, subject).check(subject, schema)
 
+    def may_register(self, subject: str) -> bool:
+        return self._is_internal(subject) or self._caller.allows_subject(AclOperation.WRITE, subject)
+
     def register(self, subject: str, schema: Schema) -> int:
         return self._client(AclOperation.WRITE, subject).register(subject, schema)
 

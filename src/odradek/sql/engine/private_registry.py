@@ -40,6 +40,9 @@ class PrivateRegistry:
     def check(self, subject: str, schema: Schema) -> None:
         """Private schemas have no subject to conflict with."""
 
+    def may_register(self, subject: str) -> bool:
+        return self._shared.may_register(subject)
+
     def register(self, subject: str, schema: Schema) -> int:
         if schema not in self._schemas:
             self._schemas.append(schema)

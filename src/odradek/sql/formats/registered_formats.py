@@ -126,6 +126,9 @@ class RegisteredFormat:
             return []
 
     def register(self, sql_type: SqlType, *, dry_run: bool, if_absent: bool) -> None:
+        if if_absent and not self._registry.may_register(self._subject):
+            # A reader declares a source on another team's topic, whose records may use other subjects.
+            return
         if self._spec.schema_id is None and if_absent and self._registry.latest(self._subject) is not None:
             return
         schema = generated_schema(self._spec, sql_type) if self._spec.schema_id is None else self._existing()

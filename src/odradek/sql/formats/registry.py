@@ -31,6 +31,9 @@ class SchemaRegistry(Protocol):
     def check(self, subject: str, schema: Schema) -> None:
         """Raise `SqlError` if `register` would reject the schema as incompatible."""
 
+    def may_register(self, subject: str) -> bool:
+        """False if the user is known to lack the permission."""
+
     def register(self, subject: str, schema: Schema) -> int: ...
 
     def delete_subject(self, subject: str) -> None:
@@ -93,6 +96,9 @@ class HttpRegistry:
         if response is not None and not response["is_compatible"]:
             raise _incompatible(subject, response.get("messages") or [])
 
+    def may_register(self, subject: str) -> bool:
+        return True
+
     def register(self, subject: str, schema: Schema) -> int:
         # The client's `register` caches, so it would skip a subject that has been deleted since.
         path = registry_path("subjects", subject, "versions")
@@ -152,6 +158,9 @@ class MemoryRegistry:
             raise _incompatible(subject, [f"the subject has the type {latest.schema_type}"])
         if differences := self._parsed(schema).differences_from(self._parsed(latest)):
             raise _incompatible(subject, [difference.explanation for difference in differences])
+
+    def may_register(self, subject: str) -> bool:
+        return True
 
     def register(self, subject: str, schema: Schema, schema_id: int | None = None) -> int:
         """`schema_id` chooses the id, as an import does."""

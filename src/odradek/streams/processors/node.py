@@ -145,7 +145,7 @@ class NodeContext:
         if isinstance(error, UNSKIPPABLE):
             raise error
         if (unavailable := dependency_failure(error)) is not None:
-            raise FatalError(f"a dependency of operator {self.name} ({self.location}) is unavailable: {unavailable}") from error
+            raise FatalError(f"a dependency of operator {self.name} is unavailable: {unavailable}") from error
         failure = kind(self.name, self.location, self.context.task_id, self.context.record, error)
         try:
             response = (handler or self.environment.on_processing_error)(failure)
