@@ -11,6 +11,7 @@ import threading
 from collections.abc import Callable
 from typing import Final
 
+from odradek.cli.common.cluster_registry import PREFIX, URL, is_of_registry, registry_settings
 from odradek.cli.common.service_options import access_settings
 from odradek.cli.connect.connector_file import ConnectorFile, read_configuration, read_connector_file
 from odradek.cli.connect.listener import listener_of
@@ -74,11 +75,24 @@ def _config(options: argparse.Namespace) -> dict[str, str]:
         config[name.strip()] = value
     chosen = {"bootstrap.servers": options.bootstrap, **options.client_settings}
     if options.config is None or options.is_cluster_given:
-        return config | chosen
+        own_registry = {name: text for name, text in config.items() if is_of_registry(name)}
+        if own_registry.get(URL, chosen.get(URL)) != chosen.get(URL):
+            # The context's saved registry settings belong to its own registry.
+            chosen = {name: text for name, text in chosen.items() if not is_of_registry(name)}
+        return _with_context_registry(options, config | chosen)
     # The context's credentials go only to the context's cluster, and do not mix with the file's.
     has_own_cluster = config.get("bootstrap.servers", options.bootstrap) != options.bootstrap
     has_own_login = "security.protocol" in config and not config.keys().isdisjoint(("sasl.jaas.config", "sasl.username"))
-    return ({"bootstrap.servers": options.bootstrap} if has_own_cluster or has_own_login else chosen) | config
+    if has_own_cluster or has_own_login:
+        return {"bootstrap.servers": options.bootstrap} | config
+    return _with_context_registry(options, chosen | config)
+
+
+def _with_context_registry(options: argparse.Namespace, config: dict[str, str]) -> dict[str, str]:
+    """Add the context's CA and login for the context's registry, unless the worker has its own."""
+    own = {name: text for name, text in config.items() if is_of_registry(name)}
+    added = registry_settings(options, config.get(URL), own)
+    return {PREFIX + name.removeprefix(PREFIX): text for name, text in added.items() if name not in own} | config
 
 
 async def _serve(plan: WorkerPlan, files: list[ConnectorFile], on_serving: Callable[[str], None] | None) -> None:

@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Final
 
 from odradek.cli.common.chosen_cluster import BOOTSTRAP_SERVERS, CONNECT_URL
+from odradek.cli.common.cluster_registry import PREFIX, URL, registry_settings
 from odradek.cli.problems import CommandFailed, ExitCode
 
 _SETTING_BY_OPTION = {
@@ -65,3 +66,10 @@ def engine_settings(options: argparse.Namespace, from_file: Mapping[str, str]) -
     if CONNECT_URL in options.context_settings:
         context[CONNECT_URL] = options.context_settings[CONNECT_URL]
     return context | given | {BOOTSTRAP_SERVERS: options.bootstrap}
+
+
+def context_registry(options: argparse.Namespace, given: Mapping[str, str]) -> dict[str, str]:
+    """The engine's settings for the context's registry: its URL, CA and login. Another URL in `given` gets none of them."""
+    prefix = f"ksql.{PREFIX}"
+    own = {name.removeprefix(prefix): text for name, text in given.items() if name.startswith(prefix)}
+    return {prefix + name.removeprefix(PREFIX): text for name, text in registry_settings(options, given.get(f"ksql.{URL}"), own).items()}

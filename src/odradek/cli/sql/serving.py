@@ -9,11 +9,12 @@ from typing import Final
 from urllib.parse import urlsplit
 
 from odradek.base.errors import SettingError, StartRefused
+from odradek.cli.common.chosen_cluster import BOOTSTRAP_SERVERS
 from odradek.cli.common.service_options import access_settings, tls_files
 from odradek.cli.node.client_listener import HOST_DEFAULT
 from odradek.cli.node.run import print_line
 from odradek.cli.problems import ExitCode
-from odradek.cli.sql.engine_options import PORT_DEFAULT, engine_settings, read_settings
+from odradek.cli.sql.engine_options import PORT_DEFAULT, context_registry, engine_settings, read_settings
 from odradek.sql.engine.settings import ADVERTISED_LISTENER, LISTENERS, SERVICE_ID, SqlSettings
 from odradek.sql.rest.serving import ServerOptions, serving_sql
 from odradek.streams.assignment.task_id import HostInfo
@@ -27,7 +28,10 @@ _LISTENER_TLS: Final = ("ssl.enabled.protocols", "ssl.cipher.suites")
 def run_server(options: argparse.Namespace, on_serving: Callable[[str], None] | None = None) -> int:
     """Return the exit code. If `on_serving` is set, it receives the addresses and no startup line is printed."""
     from_file = read_settings(options.file)
-    settings = SqlSettings(engine_settings(options, from_file))
+    chosen = engine_settings(options, from_file)
+    if chosen[BOOTSTRAP_SERVERS] == options.bootstrap:
+        chosen = context_registry(options, chosen) | chosen
+    settings = SqlSettings(chosen)
     server, given = server_options(options, settings), {**from_file, **dict(options.set)}
     if server.tls is not None and (names := [name for name in _LISTENER_TLS if given.get(name)]):
         raise SettingError(

@@ -12,10 +12,9 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from odradek.cli.common.chosen_cluster import BOOTSTRAP_DEFAULT, BOOTSTRAP_SERVERS, CONNECT_URL, SQL_URL, add_bootstrap_arguments
-from odradek.cli.common.cluster_registry import PREFIX, URL, registry_settings
 from odradek.cli.common.context_services import ContextServices, login_settings
 from odradek.cli.problems import CommandFailed, ExitCode
-from odradek.cli.sql.engine_options import add_engine_arguments, assignment, engine_flags, engine_settings, read_settings
+from odradek.cli.sql.engine_options import add_engine_arguments, assignment, context_registry, engine_flags, engine_settings, read_settings
 
 if TYPE_CHECKING:
     from odradek.sql.client.connection import Connection
@@ -117,9 +116,7 @@ def remote_connection(options: argparse.Namespace, services: ContextServices, ur
 
 def with_context_services(options: argparse.Namespace, services: ContextServices, given: dict[str, str]) -> dict[str, str]:
     """An engine in this process calls the context's registry and worker with the context's login."""
-    prefix = f"ksql.{PREFIX}"
-    own = {name.removeprefix(prefix): text for name, text in given.items() if name.startswith(prefix)}
-    added = {prefix + name.removeprefix(PREFIX): text for name, text in registry_settings(options, given.get(f"ksql.{URL}"), own).items()}
+    added = context_registry(options, given)
     if worker := given.get(CONNECT_URL) or services.url(CONNECT_URL):
         added[CONNECT_URL] = worker
         has_login = any(name.startswith("ksql.connect.") and ".auth." in name for name in given)
