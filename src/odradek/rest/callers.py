@@ -60,13 +60,25 @@ class Caller:
         self.is_new = True
         self.audited_s: dict[tuple[str | None, str | None], float] = {}
         self.admin = Admin(settings.bootstrap, {"default.api.timeout.ms": KAFKA_TIMEOUT_S * 1_000}, connector=self.connector)
-        self.producer = self.new_producer()
+        self._producer = self.new_producer()
+        self._is_producer_started = False
+        self._starting_producer = asyncio.Lock()
         # By group and name.
         self.instances: dict[tuple[str, str], Instance] = {}
         self.requests = self.streams = 0
         self.closed = asyncio.Event()
         self.cluster_id: str | None = None
         self._partition_counts: dict[str, tuple[int, float]] = {}
+
+    async def producer(self) -> Producer:
+        """Start the producer on first use. Its request for a producer id is a denied write for a user who may only read."""
+        async with self._starting_producer:
+            if self.closed.is_set():
+                raise RestError(503, "the user's connections were closed; no record was written")
+            if not self._is_producer_started:
+                await self._producer.start()
+                self._is_producer_started = True
+        return self._producer
 
     def new_producer(self) -> Producer:
         return Producer(self.settings.bootstrap, self.settings.producer, connector=self.connector)
@@ -100,7 +112,7 @@ class Caller:
     async def close(self) -> None:
         self.closed.set()
         instances, self.instances = self.instances, {}
-        await asyncio.gather(*(one.close() for one in instances.values()), self.producer.close(timeout_s=CLOSE_S))
+        await asyncio.gather(*(one.close() for one in instances.values()), self._producer.close(timeout_s=CLOSE_S))
         await self.admin.close()
         self.schemas.close()
 
@@ -141,7 +153,6 @@ class Callers:
                     raise HttpRefusal(429, f"{len(self.open)} users are active ({USERS.name}); retry later")
                 await self.open.pop(min(idle, key=idle.__getitem__)).close()
             await caller.admin.start()
-            await caller.producer.start()
             self.open[login] = caller
         finally:
             del self._opening[login]

@@ -6,7 +6,9 @@ import socket
 
 import pytest
 
+from odradek.client import Admin
 from odradek.client.errors import ClientError, DeadlinePassed, Refused
+from odradek.client.producer import transactions
 from odradek.client.producer.producer import Producer
 from odradek.protocol.message import Message
 from odradek.protocol.messages.init_producer_id import InitProducerIdRequest, InitProducerIdResponse
@@ -97,3 +99,20 @@ def test_records_for_a_partition_without_a_leader_are_given_up_in_time_when_the_
 
     broker = ScriptedBroker(script)
     run_patiently(scenario())
+
+
+def test_denied_request_for_a_producer_id_is_repeated_only_for_a_new_record(monkeypatch):
+    monkeypatch.setattr(transactions, "_CHECK_S", 0.0001)
+
+    async def scenario(kafka):
+        with kafka.faults.fail("InitProducerId", "CLUSTER_AUTHORIZATION_FAILED") as fault:
+            async with Producer(kafka.bootstrap) as producer, Admin(kafka.bootstrap) as admin:
+                with pytest.raises(Refused, match="is not authorized"):
+                    await producer.send("orders", "1")
+                hits = fault.hits
+                for _ in range(50):
+                    await admin.describe_cluster()
+                assert fault.hits == hits
+
+    with Kafka() as kafka:
+        run_patiently(scenario(kafka))

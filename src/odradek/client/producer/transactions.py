@@ -98,9 +98,12 @@ class ProducerIdentity:
 
     async def run(self) -> None:
         """Request producer ids until cancelled."""
+        is_denied = False
         while True:
             self._sender.identity_wanted.clear()
-            if self._accumulator.wants_identity and not self._accumulator.is_anything_unsettled:
+            # The broker audits each denial, so only a new record repeats a denied request.
+            may_request = not (is_denied and self._accumulator.is_empty)
+            if may_request and self._accumulator.wants_identity and not self._accumulator.is_anything_unsettled:
                 try:
                     cluster = await self._requester.cluster([], Deadline.after(self._wait_s))
                     if not cluster.brokers:
@@ -111,11 +114,13 @@ class ProducerIdentity:
                     identity = await self._ask(InitPlainProducer(), node_id)
                 except ClientError as error:
                     if isinstance(error, BrokerError) and error.code == ErrorCode.CLUSTER_AUTHORIZATION_FAILED:
+                        is_denied = True
                         # The broker's message does not explain the cause.
                         self._accumulator.give_up_all(BrokerError(error.code, "this user is not authorized to write to any topic"))
                     # The records that wait have a time limit of their own.
                     await asyncio.sleep(_CHECK_S * 10)
                     continue
+                is_denied = False
                 self._accumulator.take_identity(identity)
                 self._sender.wake()
             await self._sender.identity_wanted.wait()

@@ -70,7 +70,7 @@ async def send(call: Call, records: Sequence[Record]) -> list[Result]:
     if call.caller.login is not None and call.caller.login.lapsed.is_set():
         raise RestError(503, "the credentials are no longer confirmed; no record was written")
     count = await call.caller.writable_partitions(call.path["topic"])
-    results, failures = await _send(call.caller.producer, call.path["topic"], records)
+    results, failures = await _send(await call.caller.producer(), call.path["topic"], records)
     if rejected := {position for position, error in failures.items() if _is_batch_rejection(error)}:
         await _resend_singly(call, records, results, rejected, count)
     errors = [one for position in failures if isinstance(one := results[position], RestError)]
