@@ -16,7 +16,7 @@ from odradek.sql.adhoc.declared_source import DeclaredSource
 from odradek.sql.adhoc.run import Run
 from odradek.sql.errors import IncompleteChange
 from odradek.sql.formats.codecs import Formats
-from odradek.sql.views.problems import warnings_of
+from odradek.sql.views.problems import total_counts, warnings_of
 from odradek.sql.views.sources import declared
 from odradek.streams.runtime.offset_metadata import encode_offset_metadata
 from odradek.tables.copy_audit import WARNING_PROPERTY
@@ -41,7 +41,9 @@ class View:
             self._view.waiting["t", partition] += run
             while self._view.step(restarts=True):
                 pass
-        return "\n".join(warnings_of(encode_offset_metadata(-1, one.context.offset_metadata) for one in self._view.tasks.values()))
+        return "\n".join(
+            warnings_of(total_counts(encode_offset_metadata(-1, one.context.offset_metadata) for one in self._view.tasks.values()))
+        )
 
     def rows(self):
         return self._view.rows()

@@ -26,6 +26,9 @@ class Position(NamedTuple):
 class SqlError(OdradekError):
     """A statement is invalid or failed. `position` points at the cause, and `hint` suggests a fix."""
 
+    # Set if neither the class nor the message determines it.
+    sqlstate: str | None = None
+
     def __init__(self, message: str, position: Position | None = None, hint: str | None = None) -> None:
         super().__init__(message)
         self.message = message

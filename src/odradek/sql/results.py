@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import AsyncGenerator, Awaitable, Callable, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any, Final, Self, final
 
 from odradek.sql.dialect import KSQLDB
 from odradek.sql.errors import SqlError
+from odradek.sql.faults import Finding, reject_faults
 from odradek.sql.types.schema import Column
 from odradek.sql.types.sql_types import Row
 
@@ -17,6 +19,7 @@ FEATURES_HEADER: Final = "x-odradek-features"
 EARLY_PROGRESS: Final = "early-progress"
 # Arrow batches in place of an ad hoc query's rows. The number must change if `duck.storage` changes a type.
 ARROW_BATCHES: Final = "arrow-1"
+_NUMBER: Final = re.compile(r"[0-9,]+")
 
 
 class Tombstone(tuple[Any, ...]):
@@ -66,6 +69,10 @@ class Rows:
         self.look_ahead: Callable[[], Awaitable[list[str]]] | None = None
         # Raises SqlError once the user may no longer read the result.
         self.authorize: Callable[[], None] = lambda: None
+        # Whether a fault is an error.
+        self.rejects_faults = False
+        # Reports the findings about the sources. It runs after the last batch, and after each one of a push query.
+        self.verify: Callable[[], Awaitable[None]] | None = None
         self._batches = batches
         self._taken_warnings = 0
         self.is_stopped = self._is_reading = False
@@ -106,6 +113,16 @@ class Rows:
             shown[name] = replace(column, name=name)
         return tuple(shown.values())
 
+    def report(self, findings: Sequence[Finding]) -> None:
+        """Add the findings to the warnings. Raises IncompleteResult for a fault, unless the reader accepts those."""
+        if self.rejects_faults:
+            reject_faults(findings)
+        # A push query reports again and again, so its warnings appear once even if their numbers change.
+        shown = {_NUMBER.sub("", text) if self.is_push else text for text in self.warnings}
+        for finding in findings:
+            if (_NUMBER.sub("", finding.text) if self.is_push else finding.text) not in shown:
+                self.warnings.append(finding.text)
+
     def take_warnings(self) -> list[str]:
         """Return the warnings that were added since the last call."""
         new, self._taken_warnings = self.warnings[self._taken_warnings :], len(self.warnings)
@@ -120,7 +137,11 @@ class Rows:
                 raise self._error or StopAsyncIteration
             self._is_reading = True
             try:
-                batch = await anext(self._batches)
+                batch = await anext(self._batches, None)
+                if self.verify is not None and (batch is None or self.is_push):
+                    await self.verify()
+                if batch is None:
+                    raise StopAsyncIteration
                 self.authorize()
                 return batch
             except SqlError as error:

@@ -3,6 +3,7 @@
 import asyncio
 import json
 import threading
+import time
 from contextlib import closing, suppress
 
 import psycopg
@@ -12,19 +13,19 @@ from psycopg.errors import UndefinedTable
 import odradek.sql
 from odradek.client import Admin, TopicPartition
 from odradek.client.consumer.partition_reader import PartitionReader
-from odradek.client.history import table_watch
+from odradek.client.history import source_heartbeats, table_watch
 from odradek.connect.repair import reader_warnings
 from odradek.connect.repair.job import TableJob
 from odradek.iceberg.topic_writer import TopicKeeping
 from odradek.tables.catalog import catalog_properties
 from odradek.tables.iceberg_table import IcebergTable
-from tests.connect.connectors.test_cdc_recovery import only_postgres
+from tests.connect.connectors.test_cdc_recovery import both, only_postgres
 from tests.connect.connectors.test_cdc_recovery import server as server
 from tests.connect.connectors.test_cdc_recovery import servers as servers
 from tests.connect.connectors.test_cdc_recovery import shop as shop
 from tests.connect.repair.test_topic_repair import copies as copies
 from tests.connect.repair.test_topic_repair import worker as worker
-from tests.support.polling import eventually, until
+from tests.support.polling import eventually, until, wait_until
 from tests.support.sql_server import FAST
 
 
@@ -68,6 +69,26 @@ def test_new_sink_gets_the_current_key_although_its_first_batch_has_a_former_one
             return connection.execute("SELECT id, n FROM rekeyed ORDER BY n").fetchall()
 
     eventually(copied_rows, [(1, 7), (1, 8)])
+
+
+@both
+def test_idle_source_has_heartbeats_after_a_restart(copies, monkeypatch):
+    monkeypatch.setattr(source_heartbeats, "INTERVAL_S", 0.1)
+    topic = copies.topic()
+
+    async def last_heartbeat():
+        async with Admin(copies.bootstrap) as admin:
+            return (await source_heartbeats.read_heartbeats(admin, source_heartbeats.heartbeat_group(topic))).get(topic)
+
+    def is_streaming_since(time_ms):
+        heartbeat = asyncio.run(last_heartbeat())
+        return heartbeat is not None and heartbeat.polled_ms > time_ms and heartbeat.snapshot_since_ms is None
+
+    copies.start({"topic.repair": "false"})
+    wait_until(lambda: is_streaming_since(0))
+    with copies.stopped():
+        stopped_ms = time.time() * 1_000
+    wait_until(lambda: is_streaming_since(stopped_ms))
 
 
 @only_postgres

@@ -15,6 +15,7 @@ from pyarrow import parquet
 import odradek.sql
 from odradek.cli.main import main
 from odradek.client.blocking import Producer
+from odradek.sql.errors import SqlError
 from odradek.testing import Kafka
 from tests.sampling import random_seed
 from tests.support.sql_server import BROKER_SETTINGS, FAST
@@ -96,12 +97,21 @@ def test_bins_group_and_sort_as_in_pandas(kafka, sql):
     assert rows_of(sql, "SELECT bin, sum(n) FROM binned GROUP BY bin ORDER BY bin.left") == expected
 
 
+def read_despite_error(sql, query, cause):
+    with pytest.raises(SqlError, match=cause):
+        sql.execute(query).fetchall()
+    result = sql.execute(f"SET 'ksql.query.allow.incomplete' = 'true'; {query}")
+    rows = result.fetchall()
+    sql.execute("UNSET 'ksql.query.allow.incomplete'")
+    return rows, result
+
+
 def test_nested_decimals_are_exact_and_other_values_are_not_rounded(kafka, sql):
     with Producer(kafka.bootstrap) as producer:
         producer.send_frame("nested", pa.table({"lines": [[{"net": Decimal("0.10")}]]}))
         producer.send("nested", '{"lines": [{"net": 0.125}]}', headers={"__odradek.decimals": "["})
-    result = sql.execute("SELECT lines FROM nested")
-    assert [row[0] for row in result.fetchall()] == [[{"net": Decimal("0.10")}], [{"net": None}]]
+    rows, result = read_despite_error(sql, "SELECT lines FROM nested", "0.125")
+    assert [row[0] for row in rows] == [[{"net": Decimal("0.10")}], [{"net": None}]]
     assert "0.125" in result.warnings[0]
 
 
@@ -120,6 +130,6 @@ def test_view_warns_of_a_value_that_is_finer_than_its_inferred_column(kafka, sql
         sql.execute(f"CREATE MATERIALIZED VIEW of_{topic} AS SELECT x FROM {topic}")
         producer.send(topic, f'{{"x": {later}}}')
     sql.execute(f"REFRESH MATERIALIZED VIEW of_{topic}")
-    result = sql.execute(f"SELECT x FROM of_{topic} WHERE x IS NOT NULL")
-    assert [row[0] for row in result.fetchall()] == [first]
+    rows, result = read_despite_error(sql, f"SELECT x FROM of_{topic} WHERE x IS NOT NULL", "were skipped: 1")
+    assert [row[0] for row in rows] == [first]
     assert "were skipped: 1" in result.warnings[0]

@@ -13,7 +13,7 @@ from odradek.sql.planner.environment import Environment
 from odradek.sql.syntax.parser import parse_statement, parse_type
 from odradek.sql.types.schema import Column, Schema
 from odradek.sql.views.planning import plan_view
-from odradek.sql.views.problems import warnings_of
+from odradek.sql.views.problems import total_counts, warnings_of
 from odradek.sql.views.sources import declared
 from odradek.sql.views.stored_plan import dump_plan, load_plan
 from odradek.sql.views.topology import build_view
@@ -114,5 +114,5 @@ class RunningView:
 
     def warnings(self):
         self.rows()
-        found = warnings_of(encode_offset_metadata(-1, task.context.offset_metadata) for task in self.tasks.values())
+        found = warnings_of(total_counts(encode_offset_metadata(-1, task.context.offset_metadata) for task in self.tasks.values()))
         return [one.partition(". ")[0] for one in found]

@@ -15,7 +15,7 @@ from odradek.client.consumer.core.reading_plan import OffsetRange, ReadingPlan
 from odradek.client.consumer.partition_reader import PartitionReader
 from odradek.client.errors import BrokerError, ClientError
 from odradek.client.history.core.completeness import SETTING_NAMES, Retention
-from odradek.client.history.source_status import read_reasons
+from odradek.client.history.source_status import read_reasons, reason_warning
 from odradek.records.batch import iterate_batches
 
 _TIMEOUT_S: Final = 30.0
@@ -47,9 +47,7 @@ class TableTopic:
         except (ClientError, TimeoutError) as error:
             self._may_read_status = not (isinstance(error, BrokerError) and error.code == ErrorCode.GROUP_AUTHORIZATION_FAILED)
             return
-        self.source_warning = reason and (
-            f"The topic {self._name} may differ from its source table, because {reason}. See the source connector's status."
-        )
+        self.source_warning = reason and reason_warning(self._name, reason)
 
     def warnings(self, log_start: int = 0) -> list[str]:
         """Why a reader that starts at `log_start` may not get the whole table."""

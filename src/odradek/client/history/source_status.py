@@ -21,15 +21,30 @@ GROUP_SUFFIX: Final = ".source-status"
 REASON_CHARACTERS_MAX: Final = 500
 _OFFSETS_TOPIC: Final = "__consumer_offsets"
 _TIMEOUT_S: Final = 30.0
+_FAILURE_PREFIX: Final = "the connector "
+
+
+def failure_reason(connector: str) -> str:
+    return f"{_FAILURE_PREFIX}{connector} has failed"
+
+
+def is_only_stopped(reason: str) -> bool:
+    """Whether the topic was equal to its table until its connector failed."""
+    return reason.startswith(_FAILURE_PREFIX)
+
+
+def reason_warning(topic: str, reason: str) -> str:
+    return f"The topic {topic} may differ from its source table, because {reason}. See the source connector's status."
+
+
+async def has_offsets_topic(admin: AdminClient) -> bool:
+    """Looking up a coordinator would create that topic."""
+    return (await admin.describe_topics([_OFFSETS_TOPIC])).topics[_OFFSETS_TOPIC].error_code != ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
 
 
 async def read_reasons(admin: AdminClient, topics: Collection[str]) -> dict[str, str]:
     """Those topics that differ, with the reason."""
-    # Looking up a coordinator would create this topic.
-    if (
-        not topics
-        or (await admin.describe_topics([_OFFSETS_TOPIC])).topics[_OFFSETS_TOPIC].error_code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
-    ):
+    if not topics or not await has_offsets_topic(admin):
         return {}
     groups = (await admin.committed_offsets([topic + GROUP_SUFFIX for topic in topics])).all()
     found = {topic: groups[topic + GROUP_SUFFIX].get(TopicPartition(topic, 0)) for topic in topics}

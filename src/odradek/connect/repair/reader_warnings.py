@@ -10,7 +10,7 @@ from typing import Final, final
 
 from odradek.client.admin.admin import Admin
 from odradek.client.errors import ClientError
-from odradek.client.history.source_status import read_reasons, write_reason
+from odradek.client.history.source_status import failure_reason, read_reasons, write_reason
 from odradek.connect.core.source_offsets import Fields
 from odradek.connect.error_redaction import error_redactor
 from odradek.connect.repair.state import TABLE, Phase, TableState, entries
@@ -61,8 +61,10 @@ class ReaderWarnings:
 
     async def on_failed(self, offsets: Iterable[tuple[Fields, Fields]]) -> None:
         """The error can quote another table's data, so only the connector's status has it."""
-        topics = {one.topic for one in map(TableState.of, entries(offsets, TABLE).values()) if one.phase != Phase.MISSING}
-        await self._publish(topics, dict.fromkeys(topics, f"the connector {self._plan.id.connector} has failed"))
+        tables = [table for table in map(TableState.of, entries(offsets, TABLE).values()) if table.phase != Phase.MISSING]
+        failure = failure_reason(self._plan.id.connector)
+        reasons = {table.topic: f"it needs a repair, but {failure}" if table.is_pending else failure for table in tables}
+        await self._publish(set(reasons), reasons)
 
     async def _publish(self, topics: set[str], reasons: Mapping[str, str]) -> None:
         problem = ""

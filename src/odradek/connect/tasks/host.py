@@ -31,6 +31,8 @@ class TaskPlan:
     # The complete worker configuration, for converters and clients.
     defaults: Config
     offsets: Sequence[tuple[Fields, Fields]] = ()
+    # The topics that the connector has used before the task started.
+    used_topics: Sequence[str] = ()
     # The generation of the connector's task configurations when the task started.
     generation: int = 0
     # False if the offsets are in a file or in memory, where a restore of the cluster does not rewind them.

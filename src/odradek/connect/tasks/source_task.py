@@ -104,7 +104,9 @@ class SourceTask:
         self._signals = signals
         # A source can have a partition for each of many thousands of objects, so the offsets are indexed.
         self._offsets: dict[frozenset[tuple[str, str]], list[tuple[Fields, Fields]]] = {}
-        self._topics: set[str] = set()
+        self.topics: set[str] = set()
+        # When the last successful poll returned.
+        self.polled_ms: int | None = None
         # The last offset stored for each source partition since the task started.
         self.stored: dict[bytes, tuple[Fields, Fields]] = {}
 
@@ -193,6 +195,7 @@ class SourceTask:
             polling = await _unless_stopped(self._source.poll(), stopped)
             records = [] if polling.cancelled() else polling.result()
             self._stall.on_success()
+            self.polled_ms = time.time_ns() // 1_000_000
             return records
         except RetriableError as error:
             self._stall.on_failure(error)
@@ -224,7 +227,7 @@ class SourceTask:
         raise RetriableError(f"the producer has not found the {count} partitions of {topic}")
 
     async def send_serialized(self, topic: str, rows: Sequence[Row], partition: Fields, offset: Fields) -> None:
-        if topic not in self._topics:
+        if topic not in self.topics:
             await self._use_topic(topic)
         for row in rows:
             await self._writing.write(Outgoing(topic, *row), partition, offset)
@@ -240,7 +243,7 @@ class SourceTask:
 
     def _send_plain(self, records: Sequence[ConnectRecord]) -> int:
         """Send the leading records that qualify for the fast path in one call, at a third of the cost, and return their count."""
-        if len(records) < TOGETHER_MIN or not self._writing.can_write_together or records[0].topic not in self._topics:
+        if len(records) < TOGETHER_MIN or not self._writing.can_write_together or records[0].topic not in self.topics:
             return 0
         places = places_of(records)
         rows = self._outlet.plain(records[: len(places)])
@@ -254,7 +257,7 @@ class SourceTask:
             self._filtered += outgoing is None
         except Exception as error:  # any converter or transformation error, including third-party ones
             outgoing = await self._write_again(record, error)
-        if outgoing is not None and outgoing.topic not in self._topics:
+        if outgoing is not None and outgoing.topic not in self.topics:
             await self._use_topic(outgoing.topic)
         await self._writing.write(outgoing, record.source_partition, record.source_offset)
 
@@ -262,7 +265,7 @@ class SourceTask:
         if OWNER in self.config:
             await self._host.authorize(AclOperation.WRITE, topic)
         await self._creation.ensure(topic)
-        self._topics.add(topic)
+        self.topics.add(topic)
         self._host.on_topic(topic)
 
     async def _write_again(self, record: ConnectRecord, error: Exception) -> Outgoing | None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import logging
 import random
 from collections.abc import Awaitable, Callable
@@ -21,6 +22,7 @@ from odradek.connect.data.losses import counting_losses
 from odradek.connect.error_redaction import error_redactor
 from odradek.connect.plugin.connector import SinkConnector, SourceConnector
 from odradek.connect.plugin.settings import settings_from
+from odradek.connect.repair.heartbeats import Heartbeats
 from odradek.connect.repair.reader_warnings import ReaderWarnings
 from odradek.connect.store.own_offsets import OwnOffsets
 from odradek.connect.tasks.conversion import intake_of, outlet_of
@@ -95,12 +97,14 @@ async def _run_source(plan: TaskPlan, connector: type[SourceConnector[Any]], hos
     writing = ExactWriting(plan, settings, host, signals) if plan.worker.is_exactly_once else RepeatingWriting(plan, errors, host)
     outlet = outlet_of(plan.config, plan.defaults)
     source = SourceTask(plan, outlet, errors, creation, writing, host, signals)
+    background: list[asyncio.Task[None]] = []
 
     def companion_of(opened: SourceConnector[Any], offsets: Places) -> Companion | None:
         if not isinstance(opened, CdcSource):
             return None
         from odradek.connect.repair.repairs import Repairs
 
+        background.append(asyncio.create_task(Heartbeats(plan, host, source, opened.capture).run()))
         return Repairs(plan, opened.capture, outlet, creation, host, source, offsets)
 
     instance = connector(settings_from(connector.settings_class, plan.config), source)
@@ -111,6 +115,9 @@ async def _run_source(plan: TaskPlan, connector: type[SourceConnector[Any]], hos
             await ReaderWarnings(plan, host).on_failed([*plan.offsets, *source.stored.values()])
         raise
     finally:
+        for task in background:
+            task.cancel()
+        await asyncio.gather(*background, return_exceptions=True)
         if own_host is not None:
             await own_host.leave(list(source.stored.values()))
 

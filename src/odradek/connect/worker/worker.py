@@ -214,6 +214,7 @@ class Worker:
             worker=self._settings,
             defaults=self._defaults,
             offsets=self._store.state.offsets.of(task.connector),
+            used_topics=tuple(self._store.state.statuses.topics.get(task.connector, ())),
             generation=configs.generations[task.connector],
             has_offsets_in_kafka=not isinstance(self._store, MemoryStore),
             providers=self._providers,

@@ -198,7 +198,7 @@ class DeclaredSource:
             self._run.reserve(size_bytes, purpose, _TABLE_HINT)
         changes.events.note_ends({one.partition: offsets.until for one, offsets in ranges.items()})
         for warning in changes.warnings_of(latest.values()):
-            self._run.warn(warning)
+            self._run.report_fault(warning)
         for tag in (tag for _, tag, _ in latest.values() if tag and tag in reasons):
             self._run.report_unreadable(source.name, f"Rows of {source.name} with a value that cannot be read", reasons[tag])
         yield from in_batches([row for _, _, row in latest.values() if row is not None])

@@ -11,6 +11,7 @@ from typing import Any, Final, TypeAlias, final
 
 from odradek.sql.errors import LimitExceeded, SqlError
 from odradek.sql.expressions.text_order import NumericTextWarning
+from odradek.sql.faults import IncompleteResult
 from odradek.sql.types.sql_types import Row
 
 Batch: TypeAlias = list[Row]
@@ -39,13 +40,16 @@ class _Problem:
 class Run:
     """Any thread may call `cancel` and `progress_text`. Everything else belongs to the query's thread."""
 
-    def __init__(self, memory_bytes: int = MEMORY_BYTES_DEFAULT, *, is_strict: bool = False, is_preview: bool = False) -> None:
+    def __init__(
+        self, memory_bytes: int = MEMORY_BYTES_DEFAULT, *, is_strict: bool = False, is_preview: bool = False, rejects_faults: bool = False
+    ) -> None:
         # Whether the query only shows a few records, which does not justify a scan of the whole topic for their types.
         self.is_preview = is_preview
         self.memory_bytes = memory_bytes
         # Whether the query can be planned again with other column types, because its client has seen nothing yet.
         self.may_restart = False
         self._is_strict = is_strict
+        self._rejects_faults = rejects_faults
         self._is_cancelled = False
         self.reset()
 
@@ -85,10 +89,20 @@ class Run:
 
     def report_unreadable(self, source: str, what: str, detail: str, hint: str = "") -> None:
         """Like `report`, but a strict query raises SqlError."""
+        message = f"A record of {source} cannot be read: {detail[:_DETAIL_LENGTH_MAX].rstrip('.')}."
         if self._is_strict:
-            message = f"A record of {source} cannot be read: {detail[:_DETAIL_LENGTH_MAX].rstrip('.')}."
             raise SqlError(message, hint="With ksql.query.adhoc.strict=false, the query continues with a warning.")
+        self.check_fault(f"{message} {hint or 'Correct the record or the declaration.'}")
         self.report(what, detail, hint)
+
+    def check_fault(self, text: str) -> None:
+        """Raises IncompleteResult, unless the reader accepts a result that is known to be wrong."""
+        if self._rejects_faults:
+            raise IncompleteResult(text)
+
+    def report_fault(self, text: str) -> None:
+        self.check_fault(text)
+        self.warn(text)
 
     def report(self, what: str, detail: str, hint: str = "", count: int = 1) -> None:
         """Count a problem that does not stop the query. Only the first `detail` of each `what` is kept."""

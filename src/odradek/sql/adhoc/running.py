@@ -76,6 +76,7 @@ class QueryContext:
     memory_bytes: int = MEMORY_BYTES_DEFAULT
     spill_bytes: int = SPILL_BYTES_DEFAULT
     is_strict: bool = False
+    rejects_faults: bool = False
     on_progress: Callable[[str], None] | None = None
 
 
@@ -150,7 +151,9 @@ class _RunningQuery:
         self._query = query
         self._context = context
         self._loop = asyncio.get_running_loop()
-        self._run = Run(context.memory_bytes, is_strict=context.is_strict, is_preview=_is_preview(query))
+        self._run = Run(
+            context.memory_bytes, is_strict=context.is_strict, is_preview=_is_preview(query), rejects_faults=context.rejects_faults
+        )
         self._bridge = LoopBridge(self._loop, self._run)
         self._topics = Topics(context.admin, self._bridge, self._run)
         self._thread = ThreadPoolExecutor(1, "odradek sql query")
@@ -256,7 +259,7 @@ class _RunningQuery:
         while (batch := await self.in_thread(self._next_batch)) is not None:
             if batch:
                 yield batch
-        warnings += self._run.warnings()
+        warnings += [text for text in self._run.warnings() if text not in warnings]
 
     async def in_thread(self, work: Callable[[], T]) -> T:
         future, on_progress = self._loop.run_in_executor(self._thread, work), self._context.on_progress

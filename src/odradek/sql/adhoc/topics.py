@@ -135,6 +135,8 @@ class Topics:
         ranges, topic = self.ranges(name, Bounds()), TableTopic(self._admin, name)
         self._bridge.call(topic.refresh())
         for text in topic.warnings(max(one.first for one in self._ranges[name].values())):
+            if text == Cause.DELETED.message(name):
+                self._run.check_fault(text)
             self._run.warn(text)
         progress = {partition: ReadProgress(one.first, _now_ms()) for partition, one in ranges.items()}
         for records in filter(None, self.records(ranges, Span())):
@@ -142,7 +144,7 @@ class Topics:
             yield records
         suspects = {one: progress[one].take_suspect_offsets(ranges[one].until, topic.retention, _now_ms()) for one in ranges}
         if any(self._bridge.call(topic.was_compacted(one, offsets)) for one, offsets in suspects.items() if offsets):
-            self._run.warn(Cause.TOMBSTONES.message(name))
+            self._run.report_fault(Cause.TOMBSTONES.message(name))
 
     def values(self, ranges: Ranges) -> Iterator[list[bytes | None]]:
         """Like `records`, but faster, because it creates no record objects."""
@@ -172,6 +174,7 @@ class Topics:
         finally:
             for gap in plan.deleted:
                 detail = f"offsets {gap.offsets.first} to {gap.offsets.until - 1} of {gap.partition}"
+                run.check_fault(f"Records were deleted before the query could read them: {detail}. Run the query again.")
                 run.report("Records that were deleted before the query could read them", detail, count=len(gap.offsets))
 
 

@@ -66,6 +66,9 @@ class Source:
     # Whether a table is loaded before the streams that join it.
     is_preloaded: bool = False
     view: ViewInfo | None = None
+    # In either dialect, reading it or its views fails if its connector has been stopped or disconnected for longer, has yet to
+    # finish its snapshot, or if the result has any other fault. Heartbeats are 5 s apart, so the limit must be well above that.
+    staleness_limit_ms: int | None = None
 
     @property
     def noun(self) -> str:

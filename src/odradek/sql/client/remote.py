@@ -250,4 +250,6 @@ def _element(line: bytes) -> Any:
 def _error(body: Any) -> SqlError:
     position = body.get("position")
     message, _, hint = str(body.get("message")).partition("\n") if position else (str(body.get("message")), "", "")
-    return SqlError(message, Position(*position) if position else None, hint or None)
+    error = SqlError(message, Position(*position) if position else None, hint or None)
+    error.sqlstate = body.get("sqlstate")
+    return error

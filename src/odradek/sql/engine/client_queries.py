@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import random
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from contextlib import nullcontext, suppress
 from dataclasses import replace
 from functools import lru_cache, partial
@@ -30,6 +30,7 @@ from odradek.sql.engine.printing import print_topic
 from odradek.sql.engine.pull import TablePulls, is_simple, pull_source
 from odradek.sql.engine.push import PushQuery
 from odradek.sql.engine.query_warnings import QueryWarnings
+from odradek.sql.engine.read_check import ReadCheck
 from odradek.sql.engine.services import Services
 from odradek.sql.engine.settings import (
     ADHOC_BYTES,
@@ -37,7 +38,6 @@ from odradek.sql.engine.settings import (
     ADHOC_SPILL_BYTES,
     ADHOC_STRICT,
     ARITHMETIC,
-    CATCH_UP_MS,
     PULL_ENABLED,
     PULL_LIMITS,
     PULL_MAX,
@@ -50,6 +50,7 @@ from odradek.sql.engine.tables import Tables
 from odradek.sql.engine.view_snapshots import ViewSnapshots
 from odradek.sql.engine.visibility import sees_source
 from odradek.sql.errors import SqlError
+from odradek.sql.faults import Finding
 from odradek.sql.planner.environment import Facts
 from odradek.sql.planner.preloading import awaited_tables
 from odradek.sql.planner.queries import plan_push
@@ -61,7 +62,6 @@ from odradek.sql.syntax.parameters import nodes_of, with_fixed_clock
 from odradek.sql.syntax.queries import Query, Select, SelectExpression, SourceRef
 from odradek.sql.syntax.statements import Print
 from odradek.sql.types.schema import Column
-from odradek.web.access.caller import Caller
 from odradek.web.limits import RequestRate
 
 _ID_BITS: Final = 63
@@ -106,16 +106,18 @@ class ClientQueries:
     async def select(
         self, query: Query, text: str, settings: SqlSettings, permissions: Permissions, on_progress: Callable[[str], None] | None
     ) -> Rows:
-        reads, caller, thread, is_costly = Reads(permissions), permissions.caller, permissions.thread, not is_simple(query)
+        reads, thread, is_costly = Reads(permissions), permissions.thread, not is_simple(query)
         text = text or await thread.run_if(is_costly, partial(format_query, query))
         if query.emit is not None:
             with self.open.slot(PUSH_MAX, reads, text) as keep:
                 push = await self.push_query(query, settings, reads, is_bounded=False)
                 self._queries.demand(push.plan.sources)
                 awaited = push.plan.sources if isinstance(push, Follower) else awaited_tables(push.plan)
-                await self._tables.prepare(awaited, settings, incomplete := list[str]())
-                await self.warnings.refresh(push.plan.sources)
-                rows = keep(self._with_warnings(await push.start(), incomplete, push.plan.sources, caller))
+                check = ReadCheck(self.warnings, push.plan.sources, settings, reads)
+                check.add(await self._tables.prepare(awaited, settings))
+                await check.before_read()
+                push.rows.rejects_faults = check.rejects_faults
+                rows = await check.attach(keep(await push.start()))
                 self.push[rows.query_id] = push
                 rows.on_close.append(lambda: self.push.pop(rows.query_id))
                 return rows
@@ -130,55 +132,47 @@ class ClientQueries:
             query = await thread.run(with_fixed_clock, query, time.time_ns() // 1000)
         if source is not None and query.limit is not None and not settings[PULL_LIMITS]:
             raise SqlError("LIMIT clause in pull queries is currently disabled.", hint=f"Set {PULL_LIMITS.name}=true.")
-        warnings: list[str] = []
         query_id = f"query_{random.getrandbits(_ID_BITS)}"
         with self.open.slot(PULL_MAX, reads, text) as keep:
             names = [source.name] if source else await thread.run(_source_names, query, permissions.visible().catalog)
-            await self._tables.prepare(names, settings, warnings)
+            check = ReadCheck(self.warnings, names, settings, reads)
+            check.add(await self._tables.prepare(names, settings))
             if source is not None and source.view and source is not self._services.state.catalog.sources.get(source.name):
                 # The view has switched to its replacement meanwhile.
                 source = await self._pull_source(query, settings, reads, is_costly=is_costly)
             is_three_valued = settings.dialect.is_standard or (source and source.is_standard and self._tables.is_readable(source.name))
             if names and not is_three_valued and (is_costly or _computes_values(query)):
-                check = partial(null_rule_warnings, query, permissions.visible().catalog, self._services.functions)
-                warnings += await thread.run_if(is_costly, check)
-            await self.warnings.refresh(names, force=settings[CATCH_UP_MS] > 0)
+                find = partial(null_rule_warnings, query, permissions.visible().catalog, self._services.functions)
+                check.add([Finding(text) for text in await thread.run_if(is_costly, find)])
+            await check.before_read()
             if source is not None and isinstance(query, Select) and (source.kind == "STREAM" or self._tables.is_readable(source.name)):
                 if source.kind == "TABLE":
                     rows = await self._pulls(settings).run(query, source, settings, query_id, thread if is_costly else None)
                 elif settings[STREAM_PULLS]:
-                    rows = await (await self.push_query(replace(query, emit="CHANGES"), settings, reads, is_bounded=True)).start()
+                    push = await self.push_query(replace(query, emit="CHANGES"), settings, reads, is_bounded=True)
+                    push.rows.rejects_faults = check.rejects_faults
+                    rows = await push.start()
                 else:
                     raise SqlError("Pull queries on streams are disabled.", hint=f"Add EMIT CHANGES, or set {STREAM_PULLS.name}=true.")
-                return keep(self._with_warnings(rows, warnings, names, caller))
+                return await check.attach(keep(rows))
         with self.open.slot(ADHOC_MAX, reads, text) as keep:
             snapshots = ViewSnapshots()
-            rows = await run_query(query, self._adhoc_context(settings, reads, on_progress, self._tables.within(snapshots)))
+            context = self._adhoc_context(settings, reads, on_progress, self._tables.within(snapshots))
+            rows = await run_query(query, replace(context, rejects_faults=check.rejects_faults))
             rows.on_close.append(snapshots.close)
             rows.query_id = query_id
             await keep(rows).settle()
-            return self._with_warnings(rows, warnings, names, caller)
+            return await check.attach(rows)
 
     async def backfilling_views(self, query: Query, permissions: Permissions) -> list[str]:
-        """The views in a query that have yet to catch up for the first time."""
+        """The views in a query that have yet to catch up for the first time, or that read such a view."""
         runners = self._queries.runners
         if not (waiting := {query_id for query_id, one in runners.items() if one.view is not None and one.view.is_backfilling}):
             return []
         catalog = permissions.visible().catalog
         names = await permissions.thread.run(_source_names, query, catalog)
-        return [name for name in names if any(one.id in waiting for one in self._services.state.catalog.writers(name))]
-
-    def _with_warnings(self, rows: Rows, warnings: list[str], sources: Sequence[str], caller: Caller) -> Rows:
-        """Add the warnings of the persistent queries that feed a result. Reading a table can reveal more, such as an overflow."""
-
-        def update() -> None:
-            rows.warnings += [one for one in self.warnings.of_sources(sources, caller) if one not in rows.warnings]
-
-        rows.warnings += warnings
-        update()
-        if rows.complete is None:
-            rows.on_close.append(update)
-        return rows
+        views = [name for name in names if name in catalog.sources and catalog.sources[name].view]
+        return [name for name in views if any(deployment.query.id in waiting for deployment in self._queries.upstream([name]))]
 
     async def columns(self, query: Query, settings: SqlSettings, reads: Reads, *, settles: bool = False) -> tuple[Column, ...]:
         """The columns of a query's result. With `settles`, an ad hoc query runs until its inferred types are final."""
@@ -208,8 +202,7 @@ class ClientQueries:
         source = await self._pull_source(query, settings, reads)
         if source is not None and source.is_standard and isinstance(query, Select) and query.emit == "CHANGES":
             query_id = f"transient_{source.name}_{random.getrandbits(_ID_BITS)}"
-            warnings = partial(self.warnings.current, [source.name], permissions.caller)
-            return await permissions.thread.run(Follower, services, permissions, query, source, settings, query_id, warnings)
+            return await permissions.thread.run(Follower, services, permissions, query, source, settings, query_id)
 
         def planned() -> QueryPlan:
             with nullcontext() if is_bounded else suggesting_view(query, catalog, Facts(environment)):

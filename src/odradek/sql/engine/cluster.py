@@ -13,6 +13,7 @@ from odradek.base.errors import OdradekError
 from odradek.base.identifiers import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP, ZERO_UUID
 from odradek.client import Admin, AdminClient, BrokerError, ClientError, Consumer, ConsumerRecord, NewTopic, Producer, TopicPartition
 from odradek.client.history.completeness import TableTopic
+from odradek.client.history.core.completeness import Cause
 from odradek.client.history.core.divergence import LogDiverged
 from odradek.client.services.state_topics import REPLICAS_WANTED
 from odradek.serde.registered_schema import Refusal
@@ -20,6 +21,7 @@ from odradek.serde.registry_client import RegistryClient, registry_path
 from odradek.sql.engine.errors import KafkaDenied, Unavailable
 from odradek.sql.engine.settings import COMMAND_REPLICAS, COMMAND_TIMEOUT_MS, REGISTRY_URL, SERVICE_ID, SqlSettings
 from odradek.sql.errors import SqlError, nearest
+from odradek.sql.faults import INCOMPLETE, Finding
 from odradek.sql.planner.environment import TopicHistory, TopicInfo
 from odradek.streams.settings import StreamsSettings
 
@@ -91,11 +93,12 @@ class Cluster:
         retention_ms = int(found) if found else None
         return TopicInfo(len(topic.partitions), len(topic.partitions[0].replica_ids), retention_ms)
 
-    async def table_warnings(self, partitions: Collection[TopicPartition]) -> list[str]:
+    async def table_findings(self, partitions: Collection[TopicPartition]) -> list[Finding]:
         """Why a query that starts now cannot read whole tables from these partitions."""
         found = []
         for topic in sorted({one.topic for one in partitions}):
-            found += await TableTopic(self.admin, topic).warnings_for_new_reader([one for one in partitions if one.topic == topic])
+            warnings = await TableTopic(self.admin, topic).warnings_for_new_reader([one for one in partitions if one.topic == topic])
+            found += [Finding(text, INCOMPLETE if text == Cause.DELETED.message(topic) else None) for text in warnings]
         return found
 
     async def retention_settings(self, topic: str, names: Sequence[str]) -> dict[str, str | None]:

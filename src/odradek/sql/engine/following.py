@@ -8,11 +8,10 @@ from __future__ import annotations
 
 import asyncio
 import pickle
-import re
 import sqlite3
 import sys
 from collections import Counter
-from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator, Sequence
+from collections.abc import AsyncGenerator, Iterator, Sequence
 from contextlib import aclosing, closing, suppress
 from dataclasses import replace
 from typing import Final, final
@@ -32,6 +31,7 @@ from odradek.sql.engine.push import IDLE_S, LIMIT_REACHED, QUERY_COMPLETED
 from odradek.sql.engine.services import Services
 from odradek.sql.engine.settings import PUSH_STATE_BYTES, SqlSettings
 from odradek.sql.errors import FormatError, LimitExceeded, SqlError
+from odradek.sql.faults import INCOMPLETE, Finding
 from odradek.sql.functions.registry import Functions
 from odradek.sql.planner.change_rows import ChangeRow, ChangeRows
 from odradek.sql.planner.queries import plan_source_table
@@ -43,7 +43,6 @@ from odradek.sql.types.schema import Column
 from odradek.sql.types.sql_types import INTEGER, Row
 
 _WEIGHT: Final = "ROWWEIGHT"
-_NUMBER: Final = re.compile(r"[0-9,]+")
 _BATCH_ROWS: Final = 500
 PARTITIONS_CHECK_S: Final = 10.0
 _PAGE_BYTES: Final = 4096
@@ -64,12 +63,10 @@ class Follower:
         source: Source,
         settings: SqlSettings,
         query_id: str,
-        source_warnings: Callable[[], Awaitable[list[str]]],
     ) -> None:
         assert isinstance(select.source, SourceRef)
         self._services, self._source, self._settings = services, source, settings
         self._permissions = permissions
-        self._source_warnings = source_warnings
         self._problems: set[str] = set()
         alias, (select, weight) = select.source.alias or source.name, _without_weight(select, source)
         on_error = failing(self._on_error) if settings.dialect.is_standard else self._on_error
@@ -105,12 +102,12 @@ class Follower:
         return self.rows
 
     def _on_error(self, message: str, cause: BaseException, row: Row) -> None:
-        self._warn_once("An expression may be wrong or NULL", message)
+        self._warn_once("An expression may be wrong or NULL", message, None if isinstance(cause, Warning) else INCOMPLETE)
 
-    def _warn_once(self, what: str, detail: str) -> None:
+    def _warn_once(self, what: str, detail: str, sqlstate: str | None = INCOMPLETE) -> None:
         if what not in self._problems:
             self._problems.add(what)
-            self.rows.warnings.append(f"{what}: {detail}")
+            self.rows.report([Finding(f"{what}: {detail}", sqlstate)])
 
     async def _limited(self, left: int | None) -> AsyncGenerator[list[Row], None]:
         bytes_max = self._settings[PUSH_STATE_BYTES]
@@ -134,7 +131,7 @@ class Follower:
     async def _changes(self, database: sqlite3.Connection) -> AsyncGenerator[list[Row], None]:
         cluster, settings = self._services.cluster, self._settings
         partitions = await cluster.existing_partitions([self._source.topic], self._permissions.sees_topic)
-        self.rows.warnings += await cluster.table_warnings(partitions)
+        self.rows.report(await cluster.table_findings(partitions))
         async with cluster.new_consumer(settings) as consumer:
             consumer.track_history()
             await consumer.assign(partitions)
@@ -176,7 +173,6 @@ class Follower:
             raise SqlError(f"The {source.noun} {source.name} was dropped{' or renamed' if source.view else ''}.")
         if source.view and not set(source.schema.columns) <= set(current.schema.columns):
             raise SqlError(f"The view {source.name} was replaced, and its columns have changed.", hint="Run the query again.")
-        self._add_warnings(await self._source_warnings())
 
     def _check_copy(self, database: sqlite3.Connection) -> None:
         def count_until(version_id: str, time_ms: int) -> int:
@@ -187,12 +183,7 @@ class Follower:
             return self._counts_until[version_id, time_ms]
 
         if self._captured is not None:
-            self._add_warnings(self._captured.warnings(+self._tag_counts, count_until))
-
-    def _add_warnings(self, found: Sequence[str]) -> None:
-        """Warnings that differ only in their numbers appear once."""
-        shown = {_NUMBER.sub("", one) for one in self.rows.warnings}
-        self.rows.warnings += [one for one in found if _NUMBER.sub("", one) not in shown]
+            self.rows.report([Finding(text, INCOMPLETE) for text in self._captured.warnings(+self._tag_counts, count_until)])
 
     async def _apply(self, database: sqlite3.Connection, records: Sequence[ConsumerRecord]) -> list[tuple[Row | None, Row | None]]:
         """Return the result row of each record's key before and after it."""

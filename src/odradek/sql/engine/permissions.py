@@ -144,19 +144,19 @@ class Reads(TopicGuard):
 
     def __init__(self, permissions: Permissions) -> None:
         self.permissions = permissions
-        self._topics: set[str] = set()
+        self.topics: set[str] = set()
 
     def sees_topic(self, topic: str) -> bool:
         return self.permissions.sees_topic(topic)
 
     async def read(self, topic: str) -> None:
-        if topic not in self._topics:
+        if topic not in self.topics:
             await self.permissions.read(topic)
             if self.permissions.before_read is not None:
                 await self.permissions.before_read(topic)
-            self._topics.add(topic)
+            self.topics.add(topic)
 
     def check(self) -> None:
         check_login(self.permissions.caller)
-        for topic in self._topics:
+        for topic in self.topics:
             self.permissions.require(AclOperation.READ, topic)

@@ -46,6 +46,10 @@ _READ_INTERVAL_S: Final = 5.0
 _READ_S_MAX: Final = 3.0
 
 
+def is_failure(example: str) -> bool:
+    return example.startswith(_FAILURE_PREFIX)
+
+
 def is_failed_expression(example: str) -> bool:
     return example.startswith(f"{_FAILURE_PREFIX}Error computing ")
 

@@ -29,10 +29,12 @@ from odradek.sql.engine.runner import LATE_RECORDS
 from odradek.sql.engine.services import Services
 from odradek.sql.engine.settings import PUSH_STATE_BYTES, SqlSettings
 from odradek.sql.errors import LimitExceeded
+from odradek.sql.faults import INCOMPLETE, Finding
 from odradek.sql.formats.codecs import Formats
 from odradek.sql.planner.processing_log import ProcessingFailure, summary_of
 from odradek.sql.planner.topology import RunnableQuery, build
 from odradek.sql.results import Rows, Tombstone
+from odradek.sql.sqlstates import sqlstate_of_text
 from odradek.sql.types.schema import Column
 from odradek.sql.types.sql_types import Row
 from odradek.sql.user_threads import UserThread
@@ -224,7 +226,8 @@ class PushQuery:
                 self.rows.warnings.append(failure.message)
         elif (kind := failure.message.partition(": ")[0]) not in self._failure_kinds and len(self._failure_kinds) < _FAILURES_SHOWN:
             self._failure_kinds.add(kind)
-            self.rows.warnings.append(f"At least one record could not be processed: {summary_of(failure.message, failure.causes)}")
+            summary = summary_of(failure.message, failure.causes)
+            self.rows.report([Finding(f"At least one record could not be processed: {summary}", sqlstate_of_text(summary) or INCOMPLETE)])
 
     async def _open(self, stack: AsyncExitStack) -> _Input:
         services, settings = self._services, self._settings
@@ -237,7 +240,7 @@ class PushQuery:
         self.query = await thread.run(building, self.plan, "push", settings.streams, environment)
         partitions = await services.cluster.existing_partitions({one.topic for one in self._sources}, self._permissions.sees_topic)
         keyed = {one.topic for one in self._sources if one.needs_every_key}
-        self.rows.warnings += await services.cluster.table_warnings([one for one in partitions if one.topic in keyed])
+        self.rows.report(await services.cluster.table_findings([one for one in partitions if one.topic in keyed]))
         consumer = await stack.enter_async_context(services.cluster.new_consumer(settings))
         consumer.track_history()
         await consumer.assign(partitions)

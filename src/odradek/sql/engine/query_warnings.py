@@ -3,18 +3,23 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from typing import Final, final
 
 from odradek.sql.engine.persistent import PersistentQueries
-from odradek.sql.engine.processing_log import is_failed_expression
+from odradek.sql.engine.processing_log import is_failed_expression, is_failure
 from odradek.sql.engine.services import Services
+from odradek.sql.engine.source_health import Origin, SourceHealth
+from odradek.sql.engine.state import Deployment
 from odradek.sql.engine.visibility import reads_all, sees_query
+from odradek.sql.faults import INCOMPLETE, Finding
+from odradek.sql.sqlstates import sqlstate_of_text
 from odradek.web.access.caller import Caller
 
 # Warnings that need a request or a snapshot of the tasks can be this old, so that they cost a lookup by key nothing.
 _AGE_S_MAX: Final = 1.0
 _HIDDEN: Final = "The result may be incomplete or outdated: a query that feeds it {}. Its owner sees the reason in SHOW QUERIES."
+_HIDDEN_SOURCE: Final = "The result may be incomplete or outdated: a topic that feeds it is behind its database. Ask the owner of the view."
 _PAUSED: Final = "the view is paused, so its rows may be outdated."
 
 
@@ -26,18 +31,50 @@ class QueryWarnings:
         self._now_s = asyncio.get_running_loop().time
         self._state = services.state
         self._feeders: dict[str, list[str]] = {}
+        self._origins: dict[str, list[Origin]] = {}
         self._due_s: dict[str, float] = {}
+        self._health = SourceHealth(services.cluster)
 
     async def refresh(self, sources: Sequence[str], *, force: bool = False) -> None:
-        """Call this before `of_sources`."""
+        """Call this before `of_sources` and `faults`."""
         for query_id in self._feeding(sources):
             if force or self._now_s() >= self._due_s.get(query_id, 0):
                 self._due_s[query_id] = self._now_s() + _AGE_S_MAX
                 await self.of_query(query_id)
 
-    async def current(self, sources: Sequence[str], caller: Caller) -> list[str]:
-        await self.refresh(sources)
-        return self.of_sources(sources, caller)
+    def has_staleness_limit(self, sources: Sequence[str]) -> bool:
+        return any(origin.staleness_limit_ms is not None for origin in self._origins_of(sources))
+
+    async def of_origins(self, sources: Sequence[str], topics: Collection[str], caller: Caller, *, force: bool = False) -> list[Finding]:
+        """What the connectors behind these sources report. `topics` may add some that are read without a declaration."""
+        origins = self._origins_of(sources)
+        if topics:
+            declared = {self._state.catalog.sources[name].topic for name in sources if name in self._state.catalog.sources}
+            origins = [*origins, *(Origin(topic) for topic in topics if topic not in declared)]
+        await self._health.refresh(origins, force=force)
+        found = []
+        for origin in origins:
+            for finding in self._health.findings(origin):
+                is_hidden = caller.has_acls and not reads_all(caller, [origin.topic])
+                found.append(finding._replace(text=_HIDDEN_SOURCE) if is_hidden else finding)
+        return list(dict.fromkeys(found))
+
+    async def faults(self, sources: Sequence[str], caller: Caller) -> list[Finding]:
+        """The faults of all queries that feed these sources, directly or not."""
+        found = []
+        for query_id in self._feeding(sources):
+            if (runner := self._queries.runners.get(query_id)) is None:
+                continue
+            faults = await runner.faults()
+            # A view counts its failures, so that they can end. Any other query has lost those rows for good.
+            if faults or runner.view is None:
+                for example in filter(is_failure, self._services.processing_log.examples(query_id)):
+                    faults.append(Finding(example, INCOMPLETE if runner.view else sqlstate_of_text(example) or INCOMPLETE))
+            if faults and not _sees_details(caller, runner.deployment):
+                found.append(Finding(_HIDDEN.format("has errors"), INCOMPLETE))
+            else:
+                found += [fault._replace(text=f"{query_id}: {fault.text}") for fault in faults]
+        return found
 
     async def of_query(self, query_id: str) -> list[str]:
         await self._services.processing_log.read_recent()
@@ -55,8 +92,7 @@ class QueryWarnings:
             if own and caller.has_acls:
                 deployment = self._state.deployments[query_id]
                 is_visible = sees_query(caller, deployment)
-                # Warnings and errors quote the records of the query's sources.
-                if not (is_visible and reads_all(caller, deployment.query.plan.topics)):
+                if not _sees_details(caller, deployment):
                     hidden = _HIDDEN.format("has warnings" if runner and runner.is_active else "is not running")
                     own = [f"{query_id}: {runner.denial}" if is_visible and runner and runner.denial else hidden]
             found += own
@@ -85,11 +121,29 @@ class QueryWarnings:
             return [_PAUSED] * (runner.status == "PAUSED") + runner.warnings + examples
         return [*(() if runner is None else runner.warnings), *self._services.processing_log.examples(query_id)]
 
-    def _feeding(self, sources: Sequence[str]) -> list[str]:
+    def _follow_state(self) -> None:
         if self._state is not self._services.state:
-            self._state, self._feeders, self._due_s = self._services.state, {}, {}
+            self._state, self._feeders, self._origins, self._due_s = self._services.state, {}, {}, {}
+
+    def _origins_of(self, sources: Sequence[str]) -> list[Origin]:
+        self._follow_state()
+        declared = self._state.catalog.sources
+        for name in sources:
+            if name in declared and name not in self._origins:
+                names = [name, *(read for deployment in self._queries.upstream([name]) for read in deployment.query.sources)]
+                inputs = [declared[read] for read in names if read in declared]
+                self._origins[name] = [Origin.of(source) for source in inputs if not (source.is_derived or source.view)]
+        return [origin for name in sources for origin in self._origins.get(name, ())]
+
+    def _feeding(self, sources: Sequence[str]) -> list[str]:
+        self._follow_state()
         if len(sources) != 1:
             return [one.query.id for one in self._queries.upstream(sources)]
         if sources[0] not in self._feeders:
             self._feeders[sources[0]] = [one.query.id for one in self._queries.upstream(sources)]
         return self._feeders[sources[0]]
+
+
+def _sees_details(caller: Caller, deployment: Deployment) -> bool:
+    """Warnings and errors quote the records of the query's sources."""
+    return not caller.has_acls or (sees_query(caller, deployment) and reads_all(caller, deployment.query.plan.topics))

@@ -35,6 +35,7 @@ from odradek.sql.engine.view_limits import look_up_limits
 from odradek.sql.engine.view_progress import ViewProgress
 from odradek.sql.engine.visibility import allows
 from odradek.sql.errors import IncompleteChange, SqlError
+from odradek.sql.faults import INCOMPLETE, Finding
 from odradek.sql.planner.realignment import Realignment
 from odradek.sql.planner.topology import RunnableQuery, build
 from odradek.sql.planner.view_query import ViewQueryPlan, view_plan_of
@@ -237,6 +238,21 @@ class QueryRunner:
         if self.running is not None and (topics := self.running.query.app.topology().table_topics()):
             await self._read_missed_records(topics)
             self.warnings += [one for one in self._missed if one not in self.warnings]
+
+    async def faults(self) -> list[Finding]:
+        """What is known to make the query's result wrong or incomplete. Call `update_warnings` first."""
+        found, missed = [], self._missed
+        if self.has_failed:
+            error = self.errors[-1]["errorMessage"].rstrip(".")
+            found.append(Finding(f"the query failed: {error}. It resumes when the cause is gone.", INCOMPLETE))
+        if self.denial is not None:
+            found.append(Finding(self.denial, INCOMPLETE))
+        if self.view is not None:
+            of_workers = await self.call_unless_busy(Worker.offset_values)
+            faults, counts = await self.view.faults({partition: values for local in of_workers for partition, values in local.items()})
+            found += faults
+            missed = stored_warnings(self.deployment.query.plan.topics, counts)
+        return found + [Finding(text, INCOMPLETE) for text in missed]
 
     async def _read_missed_records(self, topics: list[str]) -> None:
         """The committed offsets also cover the tasks of other servers."""

@@ -257,7 +257,8 @@ class EngineSession:
             hint = "SHOW VIEWS has its progress. To wait longer, add a clause such as TIMEOUT 1 HOUR."
             raise SqlError(f"The view {name} did not catch up within {timeout_s:g} s.", hint=hint) from None
         await warnings.refresh([name], force=True)
-        found = [{"message": one} for one in warnings.of_sources([name], self.permissions.caller)]
+        of_origins = await warnings.of_origins([name], (), self.permissions.caller, force=True)
+        found = [{"message": text} for text in (*warnings.of_sources([name], self.permissions.caller), *(one.text for one in of_origins))]
         return {"@type": "view_refreshed", "message": f"The view {name} has caught up.", "warnings": found}
 
     def _set(self, statement: s.SetProperty | s.Define) -> None:

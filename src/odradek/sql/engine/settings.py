@@ -22,6 +22,7 @@ from odradek.config.validators import OneOfAnyCase
 from odradek.config.value_text import given_text
 from odradek.sql.dialect import DIALECT_SETTING, TIME_ZONE_SETTING, Dialect, zone_named
 from odradek.sql.errors import SqlError
+from odradek.sql.faults import ALLOW_INCOMPLETE_SETTING
 from odradek.streams.settings import StreamsSettings
 
 log = logging.getLogger("odradek.sql")
@@ -96,6 +97,9 @@ STANDBY_READS = boolean("ksql.query.pull.enable.standby.reads", False, "Whether 
 PULL_TIMEOUT_MS = long("ksql.query.pull.forwarding.timeout.ms", 30_000, "How long a pull query waits for a partition.", minimum=0)
 CATCH_UP_MS = long("ksql.query.pull.catch.up.ms", 0, "How long a pull query waits until earlier records are processed.", minimum=0)
 ADHOC_STRICT = boolean("ksql.query.adhoc.strict", False, "Whether an unreadable record or field fails an ad hoc query.")
+ALLOW_INCOMPLETE = boolean(
+    ALLOW_INCOMPLETE_SETTING, False, "Whether the standard dialect returns a result that is known to be wrong, with a warning."
+)
 ASSERT_TOPIC_MS = integer("ksql.assert.topic.default.timeout.ms", 1_000, "The default timeout of ASSERT TOPIC.", minimum=0)
 ASSERT_SCHEMA_MS = integer("ksql.assert.schema.default.timeout.ms", 1_000, "The default timeout of ASSERT SCHEMA.", minimum=0)
 SUBSTITUTION = boolean("ksql.variable.substitution.enable", True, "Whether ${name} is replaced.")
@@ -161,7 +165,7 @@ OVERRIDABLE: Final = frozenset(
     one.name
     for one in (
         *(TABLE_SCANS, STREAM_PULLS, STANDBY_READS, PULL_TIMEOUT_MS, CATCH_UP_MS, ASSERT_TOPIC_MS, ASSERT_SCHEMA_MS, SUBSTITUTION),
-        *(RANGE_SCANS, PULL_LIMITS, ADHOC_STRICT, OWNER),
+        *(RANGE_SCANS, PULL_LIMITS, ADHOC_STRICT, ALLOW_INCOMPLETE, OWNER),
         *PLANNING,
         *(one for one in _UNSUPPORTED if one.name.startswith("ksql.") and one.effect is REFUSED),
     )

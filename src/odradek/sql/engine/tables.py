@@ -25,6 +25,7 @@ from odradek.sql.engine.runner import QueryRunner, Running
 from odradek.sql.engine.services import Services
 from odradek.sql.engine.settings import CATCH_UP_MS, PULL_TIMEOUT_MS, STANDBY_READS, SqlSettings
 from odradek.sql.engine.view_snapshots import ViewSnapshots
+from odradek.sql.faults import INCOMPLETE, Finding
 from odradek.sql.types.sql_types import Row
 from odradek.streams.assignment.task_id import HostInfo
 from odradek.streams.backends.snapshots import SnapshotUse
@@ -64,7 +65,7 @@ class Tables:
         """Return a reader for one statement. Otherwise each page or key of a view with whole transactions can be of another commit."""
         return Tables(self._services, self._queries, self._peers, snapshots)
 
-    async def prepare(self, sources: Collection[str], settings: SqlSettings, warnings: list[str]) -> None:
+    async def prepare(self, sources: Collection[str], settings: SqlSettings) -> list[Finding]:
         """Start the queries that feed these sources if necessary, and let them catch up."""
         self._queries.demand(sources)
         if self._services.state.replacements:
@@ -74,14 +75,19 @@ class Tables:
                         await asyncio.sleep(_RETRIES_S.after(0))
         cold = [runner for name in sources if (runner := self._runner(name)) is not None and not runner.is_warm]
         if not (wait_ms := settings[CATCH_UP_MS] or (_FIRST_CATCH_UP_MS if cold else 0)):
-            return
+            return []
+        found = []
         try:
             async with asyncio.timeout(wait_ms / 1_000):
                 await self._queries.catch_up(sources)
         except TimeoutError:
-            warnings.append(f"The result may be incomplete: the queries that feed it did not catch up within {wait_ms / 1_000:g} s.")
+            text = f"The result may be incomplete: the queries that feed it did not catch up within {wait_ms / 1_000:g} s."
+            # A view that has finished its backfill is merely behind, unless the reader has asked for the latest records.
+            is_fault = settings[CATCH_UP_MS] > 0 or any(runner.view is None for runner in cold)
+            found.append(Finding(text, INCOMPLETE if is_fault else None))
         for runner in cold:
             runner.is_warm = True
+        return found
 
     def _runner(self, table: str) -> QueryRunner | None:
         query = self._services.state.catalog.materializing(table)

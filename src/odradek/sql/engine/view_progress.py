@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import time
+from collections import Counter
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from itertools import count
@@ -11,15 +12,27 @@ from typing import Final, final
 
 from odradek.client import ClientError, TopicPartition
 from odradek.sql.engine.cluster import Cluster
+from odradek.sql.faults import INCOMPLETE, Finding
 from odradek.sql.planner.view_query import ViewQueryPlan
 from odradek.sql.views.exchange import TOPIC
-from odradek.sql.views.problems import FAILED, LATE, UNREADABLE, UNWRITABLE, committed_clock_ms, has_stored_work, total_counts, warnings_of
-from odradek.streams.runtime.offset_metadata import SKIPPED
+from odradek.sql.views.problems import (
+    FAILED,
+    LATE,
+    UNREADABLE,
+    UNWRITABLE,
+    committed_clock_ms,
+    faults_of,
+    has_stored_work,
+    total_counts,
+    warnings_of,
+)
+from odradek.streams.runtime.offset_metadata import SKIPPED, decode_offset_metadata
 
 # Readers get a warning if a view may lack records that are older than this.
 _BEHIND_S: Final = 30.0
 # A read from local state must not wait long for the brokers.
 _WARNINGS_S_MAX: Final = 2.0
+_REPLACED: Final = "The topic {} was deleted or recreated, but its former rows are still in the view. Drop the view and create it again."
 _QUICK_POLLS: Final = 5
 _DROP_REASONS: Final = {UNREADABLE: "deserialization-error", UNWRITABLE: "serialization-error", LATE: "expired", SKIPPED: "deleted"}
 
@@ -36,6 +49,7 @@ class ViewProgress:
         self.problems: list[str] = []
         self.has_failed_expressions = False
         self._replaced: list[str] = []
+        self._committed_values: dict[TopicPartition, dict[str, int]] | None = None
 
     @property
     def is_backfilling(self) -> bool:
@@ -130,19 +144,38 @@ class ViewProgress:
         # If the command topic has a new id too, the whole cluster was restored or migrated.
         return changed if {*changed} <= {*self._plan.topics} else []
 
+    async def _read_committed_values(self) -> None:
+        offsets = (await self._cluster.admin.committed_offsets([self._group])).single()
+        self._committed_values = {partition: decode_offset_metadata(offset.metadata or "")[1] for partition, offset in offsets.items()}
+
+    def _counts(self, local: Mapping[TopicPartition, dict[str, int]]) -> Counter[str]:
+        counts: Counter[str] = Counter()
+        for values in {**(self._committed_values or {}), **local}.values():
+            counts.update(values)
+        return counts
+
+    async def faults(self, local: Mapping[TopicPartition, dict[str, int]]) -> tuple[list[Finding], Counter[str]]:
+        """Return the faults and the counts. `local` has those of this server's tasks, whose stores show uncommitted changes."""
+        if self._committed_values is None or not self._committed_values.keys() <= local.keys():
+            with suppress(ClientError, TimeoutError):
+                async with asyncio.timeout(_WARNINGS_S_MAX):
+                    await self._read_committed_values()
+        counts = self._counts(local)
+        return [*faults_of(counts), *(Finding(_REPLACED.format(topic), INCOMPLETE) for topic in self._replaced)], counts
+
     async def warnings(self, *, is_paused: bool) -> list[str]:
         """Why the view may differ from its query. A paused view is reported elsewhere."""
         detail = ""
         with suppress(ClientError, TimeoutError):
             async with asyncio.timeout(_WARNINGS_S_MAX):
-                metadata = await self._offset_metadata()
-                self.problems, self.has_failed_expressions = warnings_of(metadata), total_counts(metadata)[FAILED] > 0
+                await self._read_committed_values()
+                counts = self._counts({})
+                self.problems, self.has_failed_expressions = warnings_of(counts), counts[FAILED] > 0
                 self._replaced = await self._replaced_topics()
                 if self.is_backfilling:
                     _, percent = await self.measure()
                     detail = f" ({min(percent, 99)}%)"
-        stale = "was deleted or recreated, but its former rows are still in the view. Drop the view and create it again."
-        problems = [*self.problems, *(f"The topic {topic} {stale}" for topic in self._replaced)]
+        problems = [*self.problems, *map(_REPLACED.format, self._replaced)]
         if is_paused:
             return problems
         advice = f"REFRESH MATERIALIZED VIEW {self.name} waits until it has caught up."

@@ -16,6 +16,7 @@ from typing import Final, final
 from odradek.base.errors import OdradekError
 from odradek.sql.adhoc.names import UnknownColumn
 from odradek.sql.adhoc.sources import UnknownSource
+from odradek.sql.codegen.compiler import EvaluationError
 from odradek.sql.engine.errors import Forbidden, Interrupted, Unauthenticated, Unavailable
 from odradek.sql.engine.permissions import check_login
 from odradek.sql.engine.transaction import NotRepeatable
@@ -30,6 +31,7 @@ from odradek.sql.postgres.messages import Body, PostgresError, message, violatio
 from odradek.sql.postgres.portal import Portal, Prepared, check_as_described, each_format, row_description, values_encoder
 from odradek.sql.postgres.result_values import column_name
 from odradek.sql.results import Tombstone
+from odradek.sql.sqlstates import sqlstate_of
 from odradek.sql.syntax.parser import StatementText, split_statements
 from odradek.sql.types.sql_types import Row
 from odradek.web.access.caller import Caller
@@ -139,8 +141,7 @@ class Connection:
                 raise
             failure = error
         except SqlError as error:
-            code = next((code for kind, code in _CODE_BY_ERROR.items() if isinstance(error, kind)), messages.INVALID_STATEMENT)
-            failure = PostgresError(code, error.message, hint=error.hint, offset=_offset(self._text, error))
+            failure = PostgresError(_sqlstate(error), error.message, hint=error.hint, offset=_offset(self._text, error))
         except OdradekError as error:
             failure = PostgresError(messages.SYSTEM_ERROR, str(error))
         except Exception:
@@ -400,6 +401,12 @@ class Connection:
                 break
             unread += (row for row in batch if not isinstance(row, Tombstone)) if rows.is_push else batch
         return count
+
+
+def _sqlstate(error: SqlError) -> str:
+    code = next((code for kind, code in _CODE_BY_ERROR.items() if isinstance(error, kind)), None)
+    default = messages.DATA_EXCEPTION if isinstance(error, EvaluationError) else messages.INVALID_STATEMENT
+    return code or sqlstate_of(error) or default
 
 
 def _target(body: Body) -> tuple[bytes, str]:

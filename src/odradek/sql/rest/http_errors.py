@@ -50,4 +50,6 @@ def error_json(error: Exception, text: str | None = None, entities: list[Any] | 
         found |= {"@type": "statement_error", "statementText": masked(text), "entities": entities or []}
     if isinstance(error, SqlError) and error.position is not None:
         found["position"] = error.position
+    if isinstance(error, SqlError) and error.sqlstate is not None:
+        found["sqlstate"] = error.sqlstate
     return found

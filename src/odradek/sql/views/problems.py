@@ -8,8 +8,10 @@ from typing import Final, final
 
 from odradek.changes.differences import Cause, Difference, most_serious
 from odradek.sql.expressions.text_order import NumericTextWarning
+from odradek.sql.faults import INCOMPLETE, Finding
 from odradek.sql.planner.change_rows import copy_warnings
 from odradek.sql.planner.processing_log import ProcessingFailure, row_error_handler
+from odradek.sql.sqlstates import CONDITION_NAMES, DATA_EXCEPTION, sqlstate_of, sqlstate_of_text
 from odradek.sql.types.sql_types import Row
 from odradek.streams.context import TaskContext
 from odradek.streams.runtime.offset_metadata import RESET, SKIPPED, decode_offset_metadata
@@ -38,6 +40,22 @@ _DIFFERENCE: Final = "view:differs"
 _DIFFERENCES_BYTES_MAX: Final = 1_000
 _NAME_LENGTH_MAX: Final = 64
 _COUNT_MAX: Final = (1 << 63) - 1
+# Starts the name of the number of failed expressions with one SQLSTATE.
+_FAILED_WITH: Final = "view:failed:"
+# These leave the rows that the view has right, or are not known to have changed one.
+_RISKS: Final = (ZONES_CHANGED, _CLOCK_AHEAD, LATE)
+NO_COMMIT_YET: Final = "The view is empty until it reaches a commit of the database."
+_RECOVERS: Final = "Correct or delete the rows that cause this, and the view recovers."
+_REMEDIES: Final = {
+    FAILED: _RECOVERS,
+    UNREADABLE: "For a table, write those keys again, and the view recovers. For a stream, correct its declaration or delete the records, "
+    "and create the view again.",
+    OVERSIZED: _RECOVERS,
+    OVERSIZED_IN_WINDOW: _RECOVERS,
+    OVER_LIMIT: _RECOVERS,
+    UNWRITABLE: "Correct the cause, and create the view again.",
+    SKIPPED: "Then create the view again.",
+}
 _SEE_LOG: Final = "The processing log has the details."
 _RECREATE: Final = "Drop the view and create it again."
 _TEXTS: Final = {
@@ -64,11 +82,28 @@ def total_counts(metadata: Iterable[str]) -> Counter[str]:
     return counts
 
 
-def warnings_of(metadata: Iterable[str]) -> list[str]:
-    """Return a view's warnings, given the metadata of all its committed offsets."""
-    counts = total_counts(metadata)
+def warnings_of(counts: Counter[str]) -> list[str]:
+    """Return a view's warnings, given the counts of all its tasks."""
     found = [f"{what}: {counts[name]:,}. {hint}" for name, (what, hint) in _TEXTS.items() if counts[name] > 0]
     found += [name.removeprefix(_WAITING) for name in counts if name.startswith(_WAITING)]
+    return found + _differences(counts)
+
+
+def faults_of(counts: Counter[str]) -> list[Finding]:
+    """Return what is known to make a view wrong or incomplete, with the remedies."""
+    found = []
+    for name, (what, hint) in _TEXTS.items():
+        if counts[name] > 0 and name not in _RISKS:
+            codes = [code for code in CONDITION_NAMES if name == FAILED and counts[_FAILED_WITH + code] > 0]
+            causes = f" ({', '.join(CONDITION_NAMES[code] for code in codes)})" if codes else ""
+            text = f"{what}: {counts[name]:,}{causes}. {hint} {_REMEDIES.get(name, '')}".rstrip()
+            found.append(Finding(text, next(iter(codes), DATA_EXCEPTION if name == FAILED else INCOMPLETE)))
+    empty = [name.removeprefix(_WAITING) for name in counts if name.startswith(_WAITING + NO_COMMIT_YET)]
+    return found + [Finding(text, INCOMPLETE) for text in (*empty, *_differences(counts))]
+
+
+def _differences(counts: Counter[str]) -> list[str]:
+    found = []
     for name in sorted(one for one in counts if one.startswith(_DIFFERENCE)):
         _, _, table, cause, column = name.split("\0", 4)
         found += copy_warnings(table or "Another table", {(Cause(cause), column): counts[name]})
@@ -135,5 +170,7 @@ class Problems:
         is_warning = isinstance(cause, NumericTextWarning)
         if not is_warning:
             self.count(FAILED, self.weight)
+            if sqlstate := (cause and sqlstate_of(cause)) or sqlstate_of_text(message):
+                self.count(_FAILED_WITH + sqlstate, self.weight)
         if is_warning or self.weight > 0:
             row_error_handler(self._log, self._step_id)(message, cause, row)

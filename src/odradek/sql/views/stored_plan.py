@@ -118,10 +118,12 @@ def load_plan(stored: Mapping[str, Any]) -> ViewPlan:
 
 @cache
 def stored_fields(cls: Any) -> dict[str, bool]:
-    """The names of the fields, and whether the constructor takes each. Positions in the statement are not stored."""
+    """The names of the fields, and whether the constructor takes each. Positions in the statement and limits on reads are not stored."""
     if issubclass(cls, tuple):
         return dict.fromkeys(cls._fields, True)
     skipped = "position" if issubclass(cls, expressions.Node) else None
+    if cls is model.Source:
+        skipped = "staleness_limit_ms"
     return {field.name: field.init for field in dataclasses.fields(cls) if field.name != skipped}
 
 

@@ -662,6 +662,11 @@ class Worker:
         usable = ((task_id, state) for task_id, state in states if task_id in self._tasks.running or (include_stale and state.is_open))
         return {task_id.partition: state.core.stores[name] for task_id, state in usable if name in state.core.stores}
 
+    def offset_values(self) -> dict[TopicPartition, dict[str, int]]:
+        """The values that the running tasks will commit with their next offsets. Like the stores, they are ahead of the last commit."""
+        tasks = self._tasks.running.values() if self.has_started else ()
+        return {partition: dict(task.core.context.offset_metadata) for task in tasks for partition in task.partitions}
+
     def mark_dirty(self, store: str) -> None:
         """Make the next commit save what a caller has written to the backends of a store."""
         for task in self._tasks.running.values():

@@ -13,7 +13,7 @@ from odradek.sql.planner.environment import Environment, TopicInfo
 from odradek.sql.planner.source_rows import record_reader, source_columns
 from odradek.sql.syntax.parser import parse_statement, parse_type
 from odradek.sql.types.schema import Column, Schema
-from odradek.sql.views.problems import warnings_of
+from odradek.sql.views.problems import total_counts, warnings_of
 
 DEFAULTS = SqlSettings(VIEW_SETTINGS | {"auto.offset.reset": "earliest"})
 FUNCTIONS = Functions()
@@ -58,7 +58,7 @@ class Planned:
 
     def rows(self, name, records, offset_metadata):
         """The rows that remain when the view's topic is compacted."""
-        check_warnings(warnings_of(offset_metadata))
+        check_warnings(warnings_of(total_counts(offset_metadata)))
         sink = self.plans[name].sink
         read, indexes = record_reader(sink, self._environment.formats), list(map(source_columns(sink).index, sink.visible_columns))
         rows = map(read, {(one.partition, one.key): one for one in records}.values())

@@ -9,7 +9,7 @@ from dataclasses import replace
 from odradek.client import TopicPartition
 from odradek.sql.testing.engine import MemoryEngine
 from odradek.sql.views.plan import TransactionLog
-from odradek.sql.views.problems import has_stored_work, warnings_of
+from odradek.sql.views.problems import has_stored_work, total_counts, warnings_of
 from odradek.streams.processors.node import TaskEnvironment
 from odradek.streams.processors.task import Task
 from odradek.streams.runtime.offset_metadata import encode_offset_metadata
@@ -152,4 +152,4 @@ class Simulation:
             idle_steps = 0 if self._lagging() else idle_steps + 1
             self.step()
         metadata = encode_offset_metadata(-1, self._tasks[COMPUTE].context.offset_metadata)
-        return not has_stored_work(metadata, refreshed_until or self._ends[COMPUTE]), warnings_of([metadata])
+        return not has_stored_work(metadata, refreshed_until or self._ends[COMPUTE]), warnings_of(total_counts([metadata]))

@@ -13,7 +13,7 @@ from odradek.sql.views.encoding import END, pack, row_decoder, typed_decoder, un
 from odradek.sql.views.exchange import View
 from odradek.sql.views.operators.result import Publish
 from odradek.sql.views.plan import ReadStep, TransactionLog
-from odradek.sql.views.problems import note_waiting
+from odradek.sql.views.problems import NO_COMMIT_YET, note_waiting
 from odradek.sql.views.state import TaskSection, ViewState
 from odradek.sql.views.transactions.items import Boundary, Events
 from odradek.sql.views.transactions.sequencer import Sequencer
@@ -136,7 +136,7 @@ class Gate:
             if waited_ms >= _FENCE_AFTER_MS:
                 sequencer.request_fence()
         if not self._has_result:
-            warning = f"The view is empty until it reaches a commit of the database. It waits for {sequencer.obstacle()}."
+            warning = f"{NO_COMMIT_YET} It waits for {sequencer.obstacle()}."
         elif is_waiting and waited_ms >= _WARNING_AFTER_MS and not warning:
             warning = f"The view shows an earlier commit of the database. It waits for {sequencer.obstacle()}."
         note_waiting(self._context, oldest, warning)

@@ -1,0 +1,75 @@
+"""Writes the heartbeats of a CDC task. They end with its successful polls, so readers also notice a worker that was killed or hangs."""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import time
+from collections.abc import Iterable
+from typing import Final, final
+
+from odradek.client.admin.admin import Admin
+from odradek.client.errors import ClientError
+from odradek.client.history import source_heartbeats
+from odradek.client.history.source_heartbeats import Heartbeat, write_heartbeat
+from odradek.connect.connectors.cdc.capture import Capture
+from odradek.connect.core.source_offsets import Fields
+from odradek.connect.repair.state import TABLE, Phase, TableState, entries
+from odradek.connect.store.errors import StoreFailed
+from odradek.connect.tasks.host import Host, TaskPlan
+from odradek.connect.tasks.source_task import SourceTask
+from odradek.security.acl import AclOperation
+
+log = logging.getLogger("odradek.connect")
+
+# A new topic and the end of a snapshot are reported within this time.
+_CHECK_S: Final = 0.2
+
+
+@final
+class Heartbeats:
+    """`run` is a background task. A failure does not stop the capture."""
+
+    def __init__(self, plan: TaskPlan, host: Host, task: SourceTask, capture: Capture) -> None:
+        self._plan, self._host, self._task, self._capture = plan, host, task, capture
+        self._permitted: set[str] = set()
+        self._snapshot_since_ms: int | None = None
+        self._has_failed = False
+
+    async def run(self) -> None:
+        reported, due_s = None, 0.0
+        async with Admin(settings=self._plan.client.admin()) as admin:
+            while True:
+                await asyncio.sleep(_CHECK_S)
+                if self._task.polled_ms is None:
+                    continue
+                if not self._capture.is_snapshotting:
+                    self._snapshot_since_ms = None
+                elif self._snapshot_since_ms is None:
+                    self._snapshot_since_ms = self._task.polled_ms
+                state = (len(self._task.topics), len(self._task.stored), self._snapshot_since_ms)
+                if state != reported or time.monotonic() >= due_s:
+                    reported, due_s = state, time.monotonic() + source_heartbeats.INTERVAL_S
+                    await self._write(admin, Heartbeat(self._plan.id.connector, self._task.polled_ms, self._snapshot_since_ms))
+
+    async def _write(self, admin: Admin, heartbeat: Heartbeat) -> None:
+        topics = captured_topics([*self._plan.used_topics, *self._task.topics], [*self._plan.offsets, *self._task.stored.values()])
+        try:
+            for topic in topics - self._permitted:
+                if not await self._host.topic_problem(AclOperation.WRITE, topic):
+                    self._permitted.add(topic)
+            await write_heartbeat(admin, topics & self._permitted, heartbeat)
+        except (ClientError, TimeoutError, StoreFailed) as error:
+            if not self._has_failed:
+                log.warning("a source cannot warn the readers of its topics", extra={"task": str(self._plan.id), "reason": str(error)})
+            self._has_failed = True
+        else:
+            self._has_failed = False
+
+
+def captured_topics(used: Iterable[str], offsets: Iterable[tuple[Fields, Fields]]) -> set[str]:
+    """With `topic.repair`, the offsets also list the empty tables, and those that are no longer captured."""
+    tables = [TableState.of(fields) for fields in entries(offsets, TABLE).values()]
+    missing = {table.topic for table in tables if table.phase == Phase.MISSING}
+    current = {table.topic for table in tables if table.phase != Phase.MISSING and table.topic}
+    return (set(used) - missing) | current
