@@ -93,7 +93,7 @@ class SchemaUsage:
         self._progress = {
             name: progress for name, progress in self._progress.items() if name in topics and topics[name].topic_id == progress.topic_id
         }
-        searches = {}
+        searches: dict[TopicPartition, _Search] = {}
         for name, topic in topics.items():
             if wanted := wanted_in(name):
                 search = _Search(wanted, self._progress.setdefault(name, _Progress(topic.topic_id)))

@@ -102,10 +102,10 @@ class Sharing:
 
 
 def team_import(caller: Caller, subject: str) -> str | None:
-    """Return the subject under the caller's topic prefix that stands in for a Protobuf import, such as `shop-money.proto`.
+    """Return the subject under the caller's topic prefix that holds a Protobuf import, such as `shop-money.proto`.
 
     Serializers name an import's subject after its file. Two teams can have different files of one name, and must not see each other's.
-    There is no such subject if the caller may read the original, or if another team's ACL covers it.
+    The result is None if the caller may read the original, or if another team's ACL covers it.
     """
     context, name = split(subject)
     acls = caller.acls

@@ -140,7 +140,7 @@ class _Guesser:
 
 @contextmanager
 def _unless_undecodable() -> Iterator[None]:
-    """Data may only look as if it had a schema id. A failed registry says nothing about the data, so its error is raised."""
+    """Data may only look as if it had a schema id. A registry failure is not caused by the data, so it is raised."""
     try:
         yield
     except OdradekError as error:
