@@ -25,7 +25,7 @@ RUNS = {"read in", "write dlq", "read group"}
 # What each route needs for the caller's own sink. No user has a worker's signature, and a sink has no captured tables.
 UNMET = {"signature", "tables"}
 NEEDS = {
-    **{f"GET {path}": set() for path in ("/", "/health", "/connectors", "/connector-plugins", PLUGIN)},
+    **{f"GET {path}": set() for path in ("/", "/health", "/v1/usage", "/connectors", "/connector-plugins", PLUGIN)},
     **{f"GET {ONE}{part}": set() for part in ("", "/config", "/status", "/tasks", "/tasks/{task}/status", "/topics", "/logs", "/owner")},
     **{f"PUT {ONE}/{part}": set() for part in ("pause", "resume", "stop", "topics/reset")},
     **{f"POST {ONE}/{part}": set() for part in ("restart", "tasks/{task}/restart")},

@@ -116,7 +116,9 @@ STATEMENTS = {
 }
 QUERY = json.dumps({"ksql": "SELECT * FROM orders"})
 ROUTES = {
-    **dict.fromkeys(("/", "/info", "/v1/metadata", "/v1/metadata/id", "/status", "/clusterStatus", "/is_valid_property"), ("", None)),
+    **dict.fromkeys(
+        ("/", "/info", "/v1/metadata", "/v1/metadata/id", "/v1/usage", "/status", "/clusterStatus", "/is_valid_property"), ("", None)
+    ),
     **dict.fromkeys(("/healthcheck", "/chc/live", "/chc/ready"), ("", None)),
     **dict.fromkeys(("/query", "/query-stream", "/ws/query"), ("READ:orders", QUERY)),
     **dict.fromkeys(("/internal/read", "/internal/statuses", "/ksql/terminate"), ("NEVER:orders", "{}")),

@@ -3,6 +3,7 @@
 import asyncio
 import json
 import re
+from contextlib import closing
 from html import unescape
 from unittest.mock import AsyncMock, Mock
 
@@ -61,6 +62,20 @@ def test_redacted_configuration_is_not_written_back(kafka, session):
     assert "hunter2" not in exported.text
     assert "nothing was written" in session.post("topic/configs/import", {"format": "records", "file": exported.text}).text
     assert "nothing was written" in session.post("topic/configs/produce", resent).text
+
+
+def test_topic_that_a_worker_reports_is_shown_and_protected(kafka, tmp_path):
+    changes = {"delete": {}, "truncate": {}, "grow": {"partitions": "99"}, "configure": {"setting": "cleanup.policy", "value": "delete"}}
+    with (
+        WorkerServer(kafka.bootstrap, config={"offset.storage.topic": "positions"}) as worker,
+        console(tmp_path, "-b", kafka.bootstrap, "--connect", worker.url) as url,
+    ):
+        session = Session(f"{url}/c/local/")
+        with closing(session.client):
+            assert "holds the state of Kafka Connect" in session.client.get("topic/positions/consumers").text
+            for action, fields in changes.items():
+                response = session.post(f"topic/positions/{action}", fields | {"confirm": "positions"})
+                assert (response.status_code, "--force" in response.text) == (409, True), response.text
 
 
 def test_unknown_query_parameters_are_ignored(kafka, session):

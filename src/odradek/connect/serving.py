@@ -50,6 +50,7 @@ from odradek.connect.routes.offsets import OffsetRoutes
 from odradek.connect.routes.server import ServerRoutes
 from odradek.connect.routes.slots import SlotRoutes
 from odradek.connect.routes.tables import TableRoutes
+from odradek.connect.routes.usage import UsageRoutes
 from odradek.connect.store.memory_store import MemoryStore
 from odradek.connect.store.state import Kind, State, Store
 from odradek.connect.store.topic_store import TopicStore
@@ -276,6 +277,7 @@ async def _assembled(
             *TableRoutes(connectors, offsets).routes(),
             *SlotRoutes(connectors).routes(),
             *LetterRoutes(LetterBox(connectors, client)).routes(),
+            *UsageRoutes(connectors, is_alone=plan.is_alone).routes(),
             *ServerRoutes(connectors, logs, worker.log_levels, fencing).routes(),
         ]
         application = JsonApplication(

@@ -13,6 +13,7 @@ from typing import Final, final
 from starlette.requests import Request
 from starlette.routing import Route
 
+from odradek.client.services.core.usage import USAGE_PATH
 from odradek.registry.context_prefix import without_context_prefix
 from odradek.registry.core.election import Identity
 from odradek.registry.core.state import State
@@ -32,13 +33,16 @@ from odradek.registry.schema_reader import Parse, SchemaReader
 from odradek.registry.schema_usage import SchemaUsage
 from odradek.registry.schemas_topic import SchemasTopic, TopicSettings
 from odradek.registry.sharing import Sharing
+from odradek.web.access.access import Access
+from odradek.web.access.caller import Need
 from odradek.web.access.settings import AccessSettings, open_access
-from odradek.web.application import JsonApplication
-from odradek.web.host import HostSettings, hosting
+from odradek.web.application import JsonApplication, json_route
+from odradek.web.host import HostSettings, caller_of, hosting
 from odradek.web.metrics import HttpMetrics
 from odradek.web.negotiation import JSON_TYPE, MediaTypes
 from odradek.web.serving import Served
 from odradek.web.timed_work import TimedWork
+from odradek.web.usage import member_use, state_use, usage_response
 
 MEDIA_TYPES: Final = ("application/vnd.schemaregistry.v1+json", "application/vnd.schemaregistry+json", JSON_TYPE)
 CHECK_TIMEOUT_S: Final = 10.0
@@ -74,7 +78,7 @@ async def serving_registry(settings: RegistrySettings, parse: Parse) -> AsyncIte
             registry = Registry(state, topic, SchemaReader(parse, work), settings.rules, leadership)
             metrics = HttpMetrics(PREFIX, lambda: chain(families(state, leadership), topic.health.families()))
             sharing = Sharing(state, SchemaUsage(topic.admin))
-            answering = application(registry, sharing, settings, topic.cluster_id, metrics, topic.health.problems)
+            answering = application(registry, sharing, settings, topic.cluster_id, metrics, topic.health.problems, callers)
             async with hosting(answering, settings.host, callers, fast_path=answering.at_once) as served:
                 identity = _identity(served, settings.election, settings.topic.topic)
                 async with topic.group_access(settings.election.group, identity.url) as access:
@@ -107,6 +111,16 @@ def all_routes(registry: Registry, cluster_id: str, group_id: str = GROUP_DEFAUL
     ]
 
 
+def _usage_route(settings: RegistrySettings, cluster_id: str, access: Access) -> Route:
+    user = "the schema registry"
+    uses = [state_use(access, user, settings.topic.topic, partitions=1), member_use(access, user, settings.election.group)]
+
+    async def usage(request: Request) -> object:
+        return usage_response(access, user, cluster_id, uses, caller_of(request))
+
+    return json_route("GET", USAGE_PATH, usage, Need.READ)
+
+
 def application(
     registry: Registry,
     sharing: Sharing,
@@ -114,6 +128,7 @@ def application(
     cluster_id: str,
     metrics: HttpMetrics,
     problems: Callable[[], Sequence[str]],
+    access: Access,
 ) -> JsonApplication:
     """Build the HTTP application of a registry."""
 
@@ -122,7 +137,7 @@ def application(
         request.state.sharing = sharing
 
     return JsonApplication(
-        all_routes(registry, cluster_id, settings.election.group),
+        [*all_routes(registry, cluster_id, settings.election.group), _usage_route(settings, cluster_id, access)],
         media_types=MediaTypes(MEDIA_TYPES, (*MEDIA_TYPES, "application/octet-stream")),
         metrics=metrics,
         problems=problems,

@@ -58,7 +58,7 @@ class Platform:
                 write(home, {"client.properties": "".join(f"{key}={value}\n" for key, value in self.cluster.client(user).items())})
                 added = command("context", "add", user, "-b", self.cluster.bootstrap, "--config", home / "client.properties", *urls)
                 assert added.code == 0, added.err
-            return command(words[0], "--context", user, *words[1:])
+            return command(*words, "--context", user)
 
     def apply(self, folder, *words, code=0, user="admin"):
         result = self.run("apply", folder, "--yes", *words, user=user)
@@ -85,8 +85,8 @@ class Platform:
 
 
 @contextmanager
-def running_platform(directory, broker="odradek", services=(REGISTRY, CONNECT, SQL)):
-    with secured_cluster(directory, broker) as cluster, httpx.Client(timeout=60, auth=login("admin")) as http:
+def running_platform(directory, broker="odradek", services=(REGISTRY, CONNECT, SQL), broker_settings=None):
+    with secured_cluster(directory, broker, broker_settings) as cluster, httpx.Client(timeout=60, auth=login("admin")) as http:
         platform, servers = Platform(cluster, directory, http), []
         client = {key: value for key, value in cluster.client("service").items() if key != "bootstrap.servers"}
         try:

@@ -64,6 +64,7 @@ def test_one_rejected_setting_prevents_every_change(platform, topics, team):
         ({"retention.ms": -1}, {"retention.ms": 24 * HOUR_MS}, "deletes up to 5 of 9 records"),
         ({"retention.ms": -1}, {}, "deletes up to 2 of 9 records"),
         ({"cleanup.policy": "compact"}, {}, "deletes up to 2 of 9 records"),
+        ({"cleanup.policy": "compact"}, {"retention.ms": 1000 * HOUR_MS}, "latest record of each key is no longer kept"),
         ({"retention.ms": -1}, {"retention.ms": -1, "cleanup.policy": "compact"}, "compaction deletes"),
         ({"retention.ms": -1}, {"retention.ms": -1, "retention.bytes": 10}, "of the oldest records"),
         ({"retention.ms": -1}, {"retention.ms": 1000 * HOUR_MS, "retention.bytes": 1 << 20}, None),
@@ -101,6 +102,17 @@ def test_pruning_spares_other_prefixes_and_internal_topics(platform, topics, tea
     platform.apply(folder, "--prune", "--allow-data-loss")
     assert set(platform.topics(f"{team}-")) == {f"{team}-{name}" for name in kept}
     assert platform.topics(f"{team}x")
+
+
+def test_topics_of_a_worker_that_reports_nothing_are_guessed(platform, topics, team):
+    compact = {"cleanup.policy": "compact"}
+    platform.apply(topics(cfg=compact, off=compact, audit={}, old={}))
+    platform.produce(f"{team}-cfg", 1, key="connector-a", value='{"properties": {"connector.class": "A"}}')
+    platform.produce(f"{team}-audit", 1, value='{"principal": "User:a", "operation": "READ", "allowed": true}')
+    assert "appears to hold the state of Kafka Connect" in platform.apply(topics(2, off=compact), code=1).err
+    assert platform.apply(topics(cfg={}, off={})).out == "no changes\n"
+    platform.apply(topics(a={}), "--prune", "--allow-data-loss")
+    assert set(platform.topics(f"{team}-")) == {f"{team}-{name}" for name in ("a", "cfg", "off", "audit")}
 
 
 @pytest.mark.parametrize(

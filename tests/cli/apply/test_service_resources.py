@@ -119,6 +119,74 @@ def test_connector_keeps_its_owner_unless_the_folder_states_another(platform, tm
     platform.http.delete(platform.urls["connect"] + "/connectors/own-feed")
 
 
+@pytest.mark.parametrize(
+    ("topic", "definition", "problem"),
+    [
+        ("_schemas", {"partitions": 1, "config": {"cleanup.policy": "delete"}}, "cleanup.policy=compact"),
+        ("connect-configs", {"partitions": 3}, "more partitions"),
+        ("_confluent-ksql-default__command_topic", {"partitions": 1, "config": {"retention.ms": 10**12}}, "retention.ms=-1"),
+    ],
+)
+def test_declared_state_topic_cannot_lose_its_state(platform, tmp_path, topic, definition, problem):
+    error = platform.apply(write(tmp_path, {"a.yaml": {"topics": {topic: definition}}}), "--allow-data-loss", code=1).err
+    assert f"{topic} holds the state of" in error
+    assert problem in error
+    harmless = {"partitions": 1, "config": {"max.message.bytes": 2_000_000}}
+    (row,) = platform.apply(write(tmp_path, {"a.yaml": {"topics": {topic: harmless}}}), "--dry-run", "-o", "json").rows
+    assert [line.partition(":")[0] for line in row["details"]] == ["max.message.bytes"]
+
+
+def test_commands_keep_the_state_of_services(platform, tmp_path):
+    sql = (
+        "CREATE STREAM kept_in (n INT) WITH (KAFKA_TOPIC='kept-in', PARTITIONS=1, VALUE_FORMAT='JSON');"
+        "CREATE MATERIALIZED VIEW kept WITH (KAFKA_TOPIC='kept-out') AS SELECT COUNT(*) AS n FROM kept_in;"
+    )
+    platform.apply(write(tmp_path, {"a.sql": sql}))
+    uses = platform.get("sql", "/v1/usage")["uses"]
+    (group,) = [use["name"] for use in uses if use["resource"] == "GROUP" and use["user"] == "materialized view KEPT"]
+    rejected = {
+        "topic delete connect-offsets": "holds the state of Kafka Connect",
+        "topic truncate _schemas": "holds the state of the schema registry",
+        "topic grow kept-out 2": "holds the rows of materialized view KEPT",
+        "topic alter kept-out --unset cleanup.policy": "needs cleanup.policy=compact",
+        "config alter topic connect-status --set cleanup.policy=delete": "needs cleanup.policy=compact",
+        f"group delete {group}": "holds the state of materialized view KEPT",
+    }
+    for words, reason in rejected.items():
+        result = platform.run(*words.split(), "--yes")
+        assert (result.code, reason in result.err) == (1, True), result.err
+    assert "holds the input of materialized view KEPT" in platform.run("topic", "delete", "kept-in", "--dry-run").err
+    assert platform.run("topic", "grow", "kept-out", "2", "--force", "--dry-run").code == 0
+    platform.apply(
+        write(tmp_path / "none", {"a.yaml": "prefixes: {sql: kept}\ntopics: {kept-in: {partitions: 1}}"}), "--prune", "--allow-data-loss"
+    )
+
+
+def test_plan_names_what_a_removed_user_or_acl_stops(platform, tmp_path, monkeypatch):
+    monkeypatch.setenv("SECRET", "hunter22")
+
+    def folder(user, *, may_write=True, **more):
+        acls = [{"principal": f"User:{user}", "group": "job-*", "operations": "Read"}]
+        acls += [{"principal": f"User:{user}", "topic": "job-*", "operations": ["Write", "Create"]}] if may_write else []
+        access = {"prefixes": {"users": "job-", "acls": "job-"}, "users": {user: {"password": {"env": "SECRET"}}}, "acls": acls}
+        return write(tmp_path / "admin", {"a.yaml": access | more})
+
+    connectors = {"job-feed": {"config": {"connector.class": "sample-source", "kafka.topic": "job-out", "iterations": 1}}}
+    platform.apply(folder("job-a", owner="job-a", connectors=connectors, topics={"job-out": {"partitions": 1}}))
+    (row,) = platform.apply(folder("job-a", may_write=False), "--prune", "--dry-run", "-o", "json").rows[-1:]
+    assert row["costs"] == ["stops connector job-feed"]
+    assert "- user job-a\n    cost: stops connector job-feed" in platform.apply(folder("job-b"), "--prune", "--dry-run").out
+    assert "stops" not in platform.apply(folder("job-b", owner="job-b", connectors=connectors), "--prune").out
+
+    platform.cluster.add_user("rival", acl("rival", "ALL", "job-*"))
+    wait_until(lambda: platform.http.get(f"{platform.urls['connect']}/v1/usage", auth=login("rival")).json()["uses"])
+    pruning = write(tmp_path / "rival", {"a.yaml": "prefixes: {topics: job-}\ntopics: {job-new: {partitions: 1}}"})
+    error = platform.apply(pruning, "--prune", "--allow-data-loss", user="rival", code=1).err
+    assert "another user's connector uses it" in error
+    assert "job-feed" not in error
+    platform.http.delete(platform.urls["connect"] + "/connectors/job-feed")
+
+
 @pytest.mark.parametrize(("service", "kind"), [("connect", "connectors"), ("sql", "sql")])
 def test_service_of_another_cluster_is_rejected(platform, kafka, tmp_path, monkeypatch, service, kind):
     monkeypatch.setenv(f"ODRADEK_{service.upper()}_TOKEN", token("admin"))

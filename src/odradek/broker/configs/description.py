@@ -15,7 +15,7 @@ from odradek.config.broker.automatic_replication import MIN_ISR_NAME, automatic_
 from odradek.config.broker.dynamic import DYNAMIC_ONLY_SETTINGS, DYNAMIC_SETTINGS
 from odradek.config.broker.listener_overrides import parse_listener_override
 from odradek.config.broker.log_settings import LOG_FLUSH_INTERVAL_MS, LOG_FLUSH_SCHEDULER_INTERVAL_MS
-from odradek.config.broker.own_settings import AUTOMATIC_REPLICATION_SETTINGS
+from odradek.config.broker.own_settings import AUDIT_TOPIC, AUTOMATIC_REPLICATION_SETTINGS
 from odradek.config.broker.precedence import SYNONYMS
 from odradek.config.broker.table import BROKER_SETTINGS
 from odradek.config.client_metrics.table import CLIENT_METRICS_SETTINGS
@@ -176,6 +176,9 @@ def _setting_behind(name: str) -> Setting[object] | None:
     if name == AUTOMATIC_REPLICATION_SETTINGS.name:
         # A joining node reads it. The other `odradek.` settings stay hidden, because some of them hold credentials.
         return AUTOMATIC_REPLICATION_SETTINGS
+    if name == AUDIT_TOPIC.name:
+        # The tools read it to protect that topic.
+        return AUDIT_TOPIC
     override = parse_listener_override(name)
     return DYNAMIC_ONLY_SETTINGS.get(name) if override is None else override.setting
 

@@ -37,7 +37,9 @@ def plan_users(plan: Plan, cluster: Cluster, folder: Folder) -> None:
     for name in plan.pruned("user", [name for name in existing if name not in folder.users and folder.covers("users", name)]):
         if name == cluster.user:
             raise CommandFailed(f"pruning would delete {name}, the user of this command", help_line="add the user to the folder")
-        plan.changes.append(Change("delete", "user", name, partial(_alter_user, cluster, name, "", [], existing[name])))
+        plan.changes.append(
+            Change("delete", "user", name, partial(_alter_user, cluster, name, "", [], existing[name]), principal=f"User:{name}")
+        )
 
 
 def _plan_user(plan: Plan, cluster: Cluster, name: str, user: User, present: list[str]) -> None:
@@ -57,7 +59,11 @@ def _plan_user(plan: Plan, cluster: Cluster, name: str, user: User, present: lis
             plan.notes.append(f"the password of {name} was not compared, because this listener lacks SCRAM; --reset-passwords sets it")
     if details:
         run = partial(_alter_user, cluster, name, password or "", written, [one for one in present if one not in user.mechanisms])
-        plan.changes.append(Change("update" if present else "create", "user", name, run, details, affects_caller=name == cluster.user))
+        plan.changes.append(
+            Change(
+                "update" if present else "create", "user", name, run, details, affects_caller=name == cluster.user, principal=f"User:{name}"
+            )
+        )
 
 
 def _accepts(cluster: Cluster, credentials: Credentials) -> bool | None:
@@ -85,6 +91,7 @@ def plan_acls(plan: Plan, cluster: Cluster, folder: Folder) -> None:
             ) from None
         plan.notes.append(f"THE ACLS ARE NOT APPLIED: {failure.what}")
         return
+    plan.existing_acls = existing
 
     def create(acl: Acl) -> None:
         cluster.run(cluster.admin.acls.create([acl]))
@@ -98,7 +105,7 @@ def plan_acls(plan: Plan, cluster: Cluster, folder: Folder) -> None:
         is_own = restricts and administers and acl.principal in (f"User:{cluster.user}", "User:*")
         costs = ["unless you are a super user, you may lose the permission to change ACLs"] if is_own else []
         costs += ["other ACLs may then allow this"] if action == "delete" and not restricts else []
-        plan.changes.append(Change(action, "acl", _acl_name(acl), partial(run, acl), (), costs, affects_caller=is_own))
+        plan.changes.append(Change(action, "acl", _acl_name(acl), partial(run, acl), (), costs, affects_caller=is_own, acl=acl))
 
     for acl in sorted((one for one in folder.acls if one not in existing), key=lambda one: one.permission is Permission.ALLOW):
         if mistake := _mistake(acl):
@@ -159,5 +166,6 @@ def _plan_quota(plan: Plan, cluster: Cluster, entity: QuotaEntity, old: Mapping[
             _quota_name(entity),
             lambda: cluster.run(alter()).all(),
             details,
+            principal=f"User:{user}" if (user := dict(entity).get(USER)) else None,
         )
     )

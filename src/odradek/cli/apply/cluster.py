@@ -8,14 +8,15 @@ import re
 from collections.abc import Coroutine, Iterator
 from contextlib import AsyncExitStack, ExitStack, contextmanager
 from functools import cached_property
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, TypeVar
 
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import Misuse
-from odradek.cli.common.chosen_cluster import BOOTSTRAP_SERVERS, CONNECT_URL, REGISTRY_URL, SQL_URL, connector_of
+from odradek.cli.common.chosen_cluster import connector_of
 from odradek.cli.common.chosen_registry import chosen_registry
 from odradek.cli.common.cluster_command import CLIENT_ID, add_cluster_arguments
-from odradek.cli.common.context_services import DEFAULT_PORTS, ContextServices
+from odradek.cli.common.context_services import ContextServices
+from odradek.cli.common.service_usage import LOCAL, NONE, SETTING_BY_SERVICE, STATE_TOPIC_BY_SERVICE, default_url
 from odradek.cli.connect.client import ConnectClient
 from odradek.cli.output.status_line import status_line
 from odradek.cli.problems import CommandFailed, ExitCode
@@ -27,7 +28,6 @@ from odradek.client.connection.core.keyed_call import K, Outcomes, V
 from odradek.client.connection.secure_connector import credentials
 from odradek.client.errors import Refused
 from odradek.client.runtime.loop_time import RealTimeLoop
-from odradek.net.loopback import is_loopback
 from odradek.protocol.message import Message
 from odradek.protocol.messages.describe_cluster import DescribeClusterRequest, DescribeClusterResponse
 from odradek.protocol.messages.metadata import MetadataRequest, MetadataRequestTopic, MetadataResponse
@@ -38,20 +38,14 @@ from odradek.serde.registry_client import RegistryClient
 if TYPE_CHECKING:
     from odradek.sql.client.connection import Connection
 
-SETTING_BY_SERVICE: Final = {"registry": REGISTRY_URL, "connect": CONNECT_URL, "sql": SQL_URL}
-# The topics which show that a cluster has a service.
-_STATE_TOPICS: Final = {"registry": "_schemas", "connect": "connect-configs", "sql": "_confluent-ksql-.*_command_topic"}
-_NONE: Final = "none"
-_LOCAL: Final = "local"
-
 Response = TypeVar("Response", bound=Message)
 
 
 def add_connection_arguments(parser: argparse.ArgumentParser) -> None:
     add_cluster_arguments(parser)
-    parser.add_argument("--registry", metavar="URL", help=f"default: the context's; `{_NONE}` if there is none")
+    parser.add_argument("--registry", metavar="URL", help=f"default: the context's; `{NONE}` if there is none")
     parser.add_argument("--connect", metavar="URL", help="the same for a Connect worker")
-    parser.add_argument("--sql", metavar="URL", help=f"the same for a SQL server; `{_LOCAL}` needs no server")
+    parser.add_argument("--sql", metavar="URL", help=f"the same for a SQL server; `{LOCAL}` needs no server")
 
 
 class Cluster:
@@ -121,25 +115,24 @@ class Cluster:
 
     def has(self, service: str) -> bool:
         if given := getattr(self.options, service):
-            return bool(given != _NONE)
+            return bool(given != NONE)
         is_saved = SETTING_BY_SERVICE[service] in self.options.context_settings
-        return is_saved or any(re.fullmatch(_STATE_TOPICS[service], name) for name in self.topics())
+        return is_saved or any(re.fullmatch(STATE_TOPIC_BY_SERVICE[service], name) for name in self.topics())
 
     def unknown_services(self, *services: str) -> list[str]:
         """A note on the services that `has` may miss, because ACLs hide their topics or they have other names."""
         flags = [f"--{one}" for one in services if not getattr(self.options, one) and not self.has(one)]
-        return [f"these services were not found, and so not read: {', '.join(flags)}; pass each a URL or `{_NONE}`"] if flags else []
+        return [f"these services were not found, and so not read: {', '.join(flags)}; pass each a URL or `{NONE}`"] if flags else []
 
     def _url(self, service: str) -> str:
         """The default ports serve only the default cluster, so a folder for another one is never applied to them."""
-        setting, first = SETTING_BY_SERVICE[service], self.addresses[0]
-        is_default = is_loopback(first.host) and first.port == DEFAULT_PORTS[BOOTSTRAP_SERVERS]
-        default = f"http://127.0.0.1:{DEFAULT_PORTS[setting]}" if is_default else _NONE
-        url: str = getattr(self.options, service) or self._services.url(setting) or default
-        if url == _NONE:
+        url: str = (
+            getattr(self.options, service) or self._services.url(SETTING_BY_SERVICE[service]) or default_url(self.options, service) or NONE
+        )
+        if url == NONE:
             raise CommandFailed(
                 f"the folder or the cluster uses the service `{service}`, but its URL is not known",
-                help_line=f"pass --{service} URL or save it in the context; --{service} {_NONE} skips a service that is no longer used",
+                help_line=f"pass --{service} URL or save it in the context; --{service} {NONE} skips a service that is no longer used",
                 code=ExitCode.WRONG_USAGE,
             )
         return url
@@ -168,7 +161,7 @@ class Cluster:
         from odradek.cli.apply.sql import open_sql
         from odradek.sql.client.remote import Remote
 
-        server = None if self.options.sql == _LOCAL else self._url("sql")
+        server = None if self.options.sql == LOCAL else self._url("sql")
         registry = self._url("registry") if server is None and self.has("registry") else None
         connection = self._stack.enter_context(open_sql(self.options, server, registry))
         if isinstance(connection.backend, Remote):

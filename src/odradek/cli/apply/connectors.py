@@ -124,9 +124,10 @@ def _plan_connector(plan: Plan, worker: ConnectClient, name: str, connector: Con
     details += [f"{key}: removed" for key in reader_config({key: "" for key in old if key not in new}, ())]
     costs = ["its tasks restart from their offsets, so earlier records are not copied again"] if old else []
     details += owner_details(previous_owner, owner, is_new=not old)
-    if old and owner is not None and owner != previous_owner:
-        costs.append(transfer_cost(previous_owner, owner))
-    plan.changes.append(Change("update" if old else "create", "connector", name, put, details, [*costs, *losses]))
+    is_transfer = bool(old) and owner != previous_owner
+    if is_transfer:
+        costs.append(transfer_cost(previous_owner, str(owner)))
+    plan.changes.append(Change("update" if old else "create", "connector", name, put, details, [*costs, *losses], is_transfer=is_transfer))
 
 
 def password_names(definitions: list[dict[str, Any]]) -> set[str]:

@@ -74,7 +74,8 @@ class Connector:
 
 def setting_node(resource: Topic | Connector, name: str) -> Node:
     """The line to blame for a setting."""
-    return resource.node.entries()["config"].entries().get(name, resource.node)
+    config = resource.node.entries().get("config")
+    return resource.node if config is None else config.entries().get(name, resource.node)
 
 
 def read_topic(node: Node) -> Topic:

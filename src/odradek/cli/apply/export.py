@@ -22,8 +22,8 @@ from odradek.cli.apply.folder import SCHEMAS
 from odradek.cli.apply.json_schema import folder_schema
 from odradek.cli.apply.planning import topic_of
 from odradek.cli.apply.schemas import call, subject_config
-from odradek.cli.apply.service_topics import has_internal_name, internal_topics
 from odradek.cli.apply.topics import overrides, replica_counts
+from odradek.cli.apply.usage import UsageReader, internal_topic_notes
 from odradek.cli.apply.variables import escaped
 from odradek.cli.output.report import listing
 from odradek.cli.problems import CommandFailed, ExitCode
@@ -31,11 +31,13 @@ from odradek.cli.quota.arguments import EVERY_OTHER
 from odradek.cli.schema.folder import texts_of
 from odradek.cli.sql.serve import require_libraries
 from odradek.client.errors import Refused
+from odradek.client.services.core.usage import Role
 from odradek.config.redaction import reader_config
 from odradek.security.acl import OPERATIONS, WILDCARD, PatternType, Permission, ResourceKind
 from odradek.security.quota_sentences import number
 from odradek.security.sentences import sentence
 from odradek.serde.subjects.versions import LATEST, versions_of
+from odradek.web.service_topics import has_internal_name
 
 _SCHEMA_FILE: Final = "odradek.schema.json"
 _HEADER: Final = f"# yaml-language-server: $schema={_SCHEMA_FILE}\n"
@@ -115,13 +117,16 @@ class _Export:
     def _topics(self) -> dict[str, object]:
         cluster = self._cluster
         topics = {name: one for name, one in sorted(cluster.topics().items()) if name in self._sinks or not self._is_sql_topic(name)}
-        internal = internal_topics(cluster, topics.values()) & (topics.keys() - cluster.options.topic)
+        candidates = [name for name in topics if name not in cluster.options.topic]
+        usage = UsageReader(cluster, self.notes).of_topics(candidates)
+        # Nothing creates the audit topic, so another cluster needs it from the folder.
+        internal = {name: use for name in candidates if (use := usage.internal_use(name)) and use.role is not Role.AUDIT}
         if unknown := sorted(set(cluster.options.topic) - topics.keys()):
             raise CommandFailed(f"--topic {unknown[0]} does not exist, or belongs to SQL", code=ExitCode.WRONG_USAGE)
-        if shown := [name for name in sorted(internal) if not name.startswith("__")]:
-            self.notes.append(f"omitted, because they look like internal topics (--topic adds one): {', '.join(shown)}")
+        shown = {name: use for name, use in internal.items() if not name.startswith("__")}
+        self.notes += internal_topic_notes("omitted", shown, " (--topic adds one)")
         section: dict[str, object] = {}
-        for name, settings in sorted(cluster.run(cluster.admin.topic_settings(topics.keys() - internal)).all().items()):
+        for name, settings in sorted(cluster.run(cluster.admin.topic_settings(topics.keys() - internal.keys())).all().items()):
             # The partitions have different numbers of replicas during a reassignment.
             replicas = counts[0] if len(counts := replica_counts(topics[name])) == 1 else None
             fields = {"partitions": len(topics[name].partitions), "replicas": replicas, "config": overrides(settings)}

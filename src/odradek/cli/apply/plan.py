@@ -10,6 +10,7 @@ from typing import Final, Literal, TypeVar
 from odradek.cli.problems import CommandFailed, described
 from odradek.client.errors import Refused
 from odradek.schema.parsed_schema import InvalidSchema
+from odradek.security.acl import Acl
 from odradek.serde.errors import RegistryRefused, SubjectError
 
 SHOWN_MAX: Final = 20
@@ -30,9 +31,18 @@ class Change:
     deleted_topic: str | None = None
     # A change to the caller's own credentials or permissions runs last.
     affects_caller: bool = False
+    # The ACL that it creates or deletes, or the principal whose credentials or quota it changes.
+    acl: Acl | None = None
+    principal: str | None = None
+    is_transfer: bool = False
+
+    @property
+    def subject(self) -> str:
+        """For a connector or a SQL definition, this is how its service names it as a user of topics."""
+        return f"{self.kind} {self.name}"
 
     def __str__(self) -> str:
-        return f"{self.action} {self.kind} {self.name}"
+        return f"{self.action} {self.subject}"
 
 
 @dataclass
@@ -41,6 +51,8 @@ class Plan:
     problems: list[CommandFailed] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
     prune: bool = False
+    # The cluster's ACLs, if the folder defines or prunes any.
+    existing_acls: set[Acl] = field(default_factory=set)
     # Whether to ask the registry and Connect if the current ACLs allow each change.
     checks_permissions: bool = False
     # Whether the folder's owners are skipped, because the cluster has no authorizer.

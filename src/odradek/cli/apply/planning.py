@@ -11,14 +11,16 @@ from odradek.cli.apply.access import plan_acls, plan_quotas, plan_users
 from odradek.cli.apply.cluster import Cluster
 from odradek.cli.apply.connectors import plan_connectors
 from odradek.cli.apply.folder import Folder
+from odradek.cli.apply.impact import add_impact, can_affect_services
 from odradek.cli.apply.plan import Change, Plan
 from odradek.cli.apply.schemas import call, plan_schemas, plan_subject_deletions
-from odradek.cli.apply.service_topics import has_internal_name, internal_topics
 from odradek.cli.apply.topics import plan_topic_deletion, plan_topics
+from odradek.cli.apply.usage import UsageReader, internal_topic_notes
 from odradek.cli.problems import CommandFailed
 from odradek.cli.sql.serve import require_libraries
 from odradek.client.connection.core.cluster import TopicDescription
 from odradek.serde.registered_schema import Schema
+from odradek.web.service_topics import has_internal_name
 
 # Each kind may depend on the earlier ones, and deletions run in reverse. SQL runs between the two, in its own order.
 _ORDER: Final = ("user", "acl", "quota", "topic", "compatibility", "subject", "connector")
@@ -45,6 +47,7 @@ def make_plan(cluster: Cluster, folder: Folder) -> Plan:
     plan = Plan(prune=cluster.options.prune)
     _check_folder(plan, folder)
     existing = cluster.topics()
+    usage = UsageReader(cluster, plan.notes)
     for kind, planner in (("users", plan_users), ("acls", plan_acls), ("quotas", plan_quotas)):
         if getattr(folder, kind) or folder.prefixes[kind]:
             with plan.checking(f"cannot plan the {kind}"):
@@ -58,7 +61,7 @@ def make_plan(cluster: Cluster, folder: Folder) -> Plan:
     plan.ignores_owners = cluster.options.allow_no_authorizer and _states_owners(folder) and not cluster.has_authorizer
     if plan.ignores_owners:
         plan.notes.append("THE OWNERS ARE NOT APPLIED: this cluster has no authorizer")
-    plan_topics(plan, cluster, folder, existing)
+    plan_topics(plan, cluster, folder, existing, usage)
     schemas = plan_schemas(plan, cluster, folder) if folder.schemas else {}
     topics = [one for name, one in sorted(existing.items()) if name not in folder.topics and folder.covers("topics", name)]
     subjects = call(cluster.registry, "GET", "subjects") if folder.prefixes["subjects"] else []
@@ -66,8 +69,10 @@ def make_plan(cluster: Cluster, folder: Folder) -> Plan:
     with plan.checking():
         uses = _plan_services(plan, cluster, folder, schemas, needs_uses=plan.prune and bool(topics or subjects))
         if not plan.problems:
-            _prune_topics(plan, cluster, [one for one in topics if not uses.owns(one.name)], uses)
+            _prune_topics(plan, cluster, [one for one in topics if not uses.owns(one.name)], uses, usage)
             _prune_subjects(plan, cluster, folder, subjects, uses)
+    if any(map(can_affect_services, plan.changes)):
+        add_impact(plan, usage.reported, plan.existing_acls)
     cluster.progress.clear()
     plan.raise_problems()
     plan.changes.sort(key=_position)
@@ -131,16 +136,25 @@ def _plan_services(plan: Plan, cluster: Cluster, folder: Folder, schemas: Mappin
     return uses
 
 
-def _prune_topics(plan: Plan, cluster: Cluster, topics: list[TopicDescription], uses: _Uses) -> None:
-    internal = internal_topics(cluster, topics) if plan.prune and topics else {one.name for one in topics if has_internal_name(one.name)}
-    if plan.prune and (kept := [one.name for one in topics if one.name in internal and not one.name.startswith("_")]):
-        plan.notes.append(f"kept, because they look like internal topics: {', '.join(kept)}")
-    for topic in plan.pruned("topic", [one for one in topics if one.name not in internal], lambda one: one.name):
-        if users := uses.users.get(topic.name):
+def _prune_topics(plan: Plan, cluster: Cluster, topics: list[TopicDescription], uses: _Uses, reader: UsageReader) -> None:
+    # These are never listed, and reading the others' records is only worth its time before a deletion.
+    topics = [topic for topic in topics if not topic.name.startswith("_")]
+    if not plan.prune:
+        plan.pruned("topic", [topic.name for topic in topics if not has_internal_name(topic.name)])
+        return
+    usage = reader.of_topics([topic.name for topic in topics])
+    changed = {change.subject for change in plan.changes}
+    kept = {topic.name: use for topic in topics if (use := usage.protection(topic.name) or usage.internal_use(topic.name))}
+    plan.notes += internal_topic_notes("kept", kept)
+    for topic in (topic for topic in topics if topic.name not in kept):
+        # `uses` has what connectors and queries need after the plan, but it lacks other users' connectors and the matches of patterns.
+        hidden = sorted({use.user for use in usage.of(topic.name) if use.is_hidden and not use.is_optional})
+        optional = [use for use in usage.of(topic.name) if use.is_optional and use.user not in changed]
+        if users := uses.users.get(topic.name) or hidden:
             plan.reject(f"cannot prune topic {topic.name}: {', '.join(users)} uses it", help_line="add the topic to the folder")
         else:
             with plan.checking(f"cannot prune topic {topic.name}"):
-                plan_topic_deletion(plan, cluster, topic)
+                plan_topic_deletion(plan, cluster, topic, optional)
 
 
 def _prune_subjects(plan: Plan, cluster: Cluster, folder: Folder, subjects: list[str], uses: _Uses) -> None:

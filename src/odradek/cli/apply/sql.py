@@ -66,8 +66,9 @@ def plan_sql(
         details = "\n".join(step.statements).splitlines() if step.action == "update" or step.kind == "query" else []
         details += owner_details(step.previous_owner, step.owner, is_new=step.action == "create")
         costs = list(step.costs)
-        if step.action == "update" and step.owner is not None:
-            costs.append(transfer_cost(step.previous_owner, step.owner))
+        is_transfer = step.action == "update" and step.owner is not None
+        if is_transfer:
+            costs.append(transfer_cost(step.previous_owner, str(step.owner)))
         plan.changes.append(
             Change(
                 step.action,
@@ -78,6 +79,7 @@ def plan_sql(
                 costs,
                 step.loses_records,
                 step.deleted_topic,
+                is_transfer=is_transfer,
             )
         )
     plan.notes += found.notes

@@ -18,10 +18,10 @@ from urllib.parse import urlsplit
 
 from odradek.base.child_process import exit_immediately, on_parent_exit
 from odradek.base.errors import OdradekError
-from odradek.cli.apply.cluster import SETTING_BY_SERVICE
 from odradek.cli.apply.run import add_arguments, run
 from odradek.cli.common.chosen_cluster import BOOTSTRAP_SERVERS, failure_of
 from odradek.cli.common.context_services import ContextServices
+from odradek.cli.common.service_usage import SETTING_BY_SERVICE
 from odradek.cli.problems import CommandFailed, described
 from odradek.net.http_client import HttpClient
 

@@ -46,6 +46,9 @@ def setting_losses(cluster: Cluster, topic: TopicDescription, old: Mapping[str, 
     retention_ms, retention_bytes = _limit(new, "retention.ms"), _limit(new, "retention.bytes")
     if retention_ms < _limit(old, "retention.ms") and (expired := record_count(cluster, topic, wall_clock_ms() - int(retention_ms))):
         yield f"deletes up to {expired:,} of {count:,} records, which are older than the new retention"
+    is_limited = min(retention_ms, retention_bytes) < math.inf
+    if is_limited and "delete" not in old["cleanup.policy"]:
+        yield f"the latest record of each key is no longer kept: retention will delete up to {count:,} records"
     if retention_bytes < _limit(old, "retention.bytes"):
         sizes = None if _is_tiered(old) else _partition_sizes(cluster, topic)
         if sizes is None:

@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from functools import cache, partial
 from typing import Final
 
@@ -14,6 +15,7 @@ from odradek.cli.apply.definitions import Topic, setting_node
 from odradek.cli.apply.folder import Folder
 from odradek.cli.apply.plan import Change, Plan, transition
 from odradek.cli.apply.topic_costs import record_count, setting_losses
+from odradek.cli.apply.usage import UsageReader
 from odradek.cli.cluster.replica_moves import as_command_failure, cost_text, executed
 from odradek.cli.common.partition_arguments import refuse_undescribed
 from odradek.cli.parser import did_you_mean
@@ -22,6 +24,7 @@ from odradek.cli.topic.stateful_readers import growth_warnings
 from odradek.client.admin.core.topic_calls import DEFAULT, NewTopic, TopicSetting
 from odradek.client.connection.core.cluster import TopicDescription
 from odradek.client.errors import Refused
+from odradek.client.services.core.usage import Role, Usage, Use, partition_problem, setting_problem
 from odradek.config.topic.table import TOPIC_SETTINGS
 from odradek.reassignment.operations import ChangeReplicationFactor
 from odradek.security.acl import AclOperation
@@ -38,23 +41,30 @@ def replica_counts(topic: TopicDescription) -> list[int]:
     return sorted({len(one.replica_ids) for one in topic.partitions.values()})
 
 
-def plan_topics(plan: Plan, cluster: Cluster, folder: Folder, existing: Mapping[str, TopicDescription]) -> None:
+def plan_topics(plan: Plan, cluster: Cluster, folder: Folder, existing: Mapping[str, TopicDescription], reader: UsageReader) -> None:
     settings = cluster.run(cluster.admin.topic_settings([name for name in folder.topics if name in existing]))
+    differing = [name for name, topic in folder.topics.items() if _differs(topic, existing.get(name), settings.done.get(name, {}))]
+    usage = reader.of_topics(differing)
+    first_change = len(plan.changes)
     has_changelogs = any(name.endswith("-changelog") for name in existing)
     name_by_metric: dict[str, str] = {}
     moved: dict[int, list[TopicDescription]] = {}
-    for name, topic in folder.topics.items():
+    for name, declared in folder.topics.items():
         cluster.progress.show(f"planning topic {name}")
+        topic = declared
         with plan.checking():
             if name in settings.refused:
                 raise topic.node.error(f"cannot read the settings of topic {name}: {settings.refused[name]}")
             if name not in existing and (twin := name_by_metric.setdefault(name.replace(".", "_"), name)) != name:
                 raise topic.node.error(f"Kafka does not allow both {twin} and {name}, which differ only in . and _")
+            if name in existing:
+                refuse_undescribed(name, existing[name].error_code)
+            if use := usage.protection(name):
+                topic = _protected(plan, name, declared, use, existing.get(name), settings.done.get(name, {}))
             try:
                 if name not in existing:
                     _plan_creation(plan, cluster, name, topic)
                     continue
-                refuse_undescribed(name, existing[name].error_code)
                 _plan_settings(plan, cluster, existing[name], topic, settings.done[name])
                 _plan_partitions(plan, cluster, existing[name], topic, has_changelogs=has_changelogs)
             except Refused as error:
@@ -64,6 +74,45 @@ def plan_topics(plan: Plan, cluster: Cluster, folder: Folder, existing: Mapping[
     for replicas, topics in moved.items():
         with plan.checking(), as_command_failure():
             _plan_replicas(plan, cluster, folder, topics, replicas)
+    plan.changes[first_change:] = [_with_users(change, usage) for change in plan.changes[first_change:]]
+
+
+def _differs(topic: Topic, found: TopicDescription | None, settings: Mapping[str, TopicSetting]) -> bool:
+    if found is None or topic.partitions != len(found.partitions):
+        return True
+    has_other_replicas = topic.replicas is not None and replica_counts(found) != [topic.replicas]
+    return has_other_replicas or bool(_setting_changes(topic, settings))
+
+
+def _protected(
+    plan: Plan, name: str, topic: Topic, use: Use, found: TopicDescription | None, settings: Mapping[str, TopicSetting]
+) -> Topic:
+    """Add the settings that a service has chosen for its state. Raises CommandFailed if the definition would destroy that state."""
+    if use.role is Role.STATE:
+        chosen = use.settings if found is None else overrides(settings)
+        if kept := [setting for setting in chosen if setting not in topic.config and setting not in use.settings]:
+            plan.notes.append(f"topic {name} keeps its {', '.join(kept)}, because it {use.purpose}")
+        topic = replace(topic, config={**chosen, **topic.config})
+    effective = {setting: value.value for setting, value in settings.items() if value.value is not None}
+    problem = partition_problem(use, None if found is None else len(found.partitions), topic.partitions)
+    problem = problem or setting_problem(use, effective, _setting_changes(topic, settings))
+    if problem is not None:
+        raise CommandFailed(
+            f"{topic.node.location}: topic {name} {use.purpose}",
+            why=problem,
+            help_line="correct the definition; only `odradek topic alter --force` overrides this",
+        )
+    return topic
+
+
+def _with_users(change: Change, usage: Usage) -> Change:
+    """Name the service whose topic changes, and the readers of a topic that loses records."""
+    uses = [use for use in usage.of(change.name) if use.is_protected or (change.loses_records and use.role is Role.INPUT)]
+    return replace(change, costs=[*change.costs, *_purposes(uses)]) if change.action == "update" else change
+
+
+def _purposes(uses: Sequence[Use]) -> list[str]:
+    return sorted({f"it {use.purpose}" for use in uses})
 
 
 def _rejection(name: str, topic: Topic, error: Refused) -> CommandFailed:
@@ -86,16 +135,20 @@ def _plan_creation(plan: Plan, cluster: Cluster, name: str, topic: Topic) -> Non
     plan.changes.append(Change("create", "topic", name, lambda: cluster.run(create()).all(), details))
 
 
+def _setting_changes(topic: Topic, settings: Mapping[str, TopicSetting]) -> dict[str, str | None]:
+    own = {name: _parsed(name, one.value or "") for name, one in settings.items() if one.is_own}
+    changes: dict[str, str | None] = {name: value for name, value in topic.config.items() if own.get(name) != _parsed(name, value)}
+    return changes | {name: None for name in overrides(settings) if name not in topic.config}
+
+
 def _plan_settings(plan: Plan, cluster: Cluster, found: TopicDescription, topic: Topic, settings: Mapping[str, TopicSetting]) -> None:
     effective = {name: one.value or "" for name, one in settings.items()}
-    own = {name: _parsed(name, effective[name]) for name, one in settings.items() if one.is_own}
-    changes: dict[str, str | None] = {name: value for name, value in topic.config.items() if own.get(name) != _parsed(name, value)}
-    changes |= {name: None for name in overrides(settings) if name not in topic.config}
+    changes = _setting_changes(topic, settings)
     if not changes:
         return
     alter = partial(cluster.admin.alter_topic_settings, [found.name], changes)
     cluster.validate(alter(is_dry_run=True))
-    shown = {name: value if name in own else f"{value} (default)" for name, value in effective.items()}
+    shown = {name: value if settings[name].is_own else f"{value} (default)" for name, value in effective.items()}
     details = [transition(name, shown.get(name), value, unset="the cluster's default") for name, value in changes.items()]
     losses = list(setting_losses(cluster, found, effective, changes))
     plan.changes.append(Change("update", "topic", found.name, lambda: cluster.run(alter()).all(), details, losses, bool(losses)))
@@ -147,12 +200,13 @@ def _plan_replicas(plan: Plan, cluster: Cluster, folder: Folder, topics: list[To
         plan.changes.append(Change("update", "topic", topic.name, move, [transition("replicas", old, replicas)], costs))
 
 
-def plan_topic_deletion(plan: Plan, cluster: Cluster, topic: TopicDescription) -> None:
+def plan_topic_deletion(plan: Plan, cluster: Cluster, topic: TopicDescription, uses: Sequence[Use]) -> None:
     name = topic.name
     refuse_undescribed(name, topic.error_code)
     cluster.require_on_topic(AclOperation.DELETE, name)
     count = record_count(cluster, topic)
     costs = [f"deletes up to {count:,} records"] if count else []
+    costs += _purposes(uses)
     plan.changes.append(
         Change("delete", "topic", name, lambda: cluster.run(cluster.admin.delete_topics([name])).all(), (), costs, count > 0, name)
     )

@@ -11,7 +11,9 @@ from odradek.cli.config.arguments import add_resource_arguments, resources_of, t
 from odradek.cli.output.table import lines_of
 from odradek.cli.problems import CommandFailed, ExitCode
 from odradek.cli.topic.arguments import unset_names
+from odradek.cli.topic.protection import add_force_argument, check_alteration
 from odradek.client.admin.admin_client import AdminClient
+from odradek.config.resource_type import ResourceType
 
 _COLUMNS: Final = ("resource", "settings", "result")
 
@@ -22,6 +24,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--unset", "--delete-config", action="extend", type=unset_names, default=[], metavar="NAME,...", help="revert these to the default"
     )
+    add_force_argument(parser)
     add_cluster_arguments(parser)
     add_change_arguments(parser)
 
@@ -33,6 +36,8 @@ def run(options: argparse.Namespace) -> int:
         raise CommandFailed("nothing to change: specify --set or --unset", code=ExitCode.WRONG_USAGE)
 
     async def effect(admin: AdminClient) -> Report:
+        topics = [resource.name for resource in resources if resource.kind == ResourceType.TOPIC]
+        await check_alteration(admin, options, topics, partitions=None, settings=changes)
         if not options.dry_run and not is_wanted(options, f"Change {', '.join(changes)} of {', '.join(map(text_of, resources))}?"):
             return not_wanted()
         outcomes = await admin.settings.alter(dict.fromkeys(resources, changes), is_dry_run=options.dry_run)

@@ -18,6 +18,7 @@ from odradek.cli.common.cluster_command import Report, add_change_arguments, add
 from odradek.cli.problems import CommandFailed, ExitCode
 from odradek.cli.topic.arguments import add_topic_arguments, described_topics, nothing_asked, refused, results, unset_names
 from odradek.cli.topic.create import count
+from odradek.cli.topic.protection import add_force_argument, check_alteration
 from odradek.client.admin.admin_client import AdminClient
 from odradek.client.admin.replica_mover import start_moves
 from odradek.client.connection.core.cluster import TopicDescription
@@ -41,6 +42,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     )
     parser.add_argument("--wait", action="store_true", help="wait until the new replicas are in sync; the next two options imply it")
     add_limit_arguments(parser)
+    add_force_argument(parser)
     add_cluster_arguments(parser)
     add_change_arguments(parser)
 
@@ -70,6 +72,7 @@ def run(options: argparse.Namespace) -> int:
 
     async def effect(admin: AdminClient) -> Report:
         topics = described_topics(await admin.describe_topics(names), names)
+        await check_alteration(admin, options, names, partitions=options.partitions, settings=settings)
         if not options.dry_run and not is_wanted(options, f"Change {', '.join(names)}?"):
             return not_wanted()
         outcome = _Outcome()

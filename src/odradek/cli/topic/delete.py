@@ -7,6 +7,7 @@ import argparse
 from odradek.base.error_codes import ErrorCode
 from odradek.cli.common.cluster_command import Report, add_change_arguments, add_cluster_arguments, change, is_wanted, not_wanted
 from odradek.cli.topic.arguments import add_topic_arguments, refused, results
+from odradek.cli.topic.protection import add_force_argument, check_removal
 from odradek.client.admin.admin_client import AdminClient
 from odradek.client.errors import ClientError, Refused
 
@@ -14,6 +15,7 @@ from odradek.client.errors import ClientError, Refused
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     add_topic_arguments(parser)
     parser.add_argument("--if-exists", action="store_true", help="ignore topics that do not exist")
+    add_force_argument(parser)
     add_cluster_arguments(parser)
     add_change_arguments(parser)
 
@@ -29,6 +31,7 @@ def run(options: argparse.Namespace) -> int:
             if name not in topics or topics[name].error_code != ErrorCode.NONE
         }
         existing = [name for name in names if name not in errors]
+        await check_removal(admin, options, existing, "delete")
         if existing and not options.dry_run:
             if not is_wanted(options, f"Delete {', '.join(existing)} with all records?"):
                 return not_wanted()

@@ -9,6 +9,7 @@ from odradek.cli.common.cluster_command import Report, add_change_arguments, add
 from odradek.cli.problems import CommandFailed
 from odradek.cli.topic.arguments import described_topics, refused, results, unreadable_settings
 from odradek.cli.topic.create import count
+from odradek.cli.topic.protection import add_force_argument, check_alteration
 from odradek.cli.topic.stateful_readers import growth_warnings
 from odradek.client.admin.admin_client import AdminClient
 
@@ -16,6 +17,7 @@ from odradek.client.admin.admin_client import AdminClient
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("topic", metavar="TOPIC")
     parser.add_argument("partitions", metavar="N", type=count, help="the new total number of partitions")
+    add_force_argument(parser)
     add_cluster_arguments(parser)
     add_change_arguments(parser)
 
@@ -30,6 +32,7 @@ def run(options: argparse.Namespace) -> int:
                 f'topic "{name}" already has {before} partitions',
                 help_line="a topic can only grow; use `odradek topic copy` to copy it to a smaller one",
             )
+        await check_alteration(admin, options, [name], partitions=options.partitions, settings={})
         described = await admin.topic_settings([name], ["cleanup.policy"])
         settings = described.done.get(name, {})
         notes = ["warning: new records of a key may go to a different partition, so their order relative to older records is lost"]

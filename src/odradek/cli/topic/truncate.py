@@ -8,6 +8,7 @@ from odradek.cli.common.cluster_command import Report, add_change_arguments, add
 from odradek.cli.common.offset_argument import offset_argument, print_zone_notes
 from odradek.cli.common.partition_arguments import partition_selection, refuse_unusable, selected
 from odradek.cli.topic.arguments import refused, results
+from odradek.cli.topic.protection import add_force_argument, check_removal
 from odradek.client.admin.admin_client import AdminClient
 from odradek.client.consumer.core.fetch_calls import IsolationLevel
 from odradek.client.selection.offset_finder import OffsetFinder
@@ -25,6 +26,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
         metavar="WHEN",
         help="keep records from this point on: an offset, -10, 7d; default: delete all",
     )
+    add_force_argument(parser)
     add_cluster_arguments(parser)
     add_change_arguments(parser)
 
@@ -38,6 +40,7 @@ def run(options: argparse.Namespace) -> int:
         cluster = await admin.describe_topics({one.topic for one in options.topics})
         partitions = selected(options.topics, cluster)
         refuse_unusable(partitions, cluster)
+        await check_removal(admin, options, sorted({partition.topic for partition in partitions}), "truncate")
         finder = OffsetFinder(admin.requester, options.timeout / 1_000, isolation_level)
         begins, offsets = await finder.offsets(BEGINNING, partitions), await finder.offsets(options.before, partitions)
         number = sum(offset - begins[partition] for partition, offset in offsets.items())

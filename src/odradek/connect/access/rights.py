@@ -102,8 +102,11 @@ class Rights:
         return Denial("APPROVE", "CONNECTOR", config.get("name", ""), what)
 
     def uses(self, config: Config) -> list[Use]:
-        """The uses that the configuration states."""
-        return self._analysis(tuple(config.items()))[1] if OWNER in config else []
+        """The stated uses that need an owner's ACLs."""
+        return self.stated_uses(config) if OWNER in config else []
+
+    def stated_uses(self, config: Config) -> list[Use]:
+        return self._analysis(tuple(config.items()))[1]
 
     def denial(self, config: Config, reported: Collection[Use] = ()) -> Denial | None:
         """Why the connector may not run now. It is cheap enough to poll."""

@@ -18,11 +18,13 @@ from odradek.client.admin.core.group_lag import total_lag
 from odradek.client.admin.core.offset_plan import ResetTarget, ShiftBy, ToEarliest, ToLatest, ToOffset, ToTimestamp
 from odradek.console.cluster.rebalances import partitions_text, rebalance_waits
 from odradek.console.cluster.sample import GroupSample
+from odradek.console.cluster.usage import protected_failure, usage_of
 from odradek.console.errors import Failure, failure_of
 from odradek.console.http.fields import INT64_MAX, Fields
 from odradek.console.http.page import Change, Page, Routes, option
 from odradek.console.view.charts import line_chart
 from odradek.console.view.formats import counted, iso_time
+from odradek.security.acl import ResourceKind
 
 routes: Final = Routes()
 
@@ -155,6 +157,8 @@ def delete(page: Page) -> Change:
     group_id = page.query.required("id")
 
     async def run() -> str:
+        if use := (await usage_of(page.access)).protection(group_id, ResourceKind.GROUP):
+            raise protected_failure(group_id, use, page.command("group", "delete", group_id))
         (await page.admin.delete_groups([group_id])).single()
         return f"Deleted the group {group_id}."
 

@@ -14,15 +14,18 @@ from odradek.base.error_codes import ErrorCode
 from odradek.base.identifiers import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP
 from odradek.client import BrokerError, NewTopic, TopicPartition
 from odradek.client.connection.core.cluster import NO_LEADER, TopicDescription
+from odradek.client.services.core.usage import LIFETIME_SETTINGS
 from odradek.client.tracing.calls import TopicBrokers
 from odradek.config.topic.settings import KEY_SCHEMA_VALIDATION, VALUE_SCHEMA_VALIDATION
 from odradek.config.topic.table import TOPIC_SETTINGS
 from odradek.console.cluster.sample import optional
+from odradek.console.cluster.usage import protected_failure, usage_of
 from odradek.console.errors import Failure
 from odradek.console.http.page import Change, Page, Routes, option
 from odradek.console.view.charts import line_chart
 from odradek.console.view.formats import counted
 from odradek.protocol.tracing import REJECTIONS_RESOURCE
+from odradek.web.service_topics import alteration_problem
 
 routes: Final = Routes()
 
@@ -119,7 +122,9 @@ async def partitions(page: Page) -> Response:
 async def consumers(page: Page) -> Response:
     topic, sample = await described_topic(page), await page.access.monitor.recent()
     groups = [group for group in sample.groups.values() if topic.name in group.lag_by_topic]
-    return page.render("topics/consumers.html", topic=topic, groups=page.sliced(groups))
+    usage = await optional(usage_of(page.access))
+    purposes = sorted({use.purpose for use in usage.of(topic.name)}) if usage else []
+    return page.render("topics/consumers.html", topic=topic, groups=page.sliced(groups), purposes=purposes)
 
 
 @routes.get("/topic/{topic}/configuration")
@@ -184,34 +189,42 @@ def create(page: Page) -> Change:
 def configure(page: Page) -> Change:
     name, setting = page.request.path_params["topic"], page.form.required("setting").strip()
     value = None if page.form.flag("revert") else page.form.text("value")
+    words = ["--unset", setting] if value is None else _set_options({setting: value})
+    command = page.command("topic", "alter", name, *words)
 
     async def run() -> str:
+        if setting in LIFETIME_SETTINGS:
+            await _check_alteration(page, name, command, settings={setting: value})
         (await page.admin.alter_topic_settings([name], {setting: value})).single()
         return f"Reverted {setting} of {name} to the default." if value is None else f"Set {setting} of {name}."
 
-    words = ["--unset", setting] if value is None else _set_options({setting: value})
-    return Change(command=page.command("topic", "alter", name, *words), audit=("ALTER_CONFIGS", "TOPIC", name), run=run)
+    return Change(command=command, audit=("ALTER_CONFIGS", "TOPIC", name), run=run)
 
 
 @routes.action("/topic/{topic}/grow")
 def grow(page: Page) -> Change:
     name, count = page.request.path_params["topic"], page.form.required_integer("partitions", 1)
+    command = page.command("topic", "grow", name, count)
 
     async def run() -> str:
+        await _check_alteration(page, name, command, settings={}, partitions=count)
         (await page.admin.add_partitions({name: count})).single()
         await _propagated(page, name, lambda topic: len(topic.partitions) >= count)
         return f"{name} now has {counted(count, 'partition')}."
 
-    return Change(command=page.command("topic", "grow", name, count), audit=("ALTER", "TOPIC", name), run=run)
+    return Change(command=command, audit=("ALTER", "TOPIC", name), run=run)
 
 
 @routes.action("/topic/{topic}/truncate")
 def truncate(page: Page) -> Change:
     name, index = page.request.path_params["topic"], page.form.integer("partition")
     before = None if index is None else page.form.integer("before_offset", 0, 2**63 - 1)
+    target = name if index is None else f"{name}:{index}"
+    command = page.command("topic", "truncate", target, *option("--before", before))
 
     async def run() -> str:
         topic = await described_topic(page)
+        await _check_removal(page, name, command)
         if index is not None and index not in topic.partitions:
             raise Failure(f"{name} has no partition {index}")
         indexes = topic.partitions if index is None else [index]
@@ -224,27 +237,32 @@ def truncate(page: Page) -> Change:
 
     if index is None and page.form.text("before_offset"):
         raise Failure("An offset needs a partition")
-    target = name if index is None else f"{name}:{index}"
-    return Change(
-        command=page.command("topic", "truncate", target, *option("--before", before)),
-        audit=("DELETE_RECORDS", "TOPIC", name),
-        run=run,
-        confirm=name,
-    )
+    return Change(command=command, audit=("DELETE_RECORDS", "TOPIC", name), run=run, confirm=name)
 
 
 @routes.action("/topic/{topic}/delete")
 def delete(page: Page) -> Change:
     name = page.request.path_params["topic"]
+    command = page.command("topic", "delete", name)
 
     async def run() -> str:
+        await _check_removal(page, name, command)
         (await page.admin.delete_topics([name])).single()
         await _propagated(page, name, lambda topic: not topic.partitions)
         return f"Deleted the topic {name}."
 
-    return Change(
-        command=page.command("topic", "delete", name), audit=("DELETE", "TOPIC", name), run=run, confirm=name, next_url=page.url("topics")
-    )
+    return Change(command=command, audit=("DELETE", "TOPIC", name), run=run, confirm=name, next_url=page.url("topics"))
+
+
+async def _check_removal(page: Page, name: str, command: str) -> None:
+    if use := (await usage_of(page.access, [name])).protection(name):
+        raise protected_failure(name, use, command)
+
+
+async def _check_alteration(page: Page, name: str, command: str, settings: Mapping[str, str | None], partitions: int | None = None) -> None:
+    use = (await usage_of(page.access, [name])).protection(name)
+    if use is not None and (problem := await alteration_problem(page.admin, name, use, partitions, settings)):
+        raise protected_failure(name, use, command, problem)
 
 
 def _set_options(settings: Mapping[str, str]) -> list[str]:

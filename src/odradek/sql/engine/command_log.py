@@ -20,13 +20,13 @@ from odradek.base.errors import StartRefused
 from odradek.base.identifiers import LATEST_TIMESTAMP
 from odradek.client import BrokerError, ClientError, ConsumerRecord, Fenced, NewTopic, Producer, TopicPartition, TransactionAborted
 from odradek.client.history.core.divergence import LogDiverged
+from odradek.client.services.core.usage import KEEPS_EVERYTHING
 from odradek.client.services.state_topics import StateTopics
 from odradek.sql.engine.cluster import Cluster
 from odradek.sql.engine.settings import COMMAND_MIN_ISR, SERVICE_ID
 
 log = logging.getLogger("odradek.sql")
 
-_KEEPS_EVERYTHING: Final = {"cleanup.policy": "delete", "retention.ms": "-1", "retention.bytes": "-1"}
 _CHECK_S: Final = 0.5
 _FENCING: Final = (ErrorCode.PRODUCER_FENCED, ErrorCode.INVALID_PRODUCER_EPOCH, ErrorCode.INVALID_TXN_STATE)
 
@@ -133,7 +133,7 @@ class CommandLog:
     async def _create(self) -> None:
         settings = self._cluster.settings
         replicas = await self._cluster.internal_replicas()
-        given = _KEEPS_EVERYTHING | {"unclean.leader.election.enable": "false"}
+        given = KEEPS_EVERYTHING | {"unclean.leader.election.enable": "false"}
         if settings[COMMAND_MIN_ISR] > 0:
             given["min.insync.replicas"] = str(settings[COMMAND_MIN_ISR])
         await self._cluster.create_topic(self.topic, NewTopic(1, replicas, given))
@@ -141,12 +141,12 @@ class CommandLog:
     async def _check(self, count: int) -> None:
         if count != 1:
             raise StartRefused(f"the command topic {self.topic} has {count} partitions, but its commands need exactly one to stay in order")
-        found = await self._cluster.retention_settings(self.topic, list(_KEEPS_EVERYTHING))
+        found = await self._cluster.retention_settings(self.topic, list(KEEPS_EVERYTHING))
         for name, value in found.items():
-            if value != _KEEPS_EVERYTHING[name]:
+            if value != KEEPS_EVERYTHING[name]:
                 raise StartRefused(
                     f"the command topic {self.topic} has {name}={value}, so its commands would be deleted; fix it with "
-                    f"`odradek topic alter {self.topic} --set {name}={_KEEPS_EVERYTHING[name]}`"
+                    f"`odradek topic alter {self.topic} --set {name}={KEEPS_EVERYTHING[name]}`"
                 )
 
     def _note(self, error: ClientError) -> None:

@@ -16,12 +16,14 @@ from starlette.types import Receive, Scope, Send
 from odradek import __version__
 from odradek.base.prometheus import CONTENT_TYPE, at_hand, exposition
 from odradek.client import ClientError
+from odradek.client.services.core.usage import USAGE_PATH
 from odradek.config.value_text import given_text
 from odradek.sql.engine.cluster import as_sql_errors
 from odradek.sql.engine.engine import Engine
 from odradek.sql.engine.peers import TableRead
 from odradek.sql.engine.session import EngineSession, status_entity
 from odradek.sql.engine.settings import CATCH_UP_MS, IDLE_TIMEOUT_S, SERVICE_ID, is_overridable
+from odradek.sql.engine.usage import sql_usage
 from odradek.sql.engine.visibility import sees_query
 from odradek.sql.errors import SqlError
 from odradek.sql.folders.export import export_folder
@@ -83,6 +85,7 @@ class Application:
             ("GET", "/metrics"): (Need.MONITOR, self._metrics),
             ("GET", "/"): (Need.READ, self._redirect),
             ("GET", "/info"): (Need.READ, self._info),
+            ("GET", USAGE_PATH): (Need.READ, self._usage),
             ("GET", "/v1/metadata"): (Need.READ, self._metadata),
             ("GET", "/v1/metadata/id"): (Need.READ, self._metadata),
         }
@@ -288,6 +291,9 @@ class Application:
     async def _info(self, exchange: Exchange) -> object:
         ids = {"kafkaClusterId": self._engine.cluster_id, "ksqlServiceId": self._engine.settings[SERVICE_ID]}
         return {"KsqlServerInfo": {"version": API_VERSION, **ids, "serverStatus": self._state, "odradekVersion": __version__}}
+
+    async def _usage(self, exchange: Exchange) -> object:
+        return sql_usage(self._engine.services, self._engine.cluster_id, exchange.caller)
 
     async def _metadata(self, exchange: Exchange) -> object:
         clusters = {"kafka-cluster": self._engine.cluster_id, "ksql-cluster": self._engine.settings[SERVICE_ID]}

@@ -19,6 +19,8 @@ class Access:
 
     needs_login = False
     has_acls = False
+    # The service's own Kafka user, if it authenticates with a password.
+    principal: str | None = None
 
     def __init__(self, audit: Audit | None = None) -> None:
         self.audit = audit or Audit(is_enabled=False)

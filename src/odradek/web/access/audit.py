@@ -26,7 +26,10 @@ _DELIVERY: Final = {"max.block.ms": "3000", "request.timeout.ms": "3000", "deliv
 class Audit:
     """Only denials have a rate limit, so that a flood of them cannot hide a change."""
 
-    def __init__(self, lines: AuditLog | None = None, *, is_enabled: bool = True, now_s: Callable[[], float] = time.monotonic) -> None:
+    def __init__(
+        self, lines: AuditLog | None = None, *, topic: str = "", is_enabled: bool = True, now_s: Callable[[], float] = time.monotonic
+    ) -> None:
+        self.topic = topic
         self.is_enabled = is_enabled and (lines is not None or log.isEnabledFor(logging.INFO))
         self._lines = lines
         self._now_s = now_s
@@ -71,4 +74,4 @@ async def writing_audit(service: str, file: str, topic: str, client: Mapping[str
         lines = AuditLog({"service": service}, file, topic, publish, lambda: time.time_ns() // 1_000_000)
         stack.push_async_callback(lines.flush)
         await stack.enter_async_context(repeating(lines.flush, PAUSE_S, finishes_run=True))
-        yield Audit(lines)
+        yield Audit(lines, topic=topic)

@@ -8,6 +8,10 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import final
 
+from odradek.base.errors import Misuse
+from odradek.client.connection.secure_connector import credentials
+from odradek.config.client.load import load_client_settings
+from odradek.config.client.security_settings import SECURITY_SETTINGS
 from odradek.web.access.access import Access
 from odradek.web.access.audit import Audit, writing_audit
 from odradek.web.access.file_access import RELOAD_S, FileAccess
@@ -38,11 +42,24 @@ async def open_access(service: str, settings: AccessSettings, client: Mapping[st
         audit = Audit(is_enabled=settings.needs_login)
         if settings.audit_file or settings.audit_topic:
             audit = await stack.enter_async_context(writing_audit(service, settings.audit_file, settings.audit_topic, client))
+        access: Access
         if settings.has_acls:
-            yield await stack.enter_async_context(kafka_access(client, audit, settings.super_users))
+            access = await stack.enter_async_context(kafka_access(client, audit, settings.super_users))
         elif settings.users is not None:
             access = FileAccess(settings.users, audit, has_subjects=service == "registry")
             await stack.enter_async_context(repeating(access.refresh, RELOAD_S))
-            yield access
         else:
-            yield Access(audit)
+            access = Access(audit)
+        access.principal = _own_principal(client)
+        yield access
+
+
+def _own_principal(client: Mapping[str, str]) -> str | None:
+    if not client.get("security.protocol", "").upper().startswith("SASL"):
+        return None
+    table = {setting.name: setting for setting in SECURITY_SETTINGS}
+    try:
+        user, _ = credentials(load_client_settings(table, {name: text for name, text in client.items() if name in table}))
+    except Misuse:
+        return None
+    return f"User:{user}"

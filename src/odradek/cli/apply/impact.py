@@ -1,0 +1,61 @@
+"""Names the services, connectors and queries that a plan's changes to users, ACLs and quotas stop or slow down."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterable
+from dataclasses import replace
+from typing import final
+
+from odradek.cli.apply.plan import SHOWN_MAX, Change, Plan
+from odradek.client.services.core.usage import Usage, Use
+from odradek.security.acl import WILDCARD, Acl, AclOperation, Permission
+from odradek.security.service_authorizer import ServiceAuthorizer
+
+
+def can_affect_services(change: Change) -> bool:
+    if change.acl is not None:
+        return (change.action == "create") == (change.acl.permission is Permission.DENY)
+    is_harmless = (change.kind, change.action) in (("user", "create"), ("quota", "delete"))
+    return change.principal is not None and not is_harmless
+
+
+def add_impact(plan: Plan, usage: Usage, existing_acls: Collection[Acl]) -> None:
+    """Add a cost to each change that affects something which the plan neither deletes nor transfers."""
+    impact = _Impact(plan, usage, existing_acls)
+    for index, change in enumerate(plan.changes):
+        if can_affect_services(change) and (cost := impact.cost(change)):
+            plan.changes[index] = replace(change, costs=[*change.costs, cost])
+
+
+@final
+class _Impact:
+    def __init__(self, plan: Plan, usage: Usage, existing_acls: Collection[Acl]) -> None:
+        released = {change.subject for change in plan.changes if change.action == "delete" or change.is_transfer}
+        self._updated = {change.subject for change in plan.changes if change.action == "update"}
+        self._uses = [use for use in usage.uses if use.principal is not None and use.user not in released]
+
+        created = {change.acl for change in plan.changes if change.acl and change.action == "create"}
+        deleted = {change.acl for change in plan.changes if change.acl and change.action == "delete"}
+        before, after = ServiceAuthorizer(existing_acls), ServiceAuthorizer({*existing_acls, *created} - deleted)
+        needed = [(use, operation) for use in self._uses for operation in use.operations]
+        self._lost = [need for need in needed if _allows(before, *need) and not _allows(after, *need)]
+
+    def cost(self, change: Change) -> str | None:
+        if change.acl is not None:
+            matching = ServiceAuthorizer([replace(change.acl, permission=Permission.ALLOW, host=WILDCARD)])
+            return self._listed("stops", [use for use, operation in self._lost if _allows(matching, use, operation)])
+        uses = [use for use in self._uses if use.principal == change.principal]
+        if change.kind == "user" and change.action == "delete":
+            return self._listed("stops", uses)
+        # Only a service connects as its user. The work of an owner has the service's password and quota.
+        verb = "throttles" if change.kind == "quota" else "changes the credentials of"
+        return self._listed(verb, [use for use in uses if use.is_service])
+
+    def _listed(self, verb: str, uses: Iterable[Use]) -> str | None:
+        users = [f"{user} (as it is now)" if user in self._updated else user for user in sorted({use.user for use in uses})]
+        more = f" and {len(users) - SHOWN_MAX:,} more" if len(users) > SHOWN_MAX else ""
+        return f"{verb} {', '.join(users[:SHOWN_MAX])}{more}" if users else None
+
+
+def _allows(authorizer: ServiceAuthorizer, use: Use, operation: AclOperation) -> bool:
+    return any(authorizer.allows(str(use.principal), operation, use.kind, name) for name in (use.name, use.alias) if name)

@@ -1,0 +1,99 @@
+"""Requests from the registry, Connect and SQL which topics and groups they use."""
+
+from __future__ import annotations
+
+import argparse
+import asyncio
+import json
+import os
+import re
+from collections.abc import Collection
+from http import HTTPStatus
+from http.client import HTTPException
+from typing import Final
+from urllib.parse import unquote, urlsplit
+
+from odradek.cli.common.chosen_cluster import BOOTSTRAP_SERVERS, CONNECT_URL, REGISTRY_URL, SQL_URL
+from odradek.cli.common.context_services import DEFAULT_PORTS, ContextServices
+from odradek.client.admin.admin_client import AdminClient
+from odradek.client.connection.core.address import parse_addresses
+from odradek.client.services.core.usage import USAGE_PATH, Usage, Use, parse_uses
+from odradek.net.http_client import HttpClient
+from odradek.net.loopback import is_loopback
+from odradek.web.access.access import basic_authorization
+
+SETTING_BY_SERVICE: Final = {"registry": REGISTRY_URL, "connect": CONNECT_URL, "sql": SQL_URL}
+# The topics which show that a cluster has a service.
+STATE_TOPIC_BY_SERVICE: Final = {"registry": "_schemas", "connect": "connect-configs", "sql": "_confluent-ksql-.*_command_topic"}
+# In place of a URL: there is no such service, or SQL runs in the command's process.
+NONE: Final = "none"
+LOCAL: Final = "local"
+TIMEOUT_S: Final = 10.0
+
+
+def default_url(options: argparse.Namespace, service: str) -> str | None:
+    """The default ports serve only the default cluster."""
+    first = parse_addresses(options.bootstrap)[0]
+    is_default = is_loopback(first.host) and first.port == DEFAULT_PORTS[BOOTSTRAP_SERVERS]
+    return f"http://127.0.0.1:{DEFAULT_PORTS[SETTING_BY_SERVICE[service]]}" if is_default else None
+
+
+async def reported_usage(options: argparse.Namespace, admin: AdminClient) -> tuple[Usage, list[str]]:
+    """Return what the known services report, and a note for each that could not be reached. Raises ClientError."""
+    cluster = await admin.describe_topics(None)
+    usage, notes = Usage(), []
+    for service in SETTING_BY_SERVICE:
+        if (urls := _urls(options, service, cluster.topics)) is None:
+            continue
+        try:
+            cluster_id = (await admin.describe_cluster()).cluster_id
+            usage.add(await asyncio.to_thread(_request_any, options, service, urls, cluster_id))
+        except (OSError, HTTPException, ValueError) as error:
+            notes.append(f"the service `{service}` did not report its topics, so they are guessed: {error}")
+    return usage, notes
+
+
+def _urls(options: argparse.Namespace, service: str, topics: Collection[str]) -> str | None:
+    if given := getattr(options, service, None):
+        return None if given in (NONE, LOCAL) else str(given)
+    setting = SETTING_BY_SERVICE[service]
+    has_topic = any(re.fullmatch(STATE_TOPIC_BY_SERVICE[service], name) for name in topics)
+    if not has_topic and setting not in getattr(options, "context_settings", {}):
+        return None
+    return ContextServices(options).url(setting) or default_url(options, service)
+
+
+def _request_any(options: argparse.Namespace, service: str, urls: str, cluster_id: str | None) -> list[Use]:
+    """A registry can have several URLs."""
+    *others, last = (url.strip() for url in urls.split(","))
+    for url in others:
+        try:
+            return _request(options, service, url, cluster_id)
+        except (OSError, HTTPException):
+            continue
+    return _request(options, service, last, cluster_id)
+
+
+def _request(options: argparse.Namespace, service: str, url: str, cluster_id: str | None) -> list[Use]:
+    services, setting = ContextServices(options), SETTING_BY_SERVICE[service]
+    address = urlsplit(url if "//" in url else f"http://{url}")
+    if address.username:
+        login: tuple[str, str] | None = unquote(address.username), unquote(address.password or "")
+    elif token := os.environ.get(f"ODRADEK_{service.upper()}_TOKEN", "").strip():
+        login = "", token
+    else:
+        login = services.login(setting, url)
+    headers = {"Accept": "application/json"}
+    if login is not None:
+        user, secret = login
+        headers["Authorization"] = basic_authorization(user, secret) if user else f"Bearer {secret}"
+
+    tls = services.tls(setting, url)
+    client = HttpClient(address.hostname or "", address.port, is_tls=address.scheme == "https", timeout_s=TIMEOUT_S, tls=tls)
+    status, _, body = client.request("GET", address.path.rstrip("/") + USAGE_PATH, None, headers)
+    # Other implementations and earlier releases lack the route.
+    if status in (HTTPStatus.NOT_FOUND, HTTPStatus.METHOD_NOT_ALLOWED):
+        return []
+    if status != HTTPStatus.OK:
+        raise HTTPException(f"HTTP status {status}")
+    return parse_uses(json.loads(body), cluster_id)

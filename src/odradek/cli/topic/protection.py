@@ -1,0 +1,73 @@
+"""Keeps commands from destroying a service's state. Each check raises CommandFailed before anything is changed."""
+
+from __future__ import annotations
+
+import argparse
+import sys
+from collections.abc import Collection, Mapping
+from typing import Final
+
+from odradek.cli.common.service_usage import reported_usage
+from odradek.cli.problems import CommandFailed
+from odradek.client.admin.admin_client import AdminClient
+from odradek.client.services.core.usage import LIFETIME_SETTINGS, Role, Usage, Use
+from odradek.security.acl import ResourceKind
+from odradek.web.service_topics import add_guesses, alteration_problem
+
+_FORCE_HINT: Final = "nothing was changed; --force does it anyway"
+
+
+def add_force_argument(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("--force", action="store_true", help="do it even if that destroys a service's state")
+
+
+async def check_removal(admin: AdminClient, options: argparse.Namespace, names: Collection[str], verb: str) -> None:
+    """`verb` is delete or truncate. Prints a warning for each connector and query that uses one of the topics."""
+    usage = await _usage(admin, options, names)
+    for name in names:
+        if use := usage.protection(name):
+            raise _rejection(verb, name, use)
+    for name in names:
+        for purpose in sorted({use.purpose for use in usage.of(name) if use.role in (Role.INPUT, Role.OUTPUT)}):
+            print(f'warning: topic "{name}" {purpose}', file=sys.stderr)
+
+
+async def check_alteration(
+    admin: AdminClient, options: argparse.Namespace, names: Collection[str], *, partitions: int | None, settings: Mapping[str, str | None]
+) -> None:
+    if partitions is None and settings.keys().isdisjoint(LIFETIME_SETTINGS):
+        return
+    usage = await _usage(admin, options, names)
+    for name in names:
+        use = usage.protection(name)
+        if use is not None and (problem := await alteration_problem(admin, name, use, partitions, settings)):
+            raise _rejection("change", name, use, problem)
+
+
+async def check_group_deletion(admin: AdminClient, options: argparse.Namespace, group_ids: Collection[str]) -> None:
+    usage = await _reported(admin, options)
+    for group_id in group_ids:
+        if use := usage.protection(group_id, ResourceKind.GROUP):
+            raise CommandFailed(f'cannot delete group "{group_id}": it {use.purpose}', help_line=_FORCE_HINT)
+
+
+async def _usage(admin: AdminClient, options: argparse.Namespace, names: Collection[str]) -> Usage:
+    if options.force or not names:
+        return Usage()
+    usage = await _reported(admin, options)
+    await add_guesses(usage, admin, names)
+    return usage
+
+
+async def _reported(admin: AdminClient, options: argparse.Namespace) -> Usage:
+    if options.force:
+        return Usage()
+    usage, notes = await reported_usage(options, admin)
+    for note in notes:
+        print(f"warning: {note}", file=sys.stderr)
+    return usage
+
+
+def _rejection(verb: str, name: str, use: Use, why: str | None = None) -> CommandFailed:
+    remedy = "DROP MATERIALIZED VIEW deletes the view with its topic" if use.role is Role.VIEW and verb == "delete" else _FORCE_HINT
+    return CommandFailed(f'cannot {verb} topic "{name}": it {use.purpose}', why=why, help_line=remedy)
