@@ -115,6 +115,17 @@ def test_topics_of_a_worker_that_reports_nothing_are_guessed(platform, topics, t
     assert set(platform.topics(f"{team}-")) == {f"{team}-{name}" for name in ("a", "cfg", "off", "audit")}
 
 
+def test_audit_topic_is_exported_but_never_deleted(tmp_path):
+    with running_platform(tmp_path, services=(), broker_settings={"odradek.audit.topic": "shop-trail"}) as platform:
+        platform.apply(write(tmp_path / "a", {"a.yaml": "topics: {shop-trail: {partitions: 1}, shop-old: {partitions: 1}}"}))
+        folder = write(tmp_path / "a", {"a.yaml": "prefixes: {topics: shop-}\ntopics: {shop-new: {partitions: 1}}"})
+        assert "shop-trail holds the audit log" in platform.apply(folder, "--prune", "--allow-data-loss").err
+        assert "holds the audit log" in platform.run("topic", "delete", "shop-trail", "--yes").err
+        assert set(platform.topics("shop-")) == {"shop-trail", "shop-new"}
+        assert platform.run("export", tmp_path / "out").code == 0
+        assert "shop-trail" in (tmp_path / "out/topics.yaml").read_text()
+
+
 @pytest.mark.parametrize(
     "files",
     [
@@ -122,6 +133,7 @@ def test_topics_of_a_worker_that_reports_nothing_are_guessed(platform, topics, t
         {"b.sql": "/* CREATE\n */;"},
         {"b.yaml": "topics:"},
         {"b.yaml.txt": "x"},
+        {"teams/payments/.git": "gitdir: elsewhere"},
         {"b.yaml": "\0"},
         {"topics.yaml": "topics: {}"},
     ],

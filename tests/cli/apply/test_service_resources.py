@@ -38,6 +38,19 @@ def test_schema_is_checked_against_its_new_reference_and_level(platform, tmp_pat
     assert platform.get("registry", "/subjects/ref-whole/versions/2")["references"][0]["version"] == 2
 
 
+def test_reverted_schema_becomes_the_latest_if_it_is_compatible(platform, tmp_path):
+    def commit(**fields):
+        return write(tmp_path, {"schemas/back-value.avsc": record("Back", **fields)})
+
+    platform.apply(commit(id="int", note="string"))
+    platform.apply(commit(id="int"))
+    assert "would reject" in platform.apply(commit(id="int", note="string"), code=1).err
+    write(tmp_path, {"subjects.yaml": "subjects: {back-value: {compatibility: NONE}}"})
+    assert "becomes the latest again" in platform.apply(tmp_path).out
+    assert platform.get("registry", "/subjects/back-value/versions") == [1, 2, 3]
+    assert "note" in platform.get("registry", "/subjects/back-value/versions/latest")["schema"]
+
+
 def test_pinned_reference_never_resolves_to_the_folders_schema(platform, tmp_path):
     files = {
         "schemas/pin-part.avsc": record("Part", id="int"),

@@ -103,7 +103,7 @@ class _Reader:
 
     def read_files(self, variable_files: set[Path]) -> list[tuple[str, Node]]:
         """Return the top-level entries of all YAML documents."""
-        files = list(islice(_files(self._path, 1), FILES_MAX + 1))
+        files = list(islice(_files(self._path, 1, self._folder.doubts), FILES_MAX + 1))
         if len(files) > FILES_MAX:
             raise invalid(self._path, f"the folder has more than {FILES_MAX:,} files")
         sections: list[tuple[str, Node]] = []
@@ -215,13 +215,17 @@ def _is_schema(file: Path) -> bool:
     return file.parent.name.lower() == SCHEMAS and file.suffix.lower() in TYPE_BY_ENDING
 
 
-def _files(directory: Path, depth: int) -> Iterator[Path]:
+def _files(directory: Path, depth: int, doubts: list[str]) -> Iterator[Path]:
+    """Git stores no empty folders, so one is a doubt: it is what a submodule leaves that was not checked out."""
     if depth > FOLDER_DEPTH_MAX:
         raise invalid(directory, f"folders are nested more than {FOLDER_DEPTH_MAX} levels deep")
     try:
-        for path in sorted(one for one in directory.iterdir() if not one.name.startswith(".")):
+        entries = list(directory.iterdir())
+        if depth > 1 and all(entry.name == ".git" for entry in entries):
+            doubts.append(f"{directory} is an empty folder")
+        for path in sorted(entry for entry in entries if not entry.name.startswith(".")):
             if path.is_dir():
-                yield from _files(path, depth + 1)
+                yield from _files(path, depth + 1, doubts)
             elif path.is_file():
                 yield path
             else:

@@ -94,7 +94,7 @@ def _check_folder(plan: Plan, folder: Folder) -> None:
         raise CommandFailed(
             "cannot prune, because the folder may be incomplete",
             why="; ".join(folder.doubts),
-            help_line="restore or remove the file; write {} or [] for a section that is meant to be empty",
+            help_line="restore or remove it; if it is meant to be empty, write {} or [] for a section, or put .gitkeep into a folder",
         )
     if plan.prune and not any(folder.prefixes.values()):
         raise CommandFailed(

@@ -18,10 +18,11 @@ from odradek.schema.formats import parse, under_policy
 from odradek.serde.registered_schema import Refusal, Schema
 from odradek.serde.registry_client import RegistryClient, registry_path
 from odradek.serde.subjects.plan import CHANGED, SAME, Step, planned
-from odradek.serde.subjects.rejection import Reason, reasons_of
+from odradek.serde.subjects.rejection import Reason, reasons_of, registered_version
 from odradek.serde.subjects.versions import LATEST, NOT_FOUND, earlier_schemas, settings_of_subject, versions_of, with_versions
 
 _UNUSED_VERSION: Final = str(2**31 - 1)
+_OLD_VERSION: Final = "OLD_VERSION"
 
 
 def call(registry: RegistryClient, method: str, *path: str, body: object = None) -> Any:
@@ -57,6 +58,9 @@ def plan_schemas(plan: Plan, cluster: Cluster, folder: Folder) -> dict[str, Sche
         step = _following(found, coming)
         cluster.progress.show(f"planning subject {step.subject}")
         with plan.checking(str(step.file)):
+            is_revert = any(reason.kind == _OLD_VERSION for reason in step.reasons)
+            if is_revert:
+                step = replace(step, result=SAME if _repeats_latest(registry, step) else CHANGED, reasons=())
             if pinned := [one for one in step.schema.references if one.version != LATEST and one.subject in new_subjects]:
                 raise CommandFailed(
                     f"{step.file} refers to version {pinned[0].version} of {pinned[0].subject}, which the registry does not have",
@@ -65,9 +69,10 @@ def plan_schemas(plan: Plan, cluster: Cluster, folder: Folder) -> dict[str, Sche
             new_level = _plan_level(plan, registry, step.subject, folder.compatibility.get(step.subject))
             if step.result != SAME:
                 _require_permission(plan, registry, "POST", "subjects", step.subject, "versions", body={"schema": "{"})
-                costs = _check(registry, step, new_level, coming)
+                costs = _check(registry, step, new_level, coming, is_revert=is_revert)
                 details = [f"{one.change} {one.path}" for one in step.changes] + [f"uses the new {one}" for one in step.waits_for]
-                register = partial(_register, registry, step)
+                details += ["an earlier version becomes the latest again"] if is_revert else []
+                register = partial(_register_again if is_revert else _register, registry, step)
                 plan.changes.append(
                     Change("create" if step.subject in new_subjects else "update", "subject", step.subject, register, details, costs)
                 )
@@ -85,6 +90,21 @@ def _register(registry: RegistryClient, step: Step) -> None:
     registry.register(step.subject, with_versions(registry, step.schema))
 
 
+def _register_again(registry: RegistryClient, step: Step) -> None:
+    """A plain registration would only return the earlier version."""
+    body = {**with_versions(registry, step.schema).as_json(), "version": LATEST}
+    call(registry, "POST", "subjects", step.subject, "versions", body=body)
+
+
+def _repeats_latest(registry: RegistryClient, step: Step) -> bool:
+    """After a revert, a registry's lookup may still return the earlier of the two equal versions."""
+    found = registered_version(registry, step.subject, with_versions(registry, step.schema))
+    if found is None:
+        return False
+    earlier, latest = (registry.version(step.subject, version).schema for version in (found, versions_of(registry, step.subject)[-1]))
+    return (earlier.text, earlier.references) == (latest.text, latest.references)
+
+
 def _plan_level(plan: Plan, registry: RegistryClient, subject: str, level: str | None) -> str | None:
     """Return the effective compatibility level if it changes."""
     config = subject_config(registry, subject)
@@ -99,8 +119,8 @@ def _plan_level(plan: Plan, registry: RegistryClient, subject: str, level: str |
     return level or str(call(registry, "GET", "config")["compatibilityLevel"])
 
 
-def _check(registry: RegistryClient, step: Step, new_level: str | None, coming: Mapping[str, Schema]) -> list[str]:
-    """Return the incompatibilities that the level allows. The registry's own check knows neither a new level nor new references."""
+def _check(registry: RegistryClient, step: Step, new_level: str | None, coming: Mapping[str, Schema], *, is_revert: bool) -> list[str]:
+    """Return the incompatibilities that the level allows. The registry has not checked a new level, new references or a revert."""
     _reject(step, [one for one in step.reasons if new_level is None or one.version is None])
     level, policy = settings_of_subject(registry, step.subject)
     new = under_policy(parse(step.schema.schema_type, step.schema.text, _referenced(registry, step.schema, coming), is_new=True), policy)
@@ -109,7 +129,7 @@ def _check(registry: RegistryClient, step: Step, new_level: str | None, coming: 
     def reasons(under: str) -> list[Reason]:
         return [reason for one in incompatibilities(new, earlier, CompatibilityLevel(under)) for reason in reasons_of(one)]
 
-    if new_level is not None or step.waits_for:
+    if new_level is not None or step.waits_for or is_revert:
         _reject(step, reasons(new_level or level))
     return [str(one) for one in reasons("FULL")]
 
