@@ -99,7 +99,7 @@ STATEMENTS = {
         *(f"{verb} {name}" for verb in ("EXPLAIN", "PAUSE", "RESUME", "TERMINATE", "REPARTITION") for name in ("COPYING", "totals")),
         *("SELECT * FROM cards EMIT CHANGES LIMIT 1", "DESCRIBE cards", "EXPLAIN SELECT * FROM cards", "INSERT INTO cards VALUES ('a')"),
         *("SELECT * FROM plain", "DESCRIBE plain", "DROP VIEW plain", "CREATE OR REPLACE VIEW plain AS SELECT 1"),
-        *("ALTER TABLE totals RENAME TO x", "CREATE INDEX ON totals (failed)", "DROP INDEX by_count"),
+        *("ALTER TABLE totals RENAME TO x", "ALTER TABLE totals OWNER TO tester", "CREATE INDEX ON totals (failed)", "DROP INDEX by_count"),
         "CREATE OR REPLACE MATERIALIZED VIEW totals AS SELECT k, COUNT(*) AS n FROM orders GROUP BY k",
         *("DROP STREAM orders", "DROP MATERIALIZED VIEW totals", "ALTER STREAM orders ADD COLUMN x INT", "DROP TYPE zebra_type"),
         *("CREATE TYPE zebra_type AS INT", "CREATE TYPE alias AS zebra_type", "CREATE TYPE alias AS zebr_type", "ALTER SYSTEM 'a' = 'b'"),

@@ -44,7 +44,9 @@ class UsageRoutes:
         caller, store = caller_of(request), self._connectors.store
         uses = [] if self._is_alone else self._worker_uses()
         for name, config in sorted(store.state.configs.connectors.items()):
-            uses += [owned_use(use, caller, config.get(OWNER), "connector") for use in self._connector_uses(name, config)]
+            owned = [owned_use(use, caller, config.get(OWNER), "connector") for use in self._connector_uses(name, config)]
+            # A group has its connector's name.
+            uses += [use for use in owned if not (use.is_hidden and use.kind is ResourceKind.GROUP)]
         return usage_response(self._rights.access, _USER, store.cluster_id, uses, caller)
 
     def _worker_uses(self) -> list[Use]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from dataclasses import replace
 from typing import Final
 
 from odradek.client.services.core.usage import COMPACTED, KEEPS_EVERYTHING, Role, Use
@@ -24,7 +25,12 @@ def sql_usage(services: Services, cluster_id: str | None, caller: Caller) -> dic
         Use(name=services.processing_log.topic, role=Role.INTERNAL, user=_USER),
     ]
     for deployment in services.state.deployments.values():
-        uses += [owned_use(use, caller, deployment.record.owner, "query") for use in _query_uses(services.state, deployment)]
+        for use in _query_uses(services.state, deployment):
+            shown = owned_use(use, caller, deployment.record.owner, "query")
+            if shown.is_hidden and shown.role is Role.STATE:
+                # The group and the internal topics have their query's name.
+                shown = replace(shown, name=f"{services.settings.topic_prefix}query_", is_prefix=True)
+            uses.append(shown)
     return usage_response(access, _USER, cluster_id, uses, caller)
 
 
