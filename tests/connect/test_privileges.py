@@ -170,7 +170,14 @@ def test_administrator_cannot_give_a_team_a_connector_with_their_own_password():
 )
 def test_password_of_the_context_goes_only_to_its_own_cluster(tmp_path, text, inherits):
     (file := tmp_path / "worker.properties").write_text(text)
-    options = Mock(config=file, set=[], bootstrap="127.0.0.1:1", client_settings={"sasl.password": "secret"}, is_cluster_given=False)
+    options = Mock(
+        config=file,
+        set=[],
+        bootstrap="127.0.0.1:1",
+        context_settings={},
+        client_settings={"sasl.password": "secret"},
+        is_cluster_given=False,
+    )
     assert ("sasl.password" in serving._config(options)) == inherits
 
 
