@@ -115,13 +115,15 @@ def test_session_states_the_owner_of_new_definitions_only(sql, admin):
     assert "Alter on the cluster" in sql.send("shop", "SET 'ksql.owner' = 'admin';" + COPY.format("stolen", "orders", 0)).text
 
 
-def test_insert_query_has_its_own_owner(sql):
+def test_insert_query_has_its_own_owner(sql, admin):
     sql.run("shop", STREAM.format("merged"))
     sql.run("heir", "INSERT INTO merged WITH (QUERY_ID='MERGING') SELECT * FROM orders;")
     sql.run("admin", "ALTER STREAM merged OWNER TO admin;")
     assert owners(sql, "MERGED") == {"User:admin", "User:heir"}
     assert sql.send("admin", COPY.format("merged", "orders", 0)).status_code == 400
-    sql.run("admin", "ALTER QUERY merging OWNER TO shop;")
+    (transfer,) = plan(admin, "INSERT INTO merged WITH (QUERY_ID='MERGING') SELECT * FROM orders;", owner="User:shop").changes
+    assert transfer.subject in {use["user"] for use in sql.http.get("/v1/usage", auth=login("admin")).json()["uses"]}
+    transfer.run()
     assert owners(sql, "MERGED") == {"User:admin", "User:shop"}
     sql.run("shop", "TERMINATE merging;")
 

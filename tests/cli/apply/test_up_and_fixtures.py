@@ -24,6 +24,8 @@ FEED = {
 PLATFORM = {
     "topics.yaml": TOPICS,
     "acls.yaml": ACLS,
+    # A node without authentication skips it.
+    "owner.yaml": "owner: admin",
     "feed.yaml": {"connectors": {"feed": {"config": FEED}}, "topics": {"clicks": {"partitions": 1}}},
     "clicks.sql": "CREATE STREAM clicks (id INT) WITH (KAFKA_TOPIC='clicks', VALUE_FORMAT='JSON');\n"
     "CREATE STREAM doubled WITH (KAFKA_TOPIC='doubled') AS SELECT id * 2 AS id FROM clicks;",

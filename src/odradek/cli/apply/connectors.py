@@ -126,7 +126,7 @@ def _plan_connector(plan: Plan, worker: ConnectClient, name: str, connector: Con
     details += owner_details(previous_owner, owner, is_new=not old)
     is_transfer = bool(old) and owner != previous_owner
     if is_transfer:
-        costs.append(transfer_cost(previous_owner, str(owner)))
+        costs.append(transfer_cost(owner))
     plan.changes.append(Change("update" if old else "create", "connector", name, put, details, [*costs, *losses], is_transfer=is_transfer))
 
 

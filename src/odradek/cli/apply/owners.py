@@ -12,6 +12,5 @@ def owner_details(previous: str | None, owner: str | None, *, is_new: bool) -> l
     return [transition("owner", None if is_new else previous or "none", owner)]
 
 
-def transfer_cost(previous: str | None, owner: str) -> str:
-    former = "the service" if previous is None else previous
-    return f"it then has the permissions of {owner} instead of {former}, and only that user and administrators can change it"
+def transfer_cost(owner: str | None) -> str:
+    return f"only {owner} and administrators can then change it, and whatever it runs has that user's ACLs"

@@ -35,14 +35,16 @@ class Change:
     acl: Acl | None = None
     principal: str | None = None
     is_transfer: bool = False
+    # For INSERT INTO, whose `name` is only a digest.
+    query_id: str | None = None
 
     @property
     def subject(self) -> str:
         """For a connector or a SQL definition, this is how its service names it as a user of topics."""
-        return f"{self.kind} {self.name}"
+        return f"{self.kind} {self.query_id or self.name}"
 
     def __str__(self) -> str:
-        return f"{self.action} {self.subject}"
+        return f"{self.action} {self.kind} {self.name}"
 
 
 @dataclass

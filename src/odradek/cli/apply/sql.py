@@ -68,7 +68,7 @@ def plan_sql(
         costs = list(step.costs)
         is_transfer = step.action == "update" and step.owner is not None
         if is_transfer:
-            costs.append(transfer_cost(step.previous_owner, str(step.owner)))
+            costs.append(transfer_cost(step.owner))
         plan.changes.append(
             Change(
                 step.action,
@@ -80,6 +80,7 @@ def plan_sql(
                 step.loses_records,
                 step.deleted_topic,
                 is_transfer=is_transfer,
+                query_id=step.query_id if step.kind == "query" else None,
             )
         )
     plan.notes += found.notes

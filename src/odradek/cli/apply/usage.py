@@ -1,4 +1,4 @@
-"""What the services use, for one plan or export. They are only contacted when it has a question."""
+"""What the services use, for one plan or export. They are contacted only on first use."""
 
 from __future__ import annotations
 

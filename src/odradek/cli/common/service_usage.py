@@ -25,7 +25,7 @@ from odradek.web.access.access import basic_authorization
 SETTING_BY_SERVICE: Final = {"registry": REGISTRY_URL, "connect": CONNECT_URL, "sql": SQL_URL}
 # The topics which show that a cluster has a service.
 STATE_TOPIC_BY_SERVICE: Final = {"registry": "_schemas", "connect": "connect-configs", "sql": "_confluent-ksql-.*_command_topic"}
-# In place of a URL: there is no such service, or SQL runs in the command's process.
+# In place of a URL: the cluster lacks the service, or SQL runs in the command's process.
 NONE: Final = "none"
 LOCAL: Final = "local"
 TIMEOUT_S: Final = 10.0

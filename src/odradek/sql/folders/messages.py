@@ -40,6 +40,8 @@ class Step(Struct):
     # Principals, if the step creates a definition that has an owner, or changes its owner.
     owner: str | None = None
     previous_owner: str | None = None
+    # The query that the step ends or transfers.
+    query_id: str | None = None
 
 
 class Footprint(Struct):

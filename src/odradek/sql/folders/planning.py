@@ -109,7 +109,7 @@ class _Planner:
         for _ in range(len(order) + len(unwanted) + 2):
             step_count, errors, failed = len(self._steps), list[SqlError](), set[Key]()
             for one in list(unwanted):
-                if problem := self._attempt(Step("delete", one.kind, one.name), [self._drop(one)]):
+                if problem := self._attempt(Step("delete", one.kind, one.name, query_id=one.query_id), [self._drop(one)]):
                     errors.append(SqlError(f"The {one.kind} {one.name} is not in the folder, but cannot be pruned: {problem.message}"))
                 else:
                     unwanted.remove(one)
@@ -144,7 +144,7 @@ class _Planner:
     def _transfer(self, existing: Definition, owner: str | None) -> SqlError | None:
         name = quoted_if_needed(str(existing.query_id) if existing.kind == "query" else existing.name)
         statement = parse_statement(f"ALTER {existing.kind.upper()} {name} OWNER TO {string_literal(str(owner))};")
-        step = Step("update", existing.kind, existing.name, owner=owner, previous_owner=existing.owner)
+        step = Step("update", existing.kind, existing.name, owner=owner, previous_owner=existing.owner, query_id=existing.query_id)
         if problem := self._attempt(step, [statement]):
             return Conflict(f"The {existing.kind} {existing.name} cannot be transferred to {owner}: {problem.message}", hint=problem.hint)
         self._existing[existing.key] = replace(existing, owner=owner)
