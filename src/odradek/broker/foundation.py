@@ -12,7 +12,7 @@ from odradek.base.quick_dataclass import dataclass
 from odradek.broker.access.mutation_quotas import MutationQuotas
 from odradek.broker.access.permissions import Access
 from odradek.broker.cluster_view.auto_topic_creation import AutoTopicCreation
-from odradek.broker.cluster_view.client_endpoints import ClientEndpoints
+from odradek.broker.cluster_view.client_endpoints import ClientEndpoints, fixed_endpoints
 from odradek.broker.configs.dynamic import DynamicConfiguration
 from odradek.broker.node import Node
 from odradek.broker.quorum.assembly import Resources, broker_lifecycle, controller_driver, controller_registration
@@ -29,7 +29,6 @@ from odradek.broker.replicas.followers import FollowerWatch
 from odradek.broker.replicas.registry import PartitionRegistry
 from odradek.broker.requests.purgatory import Purgatory
 from odradek.config.broker import table as setting
-from odradek.config.broker.listeners import advertised_listeners
 from odradek.config.broker.own_settings import ALLOW_EVERYONE_IF_NO_ACL_FOUND, SUPER_USERS
 from odradek.config.settings import Settings
 from odradek.security.authorizer import super_users_of
@@ -96,7 +95,7 @@ def lay_foundation(
         pool=resources.pool,
         endpoints=ClientEndpoints(
             node_id,
-            {endpoint.name: endpoint for endpoint in advertised_listeners(settings)},
+            fixed_endpoints(settings),
             is_alone=lambda: len(publisher.image.cluster.brokers) <= 1,
         ),
         auto_topics=AutoTopicCreation(settings, publisher, link),

@@ -5,19 +5,34 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, final
 
-from odradek.config.broker.listeners import WILDCARD_HOSTS
+from odradek.config.broker.listeners import WILDCARD_HOSTS, advertised_listeners, broker_listeners
+from odradek.net.loopback import is_loopback
 
 if TYPE_CHECKING:
     from odradek.broker.requests.context import RequestContext
     from odradek.config.broker.listeners import Endpoint
+    from odradek.config.settings import Settings
     from odradek.metadata.cluster import BrokerRegistration
+
+
+def fixed_endpoints(settings: Settings) -> dict[str, Endpoint]:
+    """Return the listeners whose advertised host does not depend on the client, by name.
+
+    These are `advertised.listeners`, and the TLS listeners on one host other than loopback. A client verifies the certificate against the
+    advertised host, and a certificate for a name rarely has that name's IP addresses too.
+    """
+    fixed = {}
+    for endpoint in broker_listeners(settings):
+        if endpoint.security_protocol.has_tls and endpoint.host not in WILDCARD_HOSTS and not is_loopback(endpoint.host):
+            fixed[endpoint.name] = endpoint
+    return fixed | {endpoint.name: endpoint for endpoint in advertised_listeners(settings)}
 
 
 @final
 class ClientEndpoints:
     """The addresses that one node advertises to its clients.
 
-    `advertised` holds the listeners with a configured advertised host, by name. For other listeners, a single broker (`is_alone`)
+    `advertised` is the result of `fixed_endpoints`. For other listeners, a single broker (`is_alone`)
     advertises the address that the client connected to, which is known to work. In a larger cluster all brokers must advertise the same
     addresses, because some clients close a connection when its broker's address changes.
     """
