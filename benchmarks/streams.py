@@ -32,6 +32,7 @@ import msgspec
 from benchmarks.brokers import processes
 from benchmarks.brokers.candidates import Broker, OdradekCandidate
 from benchmarks.brokers.odradek_install import CHECKOUT, NotMeasurable
+from benchmarks.brokers.peers import python_with
 from benchmarks.brokers.session import Effort, Session
 from benchmarks.report import machine
 from benchmarks.topics import create_topic, delete_topics, end_offsets
@@ -111,12 +112,7 @@ def java_command(directory: Path) -> list[str]:
 
 
 def quix_command(directory: Path) -> list[str]:
-    environment = Path.home() / ".cache" / "odradek" / f"quixstreams-{QUIX_VERSION}"
-    python, marker = str(environment / "bin" / "python"), environment / "complete"
-    if not marker.exists():
-        subprocess.run([sys.executable, "-m", "venv", "--clear", str(environment)], check=True)
-        subprocess.run([python, "-m", "pip", "install", "--quiet", f"quixstreams=={QUIX_VERSION}"], check=True)
-        marker.touch()
+    python = python_with(f"quixstreams=={QUIX_VERSION}")
     return [python, "-I", str(PROGRAMS / "quix_jobs.py")]
 
 

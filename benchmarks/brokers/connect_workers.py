@@ -9,7 +9,6 @@ import json
 import os
 import subprocess
 import sys
-import tempfile
 import time
 import urllib.request
 from collections.abc import Mapping
@@ -19,6 +18,7 @@ from typing import Any, Final, Self
 
 from benchmarks.brokers import processes
 from benchmarks.brokers.odradek_install import CHECKOUT, NotMeasurable
+from benchmarks.brokers.peers import maven_jars
 from tests.support import reference_kafka
 from tests.support.odradek_node import free_port
 
@@ -42,23 +42,7 @@ def java_classes() -> str:
     if reason := reference_kafka.missing_reason():
         raise NotMeasurable(reason)
     version = reference_kafka.KAFKA_VERSION
-    made = Path.home() / ".cache" / "odradek" / "connect-benchmark" / version
-    if not made.exists():
-        made.parent.mkdir(parents=True, exist_ok=True)
-        wanted = "".join(
-            f"<dependency><groupId>org.apache.kafka</groupId><artifactId>{name}</artifactId><version>{version}</version></dependency>"
-            for name in _MORE
-        )
-        with tempfile.TemporaryDirectory(dir=made.parent) as work:
-            Path(work, "pom.xml").write_text(
-                "<project><modelVersion>4.0.0</modelVersion><groupId>odradek.benchmarks</groupId><artifactId>connect</artifactId>"
-                f"<version>1</version><packaging>pom</packaging><dependencies>{wanted}</dependencies></project>"
-            )
-            command = ["mvn", "-q", "-B", "dependency:copy-dependencies", "-DexcludeTransitive=true", f"-DoutputDirectory={work}/jars"]
-            done = subprocess.run(command, cwd=work, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False)
-            if done.returncode != 0:
-                raise NotMeasurable(f"Maven could not bring Kafka Connect: {done.stdout[-1000:]}")
-            os.replace(Path(work, "jars"), made)
+    made = maven_jars([f"org.apache.kafka:{name}:{version}" for name in _MORE], is_transitive=False)
     return f"{made}/*:{reference_kafka.compiled_classes(_SINK)}"
 
 
