@@ -23,7 +23,7 @@ def test_scheduler_starts_the_oldest_job_that_no_earlier_one_of_its_lane_precede
         scheduler = Scheduler(concurrency)
         jobs, running, suspended = [], [], []
         for _ in range(200):
-            action = rng.choice(["add", "add", "start", "start", "finish", "suspend", "resume"])
+            action = rng.choice(["add", "add", "start", "start", "finish", "suspend", "resume", "abandon"])
             if rng.random() < 0.02:
                 selected = {job for job in jobs if rng.random() < 0.3}
                 scheduler.withdraw(selected.__contains__)
@@ -39,6 +39,10 @@ def test_scheduler_starts_the_oldest_job_that_no_earlier_one_of_its_lane_precede
                 running += ready[:1]
             elif action == "resume" and suspended:
                 scheduler.resume(suspended.pop(rng.randrange(len(suspended))))
+            elif action == "abandon" and suspended:
+                job = suspended.pop(rng.randrange(len(suspended)))
+                jobs = [other for other in jobs if other is not job]
+                scheduler.abandon(job)
             elif action == "finish" and running:
                 job = running.pop(rng.randrange(len(running)))
                 jobs.remove(job)

@@ -9,11 +9,13 @@ from __future__ import annotations
 import asyncio
 import inspect
 import logging
+import math
 import random
 from collections.abc import Callable
 from contextlib import AbstractContextManager
 from contextvars import ContextVar
 from dataclasses import dataclass
+from types import CoroutineType
 from typing import TYPE_CHECKING, Any, Final, Protocol, final
 
 from odradek.base.backoff import Backoff
@@ -38,6 +40,8 @@ log = logging.getLogger("odradek.client")
 _CURRENT_WORKERS: Final[ContextVar[Workers | None]] = ContextVar("odradek_workers", default=None)
 # Workers start no more jobs in a turn of the event loop that has taken this long, so that heartbeats and polls continue.
 _TURN_S: Final = 0.02
+# In place of the end of a turn in which no job has started.
+_NO_TURN: Final = -math.inf
 # A plain function that takes this long in the event loop defeats `concurrency` and `timeout_s`.
 _BLOCKING_S: Final = 0.1
 # Each new worker may add this many, so that all slots are used after a few turns.
@@ -108,7 +112,7 @@ class Workers:
         self._idle: set[asyncio.Task[None]] = set()
         # `Task.cancelling` cannot replace this: before Python 3.13, a TaskGroup that fails in a handler leaves it raised.
         self._cancelled: set[asyncio.Task[None]] = set()
-        self._turn_end_s: float | None = None
+        self._turn_end_s = _NO_TURN
         self._may_start_in_turn = True
         self._retry_timers: dict[RecordJob, asyncio.TimerHandle] = {}
         self._dependency_failures = 0
@@ -116,6 +120,10 @@ class Workers:
         self._dead_letter_count = 0
         self._next_dead_letter_warning_s = 0.0
         self._warns_of_blocking = not handler.is_threaded and (options.concurrency > 1 or options.timeout_s is not None)
+        # Takes a job, and returns what the handler returns or an awaitable of that.
+        self._start_attempt: Callable[[RecordJob], object] = self._call_with_options
+        if not handler.is_threaded and handler.deserializers is None and handler.span is None and options.timeout_s is None:
+            self._start_attempt = self._call_first
 
     @property
     def is_caller_a_handler(self) -> bool:
@@ -162,25 +170,38 @@ class Workers:
         task = asyncio.current_task()
         assert task is not None
         _CURRENT_WORKERS.set(self)
-        scheduler = self._scheduler
         new_workers_max = _WORKERS_PER_START
-        # A handler may have left the task in the cancelling state, which the next one must not inherit.
         while not self.is_halted and not task.cancelling():
             if self._is_turn_over():
-                self._idle.add(task)
                 await asyncio.sleep(0)
                 continue
-            self._idle.discard(task)
-            job = scheduler.start_next() if self._may_start_in_turn else None
+            job = self._scheduler.start_next() if self._may_start_in_turn else None
             if job is None:
                 return
-            if new_workers_max or not self._idle:
-                self.wake(new_workers_max or 1)
-                new_workers_max = 0
-            self.running[job] = task
+            self._idle.discard(task)
+            self.wake(new_workers_max)
+            new_workers_max = 1
+            await self._run_jobs(job, task)
+            self._idle.add(task)
+
+    async def _run_jobs(self, job: RecordJob | None, task: asyncio.Task[None]) -> None:
+        """Run this job, and further ones until the turn is over. This loop is the cost per record, so its usual path has few calls."""
+        scheduler, backlog, running, clock = self._scheduler, self._backlog, self.running, self._loop.time
+        while job is not None:
+            running[job] = task
             retry_delay_s = None
             try:
-                retry_delay_s = await self._run(job, task)
+                try:
+                    returned = self._start_attempt(job)
+                    if returned is not None and (type(returned) is CoroutineType or inspect.isawaitable(returned)):
+                        returned = await returned
+                except (Exception, asyncio.CancelledError) as error:  # from the application's code
+                    retry_delay_s = await self._on_exception(job, task, error)
+                else:
+                    if returned is not None or self._cancelled:
+                        self._check_success(task, returned)
+                    if backlog.finish(job):
+                        self._owner.resume_if_possible(job.partition)
             except (asyncio.CancelledError, GeneratorExit):
                 self._check_cancellation(job, task)
                 # The record runs again if the member keeps its partition.
@@ -189,19 +210,28 @@ class Workers:
             except BaseException as error:  # also SystemExit, which has to reach the application through `process`
                 self._owner.fail(error)
             finally:
-                del self.running[job]
-                self._after_attempt(job, retry_delay_s)
+                del running[job]
+                if retry_delay_s is None and not self.threads and not job.partition.is_released:
+                    scheduler.finish(job)
+                else:
+                    self._after_attempt(job, retry_delay_s)
+            # A handler may have left the task in the cancelling state, which the next one must not inherit.
+            if self.is_halted or task.cancelling() or (clock() > self._turn_end_s and self._is_turn_over()) or not self._may_start_in_turn:
+                return
+            job = scheduler.start_next()
+            if not self._idle and scheduler.startable_count:
+                self.wake()
 
     def _is_turn_over(self) -> bool:
         now_s = self._loop.time()
-        if self._turn_end_s is None:
+        if self._turn_end_s == _NO_TURN:
             self._turn_end_s = now_s + _TURN_S
             self._may_start_in_turn = self._owner.may_start()
-            self._loop.call_soon(self._begin_turn)
+            self._loop.call_soon(self._end_turn)
         return now_s > self._turn_end_s
 
-    def _begin_turn(self) -> None:
-        self._turn_end_s = None
+    def _end_turn(self) -> None:
+        self._turn_end_s = _NO_TURN
 
     def _check_cancellation(self, job: RecordJob, task: asyncio.Task[None]) -> None:
         if task not in self._cancelled and not self.is_halted:
@@ -236,46 +266,24 @@ class Workers:
 
     # One attempt
 
-    async def _run(self, job: RecordJob, task: asyncio.Task[None]) -> float | None:
-        """Return the delay before the next attempt, or None if the record has finished."""
-        handler = self._handler
-        record = job.record
-        if handler.deserializers is not None:
-            try:
-                record = await _deserialized(record, handler.deserializers)
-            except _Unreadable as unreadable:
-                return await self._on_unreadable(job, unreadable)
-            self._dependency_failures = 0
-        try:
-            if handler.is_threaded or handler.span is not None or self._options.timeout_s is not None:
-                returned = await self._call_with_extras(job, record)
-            else:
-                returned = await self._call(record)
-        except asyncio.CancelledError as cancellation:
-            if task in self._cancelled or task.cancelling():
-                raise
-            error = RuntimeError("the handler awaited something that was cancelled")
-            error.__cause__ = cancellation
-            return await self._on_failure(job, error)
-        except Exception as error:  # from the application's code
-            if task in self._cancelled:
-                raise asyncio.CancelledError from error
-            return await self._on_failure(job, error)
-        if returned is not None:
-            check_finished(returned)
-        if task in self._cancelled:
-            # A handler that suppresses its cancellation has not necessarily finished its work.
-            raise asyncio.CancelledError
-        self._finish(job)
-        return None
+    def _call_directly(self, job: RecordJob) -> object:
+        return self._handler.function(job.record)
 
-    async def _call(self, record: ConsumerRecord[Any, Any]) -> object:
-        start_s = self._loop.time() if self._warns_of_blocking else 0.0
+    def _call_first(self, job: RecordJob) -> object:
+        """Until a call has shown whether the handler is a plain function that blocks the event loop."""
+        returned = self._call(job.record)
+        if not self._warns_of_blocking:
+            self._start_attempt = self._call_directly
+        return returned
+
+    def _call(self, record: ConsumerRecord[Any, Any]) -> object:
+        if not self._warns_of_blocking:
+            return self._handler.function(record)
+        start_s = self._loop.time()
         returned = self._handler.function(record)
         if inspect.isawaitable(returned):
             self._warns_of_blocking = False
-            return await returned
-        if self._warns_of_blocking and self._loop.time() - start_s > _BLOCKING_S:
+        elif self._loop.time() - start_s > _BLOCKING_S:
             self._warns_of_blocking = False
             log.warning(
                 "the handler blocks the event loop, so concurrency and timeout_s have no effect; "
@@ -283,20 +291,28 @@ class Workers:
             )
         return returned
 
-    async def _call_with_extras(self, job: RecordJob, record: ConsumerRecord[Any, Any]) -> object:
-        if self._handler.span is None:
+    async def _call_with_options(self, job: RecordJob) -> object:
+        handler = self._handler
+        record = job.record
+        if handler.deserializers is not None:
+            try:
+                with without_waiting():
+                    record = _deserialize(record, *handler.deserializers)
+            except WouldWait:
+                record = await asyncio.to_thread(_deserialize, record, *handler.deserializers)
+            self._dependency_failures = 0
+        if handler.span is None:
             return await self._call_with_timeout(job, record)
-        with self._handler.span(record):
+        with handler.span(record):
             return await self._call_with_timeout(job, record)
 
     async def _call_with_timeout(self, job: RecordJob, record: ConsumerRecord[Any, Any]) -> object:
         timeout_s = self._options.timeout_s
+        if timeout_s is None:
+            return await self._call_and_wait(job, record)
         try:
             async with asyncio.timeout(timeout_s) as limit:
-                if self._handler.is_threaded:
-                    thread = self.threads[job] = self._handler.function(record)
-                    return await asyncio.shield(thread)
-                returned = await self._call(record)
+                returned = await self._call_and_wait(job, record)
         except TimeoutError:
             if not limit.expired():
                 raise
@@ -304,11 +320,34 @@ class Workers:
             raise TimeoutError(f"the handler did not finish within {timeout_s:g} s")
         return returned
 
-    def _finish(self, job: RecordJob) -> None:
-        if self._backlog.finish(job):
-            self._owner.resume_if_possible(job.partition)
+    async def _call_and_wait(self, job: RecordJob, record: ConsumerRecord[Any, Any]) -> object:
+        if self._handler.is_threaded:
+            thread = self.threads[job] = self._handler.function(record)
+            return await asyncio.shield(thread)
+        returned = self._call(record)
+        if inspect.isawaitable(returned):
+            return await returned
+        return returned
 
-    # Failures
+    def _check_success(self, task: asyncio.Task[None], returned: object) -> None:
+        check_finished(returned)
+        if task in self._cancelled:
+            # A handler that suppresses its cancellation has not necessarily finished its work.
+            raise asyncio.CancelledError
+
+    # Failures. These methods return the delay before the next attempt, or None if the record has finished.
+
+    async def _on_exception(self, job: RecordJob, task: asyncio.Task[None], error: Exception | asyncio.CancelledError) -> float | None:
+        is_cancellation = isinstance(error, asyncio.CancelledError)
+        if task in self._cancelled or (is_cancellation and task.cancelling()):
+            raise asyncio.CancelledError from error
+        if isinstance(error, _Unreadable):
+            return await self._on_unreadable(job, error)
+        if isinstance(error, Exception):
+            return await self._on_failure(job, error)
+        failure = RuntimeError("the handler awaited something that was cancelled")
+        failure.__cause__ = error
+        return await self._on_failure(job, failure)
 
     async def _on_failure(self, job: RecordJob, error: Exception) -> float | None:
         job.failed_attempts += 1
@@ -355,7 +394,8 @@ class Workers:
                 send_failures += 1
                 self._retry_log.note(f"the dead letter for {_position(job)}", send_failures, delay_s, rejection)
                 await asyncio.sleep(delay_s)
-        self._finish(job)
+        if self._backlog.finish(job):
+            self._owner.resume_if_possible(job.partition)
         self._log_dead_letter(f"{_position(job)} {problem}", topic.name, error)
 
     def _log_dead_letter(self, description: str, topic: str, error: Exception) -> None:
@@ -371,16 +411,8 @@ def _position(job: RecordJob) -> str:
     return f"offset {job.record.offset} of {job.partition.state.partition}"
 
 
-async def _deserialized(record: ConsumerRecord, deserializers: tuple[FieldDeserializer, FieldDeserializer]) -> ConsumerRecord[Any, Any]:
-    """Each attempt gets new objects, because a failed handler may have changed them."""
-    try:
-        with without_waiting():
-            return _deserialize(record, *deserializers)
-    except WouldWait:
-        return await asyncio.to_thread(_deserialize, record, *deserializers)
-
-
 def _deserialize(record: ConsumerRecord, key_of: FieldDeserializer, value_of: FieldDeserializer) -> ConsumerRecord[Any, Any]:
+    """Each attempt gets new objects, because a failed handler may have changed them."""
     stage = Stage.KEY
     try:
         key = key_of(record.topic, record.key, record.headers)

@@ -185,7 +185,7 @@ class AsyncCalls:
             self._end(call)
             if any(other.lane == call.lane and other.sequence > call.sequence for other in call.group.calls):
                 # The error is handled when its whole group has finished, so the group's other calls cannot wait for that.
-                self._release_lane(call)
+                self._scheduler.abandon(call)
             return
         self._retry_log.note(f"operator {self.node.name} of task {self.node.context.task_id}", call.failed_attempts, delay_s, error)
         self._retry_timers[call] = asyncio.get_running_loop().call_later(delay_s, self._retry, call)
@@ -194,9 +194,6 @@ class AsyncCalls:
         del self._retry_timers[call]
         self._scheduler.resume(call)
         self.start_calls()
-
-    def _release_lane(self, failed: _Call) -> None:
-        self._scheduler.withdraw(lambda call: call is failed)
 
     def _end(self, call: _Call) -> None:
         group = call.group
@@ -227,7 +224,7 @@ class AsyncCalls:
                 self.node.forward(key, value)
         elif isinstance(call.error, Exception):
             self.node.handle(call.error)
-            self._release_lane(call)
+            self._scheduler.abandon(call)
         else:
             raise call.error
 

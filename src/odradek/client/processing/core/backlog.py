@@ -3,11 +3,13 @@
 All partitions share one limit for records and one for bytes. A partition may take more while it holds less than is still free. So a
 partition that is stuck uses at most half of the space that the others leave, and never blocks them. It is also full when the offsets of
 its finished records might no longer fit into a commit's metadata.
+
+mypyc compiles this module; it also runs interpreted.
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Hashable, Sequence
 from typing import Final, final
 
 from odradek.base.identifiers import TopicPartition
@@ -29,9 +31,8 @@ class RecordJob(Job):
 
     __slots__ = ("partition", "record", "size")
 
-    def __init__(self, lane: object, record: ConsumerRecord, size: int, partition: PartitionBacklog) -> None:
-        self.lane = lane
-        self.failed_attempts = 0
+    def __init__(self, lane: Hashable, record: ConsumerRecord, size: int, partition: PartitionBacklog) -> None:
+        Job.__init__(self, lane)
         self.record = record
         self.size = size
         self.partition = partition
@@ -116,7 +117,7 @@ class Backlog:
             inherited = partition.state.resumed_from = None
         topic_partition = partition.state.partition
         is_by_key = self._order == "key"
-        lane: object = topic_partition if self._order == "partition" else None
+        lane: Hashable = topic_partition if self._order == "partition" else None
         size_max = (self._free_bytes - partition.size) // 2
         jobs = partition.jobs
         count_before = len(jobs)
@@ -128,9 +129,10 @@ class Backlog:
             key = record.key
             if is_by_key:
                 lane = None if key is None else (topic_partition, key)
-            size = len(key or b"") + len(record.value or b"")
-            for name, value in record.headers:
-                size += _HEADER_BYTES + len(name) + len(value or b"")
+            size = _size(key) + _size(record.value)
+            if record.headers:
+                for header in record.headers:
+                    size += _HEADER_BYTES + len(header.key) + _size(header.value)
             job = RecordJob(lane, record, size, partition)
             jobs[job] = None
             self.scheduler.add(job)
@@ -176,3 +178,7 @@ class Backlog:
             partition = self.partitions.get(topic_partition)
             commits[topic_partition] = position if partition is None else partition.commit(position.offset, capacity)
         return commits
+
+
+def _size(data: bytes | None) -> int:
+    return 0 if data is None else len(data)

@@ -5,24 +5,30 @@ A job that holds its lane is ready, running or suspended. Only a running job tak
 a retry delays its own lane and nothing else.
 
 Ready jobs start oldest first. A busy lane therefore keeps its turn, and the oldest unfinished offset, which limits commits, advances.
+
+mypyc compiles this module; it also runs interpreted.
 """
 
 from __future__ import annotations
 
-from collections import deque
 from collections.abc import Callable, Hashable
-from heapq import heapify, heappop, heappush
-from typing import Generic, TypeVar, final
+from heapq import heappop, heappush
+from typing import Any, Generic, TypeVar, final
+
+from mypy_extensions import mypyc_attr
 
 
+@mypyc_attr(allow_interpreted_subclasses=True)
 class Job:
     """A job whose lane is None is not ordered. `failed_attempts` is for the caller."""
 
-    __slots__ = ("failed_attempts", "lane", "sequence")
+    __slots__ = ("failed_attempts", "lane", "sequence", "successor")
 
     def __init__(self, lane: Hashable) -> None:
         self.lane = lane
         self.sequence = 0
+        # The next job of the lane.
+        self.successor: Any = None
         self.failed_attempts = 0
 
 
@@ -33,15 +39,17 @@ AnyJob = TypeVar("AnyJob", bound=Job)
 class Scheduler(Generic[AnyJob]):
     """Each job that `start_next` returns must be passed to `finish` or `suspend`."""
 
-    __slots__ = ("_lanes", "_next_sequence", "_ready", "_suspended", "free_slots")
+    __slots__ = ("_last_by_lane", "_next_sequence", "_ready", "_ready_sequences", "_running", "_suspended", "free_slots")
 
     def __init__(self, concurrency: int) -> None:
         self.free_slots = concurrency
         self._next_sequence = 0
-        self._ready: list[tuple[int, AnyJob]] = []
+        # The ready jobs by sequence number, and a heap of those numbers, which compare faster than pairs would.
+        self._ready: dict[int, AnyJob] = {}
+        self._ready_sequences: list[int] = []
+        self._running: dict[AnyJob, None] = {}
         self._suspended: dict[AnyJob, None] = {}
-        # The lanes that are held, with the jobs behind the holder. Most lanes never have any, and a deque is large.
-        self._lanes: dict[Hashable, deque[AnyJob] | None] = {}
+        self._last_by_lane: dict[Hashable, AnyJob] = {}
 
     @property
     def startable_count(self) -> int:
@@ -52,58 +60,79 @@ class Scheduler(Generic[AnyJob]):
         """Queue a job behind all earlier jobs of its lane."""
         job.sequence = self._next_sequence
         self._next_sequence += 1
-        lane = job.lane
-        if lane is not None:
-            if lane in self._lanes:
-                queue = self._lanes[lane]
-                if queue is None:
-                    queue = self._lanes[lane] = deque()
-                queue.append(job)
+        if job.lane is not None:
+            last = self._last_by_lane.get(job.lane)
+            self._last_by_lane[job.lane] = job
+            if last is not None:
+                last.successor = job
                 return
-            self._lanes[lane] = None
-        heappush(self._ready, (job.sequence, job))
+        self._make_ready(job)
 
     def start_next(self) -> AnyJob | None:
         """Give a slot to the oldest ready job. Return None if there is no such job, or no free slot."""
-        if not self._ready or not self.free_slots:
+        if not self._ready_sequences or not self.free_slots:
             return None
         self.free_slots -= 1
-        return heappop(self._ready)[1]
+        job = self._ready.pop(heappop(self._ready_sequences))
+        self._running[job] = None
+        return job
 
     def finish(self, job: AnyJob) -> None:
         """Free the slot and the lane of a running job."""
         self.free_slots += 1
-        self._pass_lane(job.lane)
+        del self._running[job]
+        self._pass_lane(job)
 
     def suspend(self, job: AnyJob) -> None:
         """Free the slot of a running job. It keeps its lane, and runs again after `resume`."""
         self.free_slots += 1
+        del self._running[job]
         self._suspended[job] = None
 
     def resume(self, job: AnyJob) -> None:
         """Make a suspended job ready, unless it was withdrawn."""
         if job in self._suspended:
             del self._suspended[job]
-            heappush(self._ready, (job.sequence, job))
+            self._make_ready(job)
+
+    def abandon(self, job: AnyJob) -> None:
+        """Free the lane of a suspended job, unless it was withdrawn."""
+        if job in self._suspended:
+            del self._suspended[job]
+            self._pass_lane(job)
 
     def withdraw(self, is_selected: Callable[[AnyJob], bool]) -> None:
         """Remove the selected jobs, except those that are running."""
-        for lane, queue in self._lanes.items():
-            if queue:
-                self._lanes[lane] = deque(job for job in queue if not is_selected(job))
-        holders = [*self._suspended, *(job for _, job in self._ready)]
-        self._suspended = {job: None for job in self._suspended if not is_selected(job)}
-        self._ready = [(sequence, job) for sequence, job in self._ready if not is_selected(job)]
-        heapify(self._ready)
-        for job in filter(is_selected, holders):
-            self._pass_lane(job.lane)
+        waiting_holders = [*self._suspended, *self._ready.values()]
+        for holder in [*self._running, *waiting_holders]:
+            self._withdraw_successors(holder, is_selected)
+        for holder in waiting_holders:
+            if is_selected(holder):
+                self._suspended.pop(holder, None)
+                self._ready.pop(holder.sequence, None)
+                self._pass_lane(holder)
+        self._ready_sequences = sorted(self._ready)
 
-    def _pass_lane(self, lane: Hashable) -> None:
-        if lane is None:
-            return
-        queue = self._lanes[lane]
-        if queue:
-            successor = queue.popleft()
-            heappush(self._ready, (successor.sequence, successor))
-        else:
-            del self._lanes[lane]
+    def _withdraw_successors(self, holder: AnyJob, is_selected: Callable[[AnyJob], bool]) -> None:
+        last = holder
+        while (job := last.successor) is not None:
+            if is_selected(job):
+                last.successor = job.successor
+                job.successor = None
+            else:
+                last = job
+        if holder.lane is not None:
+            self._last_by_lane[holder.lane] = last
+
+    def _make_ready(self, job: AnyJob) -> None:
+        self._ready[job.sequence] = job
+        heappush(self._ready_sequences, job.sequence)
+
+    def _pass_lane(self, job: AnyJob) -> None:
+        successor: AnyJob | None = job.successor
+        if successor is not None:
+            # A finished job that the caller keeps must not keep the rest of its lane alive.
+            job.successor = None
+            self._make_ready(successor)
+        elif job.lane is not None:
+            del self._last_by_lane[job.lane]
