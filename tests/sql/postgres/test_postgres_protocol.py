@@ -54,11 +54,11 @@ class EndlessSession:
 
     def open(self, caller):
         self.may_write.append(caller.meets(Need.WRITE))
-        self.permissions = Permissions(None, caller)
+        self.permissions = Permissions(SimpleNamespace(access=None), caller)
         return self
 
     def new_transaction(self):
-        return Transaction(SimpleNamespace(cluster=None, settings=self.settings), None, self.permissions)
+        return Transaction(SimpleNamespace(cluster=None, settings=self.settings), None, None, self.permissions)
 
     async def execute(self, statement):
         if not isinstance(statement, QueryStatement):

@@ -108,8 +108,8 @@ def test_request_commits_early_only_to_read_its_own_writes(connection):
     assert cursor.fetchall() == [(2,)]
 
 
-def test_rollback_fails_if_a_definition_remains(connection):
-    connection.execute("BEGIN; CREATE TABLE remains (n int); INSERT INTO remains VALUES (1)")
+def test_rollback_fails_if_a_query_has_made_a_definition_take_effect(connection):
+    connection.execute("BEGIN; CREATE TABLE remains (n int); SELECT * FROM remains; INSERT INTO remains VALUES (1)")
     with pytest.raises(psycopg.NotSupportedError, match="cannot undo: CREATE TABLE remains"):
         connection.execute("ROLLBACK")
 
@@ -117,7 +117,8 @@ def test_rollback_fails_if_a_definition_remains(connection):
 
 
 def test_commit_writes_nothing_if_kafka_rejects_a_record(connection):
-    connection.execute("CREATE TABLE oversized (note text); BEGIN")
+    connection.execute("CREATE TABLE oversized (note text)")
+    connection.execute("BEGIN")
     connection.cursor().executemany("INSERT INTO oversized VALUES (%s)", [["small"], ["x" * 3_000_000]])
     with pytest.raises(psycopg.Error, match="No rows were written"):
         connection.execute("COMMIT")
@@ -126,7 +127,8 @@ def test_commit_writes_nothing_if_kafka_rejects_a_record(connection):
 
 
 def test_commit_fails_if_the_table_was_replaced(ours, connection):
-    connection.execute("CREATE TABLE replaced (n int); BEGIN; INSERT INTO replaced VALUES (1)")
+    connection.execute("CREATE TABLE replaced (n int)")
+    connection.execute("BEGIN; INSERT INTO replaced VALUES (1)")
     with psycopg.connect(ours) as other:
         other.execute("DROP TABLE replaced; CREATE TABLE replaced (note text)")
     with pytest.raises(psycopg.Error, match=r"deleted or replaced.*No rows were written"):

@@ -17,6 +17,8 @@ WINDOW_COLUMNS: Final = (Column("WINDOWSTART", BIGINT), Column("WINDOWEND", BIGI
 PSEUDO_NAMES: Final = frozenset(column.name for column in PSEUDO_COLUMNS)
 WINDOW_NAMES: Final = frozenset(column.name for column in WINDOW_COLUMNS)
 RESERVED_NAMES: Final = PSEUDO_NAMES | WINDOW_NAMES
+# The stored statement of a table that a PostgreSQL client has created without WITH starts with this text, so it must not change.
+CREATE_PLAIN_TABLE: Final = "CREATE /* DROP TABLE deletes its topic */"
 
 
 @dataclass(frozen=True)
@@ -78,6 +80,11 @@ class Source:
     def is_standard(self) -> bool:
         """Whether ksqlDB has no such source, so that every query over it follows standard SQL."""
         return self.view is not None or self.value_format.is_debezium
+
+    @property
+    def is_plain_table(self) -> bool:
+        """Whether its topic was created for it, and is deleted with it."""
+        return self.statement.startswith(CREATE_PLAIN_TABLE)
 
     @property
     def needs_every_key(self) -> bool:

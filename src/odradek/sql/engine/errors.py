@@ -25,6 +25,10 @@ class Interrupted(SqlError):
     """A PostgreSQL client has cancelled the statement, or its `statement_timeout` has passed."""
 
 
+class NotRepeatable(SqlError):
+    """Another session has changed what a transaction has read or defined."""
+
+
 class AssertionFailed(SqlError):
     """An ASSERT statement did not become true in time."""
 

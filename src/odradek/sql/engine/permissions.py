@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Awaitable, Callable, Collection
 from dataclasses import replace
-from typing import Final, final
+from typing import Final, NamedTuple, final
 
 from odradek.client import ConsumerRecord
 from odradek.client.consumer.newest_records import newest_records
@@ -43,6 +43,13 @@ def check_login(caller: Caller) -> None:
         raise Unauthenticated(f"{who(caller.principal)} has no permissions in the users file")
 
 
+class Draft(NamedTuple):
+    """What a transaction with uncommitted definitions sees."""
+
+    state: State
+    deleted_topics: frozenset[str]
+
+
 @final
 class Permissions(TopicGuard):
     """A denial is audited, and raises Forbidden."""
@@ -53,10 +60,12 @@ class Permissions(TopicGuard):
         self.thread = thread_of(caller.principal)
         # A transaction sets this while one of its queries starts.
         self.before_read: Callable[[str], Awaitable[None]] | None = None
+        self.draft: Draft | None = None
         self._services = services
 
     def visible(self, state: State | None = None) -> State:
-        return visible_state(self.caller, state or self._services.state, self._services.access)
+        current = self._services.state if self.draft is None else self.draft.state
+        return visible_state(self.caller, state or current, self._services.access)
 
     @property
     def formats(self) -> Formats:

@@ -20,6 +20,7 @@ from odradek.sql.engine.assertions import assert_schema, assert_topic
 from odradek.sql.engine.client_queries import ClientQueries
 from odradek.sql.engine.cluster import as_sql_errors
 from odradek.sql.engine.connectors import Connectors
+from odradek.sql.engine.definitions import Definitions
 from odradek.sql.engine.descriptions import Descriptions
 from odradek.sql.engine.errors import Forbidden
 from odradek.sql.engine.following import with_weight
@@ -31,7 +32,7 @@ from odradek.sql.engine.settings import DIALECT, HIDDEN_TOPICS, INSERTS_ENABLED,
 from odradek.sql.engine.state import Outcome, State, find_deployment
 from odradek.sql.engine.transaction import Transaction
 from odradek.sql.engine.visibility import visible_types
-from odradek.sql.engine.writer import Change, Interruptible, Writer, check_writable, plan_change
+from odradek.sql.engine.writer import TRIAL_NUMBERS, Change, Interruptible, Writer, check_writable, plan_change
 from odradek.sql.errors import SqlError
 from odradek.sql.planner.commands import COMMAND_STATEMENTS
 from odradek.sql.planner.environment import TopicInfo
@@ -43,12 +44,10 @@ from odradek.sql.syntax.parser import parse_statement
 from odradek.sql.syntax.queries import Query
 from odradek.sql.syntax.tokens import StatementText, scan, split_statements
 from odradek.sql.types.schema import Column
-from odradek.sql.types.sql_types import SqlType
+from odradek.sql.types.sql_types import SqlType, unfolded
 from odradek.streams.query.model import StoreUnavailable
 from odradek.web.access.caller import Caller
 
-# Query ids in a trial run use numbers that no real command has.
-TRIAL_NUMBERS = 1 << 40
 _REFRESH_TIMEOUT_S = 300
 _CHANGING = (*COMMAND_STATEMENTS, s.InsertValues, s.ControlQuery, s.TransferOwner, s.AlterSystem, s.CreateConnector, s.DropConnector)
 # A statement that is in neither list is rejected.
@@ -134,7 +133,8 @@ class EngineSession:
     async def topics(self) -> list[str]:
         with as_sql_errors():
             names = filter(self.permissions.sees_topic, await self._services.cluster.topic_names())
-            return [name for name in names if not self.settings.matches(HIDDEN_TOPICS, name)]
+            deleted = self.permissions.draft.deleted_topics if self.permissions.draft else ()
+            return [name for name in names if name not in deleted and not self.settings.matches(HIDDEN_TOPICS, name)]
 
     async def columns_of(self, statement: s.Statement) -> tuple[Column, ...] | None:
         if isinstance(statement, s.QueryStatement):
@@ -155,6 +155,20 @@ class EngineSession:
         except SqlError as error:
             await self.permissions.thread.parse(statement.text, self.permissions.note_hidden, statement, error)
             raise
+
+    async def defer(self, statement: s.Statement, definitions: Definitions, description: str | None) -> Answer:
+        """Check a definition, and keep it for the commit."""
+        self._admit(statement)
+        text = statement.text or format_statement(statement)
+        tag = _tag(statement, text)
+        change = Change(statement=statement, text=text, settings=self.settings, permissions=self.permissions, overrides=self.properties)
+        try:
+            outcome = await definitions.add(change, description or f"{tag} {unfolded(getattr(statement, 'name', ''))}")
+        except SqlError as error:
+            await self.permissions.thread.parse(text, self.permissions.note_hidden, statement, error)
+            raise
+        assert outcome.command is not None
+        return Answer(tag=tag, message=outcome.command.warning or "", warnings=list(outcome.command.notices))
 
     def _admit(self, statement: s.Statement) -> None:
         check_login(self.permissions.caller)
@@ -278,11 +292,16 @@ class EngineSession:
         self.properties = properties
 
     def new_transaction(self) -> Transaction:
-        return Transaction(self._services, self._parts.queries, self.permissions)
+        return Transaction(self._services, self._parts.queries, self._parts.writer, self.permissions)
 
     async def has_topic(self, topic: str) -> bool:
         with as_sql_errors():
             return self.permissions.sees_topic(topic) and bool(await self._services.cluster.partitions([topic]))
+
+    async def delete_unused_topic(self, topic: str) -> None:
+        self.permissions.require(AclOperation.DELETE, topic)
+        self.permissions.caller.audit("DELETE", "TOPIC", topic)
+        await self._parts.writer.delete_topic(topic, ())
 
     async def await_backfill(self, view: str) -> None:
         """Like REFRESH, but without a timeout."""

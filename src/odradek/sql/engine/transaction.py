@@ -1,4 +1,4 @@
-"""A client's transaction: the records that wait for its commit, and the checks of its reads.
+"""A client's transaction: the records and definitions that wait for its commit, and the checks of its reads.
 
 Records wait in a temporary file, so an idle client never holds a Kafka transaction open, which would block every `read_committed` consumer.
 """
@@ -19,9 +19,12 @@ from odradek.base.identifiers import LATEST_TIMESTAMP
 from odradek.client import BufferFull, ClientError, Delivery, Producer, TopicPartition
 from odradek.security.acl import AclOperation
 from odradek.sql.engine.cluster import as_sql_errors
+from odradek.sql.engine.definitions import Definitions
+from odradek.sql.engine.errors import NotRepeatable
 from odradek.sql.engine.permissions import Permissions, check_login
 from odradek.sql.engine.persistent import PersistentQueries
 from odradek.sql.engine.services import Services
+from odradek.sql.engine.writer import Writer
 from odradek.sql.errors import LimitExceeded, SqlError
 from odradek.sql.planner.insert_values import InsertRecord
 
@@ -35,10 +38,6 @@ _VISIBLE_S_MAX: Final = 5
 _POLL_S: Final = 0.005
 
 
-class NotRepeatable(SqlError):
-    """A topic changed between two reads of a REPEATABLE READ transaction."""
-
-
 class UncommittedRows(SqlError):
     """A statement depends on rows that wait for the commit."""
 
@@ -48,6 +47,7 @@ class Savepoint(NamedTuple):
     records: int
     topic_ids: dict[str, str | None]
     truncated: frozenset[str]
+    definitions: int
 
 
 async def send_record(producer: Producer, record: InsertRecord) -> Delivery:
@@ -61,13 +61,15 @@ async def send_record(producer: Producer, record: InsertRecord) -> Delivery:
 class Transaction:
     """It can be used again after `commit` or `discard`. The methods raise SqlError."""
 
-    def __init__(self, services: Services, queries: PersistentQueries, permissions: Permissions) -> None:
+    def __init__(self, services: Services, queries: PersistentQueries, writer: Writer, permissions: Permissions) -> None:
         self.records = 0
+        self.definitions = Definitions(services, writer, permissions)
         self._services, self._queries, self._permissions = services, queries, permissions
         self._cluster = services.cluster
         self._transactional_id = f"{services.settings.topic_prefix}insert_{uuid.uuid4().hex}"
         self._file: tempfile.SpooledTemporaryFile[bytes] | None = None
         self._size_bytes = 0
+        # A topic that the transaction creates has no id yet.
         self._topic_ids: dict[str, str | None] = {}
         self.truncated: frozenset[str] = frozenset()
         self._read_ends: dict[str, dict[TopicPartition, int]] = {}
@@ -101,7 +103,10 @@ class Transaction:
         for topic in self.truncated:
             self._permissions.require(AclOperation.DELETE, topic)
             await self._services.commands.catch_up()
-            if any(topic in query.plan.topics for query in self._services.state.catalog.queries.values()):
+            readers = {query.id for query in self._services.state.catalog.queries.values() if topic in query.plan.topics}
+            if self._permissions.draft is not None:
+                readers &= self._permissions.draft.state.catalog.queries.keys()
+            if readers:
                 if len(self._topic_ids) == 1 and await asyncio.wait_for(self._has_staged_records(topic), self._cluster.timeout_s):
                     return True
                 message = f"Cannot truncate {topic}: a materialized view or a persistent query would keep its rows."
@@ -120,29 +125,53 @@ class Transaction:
         return next(staged, None) is None
 
     async def _note_topic(self, topic: str) -> None:
-        if topic not in self._topic_ids:
+        if topic in self.definitions.deleted_topics:
+            self._topic_ids[topic] = None
+        elif topic not in self._topic_ids:
             with as_sql_errors():
                 self._topic_ids[topic] = (await self._cluster.topic_ids([topic])).get(topic)
 
     def savepoint(self) -> Savepoint:
-        return Savepoint(self._size_bytes, self.records, dict(self._topic_ids), self.truncated)
+        return Savepoint(self._size_bytes, self.records, dict(self._topic_ids), self.truncated, self.definitions.savepoint())
 
     def roll_back_to(self, savepoint: Savepoint) -> None:
         self._size_bytes, self.records, self._topic_ids = savepoint.size_bytes, savepoint.records, dict(savepoint.topic_ids)
         self.truncated = savepoint.truncated
+        self.definitions.roll_back_to(savepoint.definitions)
 
     def discard(self) -> None:
         if self._file is not None:
             with suppress(OSError):
                 self._file.close()
         self._file = None
-        self.roll_back_to(Savepoint(0, 0, {}, frozenset()))
+        self.roll_back_to(Savepoint(0, 0, {}, frozenset(), 0))
 
     def forget_reads(self) -> None:
         self._read_ends.clear()
 
     async def commit(self) -> list[str]:
-        """Write all records or none, and return warnings. An error states whether they may have been written."""
+        """Write the records and the definitions, and return warnings. Nothing is dropped before the new rows are stored."""
+        definitions = self.definitions
+        try:
+            if not definitions.is_pending:
+                return await self._write_rows()
+            await definitions.follow_catalog()
+            if not definitions.deleted_topics.isdisjoint(self._topic_ids):
+                # The rows belong in a topic that is deleted and created again.
+                return await definitions.write() + await self._write_rows()
+            has_old_topics = any(self._topic_ids.values())
+            async with definitions.creating_topics():
+                warnings = await self._write_rows()
+                try:
+                    return warnings + await definitions.write()
+                except SqlError as error:
+                    error.message += " The rows for existing tables were written." * has_old_topics
+                    raise
+        finally:
+            self.discard()
+
+    async def _write_rows(self) -> list[str]:
+        """Write all records or none. An error states whether they may have been written."""
         if not self._topic_ids:
             return []
         outcome, unknown = "No rows were written.", "The rows may have been written, either all or none. Check before you retry."
@@ -170,15 +199,28 @@ class Transaction:
         except SqlError as error:
             error.message = f"{error.message.removesuffix('.')}. {outcome}"
             raise
-        finally:
-            self.discard()
+
+    async def stage_copy(self, source: str, target: str, start: int) -> int:
+        """Stage the records of a topic with one partition for another topic, from an offset. Return the next offset."""
+        partition = TopicPartition(source, 0)
+        end = (await self._ends(source))[partition]
+        with as_sql_errors():
+            async with self._cluster.new_consumer(extra={"isolation.level": "read_committed"}) as consumer:
+                await consumer.assign([partition])
+                consumer.seek(partition, start)
+                while (position := await consumer.position(partition)) < end:
+                    async with asyncio.timeout(self._cluster.timeout_s):
+                        while await consumer.position(partition) == position:
+                            records = await consumer.get_many(timeout_s=_POLL_S)
+                            await self.stage([InsertRecord(target, record.key, record.value, record.timestamp_ms) for record in records])
+        return position
 
     async def _check_topics(self) -> None:
         check_login(self._permissions.caller)
         current = await self._cluster.topic_ids(self._topic_ids)
         for topic, topic_id in self._topic_ids.items():
             self._permissions.require(AclOperation.WRITE, topic)
-            if current.get(topic) != topic_id:
+            if topic_id is not None and current.get(topic) != topic_id:
                 raise SqlError(f"The topic {topic} was deleted or replaced during the transaction.")
 
     def _new_producer(self) -> Producer:

@@ -62,6 +62,8 @@ if TYPE_CHECKING:
 # Surrounds a wait during which a statement has had no effect yet, and may end it with an error.
 Interruptible: TypeAlias = Callable[[], AbstractAsyncContextManager[None]]
 
+# Query ids in a trial run use numbers that no real command has.
+TRIAL_NUMBERS: Final = 1 << 40
 _ATTEMPTS_MAX: Final = 20
 _BACKOFF_S: Final = 0.05
 
@@ -182,18 +184,25 @@ class Writer:
 
     async def write(self, change: Change, interruptible: Interruptible = nullcontext) -> Written:
         """Return once this engine has applied the command. Raises SqlError."""
-        services, caller = self._services, change.permissions.caller
-        if caller.is_admin and intended_owner(change.statement, services.state, change.settings, caller.principal) != caller.principal:
+        (written,) = await self.write_all([change], interruptible)
+        return written
+
+    async def write_all(self, changes: Sequence[Change], interruptible: Interruptible = nullcontext) -> list[Written]:
+        """Write the commands of one caller in one transaction."""
+        services, caller = self._services, changes[0].permissions.caller
+        owners = (intended_owner(change.statement, services.state, change.settings, caller.principal) for change in changes)
+        if caller.is_admin and any(owner != caller.principal for owner in owners):
             # The owner and its ACLs may have been created just now.
             await services.access.refresh()
         with as_sql_errors():
             async with AsyncExitStack() as stack:
                 async with interruptible():
                     await stack.enter_async_context(self._lock)
-                written = await self._write_with_retries(change, interruptible)
-            if written.offset is not None:
-                await services.on_written(written.outcome)
-        return written
+                results = await self._write_with_retries(changes, interruptible)
+            for written in results:
+                if written.offset is not None:
+                    await services.on_written(written.outcome)
+        return results
 
     async def delete_topic(self, topic: str, subjects: Sequence[str]) -> None:
         """Delete the topic of a dropped source, unless a later statement has declared a source over it. Raises SqlError."""
@@ -209,12 +218,12 @@ class Writer:
                 await services.cluster.delete_topics([topic])
                 await services.cluster.delete_subjects(subjects)
 
-    async def _write_with_retries(self, change: Change, interruptible: Interruptible) -> Written:
-        attempts: list[Written] = []
+    async def _write_with_retries(self, changes: Sequence[Change], interruptible: Interruptible) -> list[Written]:
+        attempts: list[list[Written]] = []
         for attempt in range(_ATTEMPTS_MAX):
             try:
                 async with asyncio.timeout(self._services.cluster.timeout_s):
-                    return await self._attempt(change, attempts)
+                    return await self._attempt(changes, attempts)
             except (ClientError, TimeoutError) as error:
                 if is_fenced(error) or isinstance(error, LogDiverged):
                     async with nullcontext() if attempts else interruptible():
@@ -226,26 +235,34 @@ class Writer:
                     raise
         raise Unavailable("Could not write the statement into the command topic: other servers keep writing to it.")
 
-    async def _attempt(self, change: Change, attempts: list[Written]) -> Written:
+    async def _attempt(self, changes: Sequence[Change], attempts: list[list[Written]]) -> list[Written]:
         """`attempts` collects those whose commit was requested, because a commit can succeed although it reports an error."""
         services = self._services
         async with services.commands.appending() as append:
-            if attempts and change.id in services.recent_ids:
+            if attempts and any(change.id in services.recent_ids for change in changes):
                 return attempts[-1]
             services.check_health()
-            state, environment = services.state, change.permissions.environment(change.settings)
-            record, outcome = await asyncio.to_thread(plan_change, state, change, append.number, environment)
-            if outcome.command is not None and outcome.command.warning is not None:
-                return Written(outcome, None)
-            if isinstance(change.statement, TransferOwner):
-                audit_transfer(change.permissions, state, outcome.state)
-            else:
-                audit_change(change.permissions, state, outcome)
-            await append.send(outcome.command_id, msgspec.json.encode(record))
-            attempts.append(Written(outcome, append.number, await perform(services, state, outcome, change)))
+            state, number = services.state, append.number
+            results: list[Written] = []
+            for change in changes:
+                environment = change.permissions.environment(change.settings)
+                record, outcome = await asyncio.to_thread(plan_change, state, change, number, environment)
+                if outcome.command is not None and outcome.command.warning is not None:
+                    results.append(Written(outcome, None))
+                    continue
+                if isinstance(change.statement, TransferOwner):
+                    audit_transfer(change.permissions, state, outcome.state)
+                else:
+                    audit_change(change.permissions, state, outcome)
+                await append.send(outcome.command_id, msgspec.json.encode(record))
+                results.append(Written(outcome, number, await perform(services, state, outcome, change)))
+                state, number = outcome.state, number + 1
+            if number == append.number:
+                return results
+            attempts.append(results)
             await append.commit()
-        await services.commands.reached(append.number + 1)
-        return attempts[-1]
+        await services.commands.reached(number)
+        return results
 
 
 async def perform(services: Services, before: State, outcome: Outcome, change: Change) -> list[str]:

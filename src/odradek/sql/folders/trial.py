@@ -20,10 +20,9 @@ from odradek.sql.engine.cluster import as_sql_errors
 from odradek.sql.engine.permissions import Permissions
 from odradek.sql.engine.private_registry import PrivateRegistry
 from odradek.sql.engine.services import Services
-from odradek.sql.engine.session import TRIAL_NUMBERS
 from odradek.sql.engine.settings import INTERNAL_PREFIX, SqlSettings
 from odradek.sql.engine.state import State
-from odradek.sql.engine.writer import Change, plan_change
+from odradek.sql.engine.writer import TRIAL_NUMBERS, Change, plan_change
 from odradek.sql.errors import SqlError
 from odradek.sql.folders.definitions import text_of
 from odradek.sql.folders.messages import Folder, Footprint

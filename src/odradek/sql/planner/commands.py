@@ -24,7 +24,7 @@ from odradek.sql.planner.properties import CREATE_AS_PROPERTIES, CREATE_PROPERTI
 from odradek.sql.planner.queries import plan_persistent, plan_source_table
 from odradek.sql.planner.renaming import rename_view
 from odradek.sql.planner.repeats import repeated
-from odradek.sql.planner.replacing import check_used_columns
+from odradek.sql.planner.replacing import check_rebuildable, check_used_columns
 from odradek.sql.planner.sinks import fitted_to, new_sink, persistent_plan
 from odradek.sql.planner.topics import topic_to_create
 from odradek.sql.planner.upgrades import check_plan_upgrade, check_source_upgrade
@@ -75,6 +75,8 @@ def plan_command(
         command = replace(command, catalog=command.catalog.with_query(query), start=query)
     if not known.is_replay:
         check_used_columns(command.catalog)
+        if isinstance(statement, DropSource):
+            check_rebuildable(statement, catalog, command, env)
     return replace(command, facts=known.recorded)
 
 

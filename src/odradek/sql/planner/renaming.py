@@ -1,4 +1,4 @@
-"""Plans RENAME. Only names change: the view keeps its topic and its query id, and the views that read it follow it."""
+"""Plans RENAME. Only names change: a view or a plain table keeps its topic and its query id, and the views that read it follow it."""
 
 from __future__ import annotations
 
@@ -13,6 +13,7 @@ from odradek.sql.planner.view_query import ViewQueryPlan
 from odradek.sql.syntax.formatting import format_query, format_statement
 from odradek.sql.syntax.queries import Query, SourceRef
 from odradek.sql.syntax.statements import RenameView
+from odradek.sql.types.sql_types import backquoted
 from odradek.sql.views.plan import ReadStep, ViewPlan
 from odradek.sql.views.stored_plan import dump_plan, load_plan
 
@@ -24,7 +25,12 @@ def rename_view(statement: RenameView, catalog: Catalog) -> Command:
         if not statement.if_exists:
             raise SqlError(message, statement.position, catalog.suggestion(old))
         return Command(catalog, identifier, message, message)
-    if noun not in ("view", "materialized view"):
+    if old in catalog.sources and catalog.sources[old].is_plain_table:
+        noun = "table"
+        for query in catalog.queries.values():
+            if old in (query.sink, *query.sources) and not isinstance(query.plan, ViewQueryPlan):
+                raise SqlError(f"Cannot rename the table {old}: the query {query.id} uses it.", hint="Terminate that query first.")
+    elif noun not in ("view", "materialized view"):
         raise SqlError(f"Cannot rename the {noun} {old}: only views can be renamed.", hint="Declare its topic again under the new name.")
     if statement.noun not in (noun, "table"):
         raise SqlError(f"{old} is a {noun}.", statement.position, f"Use ALTER {noun.upper()}.")
@@ -41,6 +47,9 @@ class _Renaming:
     def catalog(self, catalog: Catalog) -> Catalog:
         queries = {query_id: self._persistent(query) for query_id, query in catalog.queries.items()}
         sources = {name: source for name, source in catalog.sources.items() if name != self.old}
+        if (table := catalog.sources.get(self.old)) is not None and table.is_plain_table:
+            statement = table.statement.replace(backquoted(self.old), backquoted(self.new), 1)
+            sources[self.new] = replace(table, name=self.new, statement=statement)
         for query in queries.values():
             if query.kind == "VIEW" and isinstance(query.plan, ViewQueryPlan):
                 sources[query.plan.sink.name] = query.plan.sink

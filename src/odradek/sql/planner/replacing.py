@@ -8,11 +8,14 @@ from typing import Final
 
 from odradek.sql.catalog.catalog import Catalog, PersistentQuery
 from odradek.sql.catalog.model import Source
+from odradek.sql.dialect import Dialect
 from odradek.sql.errors import SqlError
 from odradek.sql.expressions.coercion import common_type
-from odradek.sql.planner.environment import TopicHistory
+from odradek.sql.planner.command import Command
+from odradek.sql.planner.environment import Environment, TopicHistory
 from odradek.sql.planner.properties import WithClause
 from odradek.sql.planner.view_query import ViewQueryPlan, view_plan_of
+from odradek.sql.syntax.statements import DropSource
 from odradek.sql.types.schema import Column
 from odradek.sql.types.sql_types import is_number, units_per_ms
 from odradek.sql.views.plan import ROW_ID, ReadStep
@@ -93,6 +96,34 @@ def check_input(query: PersistentQuery, catalog: Catalog, current: Mapping[str, 
             if topic in current and (loss := _loss(earlier.histories.get(topic), current[topic], is_table=step.source.key is not None)):
                 message = f"Replacing {plan.sink.name} could lose results: the topic {topic} {loss}."
                 raise SqlError(message, hint="To compute the view from the remaining records, add WITH (FORCE = TRUE) before AS.")
+
+
+def check_rebuildable(statement: DropSource, before: Catalog, command: Command, environment: Environment) -> None:
+    """Raises SqlError if a DROP would delete, as a side effect, a materialized view whose results could not be computed again.
+
+    Tools create such a view again without a word. dbt also drops each model's previous version, which it has renamed.
+    """
+    is_dbt_backup = statement.name.upper().endswith("__DBT_BACKUP")
+    if not (is_dbt_backup or Dialect.of(environment.settings).is_standard):
+        return
+    for query in (before.queries[query_id] for query_id in command.stop):
+        if query.kind != "VIEW" or (query.sink == statement.name and not is_dbt_backup):
+            continue
+        plan = view_plan_of(query)
+        steps = [step for step in _reads(plan) if step.source.topic not in command.delete_topics]
+        current = environment.topic_histories({step.source.topic for step in steps})
+        for step in steps:
+            topic = step.source.topic
+            if topic in current and (loss := _loss(plan.histories.get(topic), current[topic], is_table=step.source.key is not None)):
+                view = plan.sink.name
+                if query.sink == statement.name:
+                    view = view[: -len("__DBT_BACKUP")]
+                raise SqlError(
+                    f"Dropping {statement.name} would lose results of the materialized view {view}: the topic {topic} {loss}. "
+                    "A new view would count only the records that retention has not deleted.",
+                    hint=f"To accept that, run DROP MATERIALIZED VIEW {view} first. To keep the view in dbt, make the models that it "
+                    "reads ephemeral, and run it without --full-refresh.",
+                )
 
 
 def _loss(before: TopicHistory | None, now: TopicHistory, *, is_table: bool) -> str | None:

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import AsyncExitStack, suppress
 from dataclasses import replace
-from typing import Final, final
+from functools import partial
+from typing import Final, TypeVar, final
 
 from odradek.sql.engine.session import EngineSession
 from odradek.sql.engine.transaction import UncommittedRows
@@ -31,6 +32,7 @@ from odradek.sql.postgres.commands import (
     TransactionCommand,
 )
 from odradek.sql.postgres.copy_in import CopyLoader
+from odradek.sql.postgres.definitions import SessionDefinitions
 from odradek.sql.postgres.differences import difference_notices
 from odradek.sql.postgres.messages import PostgresError
 from odradek.sql.postgres.parameter_values import (
@@ -58,6 +60,8 @@ from odradek.sql.syntax.parser import StatementText
 from odradek.sql.syntax.queries import CommonTable, SourceRef
 from odradek.sql.types.schema import Column
 from odradek.sql.types.sql_types import BIGINT, INTEGER, STRING, SqlType, unfolded
+
+T = TypeVar("T")
 
 STATEMENTS_MAX: Final = 1000
 PORTALS_MAX: Final = 32
@@ -92,7 +96,8 @@ class Backend:
         self._session = session
         self._identity = identity
         self._send = send
-        self._tables = PlainTables(session, self.transactions)
+        self._definitions = SessionDefinitions(session, self.transactions)
+        self._tables = PlainTables(session, self.transactions, self._definitions, self.warn)
         self._temporary = TemporaryViews(session)
         self._reported: dict[str, str] = {}
 
@@ -245,7 +250,7 @@ class Backend:
             if self.settings.dialect.is_standard:
                 return await self._describe_standard(prepared, prepared.command)
             statement = await self._parsed(prepared.command, portal.values, prepared.oids)
-            return await self._session.columns_of(statement) if isinstance(statement, _WITH_ROWS) else None
+            return await self._columns_of(statement) if isinstance(statement, _WITH_ROWS) else None
         if isinstance(prepared.command, CatalogQuery):
             # Unlike an empty string, this text also compares with a number or a boolean.
             values = [Literal("0", STRING) if one == Literal("", STRING) else one for one in portal.values]
@@ -262,10 +267,14 @@ class Backend:
             else self.parameter(prepared, number, b"0" if number in counts else None, is_binary=False)
             for number in range(1, len(prepared.oids) + 1)
         ]
-        columns = await self._session.columns_of(await self._parsed(command, values))
+        columns = await self._columns_of(await self._parsed(command, values))
         for number, parameter in untyped.items():
             prepared.oids[number - 1] = postgres_type(parameter.inferred or STRING).oid
         return columns
+
+    async def _columns_of(self, statement: statements.Statement) -> Sequence[Column] | None:
+        await self._definitions.before_read(statement)
+        return await self._session.columns_of(statement)
 
     async def _query_catalog(self, query: CatalogQuery, values: Sequence[Expression]) -> tuple[Answer, list[SetSetting]]:
         return await query_catalog(query.text, values, self._session, self._identity, self.settings.values, self._temporary.views)
@@ -317,6 +326,8 @@ class Backend:
             self._send(messages.notice(text, is_warning=is_warning))
 
     async def _result(self, command: commands.Command | None, portal: Portal) -> Rows | Answer:
+        if isinstance(command, EngineCommand | CatalogQuery):
+            await self.transactions.rows.definitions.follow_catalog()
         match command:
             case EngineCommand():
                 return await self._run_in_engine(command, portal)
@@ -339,7 +350,11 @@ class Backend:
             case TransactionCommand():
                 if command.tag in ("COMMIT", "ROLLBACK") and command.savepoint is None:
                     await self.close_portals(keep_held=True)
-                return Answer(tag=await self.transactions.run(command))
+                new_views = self._definitions.new_views()
+                tag = await self.transactions.run(command)
+                if tag == "COMMIT" and new_views:
+                    portal.finish = partial(self._await_backfills, new_views)
+                return Answer(tag=tag)
             case Release():
                 return await self._release(command)
             case Declare(name, query, is_binary, is_held):
@@ -353,16 +368,16 @@ class Backend:
 
     async def _run_in_engine(self, command: EngineCommand, portal: Portal) -> Rows | Answer:
         transactions = self.transactions
-        if command.first_word not in ("INSERT", "SELECT", "WITH") and not transactions.is_in_block:
-            await transactions.write_rows()
         if command.first_word in _DEFINITION_WORDS:
             if answer := await self._temporary.run(self._text_of(command)):
                 return answer
             transactions.check_writable()
             if not command.qualified and "public" not in searched_schemas(self.settings.get("search_path")):
                 raise PostgresError(messages.INVALID_STATEMENT, "no schema has been selected", hint="The search_path lacks public.")
-            if answer := await self._tables.run(self._text_of(command)):
+            if answer := await self._after_own_writes(partial(self._tables.run, self._text_of(command))):
                 return answer
+        if command.first_word not in ("INSERT", "SELECT", "WITH") and not transactions.is_in_block:
+            await transactions.write_rows()
         statement = await self._parsed(command, portal.values, portal.prepared.oids)
         if isinstance(statement, statements.SetProperty) and "." in statement.name:
             self.settings.set(statement.name, statement.value)
@@ -373,16 +388,27 @@ class Backend:
             ):
                 self.notify(notice, is_warning=False)
         if isinstance(statement, _READ_ONLY):
-            if not transactions.is_in_block:
-                # A request that reads its own writes has to commit them early.
-                with suppress(UncommittedRows):
-                    return await self._read(statement)
-                await transactions.write_rows()
-            return await self._read(statement)
+            return await self._after_own_writes(partial(self._read, statement))
         answer = await self._change(statement)
-        if isinstance(statement, statements.CreateView) and self._needs_complete_views:
-            portal.finish = lambda: self._session.await_backfill(statement.name)
+        if (
+            isinstance(statement, statements.CreateView)
+            and self._needs_complete_views
+            and statement.name not in self._definitions.new_views()
+        ):
+            portal.finish = partial(self._await_backfills, [statement.name])
         return answer
+
+    async def _await_backfills(self, views: Sequence[str]) -> None:
+        for view in views:
+            await self._session.await_backfill(view)
+
+    async def _after_own_writes(self, run: Callable[[], Awaitable[T]]) -> T:
+        """A request that depends on its own writes has to commit them early."""
+        if self.transactions.may_commit_early:
+            with suppress(UncommittedRows):
+                return await run()
+            await self.transactions.write_rows()
+        return await run()
 
     @property
     def _needs_complete_views(self) -> bool:
@@ -390,6 +416,7 @@ class Backend:
         return self.settings.dialect.is_standard or self.settings.get("application_name") == "dbt"
 
     async def _read(self, statement: statements.Statement) -> Rows | Answer:
+        await self._definitions.before_read(statement)
         self._session.needs_complete_views = self._needs_complete_views
         is_repeatable = self.settings.get("transaction_isolation") == "repeatable read"
         async with AsyncExitStack() as on_failure:
@@ -399,26 +426,34 @@ class Backend:
             on_failure.pop_all()
         return result if isinstance(statement, _WITH_ROWS) or isinstance(result, Rows) else replace(result, columns=(), rows=[])
 
+    async def _rows_of(self, statement: statements.QueryStatement) -> Rows:
+        rows = await self._read(statement)
+        assert isinstance(rows, Rows)
+        return rows
+
     async def _change(self, statement: statements.Statement) -> Answer:
         self.transactions.check_writable()
         if isinstance(statement, statements.InsertValues):
-            if self.settings.dialect.is_standard or self.transactions.rows.records or self.transactions.rows.truncated:
-                await self.transactions.rows.stage(await self._session.insert_records(statement))
+            await self._definitions.before_insert(statement.name)
+            pending = self.transactions.rows
+            if self.settings.dialect.is_standard or pending.records or pending.truncated or pending.definitions.is_pending:
+                await pending.stage(await self._session.insert_records(statement))
             else:
                 await self._session.execute(statement)
                 self.transactions.note_change("INSERT")
             return Answer(tag=f"INSERT 0 {len(statement.rows)}")
         if self._needs_complete_views and _is_snapshot(statement):
-            hint = f"{SNAPSHOT_HINT} For a query that keeps running, add EMIT CHANGES."
+            if isinstance(statement, statements.CreateAsSelect) and self.settings.dialect.is_standard and not statement.or_replace:
+                return await self._tables.create_as(statement, self._rows_of)
+            hint = f"Use the database standard. {SNAPSHOT_HINT}" if not self.settings.dialect.is_standard else SNAPSHOT_HINT
+            hint += " For a query that keeps running, add EMIT CHANGES."
             raise PostgresError(messages.NOT_SUPPORTED, "a table cannot be filled once from a query", hint=hint)
-        answer = await self._session.execute(statement)
-        assert isinstance(answer, Answer)
-        if (answer.entity or {}).get("@type") != "warning_entity":
-            self.transactions.note_change(f"{answer.tag} {unfolded(getattr(statement, 'name', ''))}".strip())
+        answer = await self._definitions.run(statement)
         return replace(answer, tag="INSERT 0 0" if answer.tag.startswith("INSERT") else answer.tag, columns=(), rows=[])
 
     async def copy_loader(self, command: CopyIn) -> CopyLoader:
         self.transactions.check_writable()
+        await self._definitions.before_insert(command.name)
         source = await self._session.insert_target(command.name)
         environment = self._session.permissions.environment(self._session.settings)
         return await self.thread.run(CopyLoader, command, source, environment, self.settings.dialect)

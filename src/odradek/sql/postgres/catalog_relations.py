@@ -45,7 +45,7 @@ async def list_relations(
     """Only the topics whose columns a query may read are sampled: those that it requires, or else all. `words` are those in its text."""
     catalog, dialect, oids = session.catalog, session.settings.dialect, set[int]()
     relations = dict(_declared(catalog, dialect, oids))
-    hidden = {*(one.topic for one in catalog.sources.values() if one.view), *map(unfolded, relations)}
+    hidden = {*(one.topic for one in catalog.sources.values() if one.view or one.is_plain_table), *map(unfolded, relations)}
     for topic in await session.topics():
         if topic not in hidden and catalog.noun(topic.upper()) is None:
             relations[topic] = Relation(_new_oid(topic, oids), topic, "topic")

@@ -50,7 +50,7 @@ _SETTING_BY_PHRASE: Final = {
     "names": "client_encoding",
     "schema": "search_path",
 }
-SNAPSHOT_HINT: Final = "Use a view or a materialized view. In dbt, set materialized to view or materialized_view."
+SNAPSHOT_HINT: Final = "Use CREATE TABLE AS, a view or a materialized view. In dbt, set materialized to table, view or materialized_view."
 # PostgreSQL's statements that tools often send, by their first words.
 _UNSUPPORTED: Final = {
     "CREATE SCHEMA": "The only schema is public. In dbt, set schema to public and use no custom schemas.",

@@ -17,9 +17,8 @@ from odradek.base.errors import OdradekError
 from odradek.sql.adhoc.names import UnknownColumn
 from odradek.sql.adhoc.sources import UnknownSource
 from odradek.sql.codegen.compiler import EvaluationError
-from odradek.sql.engine.errors import Forbidden, Interrupted, Unauthenticated, Unavailable
+from odradek.sql.engine.errors import Forbidden, Interrupted, NotRepeatable, Unauthenticated, Unavailable
 from odradek.sql.engine.permissions import check_login
-from odradek.sql.engine.transaction import NotRepeatable
 from odradek.sql.errors import LimitExceeded, SqlError, SqlSyntaxError
 from odradek.sql.planner.insert_values import NullKey
 from odradek.sql.postgres import commands, messages

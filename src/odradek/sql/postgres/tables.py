@@ -1,4 +1,4 @@
-"""PostgreSQL's statements about plain tables, as pandas' `to_sql` and dbt's seeds send them.
+"""PostgreSQL's statements about plain tables, as pandas' `to_sql` and dbt send them.
 
 Such a table is a stream, or a table if it has a primary key. It gets a new JSON topic without retention, which is deleted with it. No other
 topic is ever deleted or truncated here.
@@ -6,38 +6,45 @@ topic is ever deleted or truncated here.
 
 from __future__ import annotations
 
-import asyncio
 import re
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import replace
 from typing import Final, final
 
-from odradek.sql.catalog.model import Source
+from odradek.sql.catalog.model import CREATE_PLAIN_TABLE, Source
 from odradek.sql.engine.session import EngineSession
 from odradek.sql.errors import SqlError
+from odradek.sql.planner.environment import Environment
+from odradek.sql.planner.insert_values import InsertRecord, row_encoder
 from odradek.sql.postgres.commands import stored_name
+from odradek.sql.postgres.definitions import SessionDefinitions
 from odradek.sql.postgres.messages import DUPLICATE_TABLE, NOT_SUPPORTED, UNKNOWN_COLUMN, PostgresError
 from odradek.sql.postgres.transactions import Transactions
-from odradek.sql.results import Answer
+from odradek.sql.results import Answer, Rows
 from odradek.sql.syntax.cursor import Cursor
 from odradek.sql.syntax.formatting import string_literal
+from odradek.sql.syntax.statements import CreateAsSelect, QueryStatement
 from odradek.sql.syntax.tokens import StatementText, Token, tokenize
-from odradek.sql.types.sql_types import backquoted, unfolded
+from odradek.sql.types.schema import Column
+from odradek.sql.types.sql_types import Row, backquoted, unfolded
 
-# The stored statement of a plain table starts with this text, so it must not change.
-_CREATE: Final = "CREATE /* DROP TABLE deletes its topic */"
 _CONSTRAINT_WORDS: Final = ("NOT", "DEFAULT", "UNIQUE", "CHECK", "REFERENCES", "FOREIGN")
 _NARROW_TYPE: Final = re.compile(
     r" (real|float4|float \( (1?\d|2[0-4]) \)|(char|character|varchar|varying|time\w*) \( \d+ \))(?!\w)", re.IGNORECASE
 )
-_DELETION_S_MAX: Final = 30
-_POLL_S: Final = 0.02
 
 
 @final
 class PlainTables:
-    def __init__(self, session: EngineSession, transactions: Transactions) -> None:
+    def __init__(
+        self, session: EngineSession, transactions: Transactions, definitions: SessionDefinitions, warn: Callable[[str], None]
+    ) -> None:
         self._session = session
         self._transactions = transactions
+        self._definitions = definitions
+        self._warn = warn
+        self._interim_topics: dict[str, str] = {}
+        transactions.after_definitions = self._restore_topic_names
 
     async def run(self, piece: StatementText) -> Answer | None:
         """Return None if the statement is one for the engine. Raises PostgresError and SqlError."""
@@ -60,17 +67,16 @@ class PlainTables:
 
     def _plain_table(self, cursor: Cursor) -> Source | None:
         source = self._session.catalog.sources.get(stored_name(cursor.take()))
-        return source if source is not None and source.statement.startswith(_CREATE) else None
+        return source if source is not None and source.is_plain_table else None
 
-    async def _execute(self, text: str, description: str) -> list[str]:
+    async def _define(self, text: str, description: str, *, must_wait: bool) -> list[str]:
         """Return the statement's warnings."""
         try:
-            answer = await self._session.execute(await self._session.parsed(StatementText(text)))
+            answer = await self._definitions.run(await self._session.parsed(StatementText(text)), description, must_wait=must_wait)
         except SqlError as error:
             # The position refers to a text that the client did not send.
             error.position = None
             raise
-        self._transactions.note_change(description)
         return list(answer.warnings)
 
     async def _create(self, cursor: Cursor) -> Answer | None:
@@ -78,19 +84,53 @@ class PlainTables:
         elements = cursor.enclosed(lambda: _element(cursor)) if cursor.at("(") else ()
         if not elements or cursor.peek().kind != "end":
             return None
-        topic = unfolded(name)
-        if self._session.catalog.noun(name) or await self._session.has_topic(topic):
-            if if_not_exists:
-                return Answer(tag="CREATE TABLE", message=f'relation "{topic}" already exists, skipping')
-            raise PostgresError(DUPLICATE_TABLE, f'relation "{topic}" already exists')
+        if skipped := await self._skipped(name, if_not_exists=if_not_exists):
+            return skipped
         columns, has_key = _columns(elements)
-        kind, storage = ("TABLE", "FORMAT = 'JSON'") if has_key else ("STREAM", "VALUE_FORMAT = 'JSON', RETENTION_MS = -1")
-        properties = f"KAFKA_TOPIC = {string_literal(topic)}, PARTITIONS = 1, {storage}"
-        warnings = await self._execute(f"{_CREATE} {kind} {backquoted(name)} ({columns}) WITH ({properties});", f"CREATE TABLE {topic}")
+        warnings = await self._declare(name, columns, has_key=has_key)
         if not self._session.settings.dialect.is_standard and _NARROW_TYPE.search(columns):
             warnings.append("Lengths, the precision of times and REAL are not applied: values are stored without rounding or padding.")
         message = "A row replaces any earlier row with the same primary key." * has_key
         return Answer(tag="CREATE TABLE", message=message, warnings=warnings)
+
+    async def _skipped(self, name: str, *, if_not_exists: bool) -> Answer | None:
+        """Check that the name is free. The topic of a plain table that was dropped or renamed does not occupy it."""
+        topic, catalog = unfolded(name), self._session.catalog
+        is_released = topic in self._transactions.rows.definitions.deleted_topics
+        is_released |= any(source.is_plain_table and source.topic == topic for source in catalog.sources.values())
+        if catalog.noun(name) is None and (is_released or not await self._session.has_topic(topic)):
+            return None
+        if not if_not_exists:
+            raise PostgresError(DUPLICATE_TABLE, f'relation "{topic}" already exists')
+        return Answer(tag="CREATE TABLE", message=f'relation "{topic}" already exists, skipping')
+
+    async def _declare(self, name: str, columns: str, *, has_key: bool) -> list[str]:
+        wanted, deleted = unfolded(name), self._transactions.rows.definitions.deleted_topics
+        topic, suffix = wanted, 1
+        while topic in deleted or self._session.catalog.users_of(topic) or await self._session.has_topic(topic):
+            suffix += 1
+            topic = f"{wanted}__{suffix}"
+        if wanted in deleted:
+            self._interim_topics[name] = topic
+        kind, storage = ("TABLE", "FORMAT = 'JSON'") if has_key else ("STREAM", "VALUE_FORMAT = 'JSON', RETENTION_MS = -1")
+        text = f"{CREATE_PLAIN_TABLE} {kind} {backquoted(name)} ({columns}) WITH ({_topic_property(topic)}, PARTITIONS = 1, {storage});"
+        return await self._define(text, f"CREATE TABLE {wanted}", must_wait=self._session.settings.dialect.is_standard)
+
+    async def create_as(self, statement: CreateAsSelect, read: Callable[[QueryStatement], Awaitable[Rows]]) -> Answer:
+        """Create a table with the current result of a query."""
+        if skipped := await self._skipped(statement.name, if_not_exists=statement.if_not_exists):
+            return replace(skipped, tag="CREATE TABLE AS")
+        session, transaction = self._session, self._transactions.rows
+        async with session.interruptible(), await read(QueryStatement(statement.query)) as rows:
+            columns = ", ".join(f"{_quoted(column.standard_name)} {column.type}" for column in rows.columns)
+            warnings = await self._declare(statement.name, columns, has_key=False)
+            source, earlier_count = await session.insert_target(statement.name), transaction.records
+            encode = await session.permissions.thread.run(
+                _batch_encoder, source, rows.columns, session.permissions.environment(session.settings)
+            )
+            async for batch in rows:
+                await transaction.stage(await session.permissions.thread.run(encode, batch))
+        return Answer(tag=f"SELECT {transaction.records - earlier_count}", warnings=warnings + rows.warnings)
 
     async def _drop(self, cursor: Cursor) -> Answer | None:
         cursor.accept("IF", "EXISTS")
@@ -98,19 +138,38 @@ class PlainTables:
         if source is None or cursor.peek().kind != "end":
             return None
         self._transactions.rows.check_unwritten(source.topic)
-        warnings = await self._execute(
-            f"DROP {source.kind} {backquoted(source.name)} DELETE TOPIC{' CASCADE' * cascades};",
-            f"DROP TABLE {source.topic} (its rows are deleted)",
-        )
-        # The topic is deleted in the background, and the client's next statement often creates the table again.
-        try:
-            async with asyncio.timeout(_DELETION_S_MAX):
-                while await self._session.has_topic(source.topic):
-                    await asyncio.sleep(_POLL_S)
-        except TimeoutError:
-            return Answer(tag="DROP TABLE", warnings=[*warnings, f"The topic {source.topic} has not been deleted yet."])
-        warning = f"The rows of {source.topic} are deleted, and ROLLBACK will not restore them. TRUNCATE would have waited for COMMIT."
-        return Answer(tag="DROP TABLE", warnings=warnings + [warning] * self._transactions.is_in_block)
+        text = f"DROP {source.kind} {backquoted(source.name)} DELETE TOPIC{' CASCADE' * cascades};"
+        warnings = await self._define(text, f"DROP TABLE {unfolded(source.name)}", must_wait=True)
+        return Answer(tag="DROP TABLE", warnings=warnings)
+
+    async def _restore_topic_names(self) -> None:
+        """A table that has replaced another has an interim topic, because the old rows were kept until the commit."""
+        interim_topics, self._interim_topics = self._interim_topics, {}
+        for name, interim in interim_topics.items():
+            source = self._session.catalog.sources.get(name)
+            if source is None or source.topic != interim:
+                continue
+            try:
+                await self._move(source, unfolded(name))
+            except SqlError as error:
+                self._warn(f"The transaction has committed, but the topic {interim} was not renamed to {unfolded(name)}: {error.message}")
+            finally:
+                self._transactions.rows.discard()
+
+    async def _move(self, source: Source, topic: str) -> None:
+        """Readers see all rows throughout, because the table switches to the copy in one step."""
+        transaction = self._transactions.rows
+        if await self._session.has_topic(topic):
+            raise SqlError("that topic exists.")
+        start, _, end = source.statement.rpartition(_topic_property(source.topic))
+        await self._define(f"DROP {source.kind} {backquoted(source.name)};", "DROP TABLE", must_wait=True)
+        await self._define(start + _topic_property(topic) + end, "CREATE TABLE", must_wait=True)
+        copied = await transaction.stage_copy(source.topic, topic, 0)
+        await transaction.commit()
+        # Other sessions may have inserted rows until the switch.
+        await transaction.stage_copy(source.topic, topic, copied)
+        await transaction.commit()
+        await self._session.delete_unused_topic(source.topic)
 
     async def _truncate(self, cursor: Cursor) -> Answer:
         if not self._session.settings.dialect.is_standard:
@@ -156,3 +215,20 @@ def _columns(elements: Sequence[list[Token]]) -> tuple[str, bool]:
     if all(are_keys) or are_keys != sorted(are_keys, reverse=True):
         raise PostgresError(NOT_SUPPORTED, "the columns of a primary key must come first, and at least one other column must follow")
     return ", ".join(columns), any(are_keys)
+
+
+def _topic_property(topic: str) -> str:
+    return f"KAFKA_TOPIC = {string_literal(topic)}"
+
+
+def _quoted(name: str) -> str:
+    return '"' + name.replace('"', '""') + '"'
+
+
+def _batch_encoder(source: Source, columns: Sequence[Column], environment: Environment) -> Callable[[list[Row]], list[InsertRecord]]:
+    for given, declared in zip(columns, source.schema.columns, strict=True):
+        if given.type != declared.type:
+            message = f'the column "{given.standard_name}" has the type {given.type}, which a table cannot store'
+            raise PostgresError(NOT_SUPPORTED, message, hint="Cast it in the query.")
+    names, encode = [column.name for column in source.schema.columns], row_encoder(source, environment)
+    return lambda rows: [encode(dict(zip(names, row, strict=True))) for row in rows]

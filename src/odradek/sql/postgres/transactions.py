@@ -1,13 +1,13 @@
 """Transaction blocks and savepoints.
 
-In the standard dialect, inserted rows wait for COMMIT, and an error aborts the transaction. In ksqlDB's dialect, each statement takes
-effect when it runs. Definitions always do, so a rollback reports the changes that remain.
+In the standard dialect, inserted rows and definitions wait for COMMIT, and an error aborts the transaction. In ksqlDB's dialect, that
+starts only with a DROP TABLE that would delete rows. A rollback reports the changes that have taken effect already.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from typing import Final, NamedTuple, final
 
 from odradek.sql.engine.transaction import Savepoint, Transaction
@@ -35,6 +35,8 @@ class Transactions:
 
     def __init__(self, rows: Transaction, settings: Settings, warn: Callable[[str], None]) -> None:
         self.rows = rows
+        # Runs after a commit that had definitions.
+        self.after_definitions: Callable[[], Awaitable[None]] | None = None
         self._settings = settings
         self._warn = warn
         self._marks: list[_Mark] = []
@@ -47,6 +49,11 @@ class Transactions:
     @property
     def is_in_block(self) -> bool:
         return bool(self._marks)
+
+    @property
+    def may_commit_early(self) -> bool:
+        """Whether a statement that needs the earlier ones commits them, instead of failing."""
+        return not (self._marks and self._settings.dialect.is_standard)
 
     @property
     def status(self) -> bytes:
@@ -65,8 +72,16 @@ class Transactions:
         self._change_count += 1
         self._changes = [*self._changes, description][-_CHANGES_LISTED_MAX:]
 
+    async def write_definitions(self) -> None:
+        """Let the definitions take effect before the commit."""
+        definitions = self.rows.definitions.descriptions
+        for warning in await self.rows.definitions.write():
+            self._warn(warning)
+        for description in definitions:
+            self.note_change(description)
+
     async def write_rows(self) -> None:
-        count, truncated = self.rows.records, self.rows.truncated
+        count, truncated, definitions = self.rows.records, self.rows.truncated, self.rows.definitions.descriptions
         try:
             warnings = await self.rows.commit()
         except asyncio.CancelledError:
@@ -74,14 +89,18 @@ class Transactions:
             raise
         for warning in warnings:
             self._warn(warning)
+        for description in definitions:
+            self.note_change(description)
         if truncated:
             self.note_change(f"TRUNCATE {', '.join(sorted(truncated))}")
         if count:
             self.note_change(f"INSERT of {count:,} row{'s' * (count > 1)}")
+        if definitions and self.after_definitions is not None:
+            await self.after_definitions()
 
     def fail(self, error: PostgresError) -> None:
         """Apply an error to the transaction, and add to it what remains of an implicit one."""
-        if self._marks and self._settings.dialect.is_standard:
+        if self._marks and (self._settings.dialect.is_standard or self.rows.definitions.is_pending):
             self._failure = self._failure or str(error)
             self._settings.restore(self._marks[-1].settings)
             return

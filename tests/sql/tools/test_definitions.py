@@ -1,0 +1,112 @@
+"""CREATE, DROP and RENAME in transactions, and what pandas and dbt do with them."""
+
+import pandas as pd
+import psycopg
+import pytest
+import sqlalchemy
+
+from odradek.client import TopicPartition
+from odradek.client.blocking import Admin
+from tests.sql.tools.test_data_tools import engine_of
+from tests.sql.tools.test_sessions import connection as connection
+from tests.sql.tools.test_sessions import outcome
+
+LISTED = "SELECT relname FROM pg_class WHERE relname LIKE '{}%' AND relname NOT LIKE 'table%' AND relkind IN ('r', 'v', 'm') ORDER BY 1"
+
+
+@pytest.mark.parametrize(
+    "script",
+    [
+        f"CREATE TABLE ta (n int); INSERT INTO ta VALUES (1); BEGIN; DROP TABLE ta; {LISTED.format('ta')}; other: SELECT * FROM ta; "
+        "SELECT * FROM ta; ROLLBACK; SELECT * FROM ta; BEGIN; DROP TABLE ta; CREATE TABLE ta (k text PRIMARY KEY, v text); "
+        f"INSERT INTO ta VALUES ('a', 'b'); other: SELECT * FROM ta; COMMIT; other: SELECT * FROM ta; {LISTED.format('ta')}",
+        "BEGIN; CREATE TABLE tb (n int); INSERT INTO tb VALUES (1); SAVEPOINT a; CREATE TABLE tb2 (n int); INSERT INTO tb2 VALUES (2); "
+        f"ROLLBACK TO a; CREATE MATERIALIZED VIEW tb3 AS SELECT 1 AS n FROM stock LIMIT 0; ROLLBACK TO a; other: {LISTED.format('tb')}; "
+        f"COMMIT; {LISTED.format('tb')}; SELECT * FROM tb",
+        "CREATE VIEW tc AS SELECT 1 AS n; BEGIN; DROP VIEW tc; CREATE VIEW tc AS SELECT 2 AS n; SELECT * FROM tc; "
+        "other: SELECT * FROM tc; ROLLBACK; SELECT * FROM tc",
+        "BEGIN; CREATE MATERIALIZED VIEW td AS SELECT count(*) AS n FROM samples; COMMIT; BEGIN; DROP MATERIALIZED VIEW td; ROLLBACK; "
+        "SELECT * FROM td; BEGIN; DROP MATERIALIZED VIEW td; CREATE MATERIALIZED VIEW td AS SELECT max(id) AS m FROM samples; COMMIT; "
+        "SELECT * FROM td",
+        "CREATE TABLE te AS SELECT * FROM samples; SELECT * FROM te ORDER BY id; CREATE TABLE te AS SELECT 1; "
+        "CREATE TABLE IF NOT EXISTS te AS SELECT 1; CREATE TABLE te2 AS SELECT 1 / (id - id) AS n FROM samples; "
+        'CREATE TABLE te3 AS (SELECT avg(id) AS "Mean", max(at) - min(at) AS span, array_agg(id ORDER BY id), NULL::int AS n FROM te); '
+        f"SELECT * FROM te3; {LISTED.format('te')}",
+        "CREATE TABLE tf AS SELECT 1 AS n; CREATE VIEW tf_view AS SELECT * FROM tf; BEGIN; CREATE TABLE tf_tmp AS SELECT 2 AS n; "
+        "ALTER TABLE tf RENAME TO tf_backup; ALTER TABLE tf_tmp RENAME TO tf; other: SELECT * FROM tf; COMMIT; SELECT * FROM tf; "
+        "SELECT * FROM tf_view; DROP TABLE tf_backup CASCADE; CREATE TABLE tf_tmp AS SELECT 3 AS n; INSERT INTO tf VALUES (4); "
+        f"SELECT * FROM tf ORDER BY 1; SELECT * FROM tf_tmp; {LISTED.format('tf')}",
+    ],
+    ids=["replace", "savepoint", "view", "materialized", "as-select", "swap"],
+)
+def test_two_sessions_see_what_they_would_in_postgres(same, script):
+    def work(uri):
+        with psycopg.connect(uri, autocommit=True) as own, psycopg.connect(uri, autocommit=True) as other:
+            steps = [(other if text.startswith("other: ") else own, text.removeprefix("other: ")) for text in script.split("; ")]
+            results, committed = [], {}
+            for session, text in steps:
+                if session is other and own.info.transaction_status and not text.startswith("SELECT relname"):
+                    # PostgreSQL would block this read, which must return the committed rows.
+                    results.append(outcome(other, text) if "standard" in uri else committed[text])
+                else:
+                    results.append(outcome(session, text))
+                if not own.info.transaction_status:
+                    committed = {text: outcome(other, text) for session, text in steps if session is other}
+            return [(text, result) for (_, text), result in zip(steps, results, strict=True) if "MATERIALIZED VIEW" not in text]
+
+    same(work)
+
+
+@pytest.mark.parametrize("database", ["standard", "other"])
+def test_failed_reload_keeps_the_rows_and_a_reload_keeps_the_topic(kafka, ours, database):
+    engine, name = engine_of(ours.replace("/standard", f"/{database}")), f"goals_{database}"
+    pd.DataFrame({"goal": ["a", "b"]}).to_sql(name, engine, index=False)
+    for frame, types in (({"goal": [4, 2**40]}, {"goal": sqlalchemy.Integer}), ({"goal": ["c", "x" * 3_000_000]}, None)):
+        with pytest.raises((sqlalchemy.exc.DBAPIError, pd.errors.DatabaseError)):
+            pd.DataFrame(frame).to_sql(name, engine, index=False, if_exists="replace", dtype=types)
+        assert pd.read_sql(f"SELECT goal FROM {name}", engine)["goal"].tolist() == ["a", "b"]
+
+    pd.DataFrame({"n": [7]}).to_sql(name, engine, index=False, if_exists="replace")
+    assert pd.read_sql(f"SELECT * FROM {name}", engine).to_dict("list") == {"n": [7]}
+    with Admin(kafka.bootstrap) as admin:
+        topics = admin.describe_topics([name, f"{name}__2"]).topics
+    assert [topic for topic, described in topics.items() if described.partitions] == [name]
+
+
+def test_commit_fails_if_another_session_has_taken_the_name(ours, connection):
+    connection.execute("BEGIN; CREATE TABLE contested (n int); INSERT INTO contested VALUES (1)")
+    with psycopg.connect(ours) as other:
+        other.execute("CREATE TABLE contested (note text); INSERT INTO contested VALUES ('theirs')")
+
+    assert outcome(connection, "COMMIT") == "40001"
+    assert outcome(connection, "SELECT * FROM contested") == [("theirs",)]
+
+
+def test_query_cannot_make_a_drop_take_effect(connection):
+    connection.execute("CREATE TABLE guarded (n int); INSERT INTO guarded VALUES (1)")
+    with pytest.raises(psycopg.Error, match="take effect at COMMIT: DROP TABLE guarded"):
+        connection.execute("BEGIN; DROP TABLE guarded; CREATE TABLE guarded (n int); SELECT * FROM guarded")
+    connection.execute("ROLLBACK")
+
+    assert outcome(connection, "SELECT * FROM guarded") == [(1,)]
+
+
+def test_dbt_cannot_rebuild_a_view_whose_input_was_deleted(kafka, connection):
+    total = "CREATE MATERIALIZED VIEW {} AS SELECT sum(n) AS n FROM {}"
+    connection.execute("CREATE STREAM clicks (n int) WITH (KAFKA_TOPIC = 'clicks', FORMAT = 'JSON', PARTITIONS = 1)")
+    connection.execute(
+        f"INSERT INTO clicks VALUES (1), (2); CREATE VIEW staged AS SELECT n FROM clicks; {total.format('totals', 'staged')}"
+    )
+    with Admin(kafka.bootstrap) as admin:
+        admin.delete_records({TopicPartition("clicks", 0): 1}).all()
+    full_refresh = (
+        f"BEGIN; {total.format('totals__dbt_tmp', 'staged')}; ALTER MATERIALIZED VIEW totals RENAME TO totals__dbt_backup; "
+        "ALTER MATERIALIZED VIEW totals__dbt_tmp RENAME TO totals; DROP MATERIALIZED VIEW totals__dbt_backup CASCADE; COMMIT"
+    )
+    for script in ("DROP VIEW staged CASCADE", full_refresh):
+        with pytest.raises(psycopg.Error, match="would lose results of the materialized view TOTALS: the topic clicks no longer has 1"):
+            connection.execute(script)
+        connection.execute("ROLLBACK")
+        assert outcome(connection, "SELECT * FROM totals") == [(3,)]
+
+    connection.execute("DROP MATERIALIZED VIEW totals; DROP VIEW staged CASCADE")
