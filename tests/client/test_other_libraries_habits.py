@@ -13,6 +13,7 @@ from kafka.coordinator.assignors.range import RangePartitionAssignor
 
 from odradek.client import Misuse, NewTopic, OffsetAndMetadata, SettingError, TopicPartition, arguments
 from odradek.client.blocking import Admin, Consumer, Producer, ShareConsumer
+from odradek.client.producer.core.record_parts import headers_of
 from odradek.testing import Kafka
 
 ORDERS = TopicPartition("orders", 0)
@@ -172,3 +173,8 @@ def test_producer_share_consumer_and_admin_name_the_remedy(address, producer, ad
 def test_constructor_names_the_remedy(address, construct, remedy):
     with pytest.raises((Misuse, SettingError), match=remedy):
         construct(address)
+
+
+def test_single_pair_is_not_read_as_two_headers():
+    with pytest.raises(Misuse, match="pairs, but one item is 'id'"):
+        headers_of(("id", "42"))

@@ -12,12 +12,12 @@ from typing import Final, final
 from odradek.base.backoff import Backoff
 from odradek.base.errors import OdradekError
 from odradek.base.identifiers import TopicPartition
+from odradek.client.processing.core.dead_letter import HEADER_PREFIX
 from odradek.connect.core.configs import TaskId
 from odradek.connect.core.connector_settings import ConnectorSettings
 
 FIRST_PAUSE_MS: Final = 300
 FOR_EVER: Final = -1
-HEADER_PREFIX: Final = "__connect.errors."
 # The reason under which the metrics count a record that a transformation removed.
 FILTERED: Final = "filtered"
 

@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 from typing import Any, Final, final
 
 from odradek.client.consumer.core.fetched_part import ConsumerRecord
-from odradek.connect.core.error_handling import HEADER_PREFIX
+from odradek.client.processing.core.dead_letter import HEADER_PREFIX
 from odradek.records.record import Header
 
 NAME_PREFIX: Final = "odradek.letters:"

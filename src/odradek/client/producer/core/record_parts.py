@@ -47,7 +47,11 @@ def headers_of(headers: Headers) -> Sequence[Header]:
     # Typed as Any, because compiled code would otherwise raise its own TypeError for a wrong type.
     pairs: Iterable[Any] = headers.items() if isinstance(headers, Mapping) else headers
     found: list[Header] = []
-    for name, content in pairs:
+    for pair in pairs:
+        if isinstance(pair, (str, bytes)):
+            # Text of two characters would unpack as a name and a value.
+            raise Misuse(f"headers must be a dict or a list of (name, value) pairs, but one item is {pair!r}")
+        name, content = pair
         if not isinstance(name, str):
             raise Misuse(f"a header name must be a str, not {type(name).__name__}")
         found.append(Header(name, as_bytes(content)))
