@@ -204,6 +204,7 @@ def test_failed_expression_is_null_and_reported(cluster):
         ("SELECT contry FROM orders", "contry", "Did you mean `COUNTRY`?"),
         ("SELECT 1 FROM ordrs", "ordrs", "Did you mean `orders`?"),
         ("SELECT amount, COUNT(*) FROM orders GROUP BY country", "amount", "must appear in GROUP BY"),
+        ("SELECT country, GROUP_CONCAT(amount) FROM orders GROUP BY country", "GROUP_CONCAT", "any functions with the name 'GROUP_CONCAT'"),
         ("SELECT 1 FROM orders WHERE SUM(id) > 1", "SUM", "Use HAVING"),
         ("SELECT amount FROM orders a JOIN orders b ON a.id = b.id", "amount", "ambiguous"),
         ("SELECT id FROM orders ORDER BY 2", "2", "out of range"),

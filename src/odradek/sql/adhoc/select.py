@@ -244,6 +244,7 @@ class SelectTranslator:
                 return found
             if isinstance(node, ColumnRef):
                 if self._is_grouped and node not in self._binder.outer_columns:
+                    self._check_function_names()
                     raise SqlError(f"Column `{node.name}` must appear in GROUP BY or be used in an aggregate function.", node.position)
                 return self._binder.column(node)
             if isinstance(node, ScalarSubquery | InSubquery | Exists):
@@ -259,6 +260,12 @@ class SelectTranslator:
         is_inferred = not self._sources.is_declared
         scalars = Scalars(self._program, resolve, is_standard or self._is_grouped or is_inferred, has_text_times=is_inferred)
         return scalars
+
+    def _check_function_names(self) -> None:
+        """An unknown function may be meant as an aggregate, so its arguments are not what is wrong."""
+        for node in nodes_of(self._select):
+            if isinstance(node, FunctionCall) and self._binder.kind(node) is None:
+                self._program.functions.get(node.name, node.position)
 
     def _subquery(self, node: ScalarSubquery | InSubquery | Exists, scalars: Scalars) -> Sql:
         self._program.has_joins = True
