@@ -15,8 +15,10 @@ from odradek.client import NewTopic, ResourceKind
 from odradek.client.blocking import Admin, Producer
 from odradek.connect.connectors.cdc import capture
 from odradek.connect.connectors.postgres_changes.capture import PostgresCapture
+from odradek.connect.converters.choice import converter_for
 from odradek.connect.repair import job, repairs
 from odradek.connect.repair.job import TableJob
+from odradek.serde.registry_client import RegistryClient
 from tests.access.cluster import acl, login, secured_cluster
 from tests.access.connect_workers import acl_worker
 from tests.connect.connectors.test_cdc_recovery import both, only_mariadb, only_postgres
@@ -187,8 +189,82 @@ def test_deletes_keep_their_registered_schemas(copies, registry, kind):
     assert len({record.value[:5] for record, _, value in events if value}) == 1
 
     copies.sql("ALTER TABLE t ALTER id TYPE bigint, ALTER n TYPE text")
-    assert "not registered" in copies.compare()["t"]["problem"]
-    assert len(copies.events()) == len(events)
+    copies.assert_equal("t")
+
+
+def avro(registry):
+    parts = ("key", "value")
+    return {f"{part}.converter": "Avro" for part in parts} | {f"{part}.converter.schema.registry.url": registry.url for part in parts}
+
+
+def counted_tables(copies):
+    """The tables in each END record of an Avro connector."""
+    topic, converter = f"{copies.shop.name}.transaction", converter_for("value", copies.config, {})
+    values = [converter.read(topic, record.value, ())[0] for record in copies.records(topic)]
+    return [[count["data_collection"].partition(".")[2] for count in value["data_collections"] or ()] for value in values]
+
+
+@only_postgres
+@pytest.mark.always
+def test_migrations_waive_only_the_default_compatibility_level(copies, registry):
+    def config(table):
+        return f"/config/{copies.topic(table)}-value"
+
+    def add_field(table):
+        return f"ALTER TABLE {table} ADD vip boolean DEFAULT false NOT NULL; ALTER TABLE {table} ALTER vip DROP DEFAULT"
+
+    copies.create("strict", "renamed")
+    copies.start(avro(registry))
+    with RegistryClient(registry.url) as client:
+        client.ask("PUT", config("strict"), {"compatibility": "BACKWARD"})
+        with copies.stopped():
+            copies.sql(add_field("t"), add_field("strict"), "ALTER TABLE renamed RENAME n TO m")
+            copies.sql("UPDATE strict SET n = 0; DELETE FROM strict WHERE id = 1; UPDATE t SET n = 0; UPDATE renamed SET m = 0")
+        states = copies.assert_equal("t", "renamed")
+
+        assert "its own compatibility level BACKWARD" in states["strict"]["problem"]
+        assert len(copies.events("strict")) == 8
+        assert [sorted(tables) for tables in counted_tables(copies) if tables] == [["renamed", "t"]]
+        assert client.ask("GET", config("strict")) == {"compatibilityLevel": "BACKWARD"}
+        assert client.ask("GET", config("t")).status == 404
+
+        client.ask("DELETE", config("strict"))
+        client.ask("PUT", "/config", {"compatibility": "BACKWARD"})
+        try:
+            copies.request("repair", "strict")
+            assert "registry's compatibility level is set to BACKWARD" in copies.compare("t")["strict"]["problem"]
+        finally:
+            client.ask("DELETE", "/config")
+    copies.request("repair", "strict")
+    copies.assert_equal("strict")
+
+
+@only_postgres
+@pytest.mark.always
+def test_unconvertible_value_suspends_only_its_table(copies):
+    for table in ("in_snapshot", "in_stream"):
+        copies.sql(f"CREATE TABLE {table} (id int PRIMARY KEY, n numeric(5, 0))", f"INSERT INTO {table} VALUES (1, 1), (2, 2)")
+    copies.sql("INSERT INTO in_snapshot VALUES (3, 'NaN')")
+    copies.start()
+    copies.sql("INSERT INTO in_stream VALUES (3, 'NaN')", "DELETE FROM in_stream WHERE id = 1", "UPDATE t SET n = 0")
+
+    states = copies.assert_equal("t")
+    assert ["cannot hold NaN" in states[table]["problem"] for table in ("in_snapshot", "in_stream")] == [True, True]
+    with Admin(copies.bootstrap) as admin:
+        wait_until(lambda: admin.committed_offsets([f"{copies.topic('in_stream')}.source-status"]).single())
+
+    copies.sql("UPDATE in_snapshot SET n = 3 WHERE id = 3", "UPDATE in_stream SET n = 3 WHERE id = 3")
+    copies.request("repair", "in_snapshot", "in_stream")
+    copies.assert_equal("in_stream", "in_snapshot")
+
+
+@only_postgres
+def test_task_without_repair_explains_why_it_stops(copies, worker):
+    copies.sql("ALTER TABLE t ALTER n TYPE numeric(5, 0)")
+    copies.start({"topic.repair": "false"})
+    copies.sql("INSERT INTO t VALUES (9, 'NaN')")
+    task = wait_until(lambda: worker(f"GET {copies.path}/status")[1]["tasks"][0], accept=lambda task: task["state"] == "FAILED")
+    assert capture.STOP_REASON in task["trace"]
 
 
 @only_postgres

@@ -56,6 +56,10 @@ class ProtobufConverter:
     def registry(self) -> RegistryClient:
         return self._registry
 
+    def follow_migrations(self) -> None:
+        """Register new schemas that only the registry's default compatibility level rejects."""
+        self._types.follows_migrations = True
+
     @classmethod
     def from_config(cls, config: Mapping[str, str], *, is_key: bool) -> Self:
         """Raises SettingError."""

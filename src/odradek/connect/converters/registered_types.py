@@ -11,6 +11,7 @@ from collections.abc import Callable
 from decimal import Decimal
 from typing import Any, Final, NamedTuple, final
 
+from odradek.connect.converters.compatibility_waiver import waived_compatibility
 from odradek.connect.data.errors import DataError
 from odradek.connect.data.logical_types import DATE_NAME, DECIMAL_NAME, TIME_NAME, as_base, as_logical, scale_of
 from odradek.connect.data.schema import Field, Schema, replace_schema
@@ -46,6 +47,8 @@ class RegisteredTypes:
         self._choice = choice
         self._translate = translate
         self._is_key = is_key
+        # Whether a new schema is registered even if the registry's default compatibility level rejects it.
+        self.follows_migrations = False
         # An entry is an empty list until the registry rejects the schema.
         self._rejected: BoundedCache[tuple[str, Schema], list[Retyped]] = BoundedCache(SCHEMAS_MAX)
         self._retyped: BoundedCache[tuple[registered_schema.Schema, Schema], Retyped | None] = BoundedCache(SCHEMAS_MAX)
@@ -55,6 +58,29 @@ class RegisteredTypes:
         if self._choice.is_given_by_registry:
             found = self._from_subject(topic, schema)
             return serialize(value, schema) if found is None else serialize(found.change(value), found.schema)
+        try:
+            return self._write_compatibly(topic, value, schema, serialize)
+        except RegistryRefused:
+            if not self.follows_migrations:
+                raise
+        except DataError:
+            # The value may not fit the registered types. A key keeps them, because equal keys must have equal bytes.
+            if not self.follows_migrations or self._is_key:
+                raise
+        return self._write_own_types(topic, value, schema, serialize)
+
+    def _write_own_types(self, topic: str, value: Any, schema: Schema, serialize: Callable[[Any, Schema], bytes | None]) -> bytes | None:
+        try:
+            data = serialize(value, schema)
+        except RegistryRefused as error:
+            if error.refusal.status != _INCOMPATIBLE:
+                raise
+            with waived_compatibility(self._choice.registry, self._choice.subject(topic, self._is_key, schema.name), error):
+                data = serialize(value, schema)
+        self._rejected.get((topic, schema), list).clear()
+        return data
+
+    def _write_compatibly(self, topic: str, value: Any, schema: Schema, serialize: Callable[[Any, Schema], bytes | None]) -> bytes | None:
         if known := self._rejected.get((topic, schema), list):
             return serialize(known[0].change(value), known[0].schema)
         try:

@@ -61,6 +61,10 @@ class RegistryConverter(ABC):
     def registry(self) -> RegistryClient:
         return self._registry
 
+    def follow_migrations(self) -> None:
+        """Register new schemas that only the registry's default compatibility level rejects."""
+        self._types.follows_migrations = True
+
     @classmethod
     def from_config(cls, config: Mapping[str, str], *, is_key: bool) -> Self:
         """Raises SettingError."""

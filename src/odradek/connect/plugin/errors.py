@@ -35,5 +35,6 @@ class DependencyFailed(ConnectError):
 class ToleranceExceeded(ConnectError):
     """A record has failed, and `errors.tolerance` does not allow skipping it."""
 
-    def __init__(self, cause: BaseException) -> None:
-        super().__init__(f"Tolerance exceeded in error handler: {type(cause).__name__}: {cause}")
+    def __init__(self, cause: BaseException, advice: str = "") -> None:
+        message = f"Tolerance exceeded in error handler: {type(cause).__name__}: {cause}"
+        super().__init__(f"{message}. {advice}" if advice else message)

@@ -113,6 +113,8 @@ class TableJob:
             raise UnreadableTable(problem)
         async with self._turns.caught_up():
             self._source = self._capture.source(self._shape.table)  # storing an offset can close the stream
+            if not self._has_values:
+                await self._watch.update(self._name, is_suspended=False)
             await self._output.flush()
             self._info = (await self._topics.describe([self._topic])).get(self._topic, TopicInfo([], "", ""))
             if self._info.partitions and not self._has_values:

@@ -11,13 +11,15 @@ from functools import partial
 from typing import Any, Final, final
 
 from odradek.client.errors import ClientError
-from odradek.connect.connectors.cdc.capture import Capture
+from odradek.connect.connectors.cdc.capture import STOP_REASON, Capture
 from odradek.connect.connectors.cdc.incremental import UnreadableTable
 from odradek.connect.core.source_offsets import Fields
 from odradek.connect.data.errors import DataError
+from odradek.connect.data.losses import Loss, count_loss
 from odradek.connect.data.record import ConnectHeader, ConnectRecord
 from odradek.connect.data.schema import STRING
-from odradek.connect.plugin.errors import ConnectError, RetriableError
+from odradek.connect.plugin.connector import RETAINED
+from odradek.connect.plugin.errors import ConnectError, RetriableError, ToleranceExceeded
 from odradek.connect.repair.job import Parts, TableJob
 from odradek.connect.repair.reader_warnings import ReaderWarnings
 from odradek.connect.repair.requirements import comparison_problems, format_text, repair_problems, unwraps
@@ -62,6 +64,9 @@ class Repairs:
         self._watch = Watch(capture, topics, outlet, output, offsets, format_text(capture.settings, plan.config, plan.defaults))
         self._parts = Parts(capture, self._turns, self._watch, topics, outlet, output, host, unwraps(plan.config))
         self._adds_origins = self._parts.is_unwrapped and capture.settings.topic_repair
+        if capture.settings.topic_repair:
+            outlet.follow_migrations()
+            capture.can_suspend = True
         self._warnings = ReaderWarnings(plan, host)
         self._unsettled = UnsettledTopics(plan, self._parts) if capture.settings.provide_transaction_metadata else None
         # The warnings of an earlier configuration with the setting must end.
@@ -107,21 +112,59 @@ class Repairs:
     def is_due(self) -> bool:
         capture = self._capture
         has_news = bool(capture.versions or capture.reasons or capture.has_gap or (self._unsettled and self._unsettled.is_due))
-        return has_news or capture.is_active or self._adds_origins or time.monotonic() >= self._requests_due_s
+        return has_news or bool(capture.failures) or capture.is_active or self._adds_origins or time.monotonic() >= self._requests_due_s
 
     async def before_send(self, records: Sequence[ConnectRecord]) -> None:
         checked = await self._watch.on_polled(records)
-        restarted, self._watch.restarted = self._watch.restarted, set()
-        if self._job_name in restarted or (restarted and self._job_name == COMPARE):
-            await self._cancel()
-        for name in restarted:
-            self._retry_s.pop(name, None)
+        await self._drop_outdated_jobs()
+        failures, self._capture.failures = self._capture.failures, {}
+        for name, problem in failures.items():
+            await self._suspend(name, problem)
         if checked is not None:
             checked.set()
         if self._adds_origins:
             _add_origins(records)
         if self._unsettled:
             await self._unsettled.before_send(records)
+
+    async def _drop_outdated_jobs(self) -> None:
+        restarted, self._watch.restarted = self._watch.restarted, set()
+        if self._job_name in restarted or (restarted and self._job_name == COMPARE):
+            await self._cancel()
+        for name in restarted:
+            self._retry_s.pop(name, None)
+
+    @property
+    def is_withholding(self) -> bool:
+        return bool(self._watch.suspended)
+
+    def admits(self, record: ConnectRecord) -> bool:
+        if self._watch.table_of(record.topic) in self._watch.suspended:
+            count_loss(Loss.CHANGE)
+            return False
+        if self._unsettled:
+            self._unsettled.omit_suspended(record)
+        return True
+
+    async def on_rejected(self, record: ConnectRecord, error: Exception) -> None:
+        """Suspend the record's table. Raises ToleranceExceeded if no repair could make up for its changes."""
+        if RETAINED in (record.source_partition or ()):
+            # This blocks the repair that has sent the record.
+            raise UnreadableTable(str(error)) from error
+        name = self._watch.table_of(record.topic)
+        if not self._capture.can_suspend or name is None or record.key is None:
+            raise ToleranceExceeded(error, STOP_REASON) from error
+        count_loss(Loss.CHANGE)
+        await self._suspend(name, str(error))
+
+    async def _suspend(self, name: str, problem: str) -> None:
+        if name in self._watch.suspended:
+            return
+        await self._watch.suspend(name, problem)
+        await self._drop_outdated_jobs()
+        self._retry_s[name] = time.monotonic() + BLOCKED_RETRY_S
+        if self._unsettled:
+            await self._unsettled.publish()
 
     async def after_send(self, *, is_idle: bool) -> bool:
         if self._job is not None:

@@ -52,6 +52,8 @@ class TableState(NamedTuple):
     partition_count: int = 0
     # When the topic was seen to have more partitions.
     grown_ms: int = 0
+    # Whether the table's changes are withheld until its next repair starts, because one of them could not be published.
+    is_suspended: bool = False
 
     @classmethod
     def of(cls, fields: Fields) -> TableState:

@@ -55,11 +55,22 @@ class UnsettledTopics:
         if self._capture.is_snapshotting:
             self._is_in_snapshot, self._snapshot_end = True, None
         if repaired := self._repaired_topics():
-            header = ConnectHeader(UNSETTLED_HEADER, repaired, STRING)
-            for record in records:
-                if record.topic == self._unrouted_topic and record.value["status"] == "END":
-                    record.headers = (*record.headers, header)
+            for record in filter(self._is_end, records):
+                _mark(record, repaired)
         await self.publish()
+
+    def omit_suspended(self, record: ConnectRecord) -> None:
+        """Remove the suspended tables from the counts of an END record, because a view would wait for their events."""
+        if not self._is_end(record):
+            return
+        counts = record.value["data_collections"]
+        kept = [count for count in counts if count["data_collection"] not in self._parts.watch.suspended]
+        record.value["data_collections"] = kept
+        record.value["event_count"] = sum(count["event_count"] for count in kept)
+        _mark(record, self._repaired_topics())
+
+    def _is_end(self, record: ConnectRecord) -> bool:
+        return record.topic == self._unrouted_topic and record.value["status"] == "END"
 
     async def after_send(self) -> None:
         if self._is_in_snapshot and not self._capture.is_snapshotting:
@@ -109,3 +120,8 @@ class UnsettledTopics:
             if (status := self._status()) or self._published:
                 await write_reason(admin, self._topic, status)
             self._published = status
+
+
+def _mark(end: ConnectRecord, unsettled: str) -> None:
+    others = [header for header in end.headers if header.key != UNSETTLED_HEADER]
+    end.headers = (*others, ConnectHeader(UNSETTLED_HEADER, unsettled, STRING))

@@ -41,8 +41,10 @@ class Watch:
         self._capture, self._topics, self._outlet, self._output, self._formats = capture, topics, outlet, output, formats
         self._is_automatic = capture.settings.topic_repair
         self.states = {name: TableState.of(one) for name, one in entries(offsets, TABLE).items()}
+        self.suspended = {name for name, state in self.states.items() if state.is_suspended and self._is_automatic}
         self.shapes: dict[str, Shape] = {}
         self.topic_of: dict[str, str] = {}
+        self._tables_by_topic: dict[str, str] = {}
         # The tables whose job is outdated. The caller clears it.
         self.restarted: set[str] = set()
         self.problem = ""
@@ -70,6 +72,8 @@ class Watch:
         state = self.states.get(name, TableState())._replace(**changes)
         if state != self.states.get(name):
             self.states[name] = state
+            if "is_suspended" in changes:
+                (self.suspended.add if state.is_suspended else self.suspended.discard)(name)
             await self._output.advance(partition_of(TABLE, name), state._asdict())
 
     async def require_repair(self, name: str, reason: str) -> None:
@@ -79,6 +83,17 @@ class Watch:
         await self.update(name, phase=Phase.WAITING.value, reason=reason, problem="", rows=0, deletes=0, foreign=0, position="")
         self.restarted.add(name)
         self._is_flushed = self.is_current = False
+
+    async def suspend(self, name: str, problem: str) -> None:
+        """Withhold a table's changes. Its repair makes up for them."""
+        log.warning("a table is suspended until its topic is repaired", extra={"table": name, "reason": problem})
+        await self.require_repair(name, "a change could not be published")
+        await self.update(name, problem=problem, is_suspended=True)
+        await self._flush()
+
+    def table_of(self, unrouted_topic: str) -> str | None:
+        """The table whose events have this topic before any transformation."""
+        return self._tables_by_topic.get(unrouted_topic)
 
     def sharing_problem(self, name: str) -> str:
         others = [other for other, topic in self.topic_of.items() if topic == self.topic_of[name] and other != name]
@@ -135,6 +150,7 @@ class Watch:
         settings, started_s = self._capture.settings, time.monotonic()
         self.shapes = {str(one.table): one for one in await self._capture.in_thread(self._capture.shapes)}
         self.topic_of = {name: self._outlet.routed(table_topic(settings, one.table)) for name, one in self.shapes.items()}
+        self._tables_by_topic = {table_topic(settings, one.table): name for name, one in self.shapes.items()}
         watched = list(filter(self._watches, self.shapes))
         found = await self._topics.describe({self.topic_of[name] for name in watched})
         delay_s = min((time.monotonic() - started_s) / CHECK_SHARE_MAX, CHECK_DELAY_S_MAX)

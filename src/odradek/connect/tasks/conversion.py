@@ -118,6 +118,12 @@ class SourceOutlet:
         if isinstance(self._key, JsonConverter):
             self._key = JavaKeys(self._key)
 
+    def follow_migrations(self) -> None:
+        """Let the converters that use a registry waive its default compatibility level."""
+        for converter in self.converters:
+            if follow := getattr(converter, "follow_migrations", None):
+                follow()
+
     @property
     def converters(self) -> tuple[Converter, Converter]:
         """For keys and for values."""

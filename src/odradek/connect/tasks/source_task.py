@@ -18,7 +18,7 @@ from odradek.connect.core.owners import OWNER
 from odradek.connect.core.source_offsets import Fields
 from odradek.connect.data.record import ConnectRecord
 from odradek.connect.plugin.connector import RETAINED, SourceConnector
-from odradek.connect.plugin.errors import ConnectError, RetriableError
+from odradek.connect.plugin.errors import ConnectError, RetriableError, ToleranceExceeded
 from odradek.connect.tasks.host import Host, Signals, TaskPlan
 from odradek.connect.tasks.record_errors import RecordErrors
 from odradek.connect.tasks.source_writing import Outgoing, Places, Row, SourceWriting, places_of
@@ -72,6 +72,15 @@ class Companion(Protocol):
     async def after_send(self, *, is_idle: bool) -> bool:
         """Returns whether it has work, in which case the task polls again without a pause."""
 
+    def admits(self, record: ConnectRecord) -> bool:
+        """Whether to send a record, which it may amend. Only asked while `is_withholding`."""
+
+    @property
+    def is_withholding(self) -> bool: ...
+
+    async def on_rejected(self, record: ConnectRecord, error: Exception) -> None:
+        """A record cannot be converted. The task skips it if this returns."""
+
     async def close(self) -> None: ...
 
 
@@ -100,6 +109,7 @@ class SourceTask:
         self._host = host
         # Records that a transformation removed, which are reported once per poll.
         self._filtered = 0
+        self._companion: Companion | None = None
         self._stall = Stall(host)
         self._signals = signals
         # A source can have a partition for each of many thousands of objects, so the offsets are indexed.
@@ -149,6 +159,7 @@ class SourceTask:
                 await self._source.on_stored(positions)
 
     async def _move(self, companion: Companion | None) -> None:
+        self._companion = companion
         stopped: asyncio.Task[bool] = asyncio.create_task(self._signals.stop.wait())
         watch = asyncio.create_task(watch_writes(self._writing.pending, self._plan.worker.offset_flush_timeout_ms / 1_000, self._host))
         try:
@@ -245,6 +256,8 @@ class SourceTask:
         """Send the leading records that qualify for the fast path in one call, at a third of the cost, and return their count."""
         if len(records) < TOGETHER_MIN or not self._writing.can_write_together or records[0].topic not in self.topics:
             return 0
+        if self._companion is not None and self._companion.is_withholding:
+            return 0
         places = places_of(records)
         rows = self._outlet.plain(records[: len(places)])
         return self._writing.write_together(records[0].topic, rows, places) if rows else 0
@@ -252,6 +265,9 @@ class SourceTask:
     async def _send(self, record: ConnectRecord) -> None:
         if record.source_partition is None or record.source_offset is None:
             raise ConnectError(f"{type(self._source).__qualname__} returned a record without source_partition or source_offset")
+        if self._companion is not None and self._companion.is_withholding and not self._companion.admits(record):
+            await self.advance(record.source_partition, record.source_offset)
+            return
         try:
             outgoing = self._outlet.write(record)
             self._filtered += outgoing is None
@@ -274,11 +290,19 @@ class SourceTask:
             if isinstance(outcome, Exception):
                 outcome = await self._errors.again(lambda: self._outlet.write(record), outcome)
         except Exception as final_error:
-            stage, class_name = self._outlet.stage, self._outlet.class_name
-            await self._errors.give_up(Failure(task=self._plan.id, stage=stage, class_name=class_name, error=final_error), None)
+            await self._give_up(record, final_error)
             return None
         self._filtered += outcome is None
         return outcome
+
+    async def _give_up(self, record: ConnectRecord, error: Exception) -> None:
+        failure = Failure(task=self._plan.id, stage=self._outlet.stage, class_name=self._outlet.class_name, error=error)
+        try:
+            await self._errors.give_up(failure, None)
+        except ToleranceExceeded:
+            if self._companion is None:
+                raise
+            await self._companion.on_rejected(record, error)
 
 
 async def _unless_stopped(work: Awaitable[T], stopped: asyncio.Task[bool]) -> asyncio.Future[T]:

@@ -13,7 +13,7 @@ from odradek.registry.core.refusal import Code, Refusal
 from odradek.registry.core.scopes import mode_in_force, scope_named
 from odradek.registry.core.settings_changes import decide_change_config, decide_change_mode, decide_delete_config, decide_delete_mode
 from odradek.registry.core.subject_config import Mode, mode_named
-from odradek.registry.core.subjects import canonical
+from odradek.registry.core.subjects import canonical, scopes_above
 from odradek.registry.core.topic_records import ClearSubjectKey, ModeKey, TopicRecord
 from odradek.registry.registry import Registry
 from odradek.registry.routes.rights import CONFIGURE, DELETE, READ, permitted, require_import_grant
@@ -46,7 +46,10 @@ class SettingsRoutes:
         scope = _scope(request)
         own = self._state.configs.get(scope)
         if scope is None or flag(request, "defaultToGlobal"):
-            return self._registry.config_of(scope).json()
+            config = self._registry.config_of(scope).json()
+            if flag(request, "showDefault"):
+                config["isDefault"] = not any(one in self._state.configs for one in (scope, *scopes_above(scope)))
+            return config
         if own is None:
             raise Refusal(Code.NO_SUBJECT_CONFIG, f"Subject '{scope}' does not have subject-level compatibility configured")
         return own.json()

@@ -10,7 +10,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Awaitable, Callable, Collection, Sequence
 from typing import Any, Final, NamedTuple, Protocol, TypeVar
 
-from odradek.connect.connectors.cdc.envelope import ChangeEvents, Values
+from odradek.connect.connectors.cdc.envelope import ChangeEvents, UnconvertibleValue, Values
 from odradek.connect.connectors.cdc.incremental import ChunkSource, Window, Windows
 from odradek.connect.connectors.cdc.selection import Selection, Table
 from odradek.connect.connectors.cdc.settings import CdcSettings
@@ -22,6 +22,10 @@ T = TypeVar("T")
 LogPosition = tuple[int, ...]
 VISIBILITY_WAIT_S: Final = 1.0
 _VISIBILITY_RETRY_S: Final = 0.01
+STOP_REASON: Final = (
+    "The task stops for all tables, because it could not make up for a skipped change. With topic.repair=true, "
+    "it follows migrations, and suspends only the affected table if that has a primary key."
+)
 
 
 class Shape(NamedTuple):
@@ -72,12 +76,15 @@ class Capture(ABC):
         # What the log has shown since the last poll: why tables need a repair, and the versions of the tables that have changes.
         self.reasons: dict[str, str] = {}
         self.has_gap = False
+        # The tables with a row that could not be converted, and why.
+        self.failures: dict[str, str] = {}
         self.versions: list[ChangeEvents] = []
         # A repair sets these. While it is active, a poll does not wait for changes, and it returns when the awaited position has passed.
         self.is_active = False
         self.awaited: LogPosition | None = None
         self.window: Window | None = None
         self.compacted: set[str] = set()
+        self.can_suspend = False
 
     @property
     def warnings(self) -> Sequence[str]:
@@ -118,6 +125,13 @@ class Capture(ABC):
     def needs_repair(self, table: Table, reason: str) -> None:
         """Report that rows have changed without events. Case is ignored, as MySQL may do in a statement."""
         self.reasons.setdefault(str(table).lower(), reason)
+
+    def on_unconvertible(self, builder: ChangeEvents, error: UnconvertibleValue) -> None:
+        """The caller skips the row if this returns, which leaves it to a repair. Raises UnconvertibleValue otherwise."""
+        if not (self.can_suspend and builder.key_columns):
+            raise UnconvertibleValue(f"{error} {STOP_REASON}") from error
+        count_loss(Loss.CHANGE)
+        self.failures.setdefault(str(builder.table), str(error))
 
     def on_change(self, builder: ChangeEvents, operation: str, before: Values | None, after: Values | None) -> None:
         """Call it for each change while a `window` is held."""

@@ -23,6 +23,10 @@ _TRANSACTION: Final = struct_of(
 Values = Sequence[Any]
 
 
+class UnconvertibleValue(ConnectError):
+    """A column's value does not fit its schema."""
+
+
 class Unchanged:
     """A large value that an update did not change, and that is not in the database's log."""
 
@@ -185,7 +189,7 @@ class ChangeEvents:
         mode = self._settings.event_converting_failure_handling_mode.lower()
         column = f"{self.table}.{field.name}"
         if mode == "fail" or not field.schema.is_optional:
-            raise ConnectError(
+            raise UnconvertibleValue(
                 f"cannot convert a value of {column}: {reason}. If the column is optional, "
                 "event.converting.failure.handling.mode=warn publishes null instead, and column.exclude.list omits the column."
             )

@@ -20,6 +20,7 @@ from typing import TYPE_CHECKING, Any, ClassVar, Final, TypeVar, final
 
 from odradek.base.errors import Misuse, SettingError
 from odradek.base.install_hint import install_command
+from odradek.connect.connectors.cdc.envelope import UnconvertibleValue
 from odradek.connect.connectors.cdc.gaps import HISTORY, Gap
 from odradek.connect.connectors.cdc.incremental import IncrementalSnapshot, KeyRange
 from odradek.connect.connectors.cdc.notifications import INITIAL, notify
@@ -244,7 +245,12 @@ class MySqlChanges(CdcSource[MySqlSettings]):
             for definition, row, key in server.snapshot(table, KeyRange(reached.get("key_columns", ()), after)):
                 now_ms = _now_ms()
                 source = self._records.source(table.schema, table.name, position, now_ms * 1_000, snapshot="true")
-                record = self._records.of_table(table, definition).record("r", None, row, source, now_ms)
+                builder = self._records.of_table(table, definition)
+                try:
+                    record = builder.record("r", None, row, source, now_ms)
+                except UnconvertibleValue as error:
+                    self.capture.on_unconvertible(builder, error)
+                    continue
                 phases.add([record])
                 if held is not None:
                     yield held
@@ -392,7 +398,11 @@ class MySqlChanges(CdcSource[MySqlSettings]):
                 for row in self._incremental.on_change(builder, rows.operation, before, after, source):
                     row.source_offset = {**self._current_offset(binlog), **(row.source_offset or {})}
                     records.append(row)
-            made = builder.change(rows.operation, before, after, source, now_ms)
+            try:
+                made = builder.change(rows.operation, before, after, source, now_ms)
+            except UnconvertibleValue as error:
+                self.capture.on_unconvertible(builder, error)
+                made = []
             if self.settings.provide_transaction_metadata:
                 self._metadata = self._metadata or Transaction(self.settings, _metadata_id(binlog), source["ts_ms"])
                 # BEGIN is not counted with the table's records, so that the counts stay valid if the setting changes.

@@ -8,6 +8,8 @@ from collections.abc import Generator, Sequence
 from contextlib import ExitStack
 from typing import Any, Final
 
+from odradek.connect.connectors.cdc.capture import Capture
+from odradek.connect.connectors.cdc.envelope import UnconvertibleValue
 from odradek.connect.connectors.cdc.incremental import KeyRange
 from odradek.connect.connectors.cdc.notifications import INITIAL, notify
 from odradek.connect.connectors.cdc.record_format import SnapshotPhases
@@ -32,7 +34,13 @@ _TEXT_ORDER_KEY: Final = "key"
 
 
 def snapshot_batches(
-    settings: ChangesSettings, tables: Tables, replication: Replication, reached: SourceOffset, marks: SourceOffset, end_marks: SourceOffset
+    settings: ChangesSettings,
+    tables: Tables,
+    replication: Replication,
+    reached: SourceOffset,
+    marks: SourceOffset,
+    end_marks: SourceOffset,
+    capture: Capture,
 ) -> Generator[list[ConnectRecord], None, None]:
     """Batches of the rows past the offset `reached`. Every offset gets `marks`, and the last one also `end_marks`."""
     connection, started = replication.connection, list(reached.get(_TABLE, ()))
@@ -64,7 +72,11 @@ def snapshot_batches(
             after = _resume_key(reached, layout) if position == started and is_same_order else ()
             for rows in tables.rows(connection, table, layout, KeyRange(layout.primary_key, after)):
                 source: dict[str, Any] = builder.source(time.time_ns() // 1_000, *origin) | {"snapshot": "true"}
-                batch = [builder.record("r", None, row, source.copy(), source["ts_ms"]) for row in rows]
+                try:
+                    batch = [builder.record("r", None, row, source.copy(), source["ts_ms"]) for row in rows]
+                except UnconvertibleValue as error:
+                    capture.on_unconvertible(builder, error)
+                    break
                 for record, row in zip(batch, rows, strict=True):
                     record.source_offset = {**shared, SNAPSHOT: True, _TABLE: position, _AFTER: [row[index] for index in key_indexes]}
                 phases.add(batch)

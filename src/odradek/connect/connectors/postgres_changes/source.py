@@ -372,7 +372,9 @@ class PostgresChanges(CdcSource[ChangesSettings]):
         if batches is None:
             if not self.is_dry_run:
                 self._check_position(self._server_history())
-            batches = snapshot_batches(self.settings, self._tables, self._replication, self._reached, self._marks, self._incremental.offset)
+            batches = snapshot_batches(
+                self.settings, self._tables, self._replication, self._reached, self._marks, self._incremental.offset, self.capture
+            )
         if rows := next(batches, []):
             self._reached = self._emitted = dict(rows[-1].source_offset or {})
         self._needs_snapshot = bool(rows) and is_in_snapshot(self._emitted)

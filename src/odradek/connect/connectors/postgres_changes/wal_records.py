@@ -10,7 +10,7 @@ import time
 from collections.abc import Callable
 from typing import Any, final
 
-from odradek.connect.connectors.cdc.envelope import UNCHANGED
+from odradek.connect.connectors.cdc.envelope import UNCHANGED, UnconvertibleValue
 from odradek.connect.connectors.cdc.gaps import HISTORY
 from odradek.connect.connectors.cdc.incremental import IncrementalSnapshot
 from odradek.connect.connectors.cdc.transactions import Transaction
@@ -198,10 +198,17 @@ class WalRecords:
         now_ms = time.time_ns() // 1_000_000
         if isinstance(event, Truncate):
             return self._truncations(lsn, event, now_ms)
-        operation, relation_id, before, after, is_partial = event.operation, event.relation_id, event.before, event.after, event.is_partial
-        table = self._builders.get(relation_id)
+        table = self._builders.get(event.relation_id)
         if table is None or (not table.key_columns and self._capture.withholds(table)):
             return []
+        try:
+            return self._change_records(lsn, event, table, now_ms)
+        except UnconvertibleValue as error:
+            self._capture.on_unconvertible(table, error)
+            return []
+
+    def _change_records(self, lsn: int, event: Change, table: TableRecords, now_ms: int) -> list[ConnectRecord]:
+        operation, relation_id, before, after, is_partial = event.operation, event.relation_id, event.before, event.after, event.is_partial
         if is_partial and before is not None and table.lacks_key(before):
             if operation == "u":
                 before = None  # its null key would look like a key change
