@@ -195,7 +195,7 @@ class NodeRun:
         self._descriptors_max = descriptors_max
         self._on_loaded = on_loaded
         self._before_dispatch = before_dispatch
-        self._control = ControlTasks(self._publisher, self._brokers, self._dialler)
+        self._control = ControlTasks(self._publisher, self._brokers, self._dialler, self._server.has_controller_connection)
 
     @property
     def waiting_count(self) -> int:

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Callable
+from functools import partial
 from typing import TYPE_CHECKING, final
 
 from odradek.broker.background import Background
@@ -26,9 +28,11 @@ if TYPE_CHECKING:
 class ControlTasks:
     """Every node runs the controller driver. A controller also registers itself, watches the brokers and runs unclean recovery."""
 
-    __slots__ = ("_audit", "_brokers", "_dialler", "_publisher", "_tasks", "balancing")
+    __slots__ = ("_audit", "_brokers", "_dialler", "_is_connected", "_publisher", "_tasks", "balancing")
 
-    def __init__(self, publisher: MetadataPublisher, brokers: BrokerPeers, dialler: Dialler) -> None:
+    def __init__(self, publisher: MetadataPublisher, brokers: BrokerPeers, dialler: Dialler, is_connected: Callable[[int], bool]) -> None:
+        """`is_connected` returns whether a connection to a controller listener is still open, given its id."""
+        self._is_connected = is_connected
         self._publisher = publisher
         self._brokers = brokers
         self._dialler = dialler
@@ -46,7 +50,8 @@ class ControlTasks:
             self._begin_audit(node, node.access, tasks)
         if not is_controller(node.settings):
             return
-        watch = ProcessWatch(self._publisher, self._brokers, self._dialler, node.node_id, foundation.controller.on_node_ended)
+        on_refused = partial(self._on_broker_refused, foundation)
+        watch = ProcessWatch(self._publisher, self._brokers, self._dialler, node.node_id, on_refused)
         self._publisher.add(foundation.registration)
         self._publisher.add(watch)
         foundation.controller.raft.on_ended = watch.on_voter_refused
@@ -65,6 +70,12 @@ class ControlTasks:
 
             self.balancing = BalancingDriver(foundation.controller, self._brokers, node.settings, node.clock, node.pool)
             self._tasks.append(tasks.keep(self.balancing.run, name="self-balancing"))
+
+    def _on_broker_refused(self, foundation: Foundation, broker_id: int) -> None:
+        """Fence a broker whose port refuses connections, unless its heartbeat connection is open: an exit would have closed that too."""
+        connection_id = foundation.node.heartbeat_connections.get(broker_id)
+        if connection_id is None or not self._is_connected(connection_id):
+            foundation.controller.on_node_ended(broker_id)
 
     def _begin_audit(self, node: Node, access: Access, tasks: Background) -> None:
         # A node without an audit log never imports these modules.

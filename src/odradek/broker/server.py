@@ -224,6 +224,13 @@ class Server:
         """The requests that the open connections of the broker's listeners have sent."""
         return sum(transport.connection.frames_count for listener in self._of(for_controllers=False) for transport in listener.transports)
 
+    def has_controller_connection(self, connection_id: int) -> bool:
+        """Whether this connection to a controller listener is still open."""
+        for listener in self._of(for_controllers=True):
+            if any(transport.connection.connection_id == connection_id for transport in listener.transports):
+                return True
+        return False
+
     async def drain(self) -> None:
         """Stop accepting clients, and wait briefly for pending responses to be sent. The controller's listeners stay open."""
         listeners = self._of(for_controllers=False)

@@ -64,11 +64,13 @@ class BrokerSession:
 class BrokerSessions:
     """The sessions of all brokers that are in contact with this controller, by id."""
 
-    __slots__ = ("_awaited_id", "_sessions", "_standstill", "timeout_ms")
+    __slots__ = ("_awaited_id", "_refused_epochs", "_sessions", "_standstill", "timeout_ms")
 
     def __init__(self, timeout_ms: int) -> None:
         self.timeout_ms = timeout_ms
         self._sessions: dict[int, BrokerSession] = {}
+        # The epoch of each broker's last session that `expire_refused` ended.
+        self._refused_epochs: dict[int, int] = {}
         self._standstill = Standstill(look_interval_ms(timeout_ms), 0)
         # The cluster's only broker, until its first contact.
         self._awaited_id: int | None = None
@@ -80,6 +82,7 @@ class BrokerSessions:
         expire would delay a crashed node's restart.
         """
         self._standstill = Standstill(look_interval_ms(self.timeout_ms), now_ms)
+        self._refused_epochs.clear()
         self._sessions = {
             broker.node_id: BrokerSession(broker.epoch, now_ms)
             for broker in image.cluster.brokers.values()
@@ -95,6 +98,8 @@ class BrokerSessions:
     def touch(self, broker_id: int, epoch: int, now_ms: int) -> BrokerSession:
         """Record a contact with the broker, and return its session."""
         self._awaited_id = None
+        if self._refused_epochs.get(broker_id) == epoch:
+            del self._refused_epochs[broker_id]
         session = self._sessions.get(broker_id)
         if session is None or session.epoch != epoch:
             session = self._sessions[broker_id] = BrokerSession(epoch, now_ms)
@@ -121,6 +126,12 @@ class BrokerSessions:
     def forget(self, broker_id: int) -> None:
         self._sessions.pop(broker_id, None)
 
+    def expire_refused(self, broker_id: int) -> None:
+        """End the session of a broker whose port refuses connections."""
+        session = self._sessions.pop(broker_id, None)
+        if session is not None:
+            self._refused_epochs[broker_id] = session.epoch
+
     def stale_broker(self, image: MetadataImage, now_ms: int) -> BrokerRegistration | None:
         """Return an unfenced broker whose session has expired. Brokers are fenced one at a time to keep batches small.
 
@@ -132,9 +143,11 @@ class BrokerSessions:
         return None
 
     def expiry_cause(self, broker_id: int, epoch: int) -> str:
+        if self._refused_epochs.get(broker_id) == epoch:
+            return "its port refuses connections, and it has no open heartbeat connection to this controller"
         session = self._sessions.get(broker_id)
         if session is None or session.epoch != epoch:
-            return "its process has ended"
+            return "it has no session with this controller"
         return f"no heartbeat within broker.session.timeout.ms ({self.timeout_ms})"
 
     def lowest_active_offset(self, image: MetadataImage) -> int | None:

@@ -238,7 +238,7 @@ class Controller:
     def on_broker_ended(self, broker_id: int) -> None:
         """Expire the session of a broker whose process has ended. `on_time_passed` fences it unless it has registered again."""
         if self._settings.fences_ended_brokers:
-            self._sessions.forget(broker_id)
+            self._sessions.expire_refused(broker_id)
 
     def expiry_cause(self, broker_id: int, epoch: int) -> str:
         """Why `on_time_passed` has fenced this incarnation of a broker. The next one may have registered since."""

@@ -15,7 +15,7 @@ UNFENCED = ("info", "unfenced a broker", "it sends heartbeats and has caught up 
 @pytest.mark.parametrize(
     ("fences_ended", "down_s", "level", "cause"),
     [
-        ("true", 20, "warning", "its process has ended"),
+        ("true", 20, "warning", "its port refuses connections, and it has no open heartbeat connection to this controller"),
         ("false", 20, "warning", "no heartbeat within broker.session.timeout.ms (9000)"),
         ("false", 0, "info", "it restarted without a controlled shutdown"),
     ],

@@ -4,11 +4,13 @@ from __future__ import annotations
 
 import asyncio
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
 
 from odradek.base.error_codes import ErrorCode
 from odradek.base.identifiers import Uuid
+from odradek.broker.quorum import fencing_log
 from odradek.broker.quorum.process_watch import ProcessWatch
 from odradek.net.peer_client import Address
 from odradek.protocol.messages.add_raft_voter import AddRaftVoterRequest, AddRaftVoterResponse, Listener
@@ -109,3 +111,25 @@ def test_proxy_that_accepts_and_closes_is_redialled_with_backoff():
     World(seed=1).run(scenario())
 
     assert 10 <= len(attempts) <= 20
+
+
+def test_broker_that_sends_heartbeats_is_not_fenced_when_its_port_refuses_connections(monkeypatch):
+    world, log = World(seed=1), Mock()
+    cluster = Cluster(world, {"connections.max.idle.ms": "6000"})
+
+    async def scenario():
+        await cluster.start()
+        controller_id = await active_controller(cluster)
+        broker_id = controller_id % 3 + 1
+        monkeypatch.setattr(fencing_log, "log", log)
+
+        # The broker closes the idle watch connections, and new ones are refused.
+        world.around.network.listeners[f"node-{broker_id}", 9092].backlog = 0
+        await asyncio.sleep(30)
+        assert log.method_calls == []
+
+        await cluster.node(controller_id).crash(CrashKind.PROCESS)
+        await asyncio.sleep(15)
+        assert [call.kwargs["extra"]["broker"] for call in log.method_calls] == [controller_id]
+
+    world.run(scenario())

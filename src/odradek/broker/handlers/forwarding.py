@@ -19,6 +19,7 @@ if TYPE_CHECKING:
     from odradek.broker.node import Node
     from odradek.broker.requests.context import RequestContext
     from odradek.protocol.messages.alter_partition_reassignments import AlterPartitionReassignmentsRequest
+    from odradek.protocol.messages.broker_heartbeat import BrokerHeartbeatRequest
     from odradek.protocol.messages.create_partitions import CreatePartitionsRequest
     from odradek.protocol.messages.create_topics import CreateTopicsRequest
     from odradek.protocol.messages.delete_topics import DeleteTopicsRequest
@@ -62,6 +63,10 @@ async def handle(node: Node, request: Message, context: RequestContext) -> Messa
     """The controller's response."""
     if context.api_key in TIMED_KEYS and cast("TimedRequest", request).timeout_ms <= 0:
         return refusals.refusal(request, context, ErrorCode.REQUEST_TIMED_OUT, None)
+    if context.api_key == api_keys.BROKER_HEARTBEAT and not context.is_forwarded:
+        broker_id = cast("BrokerHeartbeatRequest", request).broker_id
+        if broker_id in node.image.cluster.brokers:
+            node.heartbeat_connections[broker_id] = context.connection_id
     if node.mutations.is_active and context.api_key in STRICT_SINCE and node.quorum.node.is_leader:
         return await decide_within_limits(node, request, context)
     return await send_to_controller(node, request, context)

@@ -125,6 +125,7 @@ def broker_lifecycle(
         directory_failure_timeout_ms=settings[setting.LOG_DIR_FAILURE_TIMEOUT_MS],
         registration_timeout_ms=settings[setting.INITIAL_BROKER_REGISTRATION_TIMEOUT_MS],
         cordoned_directory_ids=logs.directories.cordoned_ids,
+        controller_address=controller.active_address,
     )
 
 
@@ -139,6 +140,7 @@ def controller_registration(
         node_id=settings[setting.NODE_ID],
         incarnation_id=incarnation_id,
         endpoints=_registered(registered_endpoints(settings, controller_listeners(settings), resources.ports)),
+        controller_address=controller.active_address,
     )
 
 

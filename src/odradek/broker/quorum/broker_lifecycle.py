@@ -17,6 +17,7 @@ from odradek.base.errors import NodeMustEnd, RequestRefused, StartRefused
 from odradek.base.identifiers import Uuid
 from odradek.broker.quorum.controller_channel import ControllerDoor
 from odradek.broker.quorum.metadata_publisher import MetadataPublisher
+from odradek.broker.quorum.wait_log import REPEAT_S, Waits
 from odradek.metadata.cluster import Endpoint
 from odradek.metadata.delta import MetadataDelta
 from odradek.metadata.feature_levels import CORDONED_DIRECTORIES_SINCE, SUPPORTED_FEATURES
@@ -56,6 +57,7 @@ class BrokerLifecycle:
         directory_failure_timeout_ms: int,
         registration_timeout_ms: int,
         cordoned_directory_ids: Callable[[], list[Uuid]],
+        controller_address: Callable[[], str] = lambda: "unknown",
     ) -> None:
         self._controller = controller
         self._publisher = publisher
@@ -75,6 +77,11 @@ class BrokerLifecycle:
         self._news = asyncio.Event()
         self._cordoned_directory_ids = cordoned_directory_ids
         self._is_leaving = False
+        self._controller_address = controller_address
+        self._waits = Waits()
+        self._failures = Waits(quiet_s=0)
+        # What the start is waiting for.
+        self._obstacle = "no controller has responded to its registration"
         self.epoch = -1
 
     async def start(self, before_unfencing: Callable[[], None] = lambda: None) -> None:
@@ -88,14 +95,30 @@ class BrokerLifecycle:
             async with asyncio.timeout(self._registration_timeout_ms / 1000):
                 self.epoch = await self._register()
                 while not self._has_applied_registration():
-                    await asyncio.sleep(CATCH_UP_PAUSE_S)
+                    await self._wait_for_unfencing(f"its metadata has not reached its registration at offset {self.epoch}")
                 before_unfencing()
                 while not await self._is_unfenced():
-                    await asyncio.sleep(CATCH_UP_PAUSE_S)
+                    await self._wait_for_unfencing(f"it is registered but still fenced at metadata offset {self._publisher.image.offset}")
         except TimeoutError as timeout:
             limit = f"initial.broker.registration.timeout.ms={self._registration_timeout_ms}"
-            raise StartRefused(f"the controller did not unfence this broker within {limit}") from timeout
+            cause = f"{self._obstacle} (controller address: {self._controller_address()})"
+            raise StartRefused(f"the controller did not unfence this broker within {limit}: {cause}") from timeout
         log.info("broker registered", extra={"node": self._node_id, "broker_epoch": self.epoch})
+
+    async def _wait_for_unfencing(self, obstacle: str) -> None:
+        self._obstacle = obstacle
+        waited_s = self._waits.due("unfencing", asyncio.get_running_loop().time())
+        if waited_s is not None:
+            extra = {"node": self._node_id, "address": self._controller_address(), "waited_s": waited_s, "reason": obstacle}
+            log.warning("waiting for the controller to unfence this broker", extra=extra)
+        await asyncio.sleep(CATCH_UP_PAUSE_S)
+
+    def _is_line_due(self, request: str, refusal: RequestRefused) -> bool:
+        """Limit the rate of the log lines for each request and error."""
+        return self._failures.due((request, refusal.code), asyncio.get_running_loop().time()) is not None
+
+    def _log_fields(self, refusal: RequestRefused) -> dict[str, object]:
+        return {"node": self._node_id, "address": self._controller_address(), "error": refusal.code.name, "reason": str(refusal)}
 
     def _has_applied_registration(self) -> bool:
         """Whether the local metadata has this incarnation's registration, and therefore none of the previous one's leaderships.
@@ -124,13 +147,26 @@ class BrokerLifecycle:
                 response = await self._controller.decide(self._broker_registration(), BrokerRegistrationRequest.VERSION_MAX)
                 return cast(BrokerRegistrationResponse, response).broker_epoch
             except RequestRefused as refusal:
-                if refusal.code is ErrorCode.DUPLICATE_BROKER_REGISTRATION:
-                    log.info("waiting for this broker's previous session to expire", extra={"node": self._node_id})
-                elif refusal.code in _TRY_AGAIN:
-                    log.warning("broker registration was rejected; retrying", extra={"node": self._node_id, "error": refusal.code.name})
-                else:
+                if refusal.code is not ErrorCode.DUPLICATE_BROKER_REGISTRATION and refusal.code not in _TRY_AGAIN:
                     raise
+                self._obstacle = f"its registration failed with {refusal.code.name}"
+                self._log_registration_failure(refusal)
                 await asyncio.sleep(REGISTRATION_PAUSE_S)
+
+    def _log_registration_failure(self, refusal: RequestRefused) -> None:
+        if refusal.code is ErrorCode.DUPLICATE_BROKER_REGISTRATION:
+            # A previous session expires within seconds. One that lasts belongs to another running broker.
+            waited_s = self._waits.due("node id", asyncio.get_running_loop().time())
+            if waited_s is not None and waited_s >= REPEAT_S:
+                log.warning("waiting for another broker to release this node.id", extra=self._log_fields(refusal))
+        if not self._is_line_due("registration", refusal):
+            return
+        if refusal.code is ErrorCode.DUPLICATE_BROKER_REGISTRATION:
+            log.info("waiting for this broker's previous session to expire", extra=self._log_fields(refusal))
+        elif refusal.code is ErrorCode.REQUEST_TIMED_OUT:
+            log.warning("waiting for a controller to register this broker", extra=self._log_fields(refusal))
+        else:
+            log.warning("broker registration was rejected; retrying", extra=self._log_fields(refusal))
 
     async def run(self) -> None:
         """Send heartbeats until controlled shutdown starts.
@@ -189,12 +225,20 @@ class BrokerLifecycle:
         return False
 
     async def _try_heartbeat(self, *, want_shut_down: bool) -> BrokerHeartbeatResponse | None:
-        """Send a heartbeat. Returns None if the controller rejected it, for example because its disk is full."""
+        """Send a heartbeat. Returns None if no controller responded or it was rejected, for example because of a full disk."""
         try:
             return await self._heartbeat(want_fence=False, want_shut_down=want_shut_down)
         except RequestRefused as refusal:
-            log.warning("broker heartbeat was rejected", extra={"node": self._node_id, "error": refusal.code.name, "reason": str(refusal)})
+            self._log_heartbeat_failure(refusal)
             return None
+
+    def _log_heartbeat_failure(self, refusal: RequestRefused) -> None:
+        if not self._is_line_due("heartbeat", refusal):
+            return
+        if refusal.code is ErrorCode.REQUEST_TIMED_OUT:
+            log.warning("waiting for a controller to respond to a heartbeat", extra=self._log_fields(refusal))
+        else:
+            log.warning("broker heartbeat was rejected", extra=self._log_fields(refusal))
 
     async def _heartbeat(self, *, want_fence: bool, want_shut_down: bool) -> BrokerHeartbeatResponse:
         knows_cordoned = self._publisher.image.features.metadata_version_or_minimum >= CORDONED_DIRECTORIES_SINCE

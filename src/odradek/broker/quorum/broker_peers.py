@@ -2,12 +2,18 @@
 
 from __future__ import annotations
 
+import asyncio
+import logging
 from collections.abc import Callable
 from typing import TypeVar, final
 
+from odradek.base.errors import ProtocolViolation
 from odradek.broker.quorum.metadata_publisher import MetadataPublisher
+from odradek.broker.quorum.wait_log import Waits, address_text, failure_reason
 from odradek.net.peer_client import Address, PeerClient
 from odradek.protocol.message import Message
+
+log = logging.getLogger("odradek.broker.broker_peers")
 
 ResponseType = TypeVar("ResponseType", bound=Message)
 
@@ -16,12 +22,13 @@ ResponseType = TypeVar("ResponseType", bound=Message)
 class BrokerPeers:
     """The other brokers, reached on the inter-broker listener (`inter.broker.listener.name`)."""
 
-    __slots__ = ("_client", "_listener_name", "_metadata")
+    __slots__ = ("_client", "_listener_name", "_metadata", "_waits")
 
     def __init__(self, client: PeerClient, metadata: MetadataPublisher, listener_name: str) -> None:
         self._client = client
         self._metadata = metadata
         self._listener_name = listener_name
+        self._waits = Waits()
 
     async def request(
         self,
@@ -38,7 +45,17 @@ class BrokerPeers:
             OSError: the connection failed or closed, or the request timed out.
             ProtocolViolation: the response is malformed, or the broker does not support the API.
         """
-        return await self._client.request(self.address_of(broker_id), api, make, response_type, timeout_s)
+        address = self.address_of(broker_id)
+        try:
+            response = await self._client.request(address, api, make, response_type, timeout_s)
+        except (OSError, ProtocolViolation) as error:
+            waited_s = self._waits.due(broker_id, asyncio.get_running_loop().time())
+            if waited_s is not None:
+                extra = {"broker": broker_id, "address": address_text(address), "request": api.NAME, "waited_s": waited_s}
+                log.warning("waiting for another broker", extra={**extra, "reason": failure_reason(error)})
+            raise
+        self._waits.end(broker_id)
+        return response
 
     def address_of(self, broker_id: int) -> Address:
         """Return the address of a broker's inter-broker listener.

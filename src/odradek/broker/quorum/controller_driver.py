@@ -280,7 +280,7 @@ class ControllerDriver:
         return True
 
     def on_node_ended(self, node_id: int) -> None:
-        """Fence a broker without waiting for its session to expire: its port refuses connections, so its process has ended."""
+        """Fence a broker without waiting for its session to expire: its port refuses connections, and its heartbeats have no connection."""
         if self.is_active:
             self._controller.on_broker_ended(node_id)
             self._schedule.check_sessions_by(self._clock.monotonic_ms())

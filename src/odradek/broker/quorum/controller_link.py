@@ -18,6 +18,7 @@ from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import ProtocolViolation, RequestRefused
 from odradek.broker.quorum.controller_driver import ControllerDriver
 from odradek.broker.quorum.voters import controller_address
+from odradek.broker.quorum.wait_log import address_text, failure_reason
 from odradek.broker.requests.envelopes import opened_response, seal
 from odradek.net.peer_client import Address, PeerClient
 from odradek.protocol import api_keys, apis
@@ -93,6 +94,13 @@ class ControllerLink:
             raise RequestRefused(ErrorCode(code), getattr(response, "error_message", None))
         return response
 
+    def active_address(self) -> str:
+        """Return the address of the quorum's leader, for log lines."""
+        leader = self._driver.raft.node.leader
+        if not leader.endpoints:
+            return "unknown"
+        return address_text(controller_address(leader.leader_id, leader.endpoints, self._listener_names, self._known_addresses))
+
     async def _find_controller(
         self, message: Message, api_version: int, forward: Callable[[KnownLeader], Awaitable[Message]], principal: str = ""
     ) -> Message:
@@ -135,7 +143,7 @@ class ControllerLink:
         except ConnectionRefusedError:
             raise
         except (OSError, ProtocolViolation) as error:
-            raise RequestRefused(ErrorCode.REQUEST_TIMED_OUT, f"The controller did not respond: {error}") from error
+            raise RequestRefused(ErrorCode.REQUEST_TIMED_OUT, f"The controller did not respond: {failure_reason(error)}") from error
         finally:
             asking.cancel()
 

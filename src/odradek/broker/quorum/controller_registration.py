@@ -8,13 +8,14 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import final
 
 from odradek.base.errors import RequestRefused
 from odradek.base.identifiers import Uuid
 from odradek.broker.quorum.controller_channel import ControllerDoor
 from odradek.broker.quorum.metadata_publisher import MetadataPublisher
+from odradek.broker.quorum.wait_log import Waits
 from odradek.metadata.cluster import Endpoint
 from odradek.metadata.delta import MetadataDelta
 from odradek.metadata.feature_levels import CONTROLLER_REGISTRATION_SINCE, SUPPORTED_FEATURES
@@ -38,12 +39,15 @@ class ControllerRegistration:
         node_id: int,
         incarnation_id: Uuid,
         endpoints: Sequence[Endpoint],
+        controller_address: Callable[[], str],
     ) -> None:
         self._controller = controller
         self._publisher = publisher
         self._node_id = node_id
         self._incarnation_id = incarnation_id
         self._endpoints = endpoints
+        self._controller_address = controller_address
+        self._failures = Waits(quiet_s=0)
         self._news = asyncio.Event()
 
     def on_metadata_update(self, delta: MetadataDelta, image: MetadataImage) -> None:
@@ -60,7 +64,9 @@ class ControllerRegistration:
             try:
                 await self._controller.decide(self._request(), ControllerRegistrationRequest.VERSION_MAX)
             except RequestRefused as refusal:
-                log.warning("controller is not registered yet", extra={"node": self._node_id, "error": refusal.code.name})
+                if self._failures.due(refusal.code, asyncio.get_running_loop().time()) is not None:
+                    extra = {"node": self._node_id, "address": self._controller_address(), "error": refusal.code.name}
+                    log.warning("controller is not registered yet", extra={**extra, "reason": str(refusal)})
                 await asyncio.sleep(RETRY_PAUSE_S)
                 self._news.set()
 

@@ -1,9 +1,9 @@
 """Detects that a broker's process has ended, so that its partitions fail over without waiting for the session timeout.
 
 Every controller keeps an idle connection to each unfenced broker. When the process ends, its host closes that connection and refuses the
-next one. A host that is slow, partitioned or powered off does neither, and its broker keeps the full session. A live broker whose port
-refuses connections, for example while its proxy restarts, is unfenced again by its next heartbeat. `odradek.fence.ended.brokers=false`
-turns fast fencing off.
+next one. A host that is slow, partitioned or powered off does neither, and its broker keeps the full session. A firewall or a proxy can
+refuse connections to a live broker too, so `broker.control_tasks` also requires that the broker's heartbeat connection has closed.
+`odradek.fence.ended.brokers=false` turns fast fencing off.
 """
 
 from __future__ import annotations
@@ -28,6 +28,8 @@ from odradek.net.socket_transport import SocketTransport
 INTERVAL_S: Final = 1.0
 # The pause after the first of several attempts in a row. It doubles with each further attempt.
 BACKOFF_S: Final = Backoff(0.02, INTERVAL_S)
+# A broker that an active controller has left unfenced during this many failed attempts is sending heartbeats.
+SURVIVED_ATTEMPTS_MIN: Final = 12
 
 
 @dataclass(slots=True)
@@ -40,11 +42,19 @@ class _Watched:
     was_reached: bool = False
     next_attempt_s: float = 0.0
     backoff_s: float = BACKOFF_S.first
+    # The failed attempts in a row before which the metadata had advanced, and the metadata offset at the last one.
+    survived_count: int = 0
+    metadata_offset: int = -1
+
+    @property
+    def is_only_unreachable(self) -> bool:
+        """A newly elected controller relies on this, because no heartbeat has reached it yet."""
+        return self.survived_count >= SURVIVED_ATTEMPTS_MIN
 
 
 @final
 class ProcessWatch:
-    """Watches the other brokers. `on_ended` is called repeatedly with the id of an ended broker until that broker is fenced."""
+    """Watches the other brokers. `on_ended` is called repeatedly with the id of a broker that refuses connections, until it is fenced."""
 
     __slots__ = ("_brokers", "_dialler", "_metadata", "_node_id", "_on_ended", "_wake", "_watched")
 
@@ -67,7 +77,7 @@ class ProcessWatch:
     def on_voter_refused(self, node_id: int) -> None:
         """A voter's controller port refused a connection. Its broker has ended too, unless the connection to that broker is still open."""
         watched = self._watched.get(node_id)
-        if watched is None or watched.connection is None:
+        if watched is None or (watched.connection is None and not watched.is_only_unreachable):
             self._on_ended(node_id)
 
     async def run(self) -> None:
@@ -109,13 +119,21 @@ class ProcessWatch:
                 address = self._brokers.address_of(broker_id)
                 watched.connection = await self._dialler.dial(address.host, address.port, _on_frame, partial(self._on_closed, watched))
         except ConnectionRefusedError:
-            if watched.was_reached and self._unfenced_epoch(broker_id) == watched.epoch:
+            self._count_failure(watched)
+            if watched.was_reached and not watched.is_only_unreachable and self._unfenced_epoch(broker_id) == watched.epoch:
                 self._on_ended(broker_id)
         except OSError:
             # This includes a timeout. The broker's state is unknown, so its session decides.
-            return
+            self._count_failure(watched)
         else:
             watched.was_reached = True
+            watched.survived_count = 0
+
+    def _count_failure(self, watched: _Watched) -> None:
+        offset = self._metadata.image.offset
+        if offset != watched.metadata_offset:
+            watched.metadata_offset = offset
+            watched.survived_count += 1
 
     def _on_closed(self, watched: _Watched) -> None:
         watched.connection = None

@@ -97,6 +97,7 @@ class RaftDriver:
         self._log = metadata_log
         self._quorum_state = quorum_state
         self._peers = peers
+        peers.is_leader = lambda: node.is_leader
         self._clock = clock
         self._loop = asyncio.get_running_loop()
         self._high_watermark = metadata_log.start_offset

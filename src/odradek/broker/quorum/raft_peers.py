@@ -8,8 +8,11 @@ from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Protocol, final
 
+from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import ProtocolViolation
+from odradek.broker.quorum.quorum_waits import QuorumWaits
 from odradek.broker.quorum.voters import controller_address
+from odradek.broker.quorum.wait_log import address_text, failure_reason
 from odradek.net.peer_client import Address, PeerClient
 from odradek.protocol.message import Message
 from odradek.protocol.messages.api_versions import ApiVersionsRequest, ApiVersionsResponse
@@ -50,7 +53,7 @@ async def respond(replica: Replica, message: Message, version: int) -> Message:
 class RaftPeers:
     """The client for the other controllers. `request_timeout_ms` is `controller.quorum.request.timeout.ms`."""
 
-    __slots__ = ("_known_addresses", "_request_timeout_ms", "_tasks", "client", "dialect")
+    __slots__ = ("_known_addresses", "_request_timeout_ms", "_tasks", "_waits", "client", "dialect", "is_leader")
 
     def __init__(self, client: PeerClient, dialect: Dialect, request_timeout_ms: int, known_addresses: Mapping[int, Address]) -> None:
         self.client = client
@@ -58,6 +61,9 @@ class RaftPeers:
         self._request_timeout_ms = request_timeout_ms
         self._known_addresses = known_addresses
         self._tasks: set[asyncio.Task[Outcome]] = set()
+        self._waits = QuorumWaits()
+        # Whether the local replica is the leader. Its driver sets this.
+        self.is_leader: Callable[[], bool] = lambda: False
 
     def send(self, effect: SendRequest, on_outcome: Callable[[Outcome], None]) -> None:
         """Send a request. `on_outcome` is called once with its outcome, unless `close` is called first."""
@@ -96,10 +102,22 @@ class RaftPeers:
                 codec.response_type,
                 timeout_s,
             )
-            return ResponseReceived(effect.node_id, effect.request, codec.decode_response(message, self.dialect))
-        except ConnectionRefusedError:
-            return RequestFailed(effect.node_id, effect.request, is_refused=True)
+            response = codec.decode_response(message, self.dialect)
         except (OSError, ProtocolViolation) as error:
-            extra = {"node": effect.node_id, "address": f"{address.host}:{address.port}", "reason": str(error) or type(error).__name__}
+            reason = failure_reason(error)
+            extra = {"node": effect.node_id, "address": address_text(address), "reason": reason}
             log.debug("request to another controller failed", extra=extra)
-            return RequestFailed(effect.node_id, effect.request)
+            # A VersionsRequest probes a new voter for an operator, who gets the error.
+            if not isinstance(effect.request, messages.VersionsRequest):
+                self._note(address, reason, is_from_leader=False)
+            return RequestFailed(effect.node_id, effect.request, is_refused=isinstance(error, ConnectionRefusedError))
+        assert not isinstance(response, messages.VersionsResponse)
+        if response.error == ErrorCode.NONE:
+            self._note(address, None, is_from_leader=response.leader.leader_id == effect.node_id)
+        else:
+            self._note(address, f"responds with {response.error.name}", is_from_leader=False)
+        return ResponseReceived(effect.node_id, effect.request, response)
+
+    def _note(self, address: Address, error: str | None, *, is_from_leader: bool) -> None:
+        has_leader = is_from_leader or self.is_leader()
+        self._waits.note(address_text(address), error, asyncio.get_running_loop().time(), has_leader=has_leader)

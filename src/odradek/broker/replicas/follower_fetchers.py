@@ -19,6 +19,7 @@ from odradek.base.errors import ProtocolViolation
 from odradek.base.quick_dataclass import dataclass
 from odradek.broker.background import Background
 from odradek.broker.quorum.broker_peers import BrokerPeers
+from odradek.broker.quorum.wait_log import address_text
 from odradek.broker.replicas.large_writes import LargeWrites
 from odradek.broker.replicas.leader_session import FIRST_DELAY_MS, FetchLimits, LeaderSession
 from odradek.broker.replicas.out_of_range import reset_to_leader
@@ -325,7 +326,8 @@ class _Fetcher:
             self._unreached_ms = now_ms
         elif self._was_reached and now_ms - self._unreached_ms >= UNREACHED_MS_MIN:
             self._was_reached = False
-            log.warning("leader cannot be reached", extra={"leader": self._leader, "reason": reason})
+            address = "unknown" if self._address is None else address_text(self._address)
+            log.warning("leader cannot be reached", extra={"leader": self._leader, "address": address, "reason": reason})
 
     # Fetch offsets outside the leader's local log
 
