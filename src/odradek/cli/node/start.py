@@ -41,7 +41,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--check",
         action="store_true",
-        help="check the file, ports, directories and credentials without starting; exit code 1 if the node would not start",
+        help="check the file, ports, directories and credentials; exit code 1 if the node could not start or form its cluster",
     )
     parser.add_argument("-o", "--output", choices=("table", "json"), default="table", help="output of --check")
     add_metrics_argument(parser)

@@ -1,4 +1,4 @@
-"""`odradek start --check FILE`: whether the node would start now, and every reason why not. Nothing is written.
+"""`odradek start --check FILE`: whether the node would start now and could form its cluster, and every reason why not. Nothing is written.
 
 A port or a directory that a running node uses counts as a reason.
 """
@@ -15,6 +15,7 @@ from odradek.base.errors import OdradekError
 from odradek.base.identifiers import uuid_to_text
 from odradek.broker.authentication.start_problems import security_problems
 from odradek.broker.formatting import inspect_directories
+from odradek.cli.node.cluster_check import cluster_problems
 from odradek.cli.node.run import refuse_ports_in_use
 from odradek.cli.problems import CommandFailed, ExitCode
 from odradek.config.broker.listeners import advertised_listeners, listeners
@@ -57,6 +58,7 @@ def check(properties: Mapping[str, str], file: PropertiesFile, plan_format: Call
         except CommandFailed as failure:
             report.problems.append(failure.what)
     report.problems += security_problems(settings, SystemClock())
+    report.problems += cluster_problems(settings)
     found = inspect_directories(settings, filesystem)
     report.directories = {path: _identity(filesystem, path) for path in found.directories}
     try:
