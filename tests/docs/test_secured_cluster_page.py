@@ -9,7 +9,6 @@ import asyncio
 import base64
 import re
 import shlex
-import shutil
 import subprocess
 import sys
 from collections.abc import Callable, Iterator
@@ -72,14 +71,11 @@ def test_commands_make_a_secured_cluster_of_three(tmp_path: Path, monkeypatch: p
     monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path / "settings"))
     monkeypatch.setenv("PYTHONPATH", str(PROJECT / "src"))
     lines = commands()
-    assert len(lines) == 9
+    assert len(lines) == 7
     with terminals() as begin:
         for line in lines:
             if line.startswith("odradek up"):
                 begin(line)
-            elif line.startswith("cp -r "):
-                source, target = line.split()[2:]
-                shutil.copytree(source, target)
             else:
                 # A terminal would be asked for the password.
                 ran = run_line(f"{line} --password-stdin" if " user create " in line else line, b"SECRET\n")

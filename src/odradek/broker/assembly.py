@@ -35,7 +35,6 @@ from odradek.broker.logs.opener import ProgressListener
 from odradek.broker.logs.replica_moves import ReplicaMoves
 from odradek.broker.logs.strays import RecordedDeletions, set_strays_aside
 from odradek.broker.logs.threads import LogThreads
-from odradek.broker.loopback import dialable
 from odradek.broker.metrics.address import MetricsAddress
 from odradek.broker.metrics.overruns import Overruns
 from odradek.broker.node import Node
@@ -47,7 +46,7 @@ from odradek.broker.quorum.assembly import Resources
 from odradek.broker.quorum.broker_peers import BrokerPeers
 from odradek.broker.quorum.fencing import Farewell, has_successor
 from odradek.broker.quorum.metadata_publisher import MetadataPublisher
-from odradek.broker.ready_report import ReadyReport
+from odradek.broker.ready_report import ReadyReport, client_addresses
 from odradek.broker.replicas.large_writes import LARGE_WRITE_BYTES, LargeWrites
 from odradek.broker.replicas.replication_throttle import rate_of
 from odradek.broker.requests.frame_path import FramePath
@@ -64,7 +63,7 @@ from odradek.broker.upkeep import Upkeep
 from odradek.broker.worker_pools import WorkerPools, usable_cores
 from odradek.config.broker import table as setting
 from odradek.config.broker.dynamic import REPLICA_ALTER_LOG_DIRS_IO_MAX_BYTES_PER_SECOND
-from odradek.config.broker.listeners import broker_listeners, has_secured_listeners, inter_broker_listener_name
+from odradek.config.broker.listeners import has_secured_listeners, inter_broker_listener_name
 from odradek.config.broker.own_listener import own_address
 from odradek.config.broker.own_settings import OPENED_BATCH_MAX_BYTES, VALIDATE_RECORDS, WORKER_TASK_MIN_US
 from odradek.config.broker.precedence import log_directories, metadata_log_directory
@@ -584,11 +583,10 @@ class NodeRun:
         node.logs.producer_id_expiration_ms = settings[setting.PRODUCER_ID_EXPIRATION_MS]
 
     def _report(self, foundation: Foundation) -> ReadyReport:
-        addresses = [f"{dialable(endpoint.host)}:{foundation.ports[endpoint.name]}" for endpoint in broker_listeners(self._settings)]
         return ReadyReport(
             node_id=self._settings[setting.NODE_ID],
             cluster_id=foundation.logs.cluster_id,
-            client_addresses=tuple(addresses),
+            client_addresses=client_addresses(self._settings, foundation.ports),
             log_directories=tuple(directory.path for directory in foundation.logs.directories),
             metrics_address=self._metrics.url,
         )

@@ -150,7 +150,7 @@ def test_node_without_the_folder_of_its_cluster_is_told_where_to_get_it(tmp_path
 
     err = capsys.readouterr().err
     assert f"{tmp_path}/data.security is missing" in err
-    assert "scp -r" in err
+    assert "--secret FILE" in err
 
 
 @pytest.mark.parametrize("setting", ["ssl.keystore.location=own.pem", "sasl.enabled.mechanisms=SCRAM-SHA-512", "ssl.keystore.type=PKCS12"])

@@ -13,6 +13,7 @@ from typing import Final
 from odradek.base.identifiers import TopicPartition
 from odradek.base.quick_dataclass import dataclass
 from odradek.cli.cluster.redundancy import redundancy_warnings
+from odradek.cli.common.chosen_cluster import add_client_config_argument
 from odradek.cli.common.cluster_command import Report, add_cluster_arguments, add_watch_argument, glance
 from odradek.cli.output.recovery_line import duration_text
 from odradek.cli.output.table import JSON, flowing_lines, table_lines, terminal_width
@@ -47,6 +48,7 @@ class ClusterStatus:
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     add_cluster_arguments(parser)
+    add_client_config_argument(parser)
     add_watch_argument(parser)
 
 

@@ -45,6 +45,11 @@ def add_context_argument(parser: argparse._ActionsContainer) -> None:
     parser.add_argument("--context", metavar="CONTEXT", help="a cluster saved with `odradek context`")
 
 
+def add_client_config_argument(parser: argparse.ArgumentParser) -> None:
+    """Add `--config`, for a command that is run on a new cluster before it has a context."""
+    parser.add_argument("--config", dest="client_config", metavar="FILE", help="a Kafka client.properties, instead of a context")
+
+
 def choose_cluster(options: argparse.Namespace, environment: Mapping[str, str] = os.environ) -> None:
     """Set `options.bootstrap` to the cluster's address and `options.client_settings` to its client settings.
 
@@ -56,11 +61,27 @@ def choose_cluster(options: argparse.Namespace, environment: Mapping[str, str] =
     options.client_settings, options.context_settings = {}, {}
     # Record whether the command line named the cluster, because a settings file may name a different one.
     options.is_cluster_given = options.bootstrap is not None or options.context is not None
-    if options.bootstrap is not None and options.context is None:
+    if getattr(options, "client_config", None) is not None:
+        saved = _settings_of_file(options, environment)
+    elif options.bootstrap is not None and options.context is None:
         return
-    saved = options.context_settings = settings_of_context(options.context, environment)
+    else:
+        saved = settings_of_context(options.context, environment)
+    options.context_settings = saved
     options.bootstrap = options.bootstrap or saved.get(BOOTSTRAP_SERVERS) or BOOTSTRAP_DEFAULT
     options.client_settings = {name: text for name, text in saved.items() if name not in (BOOTSTRAP_SERVERS, CONNECT_URL, SQL_URL)}
+
+
+def _settings_of_file(options: argparse.Namespace, environment: Mapping[str, str]) -> dict[str, str]:
+    from pathlib import Path
+
+    from odradek.cli.common.provided_settings import resolved_settings
+    from odradek.cli.node.properties import read_properties_file
+
+    if options.context is not None:
+        raise CommandFailed("--config and --context both select credentials: use only one", code=ExitCode.WRONG_USAGE)
+    settings = dict(read_properties_file(Path(options.client_config)).properties)
+    return settings | resolved_settings(settings, environment)
 
 
 def settings_of_context(name: str | None, environment: Mapping[str, str]) -> dict[str, str]:

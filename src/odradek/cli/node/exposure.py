@@ -6,10 +6,12 @@ import os
 import stat
 from ipaddress import ip_address
 
+from odradek.cli.node.machine_addresses import is_local_only
 from odradek.config.broker.listeners import LOCALHOST, Endpoint, SecurityProtocol, listeners
 from odradek.config.broker.security_settings import AUTHORIZER_CLASS_NAME
 from odradek.config.broker.table import SSL_CLIENT_AUTH
 from odradek.config.settings import Settings
+from odradek.net.loopback import is_loopback
 
 
 def exposure_notice(settings: Settings) -> str | None:
@@ -25,6 +27,13 @@ def exposure_notice(settings: Settings) -> str | None:
         f"anyone who can reach {where} can read, write and delete all data: listener {endpoint.name} requires no authentication. "
         "`odradek up --secure` creates a user and a certificate; see docs/security.md"
     )
+
+
+def loopback_name_notice(host: str | None) -> str | None:
+    """The warning for a `--host` that looks reachable from other machines but resolves to loopback, or None."""
+    if host is None or is_loopback(host.strip("[]")) or not is_local_only(host):
+        return None
+    return f"other machines cannot reach this node: {host} resolves to a loopback address here. Correct /etc/hosts, or pass an IP address"
 
 
 def make_new_files_private(settings: Settings, *, keeps_group: bool = False) -> None:

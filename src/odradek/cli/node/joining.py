@@ -34,6 +34,10 @@ JOIN_TIMEOUT_S: Final = 15.0
 T = TypeVar("T")
 
 
+class ClusterUnreachable(CommandFailed):
+    """A request to the cluster failed."""
+
+
 @dataclass(frozen=True, slots=True)
 class Invitation:
     """What a node needs in order to join. `is_claimed` means that `node_id` has been reserved for it."""
@@ -123,7 +127,8 @@ def _on_cluster(addresses: Sequence[Address], login: Mapping[str, str], work: Ca
         return asyncio.run(run())
     except ClientError as error:
         names = ", ".join(map(str, addresses))
-        raise CommandFailed(f"the cluster at {names} cannot be joined: {error}", help_line="is a node running there?") from error
+        help_line = "check that a node runs there with this name as its --host. A secured cluster also needs its --secret"
+        raise ClusterUnreachable(f"the cluster at {names} cannot be joined: {error}", help_line=help_line) from error
 
 
 def member_properties(found: Invitation) -> dict[str, str]:

@@ -13,6 +13,7 @@ from typing import Final, NoReturn
 
 from odradek.base.errors import SettingError
 from odradek.cli.node.exposure import requires_authentication
+from odradek.cli.node.machine_addresses import machine_addresses
 from odradek.cli.node.security_folder import USER, SecurityFolder, complete_folder, security_folder_of
 from odradek.cli.problems import CommandFailed, ExitCode
 from odradek.config.broker.listeners import WILDCARD_HOSTS, listeners
@@ -116,7 +117,7 @@ def check_folder_of_member(data: Path) -> None:
     if not folder.authority.exists() or not folder.secrets.exists():
         raise CommandFailed(
             f"this node has no credentials for the cluster: {folder.directory} is missing",
-            help_line=f"copy that folder from another node, for example: scp -r OTHER:DATA.security {folder.directory}",
+            help_line="copy DATA.security/cluster.secret from another node, and pass it with --secret FILE",
         )
 
 
@@ -131,8 +132,11 @@ def how_clients_connect(folder: SecurityFolder, address: str) -> str:
 def reached_by(host: str | None, advertised: str = "") -> list[str]:
     """The subject alternative names for the certificate of a node with this `host` and these `advertised` listeners."""
     names = ["localhost", "127.0.0.1", "::1"]
-    if host is not None:
-        names.append(socket.gethostname() if host in WILDCARD_HOSTS else host)
+    if host in WILDCARD_HOSTS:
+        # A single broker advertises the address that the client connected to.
+        names += [socket.gethostname(), *machine_addresses()]
+    elif host is not None:
+        names.append(host)
     names += [entry.partition("://")[2].rpartition(":")[0] for entry in advertised.split(",")]
     return list(dict.fromkeys(bare for name in names if (bare := name.strip().strip("[]"))))
 

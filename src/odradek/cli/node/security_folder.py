@@ -1,7 +1,8 @@
 """`DIR.security`, the folder next to the data directory in which `odradek up --secure` keeps certificates and credentials.
 
-The files are generated once and reused. A copy of the folder lets another machine join the cluster: it has the shared secrets, and each
-node issues its own certificate from the shared certificate authority (CA). A certificate that is about to expire is reissued.
+The files are generated once and reused. `cluster.secret`, or a copy of the whole folder, lets another machine join the cluster: it has the
+shared secrets, and each node issues its own certificate from the shared certificate authority (CA). A certificate that is about to expire
+is reissued.
 """
 
 from __future__ import annotations
@@ -25,6 +26,9 @@ USER: Final = "admin"
 PASSWORD_BYTES: Final = 24
 _NODE_PASSWORD: Final = "password"
 _TOKEN_SECRET: Final = "delegation.token.secret.key"
+_USER_PASSWORD: Final = "admin.password"
+_AUTHORITY: Final = "authority"
+_CERTIFICATE_START: Final = "-----BEGIN CERTIFICATE-----"
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,6 +72,11 @@ class SecurityFolder:
         return self.directory / "nodes.properties"
 
     @property
+    def cluster_secret(self) -> Path:
+        """Everything that a joining node needs, in one file: the CA with its private key, and the passwords."""
+        return self.directory / "cluster.secret"
+
+    @property
     def users(self) -> Path:
         """If this users file exists, the services use it instead of Kafka's users and ACLs. Releases before 0.3.0 created it."""
         return self.directory / "users.json"
@@ -90,6 +99,7 @@ def complete_folder(folder: SecurityFolder, hosts: Sequence[str]) -> NodeSecrets
         _renew_certificates(folder, hosts)
         user_password = read_user_password(folder)
         node_password, token_secret = _node_secrets(folder)
+        _export_secret(folder)
     except OSError as error:
         raise CommandFailed(f"{folder.directory} cannot be written: {(error.strerror or str(error)).lower()}") from error
     except (Misuse, ValueError, KeyError) as error:
@@ -98,6 +108,57 @@ def complete_folder(folder: SecurityFolder, hosts: Sequence[str]) -> NodeSecrets
             help_line="restore its files from another node, or move it away to generate new credentials for nodes and clients",
         ) from error
     return NodeSecrets(user_password, node_password, token_secret)
+
+
+def import_secret(folder: SecurityFolder, path: Path) -> None:
+    """Create `folder` from the `cluster.secret` at `path`. An existing folder is kept, and then the file may be gone.
+
+    Raises:
+        CommandFailed: the file is unusable, or the folder belongs to another cluster.
+    """
+    # Imported late, because it is slow to load and an unsecured node does not need it.
+    import ssl
+
+    if folder.authority.exists() and not os.path.exists(path):
+        return
+    help_line = "copy DATA.security/cluster.secret from a node that runs `odradek up --secure`"
+    try:
+        found = _properties(path)
+        authority, user_password = found[_AUTHORITY], found[_USER_PASSWORD]
+        shared = {name: found[name] for name in (_NODE_PASSWORD, _TOKEN_SECRET)}
+        certificate = authority[authority.index(_CERTIFICATE_START) :]
+        # This raises ValueError for a truncated certificate.
+        ssl.PEM_cert_to_DER_cert(certificate)
+    except OSError as error:
+        raise CommandFailed(f"cannot read {path}: {(error.strerror or str(error)).lower()}", help_line=help_line) from error
+    except (KeyError, ValueError) as error:
+        raise CommandFailed(f"{path} is not a cluster secret", help_line=help_line) from error
+    try:
+        if folder.authority.exists():
+            if folder.authority.read_bytes() != authority.encode():
+                raise CommandFailed(
+                    f"{folder.directory} has the credentials of another cluster than {path}",
+                    help_line="check --secret, or move that folder away if its cluster is no longer needed",
+                )
+            return
+        folder.directory.mkdir(mode=0o700, parents=True, exist_ok=True)
+        folder.certificate.write_text(certificate, encoding="utf-8")
+        _write_client_properties(folder, user_password)
+        _write_secret(folder.secrets, format_properties(shared))
+        # The CA comes last, so that an interrupted import is repeated.
+        _write_secret(folder.authority, authority)
+    except OSError as error:
+        raise CommandFailed(f"{folder.directory} cannot be written: {(error.strerror or str(error)).lower()}") from error
+
+
+def _export_secret(folder: SecurityFolder) -> None:
+    """Bring `cluster.secret` up to date. A node also runs from a read-only folder, which then lacks the file."""
+    # The CA comes last, so that a truncated copy has no valid certificate.
+    content = format_properties({**_properties(folder.secrets), _USER_PASSWORD: read_user_password(folder)})
+    content += format_properties({_AUTHORITY: folder.authority.read_text(encoding="utf-8")})
+    is_current = folder.cluster_secret.exists() and folder.cluster_secret.read_bytes() == content.encode()
+    if not is_current and os.access(folder.directory, os.W_OK):
+        _write_secret(folder.cluster_secret, content)
 
 
 def _renew_certificates(folder: SecurityFolder, hosts: Sequence[str]) -> None:
@@ -163,6 +224,8 @@ def change_user_password(folder: SecurityFolder, password: str) -> None:
         if folder.users.exists():
             _change_in_users_file(folder.users, password)
         _write_client_properties(folder, password)
+        if folder.cluster_secret.exists():
+            _export_secret(folder)
     except (OSError, ValueError) as error:
         raise CommandFailed(f"the password in {folder.directory} cannot be changed: {error}") from error
 

@@ -17,7 +17,7 @@ from odradek.cli.common.assignments import add_variable_arguments, parse_assignm
 from odradek.cli.node.client_listener import HOST_DEFAULT, PORT_DEFAULT
 from odradek.cli.node.cluster_folder import refuse_cluster
 from odradek.cli.node.companion_choice import add_companion_arguments, check_companions, chosen_ports
-from odradek.cli.node.exposure import exposure_notice, make_new_files_private
+from odradek.cli.node.exposure import exposure_notice, loopback_name_notice, make_new_files_private
 from odradek.cli.node.local_cluster import NODES_MAX, automatic_replication
 from odradek.cli.node.membership import cluster_addresses, membership_of
 from odradek.cli.node.properties import (
@@ -56,6 +56,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--config", type=Path, metavar="FILE", help="a Kafka server.properties")
     parser.add_argument("--set", action="append", default=[], metavar="NAME=VALUE", help="a Kafka setting; can be repeated")
     parser.add_argument("--secure", action="store_true", help="require TLS and SASL; prints how clients connect")
+    parser.add_argument("--secret", type=Path, metavar="FILE", help="with --join: the cluster.secret of a secured cluster")
     parser.add_argument("--apply", type=Path, metavar="DIR", help="apply this folder, and run the servers that it needs")
     add_variable_arguments(parser)
     add_companion_arguments(parser)
@@ -69,6 +70,9 @@ def run(options: argparse.Namespace) -> int:
     assignments = parse_assignments(options.set, option="--set")
     if options.nodes > 1 and options.join is not None:
         raise CommandFailed("--nodes starts a new cluster and --join joins an existing one: use only one", code=ExitCode.WRONG_USAGE)
+    if options.secret is not None and options.join is None:
+        raise CommandFailed("--secret applies only to --join", code=ExitCode.WRONG_USAGE)
+    _warn(loopback_name_notice(options.host))
     if options.apply or options.var or options.var_file:
         from odradek.cli.node.up_folder import prepare_folder
 
