@@ -35,6 +35,7 @@ from odradek.broker.logs.opener import ProgressListener
 from odradek.broker.logs.replica_moves import ReplicaMoves
 from odradek.broker.logs.strays import RecordedDeletions, set_strays_aside
 from odradek.broker.logs.threads import LogThreads
+from odradek.broker.loopback import client_addresses
 from odradek.broker.metrics.address import MetricsAddress
 from odradek.broker.metrics.overruns import Overruns
 from odradek.broker.node import Node
@@ -46,7 +47,7 @@ from odradek.broker.quorum.assembly import Resources
 from odradek.broker.quorum.broker_peers import BrokerPeers
 from odradek.broker.quorum.fencing import Farewell, has_successor
 from odradek.broker.quorum.metadata_publisher import MetadataPublisher
-from odradek.broker.ready_report import ReadyReport, client_addresses
+from odradek.broker.ready_report import ReadyReport
 from odradek.broker.replicas.large_writes import LARGE_WRITE_BYTES, LargeWrites
 from odradek.broker.replicas.replication_throttle import rate_of
 from odradek.broker.requests.frame_path import FramePath

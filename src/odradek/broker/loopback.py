@@ -5,7 +5,10 @@ The order in which they resolve differs between machines, and some clients (on N
 
 from __future__ import annotations
 
-from odradek.config.broker.listeners import LOCALHOST
+from collections.abc import Mapping
+
+from odradek.config.broker.listeners import LOCALHOST, WILDCARD_HOSTS, advertised_listeners, broker_listeners
+from odradek.config.settings import Settings
 
 LOOPBACK_IPV4 = "127.0.0.1"
 LOOPBACK_IPV6 = "::1"
@@ -23,3 +26,16 @@ def dialable(host: str) -> str:
     if host in ("", "0.0.0.0", "::"):
         return LOCALHOST
     return f"[{host}]" if ":" in host else host
+
+
+def client_addresses(settings: Settings, bound_ports: Mapping[str, int]) -> tuple[str, ...]:
+    """Return the address of each client listener. For a listener on all interfaces, that is the advertised address if it has one."""
+    advertised = {endpoint.name: endpoint for endpoint in advertised_listeners(settings) if endpoint.host not in WILDCARD_HOSTS}
+    addresses = []
+    for listener in broker_listeners(settings):
+        host, port = listener.host, bound_ports[listener.name]
+        if host in WILDCARD_HOSTS and listener.name in advertised:
+            host = advertised[listener.name].host
+            port = advertised[listener.name].port or port
+        addresses.append(f"{dialable(host)}:{port}")
+    return tuple(addresses)

@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterator
 
+from odradek.base.identifiers import NodeId
 from odradek.broker.authentication.peer_problems import peer_problems
 from odradek.cli.node.machine_addresses import is_local_only
 from odradek.config.broker.listeners import (
@@ -28,7 +29,7 @@ def cluster_problems(settings: Settings) -> list[str]:
     """Return the reasons why the other nodes could not reach, trust or authorize this one."""
     voters = parse_voters(settings[CONTROLLER_QUORUM_VOTERS])
     controllers = list(voters.values()) or parse_bootstrap_servers(settings[CONTROLLER_QUORUM_BOOTSTRAP_SERVERS])
-    own_entry = voters.get(settings[NODE_ID])
+    own_entry = voters.get(NodeId(settings[NODE_ID]))
     advertised = {endpoint.name: endpoint for endpoint in advertised_listeners(settings)}
     quorum_listeners = controller_listeners(settings)[:1]
     replication_listeners = [endpoint for endpoint in broker_listeners(settings) if endpoint.name == inter_broker_listener_name(settings)]
