@@ -62,5 +62,9 @@ with cluster("--sql-port", "0", "--postgres-port", "0") as kafka:
 
     for kind in ("table", "incremental"):
         Path("models", f"as_{kind}.sql").write_text(f"{{{{ config(materialized='{kind}') }}}} select * from {{{{ ref('shops') }}}}")
-    errors = dbt("run", "-s", "as_table", "as_incremental").values()
-    check("other materializations name the alternative", ["view or materialized_view" in one for one in errors], [True, True])
+    for run in ("builds", "is replaced"):
+        check(f"a table model {run}", dbt("run", "-s", "as_table"), {})
+    check("it has the rows of its query", query("SELECT * FROM as_table"), query("SELECT * FROM shops"))
+    dbt("run", "-s", "as_incremental")
+    errors = dbt("run", "-s", "as_incremental").values()
+    check("an incremental model names the alternative", ["view or materialized_view" in error for error in errors], [True])

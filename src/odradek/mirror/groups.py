@@ -9,6 +9,7 @@ from typing import Final, final
 from odradek.base.identifiers import TopicPartition
 from odradek.client.admin.admin_client import AdminClient
 from odradek.client.admin.core.group_description import CONSUMER_PROTOCOL_TYPE, DEAD, EMPTY
+from odradek.client.admin.core.group_lag import is_heartbeat_group
 from odradek.client.admin.core.group_listing import GroupListing
 from odradek.client.admin.core.offset_calls import CommittedByPartition
 from odradek.mirror.announcing import Announcing
@@ -99,4 +100,6 @@ class Groups:
 
 
 def _commits(group: GroupListing) -> bool:
+    if is_heartbeat_group(group.group_id):
+        return False
     return group.type.lower() in _WITH_COMMITTED_OFFSETS and group.protocol_type in (CONSUMER_PROTOCOL_TYPE, "streams", "")

@@ -141,6 +141,21 @@ def test_deleted_or_unreadable_records_fail_a_query_but_retention_only_warns(kaf
         assert "were deleted before they were read" in str(failure(sql, query))
 
 
+def test_table_and_view_recover_when_an_unreadable_key_is_written_again(kafka, sql):
+    sql.execute("""
+        CREATE TABLE levels (item text PRIMARY KEY, n int) WITH (KAFKA_TOPIC = 'levels', VALUE_FORMAT = 'JSON', PARTITIONS = 1);
+        CREATE MATERIALIZED VIEW level AS SELECT sum(n) AS n FROM levels""")
+    queries, topic = ("SELECT sum(n) FROM levels", "SELECT * FROM level"), kafka.topic("levels")
+    for key, value in (("tea", "{"), ("tea", "["), ("milk", '{"n": 1}')):
+        topic.send(value, key=key)
+    sql.execute("REFRESH MATERIALIZED VIEW level")
+    assert ["cannot be read" in str(failure(sql, query)) for query in queries] == [True, True]
+
+    topic.send('{"n": 2}', key="tea")
+    sql.execute("REFRESH MATERIALIZED VIEW level")
+    assert [read(sql, query) for query in queries] == [([(3,)], "")] * 2
+
+
 def test_silent_source_warns_and_fails_only_after_a_limit(kafka, server, sql, monkeypatch):
     kafka.create_topic("app.orders").send('{"cents": 5}', key="a")
     administer(kafka, lambda admin: admin.alter_topic_settings(["app.orders"], {"cleanup.policy": "compact"}))

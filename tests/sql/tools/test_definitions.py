@@ -73,6 +73,19 @@ def test_failed_reload_keeps_the_rows_and_a_reload_keeps_the_topic(kafka, ours, 
     assert [topic for topic, described in topics.items() if described.partitions] == [name]
 
 
+def test_table_from_a_query_keeps_the_values_of_ksqldb_types(connection):
+    at = "CAST('2024-01-01T01:02:03.004' AS TIMESTAMP)"
+    connection.execute(f"""
+        SET ksql.dialect = ksqldb;
+        CREATE STREAM millis (at TIMESTAMP, t TIME, m MAP<STRING, INT>, s STRUCT<a TIMESTAMP, b INT>, r ARRAY<TIMESTAMP>)
+            WITH (KAFKA_TOPIC = 'millis', FORMAT = 'JSON', PARTITIONS = 1);
+        INSERT INTO millis VALUES ({at}, '01:02:03', MAP('a' := 1), STRUCT(a := {at}, b := 1), ARRAY[{at}]);
+        SET ksql.dialect = standard""")
+    connection.execute("CREATE TABLE micros AS SELECT * FROM millis")
+
+    assert outcome(connection, "SELECT * FROM micros") == outcome(connection, "SELECT * FROM millis")
+
+
 def test_commit_fails_if_another_session_has_taken_the_name(ours, connection):
     connection.execute("BEGIN; CREATE TABLE contested (n int); INSERT INTO contested VALUES (1)")
     with psycopg.connect(ours) as other:

@@ -16,12 +16,12 @@ import msgspec
 from odradek.base.error_codes import ErrorCode
 from odradek.base.identifiers import TopicPartition
 from odradek.client.admin.admin_client import AdminClient
+from odradek.client.admin.core.group_lag import HEARTBEAT_GROUP_SUFFIX
 from odradek.client.admin.core.offset_calls import CommitOffsets
 from odradek.client.connection.requester import Deadline
 from odradek.client.consumer.core.offsets import OffsetAndMetadata
 from odradek.client.history.source_status import has_offsets_topic
 
-GROUP_SUFFIX: Final = ".source-heartbeat"
 INTERVAL_S: Final = 5.0
 _TIMEOUT_S: Final = 15.0
 
@@ -34,7 +34,7 @@ class Heartbeat(msgspec.Struct, frozen=True):
 
 
 def heartbeat_group(topic: str) -> str:
-    return topic.partition(".")[0] + GROUP_SUFFIX
+    return topic.partition(".")[0] + HEARTBEAT_GROUP_SUFFIX
 
 
 async def read_heartbeats(admin: AdminClient, group: str) -> dict[str, Heartbeat]:

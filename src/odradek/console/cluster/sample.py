@@ -16,6 +16,7 @@ from odradek.base.identifiers import LATEST_TIMESTAMP, TopicPartition
 from odradek.client import AdminClient, ClientError
 from odradek.client.admin.core.cluster_calls import ClusterListing, QuorumDescription
 from odradek.client.admin.core.group_description import CONSUMER_PROTOCOL_TYPE, EMPTY, SHARE, STREAMS
+from odradek.client.admin.core.group_lag import is_heartbeat_group
 from odradek.client.admin.core.group_listing import GroupListing
 from odradek.client.admin.core.log_dir_calls import LogDirectory
 from odradek.client.connection.core.cluster import NO_LEADER, Cluster
@@ -177,7 +178,7 @@ class _Committed:
 
 
 async def _groups(admin: AdminClient, applications: Collection[str]) -> list[_Committed]:
-    listed = await admin.list_groups()
+    listed = [group for group in await admin.list_groups() if not is_heartbeat_group(group.group_id)]
     described = await _members(admin, listed)
     committed = (await admin.committed_offsets([one.group_id for one in listed if one.type != SHARE])).done
     starts = (await admin.share_groups.starts([one.group_id for one in listed if one.type == SHARE], include_unavailable=True)).done

@@ -26,6 +26,9 @@ from odradek.sql.types.sql_types import Row
 _ENTRY_BYTES: Final = 64
 _TABLE_HINT: Final = "A materialized view, or a table that CREATE TABLE AS or CREATE SOURCE TABLE made, is read from its state instead."
 # Each pass is shorter than the previous one, but a busy topic always has new records.
+# The last unreadable record of each key, with the reason.
+_Unreadable = dict[bytes | None, tuple[ConsumerRecord, str]]
+_UNREADABLE_KEYS_MAX: Final = 100
 _CATCH_UPS_MAX: Final = 3
 
 # The timestamp of a record, and its row or None for a tombstone.
@@ -114,6 +117,13 @@ class DeclaredSource:
             self._source.name, f"Records of {self._source.name} that cannot be read and were skipped", f"{location(record)}: {reason}"
         )
 
+    def _skip_unless_replaced(self, record: ConsumerRecord, reason: str, unreadable: _Unreadable) -> None:
+        """A query must not fail on a table's record that a later one replaces."""
+        if self._run.rejects_faults and record.key is not None and len(unreadable) < _UNREADABLE_KEYS_MAX:
+            unreadable[record.key] = record, reason
+        else:
+            self._skip(record, reason)
+
     def _stream_rows(self, ranges: Ranges, used: Sequence[int], timestamps: Span) -> Iterator[Batch]:
         read = self._reader(used)
         for records in self._topics.records(ranges, timestamps):
@@ -138,6 +148,7 @@ class DeclaredSource:
         # A tombstone must be kept only if it may delete a row in another partition.
         keeps_tombstones = self._topics.partition_count(self._source.topic) > 1
         by_partition: defaultdict[int, dict[Any, _Version]] = defaultdict(dict)
+        unreadable: _Unreadable = {}
         reserved_bytes = 0
         for records in self._table_records(ranges):
             count = sum(map(len, by_partition.values()))
@@ -149,8 +160,9 @@ class DeclaredSource:
                         raise FormatError("a table's record needs a key")
                     key = hashable(list(read_key(record.key, record.headers)))
                 except FormatError as error:
-                    self._skip(record, error.message)
+                    self._skip_unless_replaced(record, error.message, unreadable)
                     continue
+                unreadable.pop(record.key, None)
                 if row is None and not keeps_tombstones:
                     by_partition[record.partition].pop(key, None)
                 else:
@@ -160,6 +172,8 @@ class DeclaredSource:
             size_bytes = new_count * (size_of_all(written) // max(1, len(written)) + _ENTRY_BYTES)
             reserved_bytes += size_bytes
             self._run.reserve(size_bytes, purpose, _TABLE_HINT)
+        for record, reason in unreadable.values():
+            self._skip(record, reason)
         yield from in_batches(self._merged(by_partition))
         self._run.reserve(-reserved_bytes, purpose, _TABLE_HINT)
 
@@ -169,6 +183,7 @@ class DeclaredSource:
         # Why the row of each tag was the first not to fit. Only rows that are not replaced later are reported.
         reasons: dict[str, str] = {}
         errors: list[FormatError] = []
+        unreadable: _Unreadable = {}
         changes = ChangeRows(source, self._formats, {self.columns[index].name for index in used}, lambda _, error: errors.append(error))
         pick = picker([source_columns(source).index(self.columns[index]) for index in used])
         changes.events.next_offsets = {one.partition: offsets.first for one, offsets in ranges.items()}
@@ -181,9 +196,10 @@ class DeclaredSource:
                 try:
                     key, row, stamp, tag = changes.read(record)
                 except FormatError as error:
-                    self._skip(record, error.message)
+                    self._skip_unless_replaced(record, error.message, unreadable)
                     errors.clear()
                     continue
+                unreadable.pop(record.key, None)
                 while errors:
                     reasons.setdefault(tag, f"{location(record)}: {errors.pop().message}")
                 identity = key if isinstance(key, bytes) else hashable(list(key))
@@ -196,6 +212,8 @@ class DeclaredSource:
             size_bytes = size_of_all([(key, stamp, row) for key, (stamp, _, row) in added]) + len(added) * _ENTRY_BYTES
             reserved_bytes += size_bytes
             self._run.reserve(size_bytes, purpose, _TABLE_HINT)
+        for record, reason in unreadable.values():
+            self._skip(record, reason)
         changes.events.note_ends({one.partition: offsets.until for one, offsets in ranges.items()})
         for warning in changes.warnings_of(latest.values()):
             self._run.report_fault(warning)

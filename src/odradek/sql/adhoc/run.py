@@ -49,7 +49,7 @@ class Run:
         # Whether the query can be planned again with other column types, because its client has seen nothing yet.
         self.may_restart = False
         self._is_strict = is_strict
-        self._rejects_faults = rejects_faults
+        self.rejects_faults = rejects_faults
         self._is_cancelled = False
         self.reset()
 
@@ -97,7 +97,7 @@ class Run:
 
     def check_fault(self, text: str) -> None:
         """Raises IncompleteResult, unless the reader accepts a result that is known to be wrong."""
-        if self._rejects_faults:
+        if self.rejects_faults:
             raise IncompleteResult(text)
 
     def report_fault(self, text: str) -> None:

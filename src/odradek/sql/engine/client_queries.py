@@ -164,14 +164,20 @@ class ClientQueries:
             await keep(rows).settle()
             return await check.attach(rows)
 
-    async def backfilling_views(self, query: Query, permissions: Permissions) -> list[str]:
-        """The views in a query that have yet to catch up for the first time, or that read such a view."""
+    async def backfilling_views(self, query: Query, permissions: Permissions, *, is_strict: bool) -> list[str]:
+        """The views in a query that have yet to catch up for the first time, or that read such a view.
+
+        A query that is not strict needs only the views over tables with a staleness limit.
+        """
         runners = self._queries.runners
         if not (waiting := {query_id for query_id, one in runners.items() if one.view is not None and one.view.is_backfilling}):
+            return []
+        if not is_strict and not any(source.staleness_limit_ms for source in self._services.state.catalog.sources.values()):
             return []
         catalog = permissions.visible().catalog
         names = await permissions.thread.run(_source_names, query, catalog)
         views = [name for name in names if name in catalog.sources and catalog.sources[name].view]
+        views = [name for name in views if is_strict or self.warnings.staleness_limit_ms([name]) is not None]
         return [name for name in views if any(deployment.query.id in waiting for deployment in self._queries.upstream([name]))]
 
     async def columns(self, query: Query, settings: SqlSettings, reads: Reads, *, settles: bool = False) -> tuple[Column, ...]:

@@ -42,8 +42,11 @@ class QueryWarnings:
                 self._due_s[query_id] = self._now_s() + _AGE_S_MAX
                 await self.of_query(query_id)
 
-    def has_staleness_limit(self, sources: Sequence[str]) -> bool:
-        return any(origin.staleness_limit_ms is not None for origin in self._origins_of(sources))
+    def staleness_limit_ms(self, sources: Sequence[str]) -> int | None:
+        """The shortest limit of the tables behind these sources."""
+        return min(
+            (origin.staleness_limit_ms for origin in self._origins_of(sources) if origin.staleness_limit_ms is not None), default=None
+        )
 
     async def of_origins(self, sources: Sequence[str], topics: Collection[str], caller: Caller, *, force: bool = False) -> list[Finding]:
         """What the connectors behind these sources report. `topics` may add some that are read without a declaration."""
@@ -66,6 +69,9 @@ class QueryWarnings:
             if (runner := self._queries.runners.get(query_id)) is None:
                 continue
             faults = await runner.faults()
+            if runner.view is not None and (limit_ms := self.staleness_limit_ms([runner.view.name])) and runner.view.is_behind(limit_ms):
+                text = f"the view is paused or behind for longer than its source's limit of {limit_ms / 1_000:g} s. Resume or refresh it."
+                faults.append(Finding(text, INCOMPLETE))
             # A view counts its failures, so that they can end. Any other query has lost those rows for good.
             if faults or runner.view is None:
                 for example in filter(is_failure, self._services.processing_log.examples(query_id)):

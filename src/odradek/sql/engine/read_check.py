@@ -18,7 +18,7 @@ class ReadCheck:
     """The methods raise IncompleteResult. A fault can appear or end during a read, so the sources are checked before and after it."""
 
     def __init__(self, warnings: QueryWarnings, sources: Sequence[str], settings: SqlSettings, reads: Reads) -> None:
-        is_strict = settings.dialect.is_standard or warnings.has_staleness_limit(sources)
+        is_strict = settings.dialect.is_standard or warnings.staleness_limit_ms(sources) is not None
         self.rejects_faults = is_strict and not settings[ALLOW_INCOMPLETE]
         self._warnings, self._sources, self._reads = warnings, sources, reads
         self._caller = reads.permissions.caller

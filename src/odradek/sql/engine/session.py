@@ -28,7 +28,16 @@ from odradek.sql.engine.peers import Peers
 from odradek.sql.engine.permissions import Permissions, Reads, check_login
 from odradek.sql.engine.persistent import PersistentQueries
 from odradek.sql.engine.services import Services
-from odradek.sql.engine.settings import DIALECT, HIDDEN_TOPICS, INSERTS_ENABLED, SUBSTITUTION, TIME_ZONE, SqlSettings, normalized
+from odradek.sql.engine.settings import (
+    ALLOW_INCOMPLETE,
+    DIALECT,
+    HIDDEN_TOPICS,
+    INSERTS_ENABLED,
+    SUBSTITUTION,
+    TIME_ZONE,
+    SqlSettings,
+    normalized,
+)
 from odradek.sql.engine.state import Outcome, State, find_deployment
 from odradek.sql.engine.transaction import Transaction
 from odradek.sql.engine.visibility import visible_types
@@ -197,8 +206,9 @@ class EngineSession:
         return answer_of(_tag(statement, text), entity)
 
     async def _select(self, statement: s.QueryStatement, settings: SqlSettings) -> Rows:
-        if (self.needs_complete_views or settings.dialect.is_standard) and not statement.query.emit:
-            for name in await self._parts.clients.backfilling_views(statement.query, self.permissions):
+        if not (statement.query.emit or settings[ALLOW_INCOMPLETE]):
+            is_strict = self.needs_complete_views or settings.dialect.is_standard
+            for name in await self._parts.clients.backfilling_views(statement.query, self.permissions, is_strict=is_strict):
                 await self._refresh(s.RefreshView(name))
         rows = await self._parts.clients.select(self._query(statement), statement.text, settings, self.permissions, self.on_progress)
         rows.dialect = settings.dialect

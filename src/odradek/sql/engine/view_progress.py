@@ -82,6 +82,10 @@ class ViewProgress:
         self.note_complete(complete_s)
         return True
 
+    def is_behind(self, limit_ms: int) -> bool:
+        """Whether the view may lack records that are older than the limit. It is not checked often enough for a short one."""
+        return self._complete_s is not None and self._now_s() - self._complete_s > max(limit_ms / 1_000, _BEHIND_S)
+
     def note_complete(self, time_s: float) -> None:
         self._complete_s = max(time_s, self._complete_s or time_s)
 

@@ -14,19 +14,17 @@ from typing import Final, final
 from odradek.sql.catalog.model import CREATE_PLAIN_TABLE, Source
 from odradek.sql.engine.session import EngineSession
 from odradek.sql.errors import SqlError
-from odradek.sql.planner.environment import Environment
-from odradek.sql.planner.insert_values import InsertRecord, row_encoder
 from odradek.sql.postgres.commands import stored_name
 from odradek.sql.postgres.definitions import SessionDefinitions
 from odradek.sql.postgres.messages import DUPLICATE_TABLE, NOT_SUPPORTED, UNKNOWN_COLUMN, PostgresError
+from odradek.sql.postgres.result_records import batch_encoder
 from odradek.sql.postgres.transactions import Transactions
 from odradek.sql.results import Answer, Rows
 from odradek.sql.syntax.cursor import Cursor
 from odradek.sql.syntax.formatting import string_literal
 from odradek.sql.syntax.statements import CreateAsSelect, QueryStatement
 from odradek.sql.syntax.tokens import StatementText, Token, tokenize
-from odradek.sql.types.schema import Column
-from odradek.sql.types.sql_types import Row, backquoted, unfolded
+from odradek.sql.types.sql_types import backquoted, unfolded
 
 _CONSTRAINT_WORDS: Final = ("NOT", "DEFAULT", "UNIQUE", "CHECK", "REFERENCES", "FOREIGN")
 _NARROW_TYPE: Final = re.compile(
@@ -126,7 +124,7 @@ class PlainTables:
             warnings = await self._declare(statement.name, columns, has_key=False)
             source, earlier_count = await session.insert_target(statement.name), transaction.records
             encode = await session.permissions.thread.run(
-                _batch_encoder, source, rows.columns, session.permissions.environment(session.settings)
+                batch_encoder, source, rows.columns, session.permissions.environment(session.settings)
             )
             async for batch in rows:
                 await transaction.stage(await session.permissions.thread.run(encode, batch))
@@ -223,12 +221,3 @@ def _topic_property(topic: str) -> str:
 
 def _quoted(name: str) -> str:
     return '"' + name.replace('"', '""') + '"'
-
-
-def _batch_encoder(source: Source, columns: Sequence[Column], environment: Environment) -> Callable[[list[Row]], list[InsertRecord]]:
-    for given, declared in zip(columns, source.schema.columns, strict=True):
-        if given.type != declared.type:
-            message = f'the column "{given.standard_name}" has the type {given.type}, which a table cannot store'
-            raise PostgresError(NOT_SUPPORTED, message, hint="Cast it in the query.")
-    names, encode = [column.name for column in source.schema.columns], row_encoder(source, environment)
-    return lambda rows: [encode(dict(zip(names, row, strict=True))) for row in rows]

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from hashlib import blake2b
 from typing import Final, final
 
 from odradek.changes.differences import Cause, Difference, most_serious
@@ -42,14 +43,17 @@ _NAME_LENGTH_MAX: Final = 64
 _COUNT_MAX: Final = (1 << 63) - 1
 # Starts the name of the number of failed expressions with one SQLSTATE.
 _FAILED_WITH: Final = "view:failed:"
+# Starts the name of the number of unreadable records with one key of a table. The metadata of an offset has space for only a few.
+_UNREADABLE_KEY: Final = "view:key:"
+_UNREADABLE_KEYS_MAX: Final = 20
 # These leave the rows that the view has right, or are not known to have changed one.
 _RISKS: Final = (ZONES_CHANGED, _CLOCK_AHEAD, LATE)
 NO_COMMIT_YET: Final = "The view is empty until it reaches a commit of the database."
 _RECOVERS: Final = "Correct or delete the rows that cause this, and the view recovers."
 _REMEDIES: Final = {
     FAILED: _RECOVERS,
-    UNREADABLE: "For a table, write those keys again, and the view recovers. For a stream, correct its declaration or delete the records, "
-    "and create the view again.",
+    UNREADABLE: f"The view recovers when up to {_UNREADABLE_KEYS_MAX} keys of a table's partition are written again. "
+    "Otherwise correct the source or its declaration, and create the view again.",
     OVERSIZED: _RECOVERS,
     OVERSIZED_IN_WINDOW: _RECOVERS,
     OVER_LIMIT: _RECOVERS,
@@ -134,6 +138,10 @@ def committed_clock_ms(metadata: str) -> int:
     return decode_offset_metadata(metadata)[1].get(_CLOCK, 0)
 
 
+def _key_name(step_id: str, key: bytes) -> str:
+    return f"{_UNREADABLE_KEY}{step_id}:{blake2b(key, digest_size=8).hexdigest()}"
+
+
 @final
 class Problems:
     """Reports the problems of one step in one task."""
@@ -144,9 +152,22 @@ class Problems:
         self._counts = context.offset_metadata
         self._log = log
         self._step_id = step_id
+        self._unreadable_keys = {name for name in self._counts if name.startswith(f"{_UNREADABLE_KEY}{step_id}:")}
 
     def count(self, name: str, amount: int) -> None:
         self._counts[name] = max(-_COUNT_MAX, min(self._counts.get(name, 0) + amount, _COUNT_MAX))
+
+    def note_unreadable_key(self, key: bytes) -> None:
+        name = _key_name(self._step_id, key)
+        if name in self._unreadable_keys or sum(known.startswith(_UNREADABLE_KEY) for known in self._counts) < _UNREADABLE_KEYS_MAX:
+            self._unreadable_keys.add(name)
+            self.count(name, 1)
+
+    def on_readable_key(self, key: bytes) -> None:
+        """A table's record replaces the earlier ones with its key, so those no longer matter."""
+        if self._unreadable_keys and (name := _key_name(self._step_id, key)) in self._unreadable_keys:
+            self._unreadable_keys.remove(name)
+            self.count(UNREADABLE, -self._counts.pop(name))
 
     def report(self, name: str, failure: ProcessingFailure) -> None:
         self.count(name, 1)

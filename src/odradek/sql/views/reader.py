@@ -72,6 +72,8 @@ class Reader:
 
     def _skip(self, record: RawRecord, error: FormatError) -> None:
         self._problems.count(UNREADABLE, 1)
+        if self._step.source.key is not None and record.key is not None:
+            self._problems.note_unreadable_key(record.key)
         self._log_failure(record, error)
 
     def _log_failure(self, record: RawRecord, error: FormatError) -> None:
@@ -104,6 +106,7 @@ class TableReader(Reader):
                     versions[pack(key_of(self._read_key(record.key, record.headers)))] = record.timestamp_ms, record.partition, b""
                 else:
                     versions[pack(key_of(row))] = record.timestamp_ms, record.partition, pack(row)
+                self._problems.on_readable_key(record.key)
             except FormatError as error:
                 self._skip(record, error)
 
@@ -132,6 +135,7 @@ class ChangeTableReader(Reader):
             except FormatError as error:
                 self._skip(record, error)
                 continue
+            self._problems.on_readable_key(record.key or b"")
             data = b"" if row is None else pack(pick(row))
             versions[pack(key if isinstance(key, bytes) else key_of(key))] = timestamp_ms, partition, data, position, tag
 

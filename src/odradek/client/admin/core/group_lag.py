@@ -16,6 +16,8 @@ from odradek.client.admin.core.offset_calls import Committed
 
 _NAMED_MAX: Final = 5
 
+HEARTBEAT_GROUP_SUFFIX: Final = ".source-heartbeat"
+
 
 @final
 @dataclass(frozen=True, slots=True)
@@ -37,6 +39,11 @@ class PartitionLag:
         return self.log_end_offset - self.committed.offset - self.completed_count
 
 
+def is_heartbeat_group(group_id: str) -> bool:
+    """Such a group consumes nothing. Its offsets are the times of a source connector's heartbeats."""
+    return group_id.endswith(HEARTBEAT_GROUP_SUFFIX)
+
+
 def partitions_of(group: GroupDescription | None, committed: Iterable[TopicPartition]) -> set[TopicPartition]:
     """Every partition that is assigned to a member or has a committed offset."""
     assigned = {partition for member in group.members for partition in member.assignment} if group is not None else set()
@@ -47,6 +54,8 @@ def partition_lags(
     group: GroupDescription, committed: Mapping[TopicPartition, Committed], log_end_offsets: Mapping[TopicPartition, int]
 ) -> list[PartitionLag]:
     """One row for each partition that is assigned or has a committed offset, sorted by topic and partition."""
+    if is_heartbeat_group(group.group_id):
+        return []
     rows = [
         PartitionLag(partition, committed.get(partition), log_end_offsets.get(partition), member)
         for member in group.members
