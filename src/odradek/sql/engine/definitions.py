@@ -72,7 +72,10 @@ class Definitions:
         names = set(self._base.catalog.sources) ^ set(self._pending[-1].state.catalog.sources)
         for pending in self._pending:
             command = pending.command
-            names.update(filter(None, [command.created and command.created.name, command.indexed]))
+            if command.created is not None:
+                names.add(command.created.name)
+            if command.indexed is not None:
+                names.add(command.indexed)
             if command.renamed is not None and command.renamed[1] in command.catalog.sources:
                 names.update(command.renamed)
         return names

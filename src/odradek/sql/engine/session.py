@@ -206,7 +206,8 @@ class EngineSession:
         return answer_of(_tag(statement, text), entity)
 
     async def _select(self, statement: s.QueryStatement, settings: SqlSettings) -> Rows:
-        if not (statement.query.emit or settings[ALLOW_INCOMPLETE]):
+        allows_incomplete: bool = settings[ALLOW_INCOMPLETE]
+        if statement.query.emit is None and not allows_incomplete:
             is_strict = self.needs_complete_views or settings.dialect.is_standard
             for name in await self._parts.clients.backfilling_views(statement.query, self.permissions, is_strict=is_strict):
                 await self._refresh(s.RefreshView(name))
