@@ -360,6 +360,7 @@ class NodeRun:
         """Register the broker, serve until `stop` is set, and perform a controlled shutdown."""
         node = foundation.node
         self._publisher.add(node.partitions)
+        self._publisher.add(self._brokers, reads_delta=False)
         if self._store is not None:
             node.tiered = self._tiered_storage(self._store, foundation, tasks)
         upkeep = Upkeep(foundation, self._brokers, self._dialler, tasks, self._large_writes, cleaner_pool=self._given_pool)

@@ -68,7 +68,9 @@ def lay_foundation(
     node_id = settings[setting.NODE_ID]
     controller = controller_driver(resources, publisher, logs, was_clean=was_clean)
     controller_names = tuple(settings[setting.CONTROLLER_LISTENER_NAMES])
-    link = ControllerLink(controller, resources.peers, resources.clock, controller_names, known_addresses(settings))
+    session_timeout_ms = settings[setting.BROKER_SESSION_TIMEOUT_MS]
+    link = ControllerLink(controller, resources.peers, resources.clock, controller_names, known_addresses(settings), session_timeout_ms)
+    publisher.add(link, reads_delta=False)
     incarnation_id = random_uuid(resources.rng)
     lifecycle = broker_lifecycle(
         resources, publisher, logs, link, incarnation_id=incarnation_id, previous_broker_epoch=previous_broker_epoch

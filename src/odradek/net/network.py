@@ -10,11 +10,18 @@ import asyncio
 import errno
 import os
 import socket
-from typing import Any, Protocol
+from typing import Any, Final, Protocol
 
-from odradek.net.addresses import addresses_of, family_of, number_of
+from odradek.net.address_race import connect_to_host
+from odradek.net.addresses import addresses_of, family_of
+from odradek.net.keepalive import enable_keepalive, limit_retransmission
 from odradek.net.readiness import Readiness, readiness_of
 from odradek.net.turn import Turn
+
+# A connection to another node fails when the peer's host acknowledges nothing for this long. It is less than the default
+# `broker.session.timeout.ms` of 9 s, and allows five transmissions of a packet.
+DEAD_PEER_S: Final = 6
+KEEPALIVE_IDLE_S: Final = 2
 
 
 class Socket(Protocol):
@@ -59,7 +66,7 @@ class Network(Protocol):
         ...
 
     async def connect(self, host: str, port: int) -> Socket:
-        """Connect to `host` and `port`.
+        """Connect to `port` at any address of `host`, which is resolved for each call.
 
         Raises:
             ConnectionRefusedError: the host is reachable, but nothing is listening.
@@ -87,18 +94,9 @@ class SystemNetwork:
         return addresses_of(host)
 
     async def connect(self, host: str, port: int) -> socket.socket:
-        loop = asyncio.get_running_loop()
-        # An IP literal needs no DNS lookup.
-        number = number_of(host)
-        address = number if number is not None else (await loop.run_in_executor(None, addresses_of, host))[0]
-        connected = socket.socket(family_of(address), socket.SOCK_STREAM)
-        try:
-            connected.setblocking(False)
-            connected.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            await _connect(connected, (address, port))
-        except BaseException:
-            connected.close()
-            raise
+        connected = await connect_to_host(host, port, _connect)
+        enable_keepalive(connected, idle_s=KEEPALIVE_IDLE_S, interval_s=1, probes_count=DEAD_PEER_S - KEEPALIVE_IDLE_S)
+        limit_retransmission(connected, DEAD_PEER_S)
         return connected
 
     def readiness(self, loop: asyncio.AbstractEventLoop, turn: Turn) -> Readiness:

@@ -54,6 +54,7 @@ class PeerClient:
         "_client_id",
         "_correlation_ids",
         "_idle",
+        "_in_flight",
         "_is_closed",
         "_network",
         "received_bytes",
@@ -67,6 +68,8 @@ class PeerClient:
         self._client_id = client_id
         self._correlation_ids = count()
         self._idle: dict[Address, list[_Connection]] = {}
+        # The timeout of each request in flight, and the address that the request went to.
+        self._in_flight: dict[asyncio.Timeout, Address] = {}
         self._is_closed = False
         self.requests_count = self.responses_count = self.sent_bytes = self.received_bytes = 0
 
@@ -84,20 +87,35 @@ class PeerClient:
 
         Raises:
             ConnectionRefusedError: nothing is listening at the address.
-            OSError: the connection failed or was closed, or the request timed out.
+            OSError: the connection failed or was closed, or the request timed out or was abandoned.
             ProtocolViolation: the response is invalid, or the node does not support the API.
         """
         try:
-            async with asyncio.timeout(timeout_s):
-                return await self._request(address, api, make, response_type, version_max)
+            async with asyncio.timeout(timeout_s) as timeout:
+                self._in_flight[timeout] = address
+                try:
+                    return await self._request(address, api, make, response_type, version_max)
+                finally:
+                    del self._in_flight[timeout]
         except (OSError, ProtocolViolation):
             # If the node is down, its other pooled connections would fail the next requests too.
             self._close_idle(address)
             raise
 
+    def abandon(self, address: Address) -> None:
+        """Close all connections to a node that may never respond. Its requests in flight time out now."""
+        self._close_idle(address)
+        for timeout, target in self._in_flight.items():
+            if target == address and not timeout.expired():
+                timeout.reschedule(asyncio.get_running_loop().time())
+
     def close(self) -> None:
         """Close every idle connection; those in use close when their request ends."""
         self._is_closed = True
+        self.close_idle_connections()
+
+    def close_idle_connections(self) -> None:
+        """Make the next request to each node resolve its name and connect again."""
         for address in list(self._idle):
             self._close_idle(address)
 

@@ -1,15 +1,22 @@
-"""Sends requests to other brokers by id, using the addresses in the metadata."""
+"""Sends requests to other brokers by id, using the addresses in the metadata.
+
+A broker whose host has vanished closes no connection. Requests to a broker therefore fail as soon as it is fenced or registers again, and
+their callers retry with the new leader or coordinator.
+"""
 
 from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from typing import TypeVar, final
 
 from odradek.base.errors import ProtocolViolation
 from odradek.broker.quorum.metadata_publisher import MetadataPublisher
 from odradek.broker.quorum.wait_log import Waits, address_text, failure_reason
+from odradek.metadata.cluster import BrokerRegistration
+from odradek.metadata.delta import MetadataDelta
+from odradek.metadata.image import MetadataImage
 from odradek.net.peer_client import Address, PeerClient
 from odradek.protocol.message import Message
 
@@ -22,13 +29,15 @@ ResponseType = TypeVar("ResponseType", bound=Message)
 class BrokerPeers:
     """The other brokers, reached on the inter-broker listener (`inter.broker.listener.name`)."""
 
-    __slots__ = ("_client", "_listener_name", "_metadata", "_waits")
+    __slots__ = ("_client", "_known_brokers", "_listener_name", "_metadata", "_waits")
 
     def __init__(self, client: PeerClient, metadata: MetadataPublisher, listener_name: str) -> None:
         self._client = client
         self._metadata = metadata
         self._listener_name = listener_name
         self._waits = Waits()
+        # The registrations before the latest update. The delta of a snapshot does not have them.
+        self._known_brokers: Mapping[int, BrokerRegistration] = {}
 
     async def request(
         self,
@@ -56,6 +65,21 @@ class BrokerPeers:
             raise
         self._waits.end(broker_id)
         return response
+
+    def on_metadata_update(self, delta: MetadataDelta, image: MetadataImage) -> None:
+        """Abandon the connections to each broker that was fenced, was unregistered or has registered again."""
+        known = self._known_brokers
+        self._known_brokers = image.cluster.brokers
+        for broker_id in sorted(delta.cluster.changed_brokers):
+            before = known.get(broker_id)
+            after = image.cluster.brokers.get(broker_id)
+            if before is None or self._listener_name not in before.listeners:
+                continue
+            is_replaced = after is None or after.incarnation_id != before.incarnation_id
+            is_newly_fenced = after is not None and after.is_fenced and not before.is_fenced
+            if is_replaced or is_newly_fenced:
+                endpoint = before.listeners[self._listener_name]
+                self._client.abandon(Address(endpoint.host, endpoint.port))
 
     def address_of(self, broker_id: int) -> Address:
         """Return the address of a broker's inter-broker listener.

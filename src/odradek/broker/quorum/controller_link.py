@@ -20,6 +20,8 @@ from odradek.broker.quorum.controller_driver import ControllerDriver
 from odradek.broker.quorum.voters import controller_address
 from odradek.broker.quorum.wait_log import address_text, failure_reason
 from odradek.broker.requests.envelopes import opened_response, seal
+from odradek.metadata.delta import MetadataDelta
+from odradek.metadata.image import MetadataImage
 from odradek.net.peer_client import Address, PeerClient
 from odradek.protocol import api_keys, apis
 from odradek.protocol.message import Message
@@ -36,6 +38,9 @@ SEARCH_MS: Final = 30_000
 # These requests change nothing, so they can be sent again if their outcome is unknown.
 _READS: Final = (api_keys.DESCRIBE_QUORUM, api_keys.LIST_PARTITION_REASSIGNMENTS)
 RESPONSE_TIMEOUT_S: Final = 30.0
+# A heartbeat waits for this part of `broker.session.timeout.ms`, so that the next one can still renew the session on a new connection.
+HEARTBEAT_SESSION_PART: Final = 0.4
+HEARTBEAT_TIMEOUT_S_MIN: Final = 3.0
 PAUSE_S: Final = 0.05
 # How often a pending request checks whether another controller was elected.
 LOOK_AGAIN_S: Final = 0.25
@@ -45,7 +50,7 @@ LOOK_AGAIN_S: Final = 0.25
 class ControllerLink:
     """Sends requests to the active controller."""
 
-    __slots__ = ("_client", "_clock", "_driver", "_known_addresses", "_listener_names")
+    __slots__ = ("_client", "_clock", "_driver", "_heartbeat_timeout_s", "_known_addresses", "_listener_names")
 
     def __init__(
         self,
@@ -54,6 +59,7 @@ class ControllerLink:
         clock: Clock,
         listener_names: tuple[str, ...],
         known_addresses: Mapping[int, Address],
+        session_timeout_ms: int,
     ) -> None:
         """`listener_names` are the controller listeners. Requests received on them go to the local controller and are never forwarded."""
         self._driver = driver
@@ -61,6 +67,14 @@ class ControllerLink:
         self._clock = clock
         self._listener_names = listener_names
         self._known_addresses = known_addresses
+        self._heartbeat_timeout_s = max(session_timeout_ms / 1000 * HEARTBEAT_SESSION_PART, HEARTBEAT_TIMEOUT_S_MIN)
+
+    def on_metadata_update(self, delta: MetadataDelta, image: MetadataImage) -> None:
+        """Drop the idle connections when a controller has registered again, because its name may now have another address."""
+        for node_id, before in delta.cluster.before.controllers.items():
+            after = image.cluster.controllers.get(node_id)
+            if after is not None and after.incarnation_id != before.incarnation_id:
+                self._client.close_idle_connections()
 
     async def request(self, message: Message, context: RequestContext) -> Message:
         """Return the controller's response to a client request.
@@ -133,9 +147,8 @@ class ControllerLink:
         # Coordinator requests are driven manually until they first suspend (`requests.same_turn`), and the code below needs a task.
         await asyncio.sleep(0)
         address = controller_address(leader.leader_id, leader.endpoints, self._listener_names, self._known_addresses)
-        request = self._client.request(
-            address, type(message), lambda _: message, response_type, RESPONSE_TIMEOUT_S, version_max=version_max
-        )
+        timeout_s = self._heartbeat_timeout_s if message.API_KEY == api_keys.BROKER_HEARTBEAT else RESPONSE_TIMEOUT_S
+        request = self._client.request(address, type(message), lambda _: message, response_type, timeout_s, version_max=version_max)
         asking = asyncio.ensure_future(request)
         try:
             await self._until_done_or_deposed(asking)

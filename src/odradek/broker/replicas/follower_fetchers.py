@@ -84,7 +84,10 @@ class FollowerFetchers:
     def on_metadata_update(self, delta: MetadataDelta, image: MetadataImage) -> None:
         """Follow the current leaders at their current addresses."""
         for broker_id in sorted(delta.cluster.changed_brokers & self._fetchers.keys()):
-            self._fetchers[broker_id].check_address()
+            before = delta.cluster.before.brokers.get(broker_id)
+            after = image.cluster.brokers.get(broker_id)
+            has_restarted = before is not None and after is not None and before.incarnation_id != after.incarnation_id
+            self._fetchers[broker_id].check_address(has_restarted=has_restarted)
         for topic in delta.topics.deleted_topics.values():
             for index in topic.partitions:
                 self._follow(topic.id, index, None)
@@ -159,13 +162,13 @@ class _Fetcher:
         self._address: Address | None = None
         self._connecting: asyncio.Timeout | None = None
 
-    def check_address(self) -> None:
-        """Abandon the connection or attempt if the leader has registered at another address. The old address may never respond."""
+    def check_address(self, *, has_restarted: bool) -> None:
+        """Abandon the connection or attempt if the leader has moved or restarted. Even an unchanged name may now have another address."""
         try:
             has_moved = self._parts.brokers.address_of(self._leader) != self._address
         except ConnectionRefusedError:
             return
-        if not has_moved:
+        if not has_moved and not has_restarted:
             return
         self._pause_ms = 0
         self._is_outdated = True

@@ -57,6 +57,13 @@ class RemoteCalls:
                 for call in calls:
                     sent.setdefault(call[0], call)
                 results = await self._send(lane, sent)
+                if not results:
+                    # The broker may be gone. The queued calls fail too, so that their retries go to the current coordinator.
+                    failed = calls.copy()
+                    calls.clear()
+                    for key, _, later in failed:
+                        later.give(lane[1].failure(key, ErrorCode.NETWORK_EXCEPTION))
+                    continue
                 calls[:] = [call for call in calls if sent.get(call[0]) is not call]
                 for key, _, later in sent.values():
                     later.give(results.get(key) or lane[1].failure(key, ErrorCode.NETWORK_EXCEPTION))

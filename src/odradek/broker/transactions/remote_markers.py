@@ -61,6 +61,10 @@ class RemoteMarkers:
             while due := self._due[broker_id][:MARKERS_MAX]:
                 del self._due[broker_id][:MARKERS_MAX]
                 codes = await self._send(broker_id, due)
+                if not codes:
+                    # The broker may be gone. The queued markers fail too, so that their retries go to the current leaders.
+                    due += self._due[broker_id]
+                    self._due[broker_id].clear()
                 for marker in due:
                     marker.done(codes.get((marker.producer_id, *marker.name), ErrorCode.NETWORK_EXCEPTION))
         finally:
