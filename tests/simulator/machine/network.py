@@ -70,6 +70,7 @@ class SimulatedHost:
         self._connected: dict[SimulatedSocket, None] = {}
         # Whether the process may have one more; without, nobody is accepted.
         self.has_descriptors = True
+        self.address_changes_count = 0
 
     def reserve(self, host: str, port: int) -> SimulatedReservation:
         """As `ServerNetwork.reserve`. A machine runs one node, so no other process can take the port."""
@@ -104,15 +105,17 @@ class SimulatedHost:
             ConnectionRefusedError: nobody does, or too many wait there.
         """
         wire = self._network.wire
+        target = self._network.host(host)
+        resolved = target.address_changes_count
         await asyncio.sleep(delay_ms(wire.rng) / 1000)
-        while wire.links.is_cut((self.name, host)) or wire.links.is_cut((host, self.name)):
+        while wire.links.is_cut((self.name, host)) or wire.links.is_cut((host, self.name)) or target.address_changes_count != resolved:
             await asyncio.sleep(RETRANSMISSION_MS / 1000)
         listening = self._network.listeners.get((host, port))
         if listening is None or len(listening.waiting) >= listening.backlog:
             raise ConnectionRefusedError(errno.ECONNREFUSED, os.strerror(errno.ECONNREFUSED))
         near, far = SimulatedSocket.pair(wire, (self.name, self._network.free_port()), (host, port))
         self.own(near)
-        self._network.host(host).own(far)
+        target.own(far)
         listening.waiting.append(far)
         wire.loop.stir(listening.fileno())
         return near
@@ -125,6 +128,12 @@ class SimulatedHost:
         """`end` ends with this machine."""
         self._connected[end] = None
         end.on_closed = self._on_connection_closed
+
+    def change_address(self) -> None:
+        """Give this machine's name a new address. Its connections, and the attempts to connect to the old address, stay silent forever."""
+        self.address_changes_count += 1
+        for end in self._connected:
+            end.silence()
 
     def crash(self) -> None:
         """Every socket of this machine is gone at once."""

@@ -159,6 +159,7 @@ class SimulatedSocket:
         "_wire",
         "is_closed",
         "is_reset",
+        "is_silenced",
         "on_closed",
         "peer",
         "peer_address",
@@ -175,6 +176,7 @@ class SimulatedSocket:
         self._has_said_end = False
         self.is_closed = False
         self.is_reset = False
+        self.is_silenced = False
         self.on_closed: Callable[[SimulatedSocket], None] | None = None
         incoming.reader_number = self._number
         wire.loop.watchables[self._number] = self
@@ -270,6 +272,13 @@ class SimulatedSocket:
             end._outgoing.break_off()
             self._wire.over(end._link_to_here, delay_ms(self._wire.rng), end._become_reset)
 
+    def silence(self) -> None:
+        """Make the connection half-dead: both ends stay open, but no data, close or reset ever arrives."""
+        for end in (self, self.peer):
+            assert end is not None
+            end.is_silenced = True
+            end._outgoing.break_off()
+
     def vanish(self) -> None:
         """The machine at this end is no more. The other end learns of it as soon as another machine is in its place."""
         self._outgoing.break_off()
@@ -287,6 +296,8 @@ class SimulatedSocket:
         return self.peer_address[0], self._local[0]
 
     def _become_reset(self) -> None:
+        if self.is_silenced:
+            return
         self.is_reset = True
         self._wire.loop.stir(self._number)
 

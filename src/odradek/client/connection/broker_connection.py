@@ -11,6 +11,7 @@ import os
 import socket
 import ssl
 from collections import deque
+from collections.abc import Callable
 from contextlib import suppress
 from itertools import count
 from typing import Final, TypeVar, cast, final
@@ -19,11 +20,13 @@ from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import Misuse, ProtocolViolation
 from odradek.base.quick_dataclass import dataclass
 from odradek.client.connection.core.address import Address
+from odradek.client.connection.core.failover import DIRECT, Route
 from odradek.client.connection.core.negotiation import VERSION as VERSION
 from odradek.client.connection.core.negotiation import BrokerVersions, first_release_with, version_to_ask_again
 from odradek.client.connection.frame_receiver import SIZE_BYTES, Frame, FrameReceiver
 from odradek.client.connection.streams import SaslStreamReader
 from odradek.client.errors import ClientError, ConnectionLost, Refused, RequestTimedOut, UnsupportedByBroker
+from odradek.net.keepalive import limit_retransmission
 from odradek.net.tls_refusal import refusal_of
 from odradek.protocol import apis
 from odradek.protocol.api_keys import FETCH
@@ -60,6 +63,9 @@ class _Waiting:
     # Only fetch responses may stay views of a receive buffer. Their parts are copied when they are extracted.
     is_fetch: bool
     response: asyncio.Future[_Frame]
+    route: Route
+    # When a healthy broker responds at the latest, in event loop time.
+    expected_s: float
 
 
 @final
@@ -68,6 +74,9 @@ class Connection:
 
     def __init__(self, address: Address, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, identity: ClientIdentity) -> None:
         self.address = address
+        # Called whenever a request starts to wait for its response.
+        self.on_request: Callable[[], None] | None = None
+        self._has_retransmission_limit = False
         self._writer = writer
         self._identity = identity
         self._waiting: deque[_Waiting] = deque()
@@ -84,6 +93,18 @@ class Connection:
     @property
     def is_usable(self) -> bool:
         return self._lost_because is None
+
+    def oldest_request(self) -> tuple[float, Route] | None:
+        """Return when the next response is expected, in event loop time, and the first waiting request's route, if any is waiting."""
+        if not self._waiting:
+            return None
+        # A request without a leader or coordinator, such as Metadata, must not hide the route of one that it blocks.
+        route = next((waiting.route for waiting in self._waiting if waiting.route is not DIRECT), DIRECT)
+        return self._waiting[0].expected_s, route
+
+    def abandon(self, reason: str) -> None:
+        """Close the connection now. The pending requests raise `ConnectionLost` with this reason."""
+        self._lose(reason)
 
     async def run(self) -> None:
         """Read responses until the connection closes for any reason."""
@@ -120,8 +141,11 @@ class Connection:
         *,
         version_min: int = 0,
         version_max: int | None = None,
+        route: Route = DIRECT,
     ) -> ResponseType:
         """Send `request` in the highest common version within the bounds, and return the response.
+
+        The pool uses `route` to recognize a failover while the response is overdue.
 
         Raises:
             ConnectionLost: the connection closed, or no response arrived within `timeout_s`.
@@ -129,7 +153,7 @@ class Connection:
         """
         version = self._version_of(request, version_min, version_max)
         try:
-            frame = await self._exchange(request, version, timeout_s)
+            frame = await self._exchange(request, version, timeout_s, route)
         except Misuse as error:
             name = request.NAME.removesuffix("Request")
             raise UnsupportedByBroker(f"the broker at {self.address} offers {name} only up to version {version}: {error}") from error
@@ -143,6 +167,11 @@ class Connection:
             UnsupportedByBroker: there is no common version.
         """
         version = self._version_of(request, 0, version_max)
+        if self.is_usable and not self._has_retransmission_limit:
+            # No response can become overdue, so only the kernel notices that the broker's host has vanished.
+            self._has_retransmission_limit = True
+            if (plain := self._writer.get_extra_info("socket")) is not None:
+                limit_retransmission(plain, timeout_s)
         try:
             if self._session is not None:
                 async with asyncio.timeout(timeout_s):
@@ -183,13 +212,13 @@ class Connection:
         is_unknown_version = frame[0][frame[1] : frame[1] + 2] == ErrorCode.UNSUPPORTED_VERSION.to_bytes(2, "big")
         return self._decoded(ApiVersionsResponse, frame, 0 if is_unknown_version else version)
 
-    async def _exchange(self, request: Message, version: int, timeout_s: float) -> _Frame:
+    async def _exchange(self, request: Message, version: int, timeout_s: float, route: Route = DIRECT) -> _Frame:
         try:
             async with asyncio.timeout(timeout_s):
                 async with self._room:
                     if self._session is not None:
                         await self._reauthenticate_if_due(self._session)
-                    response = self._send(request, version)
+                    response = self._send(request, version, route)
                     await self._writer.drain()
                     return await response
         except TimeoutError:
@@ -214,19 +243,23 @@ class Connection:
                 self._lose("re-authentication was interrupted")
                 raise
 
-    def _send(self, request: Message, version: int) -> asyncio.Future[_Frame]:
+    def _send(self, request: Message, version: int, route: Route = DIRECT) -> asyncio.Future[_Frame]:
         if self._lost_because is not None:
             raise ConnectionLost(f"{self.address}: {self._lost_because}")
         correlation_id = next(self._correlation_ids) & 0x7FFFFFFF
         out = self._framed(request, version, correlation_id)
-        response: asyncio.Future[_Frame] = asyncio.get_running_loop().create_future()
+        loop = asyncio.get_running_loop()
+        response: asyncio.Future[_Frame] = loop.create_future()
         # The caller may already have failed. Retrieve the exception so that asyncio does not log it as unhandled.
         response.add_done_callback(lambda done: done.cancelled() or done.exception())
+        header_version = apis.response_header_version(request.API_KEY, version)
         self._waiting.append(
-            _Waiting(correlation_id, apis.response_header_version(request.API_KEY, version), request.API_KEY == FETCH, response)
+            _Waiting(correlation_id, header_version, request.API_KEY == FETCH, response, route, loop.time() + route.wait_s)
         )
         # With a memoryview, the transport copies the unsent remainder only once.
         self._writer.write(memoryview(out))
+        if self.on_request is not None:
+            self.on_request()
         return response
 
     def _framed(self, request: Message, version: int, correlation_id: int) -> bytearray:

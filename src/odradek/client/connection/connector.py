@@ -11,7 +11,7 @@ from typing import Final
 from odradek.client.connection.core.address import Address
 from odradek.client.connection.streams import Connector as Connector
 from odradek.client.connection.streams import TokenSource as TokenSource
-from odradek.client.connection.streams import without_delay
+from odradek.client.connection.streams import open_socket
 from odradek.config.client.security_settings import SECURITY_PROTOCOL
 from odradek.config.settings import Settings
 
@@ -41,6 +41,4 @@ async def connect_plaintext(address: Address) -> tuple[asyncio.StreamReader, asy
     Raises:
         OSError: the connection is refused, or the host name cannot be resolved.
     """
-    reader, writer = await asyncio.open_connection(address.host, address.port, limit=READ_AHEAD_BYTES)
-    without_delay(writer)
-    return reader, writer
+    return await asyncio.open_connection(sock=await open_socket(address), limit=READ_AHEAD_BYTES)

@@ -5,6 +5,9 @@ addresses remain the last resort, in case all brokers have moved (KIP-899).
 
 A broker may die without closing its connections, or be partitioned from the cluster and serve stale metadata. The pool therefore never
 waits for a single address while others exist, and `ask_another` switches to a different broker, opening a new connection if necessary.
+
+While a response or a connection attempt is overdue, the pool checks with other brokers whether the cluster has failed over
+(`failover_check`). If it has, the pool abandons the connection, and the callers retry as after any lost connection.
 """
 
 from __future__ import annotations
@@ -13,8 +16,9 @@ import asyncio
 import logging
 import random
 from collections import deque
-from collections.abc import Coroutine, Iterable, Sequence
+from collections.abc import Coroutine, Iterable, Mapping, Sequence
 from contextlib import suppress
+from functools import partial
 from types import TracebackType
 from typing import Final, Self, final
 
@@ -24,6 +28,8 @@ from odradek.client.connection.broker_connection import ClientIdentity, Connecti
 from odradek.client.connection.connector import Connector, connect_plaintext
 from odradek.client.connection.core.address import Address
 from odradek.client.connection.core.cluster import Broker
+from odradek.client.connection.core.failover import DIRECT, Route
+from odradek.client.connection.failover_check import FailoverCheck
 from odradek.client.errors import ClientError, ConnectionLost, CredentialsRejected, NoBrokersAvailable
 from odradek.client.runtime.loop_time import TIMER_S
 
@@ -37,6 +43,16 @@ CONNECT_TIMEOUT_S: Final = 10.0
 HEAD_START_S: Final = 0.5
 # How long to try for another broker while a connection to a suspect one is still open.
 ANOTHER_S_MAX: Final = 1.0
+# A response or a connection that is this late is overdue.
+OVERDUE_S: Final = 1.0
+# The pause between two failover checks. It is longer after `LONG_WAIT_S`, because a rebalance can hold a request for minutes.
+CHECK_INTERVAL_S: Final = 0.5
+LONG_WAIT_S: Final = 15.0
+LONG_WAIT_CHECK_INTERVAL_S: Final = 1.5
+# For this long, `to_any` avoids a broker whose connection was abandoned. It may still be running, and name itself as leader or coordinator.
+AVOIDANCE_S: Final = 15.0
+# By this attempt, the retry backoff has reached its maximum, which limits the rate of the additional lookups.
+SUSPECT_ATTEMPTS_MIN: Final = 5
 
 
 @final
@@ -59,8 +75,17 @@ class NodePool:
         self.rng = rng or random.Random()
         self._connect_timeout_s = connect_timeout_s
         self._brokers: dict[int, Broker] = {}
+        # The broker that last advertised each address. Unlike `_brokers`, it keeps a broker's former address.
+        self._advertised: dict[Address, Broker] = {}
+        # The brokers that another pool of the same client knows.
+        self._shared_brokers: Mapping[int, Broker] = {}
         self._connections: dict[Address, Connection] = {}
         self._opening: dict[Address, asyncio.Future[Connection]] = {}
+        # The start time of each connection attempt, and the timeout that abandons it.
+        self._attempts: dict[Address, tuple[float, asyncio.Timeout]] = {}
+        self._watched: set[Address] = set()
+        self._avoided_until_s: dict[Address, float] = {}
+        self._failover_check = FailoverCheck(self._open)
         # Addresses that accepted the connection but have not answered ApiVersions yet.
         self._silent: set[Address] = set()
         # Addresses whose last connection attempt failed. Each outage is logged once.
@@ -99,13 +124,27 @@ class NodePool:
         """Every broker that any metadata has listed."""
         return list(self._brokers)
 
+    def suggests_failover(self, attempts_count: int) -> bool:
+        """Whether a request has failed so often that its broker should be looked up again, whatever the error.
+
+        A partitioned broker does not know that it was replaced, and can return errors such as NOT_ENOUGH_REPLICAS forever.
+        """
+        return attempts_count >= SUSPECT_ATTEMPTS_MIN and self._may_have_other_brokers()
+
     def broker(self, node_id: int) -> Broker | None:
         """Return a broker from the latest metadata."""
         return self._brokers.get(node_id)
 
     def learn(self, brokers: Iterable[Broker]) -> None:
         """Record the addresses of these brokers."""
-        self._brokers.update({broker.node_id: broker for broker in brokers if broker.node_id >= 0})
+        for broker in brokers:
+            if broker.node_id >= 0:
+                self._brokers[broker.node_id] = broker
+                self._advertised[broker.address] = broker
+
+    def fall_back_on(self, other: NodePool) -> None:
+        """Also try the brokers that `other` knows. A pool that only looks up a coordinator would otherwise know no other broker."""
+        self._shared_brokers = other._brokers
 
     async def to_node(self, node_id: int, timeout_s: float) -> Connection:
         """Return the connection to a broker.
@@ -142,6 +181,7 @@ class NodePool:
         if is_another_wanted and len(usable) == 1:
             # Skip addresses with a pending connection attempt, since they have already had time to respond.
             others = [address for address in self._addresses() if address != usable[0].address and address not in self._opening]
+            others = [address for address in others if not self._is_avoided(address)]
             with suppress(ClientError):
                 another = await self._to_first(others, min(timeout_s, ANOTHER_S_MAX))
                 self._put_last(usable[0])
@@ -149,17 +189,27 @@ class NodePool:
         return usable[0]
 
     def _usable(self) -> list[Connection]:
-        return [connection for connection in self._connections.values() if connection.is_usable]
+        return [
+            connection for connection in self._connections.values() if connection.is_usable and not self._is_avoided(connection.address)
+        ]
+
+    def _is_avoided(self, address: Address) -> bool:
+        until_s = self._avoided_until_s.get(address)
+        return until_s is not None and asyncio.get_running_loop().time() < until_s
 
     def _put_last(self, connection: Connection) -> None:
         if self._connections.get(connection.address) is connection:
             self._connections[connection.address] = self._connections.pop(connection.address)
 
     def _addresses(self) -> list[Address]:
-        """Return the addresses to try: the known brokers in random order, then the bootstrap addresses."""
+        """Return the addresses to try: the known brokers in random order, the bootstrap addresses, and another pool's brokers.
+
+        Avoided addresses come last.
+        """
         known = [broker.address for broker in self._brokers.values()]
         self.rng.shuffle(known)
-        return list(dict.fromkeys([*known, *self._bootstrap]))
+        shared = [broker.address for broker in self._shared_brokers.values()]
+        return sorted(dict.fromkeys([*known, *self._bootstrap, *shared]), key=self._is_avoided)
 
     async def _to_first(self, addresses: Sequence[Address], timeout_s: float) -> Connection:
         """Return a connection to the first address that responds. Each attempt gets a head start over the next.
@@ -176,6 +226,9 @@ class NodePool:
         while waiting or opening:
             if waiting:
                 address = waiting.popleft()
+                existing = self._connections.get(address)
+                if existing is not None and existing.is_usable:
+                    return existing
                 opening[address] = self._begin_opening(address)
             left_s = end_s - clock()
             if left_s < TIMER_S:
@@ -225,7 +278,7 @@ class NodePool:
 
     async def _open_for(self, address: Address, opening: asyncio.Future[Connection]) -> None:
         try:
-            connection = await self._open(address)
+            connection = await self._open_watched(address)
         except asyncio.CancelledError:
             opening.set_exception(ConnectionLost(f"{address}: the client was closed"))
             raise
@@ -242,6 +295,19 @@ class NodePool:
             opening.set_result(connection)
         finally:
             del self._opening[address]
+
+    async def _open_watched(self, address: Address) -> Connection:
+        try:
+            async with asyncio.timeout(None) as abandonment:
+                self._attempts[address] = (asyncio.get_running_loop().time(), abandonment)
+                self._start_watching(address)
+                connection = await self._open(address)
+        except TimeoutError:
+            raise ConnectionLost(f"{address}: no connection, and the cluster no longer lists a broker at this address") from None
+        finally:
+            del self._attempts[address]
+        connection.on_request = partial(self._start_watching, address)
+        return connection
 
     async def _open(self, address: Address) -> Connection:
         timeout_s = self._connect_timeout_s
@@ -263,3 +329,62 @@ class NodePool:
         finally:
             self._silent.discard(address)
         return connection
+
+    # Failover
+
+    def _may_have_other_brokers(self) -> bool:
+        return len(self._brokers) > 1 or len(self._shared_brokers) > 1 or len(self._bootstrap) > 1
+
+    def _start_watching(self, address: Address) -> None:
+        if address in self._watched or address not in self._advertised or not self.is_open:
+            return
+        if self._may_have_other_brokers():
+            self._watched.add(address)
+            self._begin(self._watch(address), f"failover watch of {address}")
+
+    async def _watch(self, address: Address) -> None:
+        """Check for a failover whenever the broker at `address` is overdue. Returns once nothing waits for that broker."""
+        clock = asyncio.get_running_loop().time
+        try:
+            while (waiting := self._oldest_wait(address)) is not None:
+                expected_s, route = waiting
+                late_s = clock() - expected_s
+                if late_s < OVERDUE_S - TIMER_S:
+                    # A later request may be overdue sooner than this one, but not within `OVERDUE_S`.
+                    await asyncio.sleep(min(OVERDUE_S - late_s, OVERDUE_S))
+                    continue
+                suspect = self._advertised[address]
+                reason = await self._failover_check.reason_to_abandon(suspect, route, self._others_than(suspect))
+                if reason is not None and self._oldest_wait(address) == waiting:
+                    self._abandon(address, reason)
+                await asyncio.sleep(CHECK_INTERVAL_S if late_s < LONG_WAIT_S else LONG_WAIT_CHECK_INTERVAL_S)
+        finally:
+            self._watched.discard(address)
+
+    def _oldest_wait(self, address: Address) -> tuple[float, Route] | None:
+        """Like `Connection.oldest_request`, but includes a connection attempt."""
+        connection = self._connections.get(address)
+        if connection is not None and connection.is_usable:
+            return connection.oldest_request()
+        if address in self._attempts:
+            started_s, _ = self._attempts[address]
+            return started_s, DIRECT
+        return None
+
+    def _others_than(self, suspect: Broker) -> list[Address]:
+        """Return the other brokers' addresses in random order, or the bootstrap addresses if no other broker is known."""
+        known = {**self._shared_brokers, **self._brokers}
+        others = [broker.address for broker in known.values() if broker.node_id != suspect.node_id]
+        self.rng.shuffle(others)
+        return [address for address in others or self._bootstrap if address != suspect.address]
+
+    def _abandon(self, address: Address, reason: str) -> None:
+        self._avoided_until_s[address] = asyncio.get_running_loop().time() + AVOIDANCE_S
+        connection = self._connections.get(address)
+        if connection is not None and connection.is_usable:
+            log.info("abandoned the connection to a silent broker", extra={"address": str(address), "reason": reason})
+            connection.abandon(f"no response, and {reason}")
+            return
+        _, abandonment = self._attempts[address]
+        if not abandonment.expired():
+            abandonment.reschedule(asyncio.get_running_loop().time())

@@ -19,6 +19,7 @@ from odradek.base.quick_dataclass import dataclass
 from odradek.client.connection.broker_connection import Connection
 from odradek.client.connection.core.backoff import retry_backoff_ms
 from odradek.client.connection.core.cluster import Cluster, cluster_of
+from odradek.client.connection.core.failover import DIRECT, Route, route_of
 from odradek.client.connection.core.keyed_call import ApiResult, Ask, Call, Findings, K, Lookup, Outcomes, Progress, V
 from odradek.client.connection.node_pool import NodePool
 from odradek.client.errors import ClientError, ConnectionLost, NoBrokersAvailable, OperationTimedOut, UnsupportedByBroker
@@ -151,6 +152,10 @@ class Requester:
                 heard = f"{earlier}; then {heard}"
             await self._pause(attempt, deadline, heard)
             attempt += 1
+            if self.pool.suggests_failover(attempt):
+                for located in progress.by_node().values():
+                    if route_of(call.lookup, located) is not DIRECT:
+                        progress.lose(located)
         return progress.outcomes
 
     def _read(self, call: Call[K, V], sent: _Sent[K]) -> ApiResult[K, V]:
@@ -180,16 +185,18 @@ class Requester:
         """Send to all brokers concurrently, with one request at a time per broker."""
         async with asyncio.TaskGroup() as tasks:
             rounds = [
-                tasks.create_task(self._ask_node(node_id, list(call.asks(keys)), deadline)) for node_id, keys in progress.by_node().items()
+                tasks.create_task(self._ask_node(node_id, list(call.asks(keys)), call.lookup, deadline))
+                for node_id, keys in progress.by_node().items()
             ]
         return [sent for one in rounds for sent in one.result()]
 
-    async def _ask_node(self, node_id: int, asks: list[Ask[K]], deadline: Deadline) -> list[_Sent[K]]:
+    async def _ask_node(self, node_id: int, asks: list[Ask[K]], lookup: Lookup[K], deadline: Deadline) -> list[_Sent[K]]:
         sent: list[_Sent[K]] = []
         for ask in asks:
             try:
                 connection = await self.pool.to_node(node_id, self._timeout_s(deadline))
-                sent += [_Sent(node_id, asked, response) for asked, response in await self._ask_on(connection, ask, deadline)]
+                responses = await self._ask_on(connection, ask, deadline, route_of(lookup, ask.keys))
+                sent += [_Sent(node_id, asked, response) for asked, response in responses]
             except ClientError as error:
                 sent.append(_Sent(node_id, ask, error))
         return sent
@@ -238,16 +245,21 @@ class Requester:
                 raise
             raise ConnectionLost(str(error)) from error
 
-    async def _ask_on(self, connection: Connection, ask: Ask[K], deadline: Deadline) -> list[tuple[Ask[K], Message]]:
+    async def _ask_on(self, connection: Connection, ask: Ask[K], deadline: Deadline, route: Route = DIRECT) -> list[tuple[Ask[K], Message]]:
         """Return the requests actually sent and their responses. There are several if an older broker does not support batching."""
         try:
             response = await connection.request(
-                ask.request, ask.response_type, self._timeout_s(deadline), version_min=ask.version_min, version_max=ask.version_max
+                ask.request,
+                ask.response_type,
+                self._timeout_s(deadline),
+                version_min=ask.version_min,
+                version_max=ask.version_max,
+                route=route,
             )
         except UnsupportedByBroker:
             if ask.instead is None:
                 raise
-            return [response for one in ask.instead() for response in await self._ask_on(connection, one, deadline)]
+            return [response for one in ask.instead() for response in await self._ask_on(connection, one, deadline, route)]
         return [(ask, response)]
 
     def _timeout_s(self, deadline: Deadline) -> float:

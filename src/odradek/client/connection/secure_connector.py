@@ -12,7 +12,7 @@ from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import Misuse, ProtocolViolation
 from odradek.client.connection.core.address import Address
 from odradek.client.connection.sasl import bearer, kerberos
-from odradek.client.connection.streams import Connector, Exchange, SaslStreamReader, TokenSource, without_delay
+from odradek.client.connection.streams import Connector, Exchange, SaslStreamReader, TokenSource, open_socket
 from odradek.client.errors import AuthenticationFailed, CredentialsRejected
 from odradek.config.client import security_settings as setting
 from odradek.config.settings import Settings
@@ -55,9 +55,11 @@ async def _connect(
 ) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
     loop = asyncio.get_running_loop()
     reader = asyncio.StreamReader() if sasl is None else SaslStreamReader(partial(sasl.authenticate, address.host))
+    server_hostname = None if context is None else address.host
+    connected = await open_socket(address)
     try:
         transport, protocol = await loop.create_connection(
-            lambda: asyncio.StreamReaderProtocol(reader), address.host, address.port, ssl=context
+            lambda: asyncio.StreamReaderProtocol(reader), sock=connected, ssl=context, server_hostname=server_hostname
         )
     except ssl.SSLCertVerificationError as error:
         help_line = (
@@ -67,7 +69,6 @@ async def _connect(
         )
         raise AuthenticationFailed(f"{address}: the broker's certificate is not accepted: {error.verify_message}{help_line}") from error
     writer = asyncio.StreamWriter(transport, protocol, reader, loop)
-    without_delay(writer)
     if isinstance(reader, SaslStreamReader):
         try:
             await reader.authenticate(partial(_exchange, reader, writer))

@@ -8,6 +8,8 @@ from collections.abc import Awaitable, Callable
 from typing import Final, Protocol, final
 
 from odradek.client.connection.core.address import Address
+from odradek.net.address_race import connect_to_host
+from odradek.net.keepalive import enable_keepalive
 from odradek.protocol.message import Message
 
 # Returns a token for OAUTHBEARER. It is called for every authentication.
@@ -21,6 +23,10 @@ Authenticate = Callable[[Exchange], Awaitable[int]]
 RENEWAL_FRACTION: Final = 0.8
 # Brokers accept at most one re-authentication per second.
 RENEWAL_S_MIN: Final = 1.05
+# TCP keepalive closes a connection to a vanished host after 20 s, even if no other broker can report that it is gone.
+KEEPALIVE_IDLE_S: Final = 8
+KEEPALIVE_INTERVAL_S: Final = 2
+KEEPALIVE_PROBES_COUNT: Final = 6
 
 
 class Connector(Protocol):
@@ -52,7 +58,12 @@ class SaslStreamReader(asyncio.StreamReader):
         self.renew_at = now + max(lifetime_s * RENEWAL_FRACTION, RENEWAL_S_MIN) if lifetime_s > 0 else None
 
 
-def without_delay(writer: asyncio.StreamWriter) -> None:
-    """Send requests immediately, however small they are."""
-    plain: socket.socket = writer.get_extra_info("socket")
-    plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+async def open_socket(address: Address) -> socket.socket:
+    """Connect to any IP address of a broker, with TCP_NODELAY and keepalive.
+
+    Raises:
+        OSError: the connection is refused, or the host name cannot be resolved.
+    """
+    connected = await connect_to_host(address.host, address.port, asyncio.get_running_loop().sock_connect)
+    enable_keepalive(connected, idle_s=KEEPALIVE_IDLE_S, interval_s=KEEPALIVE_INTERVAL_S, probes_count=KEEPALIVE_PROBES_COUNT)
+    return connected

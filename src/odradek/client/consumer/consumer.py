@@ -180,6 +180,8 @@ class Consumer(RecordProcessing[KeyOrBytes, ValueOrBytes], ReadingPositions, Par
         # A broker answers a connection's requests in order, and holds fetches and joins. So those, and offset requests, each have
         # their own connections, which are opened when they are first needed.
         self._pools = [NodePool(addresses, identity, connector=connector, rng=rng, connect_timeout_s=connect_timeout_s) for _ in range(3)]
+        for pool in self._pools[1:]:
+            pool.fall_back_on(self._pools[0])
         self._requester, self._group_requester, self._offset_requester = (
             Requester(pool, request_timeout_s=self._settings[REQUEST_TIMEOUT_MS] / 1_000) for pool in self._pools
         )

@@ -19,6 +19,7 @@ from odradek.base.errors import CorruptRecords
 from odradek.base.identifiers import ZERO_UUID, TopicPartition, Uuid
 from odradek.client.connection.broker_connection import Connection
 from odradek.client.connection.core.backoff import retry_backoff_ms
+from odradek.client.connection.core.failover import Route
 from odradek.client.connection.requester import Requester
 from odradek.client.connection.topic_leaders import TopicLeaders
 from odradek.client.consumer.abort_warning import warn_of_abort
@@ -26,6 +27,7 @@ from odradek.client.consumer.core.fetch_session import FetchSession, FetchSettin
 from odradek.client.consumer.core.fetched_part import FetchedPart
 from odradek.client.consumer.core.malformed_batch import intact_prefix, locate_malformed
 from odradek.client.consumer.core.positions import NO_EPOCH, NO_REPLICA, PARTS_MAX, PartitionState, Positions
+from odradek.client.consumer.core.quiet_brokers import QuietBrokers
 from odradek.client.consumer.core.truncation import ASKED_BY_CONSUMERS_SINCE, Doubt, Truncation, each_end, question, settle
 from odradek.client.errors import ClientError, Refused, UnsupportedByBroker
 from odradek.client.history.consumer_history import ConsumerHistory, FetchSource
@@ -78,6 +80,7 @@ class Fetcher:
         self._sessions: dict[int, FetchSession] = {}
         self._busy: dict[int, asyncio.Task[None]] = {}
         self._failures: dict[int, int] = {}
+        self._quiet_brokers = QuietBrokers()
         self._failure: BaseException | None = None
         self._work = asyncio.Event()
         self._history: ConsumerHistory | None = None
@@ -231,6 +234,8 @@ class Fetcher:
         session = self._sessions.setdefault(node_id, FetchSession(self._settings))
         # A partition that was revoked and assigned again between two requests has no end offset, and so no lag.
         session.require_reports(one for one in offsets if (state := self._positions.get(one)) is not None and state.high_watermark is None)
+        # The other partitions are fetched from a follower.
+        led = [partition for partition in offsets if (state := self._positions.get(partition)) is not None and state.replica_id != node_id]
         clock = asyncio.get_running_loop().time
         began_s = clock()
         self.counters.requests += 1
@@ -239,12 +244,19 @@ class Fetcher:
             FetchResponse,
             REQUEST_TIMEOUT_S + self._settings.wait_ms / 1_000,
             version_max=FETCH_TOPIC_ID_SINCE if topic_ids else FETCH_TOPIC_TOPIC_UNTIL,
+            route=Route(led, self._leaders.leader_epoch, wait_s=self._settings.wait_ms / 1_000),
         )
         self.counters.responded(clock() - began_s)
         bytes_before = self.counters.bytes
         if not session.take(response):
             return False
-        return self._take(response, connection, node_id, offsets, epochs, topic_ids) or self.counters.bytes > bytes_before
+        has_succeeded = self._take(response, connection, node_id, offsets, epochs, topic_ids)
+        if self.counters.bytes > bytes_before:
+            self._quiet_brokers.on_records(node_id, self._now_ms())
+            return True
+        if self._quiet_brokers.on_empty_response(node_id, self._now_ms()) and len(self._requester.pool.node_ids) > 1:
+            self._leaders.doubt({partition.topic for partition in offsets})
+        return has_succeeded
 
     async def _with_checked_history(
         self,
@@ -270,9 +282,10 @@ class Fetcher:
 
     async def _check(self, connection: Connection, doubts: Mapping[TopicPartition, Doubt]) -> bool:
         """Check that a new leader has what was fetched from its predecessors. Return False if the check has to be retried."""
+        route = Route(doubts.keys(), self._leaders.leader_epoch)
         try:
             response = await connection.request(
-                question(doubts), OffsetForLeaderEpochResponse, REQUEST_TIMEOUT_S, version_min=ASKED_BY_CONSUMERS_SINCE
+                question(doubts), OffsetForLeaderEpochResponse, REQUEST_TIMEOUT_S, version_min=ASKED_BY_CONSUMERS_SINCE, route=route
             )
         except UnsupportedByBroker:
             # Apache Kafka before 2.3 accepts this request only from brokers.

@@ -6,6 +6,7 @@ import asyncio
 from collections.abc import Sequence
 from typing import TypeVar, final
 
+from odradek.client.connection.core.failover import Route
 from odradek.client.connection.core.lookups import CoordinatorKind, CoordinatorLookup
 from odradek.client.connection.requester import Deadline, Requester
 from odradek.client.errors import ConnectionLost, UnsupportedByBroker
@@ -23,10 +24,14 @@ Response = TypeVar("Response", bound=Message)
 class GroupCoordinator:
     """The coordinator of one group. It is discovered on demand, and again after `lost`."""
 
-    def __init__(self, requester: Requester, group_id: str, timeout_s: float) -> None:
+    def __init__(self, requester: Requester, group_id: str, timeout_s: float, *, lists_brokers: bool = False) -> None:
+        """Set `lists_brokers` if nothing else tells the pool about the other brokers, which it needs when the coordinator vanishes."""
         self.group_id = group_id
         self.requester = requester
         self._timeout_s = timeout_s
+        self._lists_brokers = lists_brokers
+        self._lookup = CoordinatorLookup(CoordinatorKind.GROUP)
+        self._route = Route(coordinator=(self._lookup, group_id))
         self._node_id: int | None = None
 
     @property
@@ -45,12 +50,14 @@ class GroupCoordinator:
         """
         timeout_s = timeout_s or self._timeout_s
         if self._node_id is None:
-            lookup = CoordinatorLookup(CoordinatorKind.GROUP)
-            self._node_id = await self.requester.find(lookup, self.group_id, Deadline.after(self._timeout_s))
+            deadline = Deadline.after(self._timeout_s)
+            if self._lists_brokers:
+                await self.requester.cluster((), deadline)
+            self._node_id = await self.requester.find(self._lookup, self.group_id, deadline)
         try:
             connection = await self.requester.pool.to_node(self._node_id, timeout_s)
             try:
-                return await connection.request(request, response_type, timeout_s, version_min=version_min)
+                return await connection.request(request, response_type, timeout_s, version_min=version_min, route=self._route)
             except asyncio.CancelledError:
                 if isinstance(request, JoinGroupRequest | SyncGroupRequest):
                     # The coordinator reads no further request on this connection, not even LeaveGroup, while a join or sync is pending.

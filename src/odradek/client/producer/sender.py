@@ -10,6 +10,7 @@ from typing import Final, cast, final
 from odradek.base.error_codes import ErrorCode, error_entry
 from odradek.base.identifiers import TopicPartition
 from odradek.client.connection.core.backoff import retry_backoff_ms
+from odradek.client.connection.core.failover import Route
 from odradek.client.connection.requester import Requester
 from odradek.client.connection.topic_leaders import TopicLeaders
 from odradek.client.errors import ClientError, ConnectionLost
@@ -143,7 +144,8 @@ class Sender:
         counters, clock = self._accumulator.counters, asyncio.get_running_loop().time
         counters.requests += 1
         began_s = clock()
-        response = await connection.request(self._request(batches), ProduceResponse, timeout_s, version_max=self._version_max)
+        route = Route([batch.partition for batch in batches], self._leaders.leader_epoch)
+        response = await connection.request(self._request(batches), ProduceResponse, timeout_s, version_max=self._version_max, route=route)
         counters.responded(clock() - began_s)
         return response
 
@@ -185,7 +187,7 @@ class Sender:
                         self._history.on_acknowledged(batch.partition, batch.position, part.base_offset)
                     self._accumulator.written(batch, part.base_offset, part.log_append_time_ms)
                     continue
-                if error_entry(part.error_code).refreshes_metadata:
+                if error_entry(part.error_code).refreshes_metadata or self._requester.pool.suggests_failover(batch.attempts):
                     self._leaders.doubt([topic.name])
                 self._accumulator.refused(batch, part.error_code, part.error_message, now_ms, self._backoff_ms(batch))
         for batch in by_partition.values():

@@ -47,5 +47,7 @@ async def group_access(
         NodePool(addresses, ClientIdentity(client_id, VERSION), connector=connector) as own,
         NodePool(addresses, ClientIdentity(client_id, VERSION), connector=connector) as beside,
     ):
-        coordinator, other = (GroupCoordinator(Requester(pool), group_id, TIMEOUT_S) for pool in (own, beside))
+        beside.fall_back_on(own)
+        coordinator = GroupCoordinator(Requester(own), group_id, TIMEOUT_S, lists_brokers=True)
+        other = GroupCoordinator(Requester(beside), group_id, TIMEOUT_S)
         yield GroupAccess(url, coordinator, Predecessor(other, url_in, client_id=client_id))

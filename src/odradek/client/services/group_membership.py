@@ -91,8 +91,10 @@ class ServiceMember:
                 await asyncio.sleep(retries.delay_s(self._session_left_s()))
             elif await pause():
                 return True
+            # If the connection is dead, half of the remaining session is left for a retry on a new one.
+            timeout_s = None if retries.failure_count else max(self._session_left_s() / 2, _HEARTBEAT_S_MIN)
             with suppress(ConnectionLost):
-                outcome, code = await self._heartbeat(None)
+                outcome, code = await self._heartbeat(timeout_s)
                 if outcome is Outcome.REJOIN:
                     return True
                 if outcome.ends_membership or outcome.is_error:

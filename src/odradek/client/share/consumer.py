@@ -115,6 +115,7 @@ class ShareConsumer(ClosedWhenAbandoned, Generic[KeyOrBytes, ValueOrBytes]):
         self._pool, self._session_pool = (
             NodePool(addresses, identity, connector=connector, rng=rng, connect_timeout_s=connect_timeout_s) for _ in range(2)
         )
+        self._session_pool.fall_back_on(self._pool)
         requester = Requester(self._pool, request_timeout_s=values[common.REQUEST_TIMEOUT_MS] / 1_000)
         self._timeout_s = values[setting.DEFAULT_API_TIMEOUT_MS] / 1_000
         inbox = self._inbox = Inbox(key_deserializer, value_deserializer)

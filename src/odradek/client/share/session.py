@@ -13,6 +13,7 @@ from typing import Final, TypeVar, final
 from odradek.base.error_codes import ErrorCode, error_entry
 from odradek.base.identifiers import Uuid
 from odradek.client.connection.core.backoff import retry_backoff_ms
+from odradek.client.connection.core.failover import Route
 from odradek.client.connection.node_pool import NodePool
 from odradek.client.errors import BrokerError, ClientError, ConnectionLost
 from odradek.client.runtime.signals import Signal, first_of
@@ -135,7 +136,8 @@ class ShareSession:
         """Raises ClientError if the session cannot continue."""
         timeout_s = self._settings[REQUEST_TIMEOUT_MS] / 1_000
         connection = await self._pool.to_node(self._node_id, timeout_s)
-        response = await connection.request(request, response_type, timeout_s + wait_s, version_min=VERSION_MIN)
+        route = Route([partition.name for partition in self.partitions], wait_s=wait_s)
+        response = await connection.request(request, response_type, timeout_s + wait_s, version_min=VERSION_MIN, route=route)
         if response.error_code != ErrorCode.NONE:
             # Closing the connection ends the broker's session, so that its records do not stay locked.
             await connection.close()

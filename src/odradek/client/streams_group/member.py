@@ -109,6 +109,7 @@ class StreamsGroupMember(ClosedWhenAbandoned):
             )
             for _ in range(2)
         ]
+        self._pools[1].fall_back_on(self._pools[0])
         group_requester, self._offset_requester = (Requester(pool, request_timeout_s=request_timeout_s) for pool in self._pools)
         joining = StreamsGroupHeartbeatRequest(
             group_id=group_id,
@@ -120,7 +121,7 @@ class StreamsGroupMember(ClosedWhenAbandoned):
             user_endpoint=None if endpoint is None else StreamsGroupHeartbeatRequestEndpoint(*endpoint),
             client_tags=key_values(tags or {}),
         )
-        self._coordinator = GroupCoordinator(group_requester, group_id, self._timeout_s)
+        self._coordinator = GroupCoordinator(group_requester, group_id, self._timeout_s, lists_brokers=True)
         heartbeats = self._heartbeats = StreamsHeartbeats(self._coordinator, joining, request_timeout_s)
         self._tasks = ClientTasks(lambda _: heartbeats.progress.set())
         self._commit_turn = asyncio.Lock()
