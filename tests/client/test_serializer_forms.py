@@ -152,7 +152,7 @@ def test_function_of_topic_and_data_gets_both_and_also_nulls(function):
         assert [call("orders", data, []) for data in (b"tea", None)] == [("orders", b"tea"), ("orders", None)]
 
 
-@pytest.mark.parametrize("hidden", [orjson.dumps, StringSerializer()])
+@pytest.mark.parametrize("hidden", [orjson.dumps, StringSerializer(), lambda value, ctx=None: pickle.dumps(value)])
 def test_wrapper_that_hides_its_signature_cannot_write_the_topic_name(hidden):
     with pytest.raises(Misuse, match=r"value_serializer was called with .* returned the topic's name"):
         serializing(without_wraps(hidden), is_key=False)("orders", "tea", [])

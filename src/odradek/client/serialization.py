@@ -52,6 +52,7 @@ PairSerializer = Callable[[str, Any, Any, list[Header]], tuple[bytes | None, byt
 _FORMS_WITH_HEADERS: Final = (Form.RECORD, Form.METHOD_WITH_HEADERS, Form.DATA_AND_CONTEXT)
 # The registry's responses for an unknown, incompatible or invalid schema.
 _RECORD_FAULT_STATUSES: Final = (404, 409, 422)
+_FRAMING_BYTES_MAX: Final = 32
 _IS_IN_LOOP: Final[ContextVar[bool]] = ContextVar("odradek_is_in_loop", default=False)
 
 
@@ -187,7 +188,7 @@ def _without_headers(function: Callable[..., Any], form: Form, argument: str) ->
 
     def call_and_check(topic: str, data: Any) -> Any:
         result = function(topic, data)
-        if _is_topic_name(result, topic) and not _is_topic_name(data, topic):
+        if _may_be_topic_name(result, topic) and _ignores_data(function, topic, data, result):
             raise Misuse(
                 f"{argument} was called with (topic, data) and returned the topic's name: "
                 "wrap it in a function of (data) or (data, ctx), or name its first parameter `topic`"
@@ -197,12 +198,20 @@ def _without_headers(function: Callable[..., Any], form: Form, argument: str) ->
     return call_and_check
 
 
-def _is_topic_name(data: object, topic: str) -> bool:
-    """Whether `data` is the name as text or as JSON."""
-    if not isinstance(data, bytes | str) or len(data) > len(topic) + 2:
+def _may_be_topic_name(result: object, topic: str) -> bool:
+    """Whether `result` is little more than the name, as it would be in text, JSON, MessagePack or a pickle."""
+    if not isinstance(result, bytes | str) or len(result) > len(topic) + _FRAMING_BYTES_MAX:
         return False
-    text = data if isinstance(data, str) else data.decode("latin-1")
-    return text in (topic, f'"{topic}"')
+    text = result if isinstance(result, str) else result.decode("latin-1")
+    return topic in text
+
+
+def _ignores_data(function: Callable[..., Any], topic: str, data: object, result: object) -> bool:
+    other = b"other data" if isinstance(data, bytes) else "other data"
+    try:
+        return data != other and bool(function(topic, other) == result)
+    except Exception:  # it has read the data
+        return False
 
 
 def _with_headers(function: Callable[..., Any], form: Form, is_key: bool) -> Callable[[str, Any, list[Header]], Any]:

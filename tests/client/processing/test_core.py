@@ -90,8 +90,8 @@ class Reader:
     def __init__(self, partition_count=1, **limits):
         defaults = {"buffer_records": 20_000, "buffer_bytes": 64 << 20}
         options = ProcessOptions(concurrency=1, order="key", retry=None, timeout_s=None, dead_letter=None, **defaults | limits)
-        self.backlog = Backlog(options)
         self.positions = Positions()
+        self.backlog = Backlog(options, self.positions)
         self.positions.assign(TopicPartition("orders", index) for index in range(partition_count))
         for state in self.positions.states():
             state.seek(0, 0)
@@ -111,17 +111,17 @@ class Reader:
 
 
 def test_stuck_partitions_leave_space_for_the_others():
-    reader = Reader(4, buffer_records=1_000)
+    reader = Reader(10, buffer_records=1_000)
     for partition in reader.partitions:
         reader.fill(partition)
-    assert [len(partition.jobs) for partition in reader.partitions] == [500, 250, 125, 63]
+    assert [len(partition.jobs) for partition in reader.partitions] == [250, 125, 63] + [50] * 7
 
 
 def test_bytes_limit_a_partition_but_a_single_large_record_fits():
     reader = Reader(2, buffer_bytes=10_000)
     reader.fill(reader.partitions[0], bytes(1_000))
     reader.fill(reader.partitions[1], bytes(50_000))
-    assert [len(partition.jobs) for partition in reader.partitions] == [6, 1]
+    assert [len(partition.jobs) for partition in reader.partitions] == [3, 1]
 
 
 def test_every_finished_record_is_in_the_metadata_however_the_records_finish():

@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import random
 from collections import Counter
 
 import pytest
@@ -106,12 +107,25 @@ def test_error_texts_are_shortened_if_the_dead_letter_is_too_large(node):
 
     async def scenario():
         async with Producer(node.bootstrap) as producer:
-            await producer.send(orders.name, bytes(1_040_000))
+            await producer.send(orders.name, random.Random(0).randbytes(1_046_000))
         orders.values.append("large")
-        await process_all(orders, lambda record: {}["x" * 100_000])
+        await process_all(orders, lambda record: {}[random.Random(0).randbytes(50_000).hex()])
         return await dead_letters(orders)
 
-    assert [len(record.value) for record in run(scenario())] == [1_040_000]
+    assert [len(record.value) for record in run(scenario())] == [1_046_000]
+
+
+def test_record_that_fits_only_compressed_can_be_a_dead_letter(node):
+    orders = Orders(node, [])
+
+    async def scenario():
+        async with Producer(node.bootstrap, {"max.request.size": 4 << 20}, compression_type="gzip") as producer:
+            await producer.send(orders.name, bytes(2_000_000))
+        orders.values.append("large")
+        await process_all(orders, lambda record: {}["sku"])
+        return await dead_letters(orders)
+
+    assert [len(record.value) for record in run(scenario())] == [2_000_000]
 
 
 def test_invalid_dead_letter_topic_fails_before_any_record(node):

@@ -7,7 +7,7 @@ from collections import Counter
 
 import pytest
 
-from odradek.client import Admin, Misuse, Retry
+from odradek.client import Admin, Misuse, Producer, Retry
 from odradek.testing import Kafka
 from tests.client.consumer.groups import BOTH_PROTOCOLS, run
 from tests.client.processing.orders import Calls, Orders, started
@@ -132,6 +132,90 @@ def test_only_the_full_partition_is_paused(node, limit):
             await until(lambda: len(calls.finished) == 200)
         await processing
         assert [value for value in calls.finished if value.startswith("a")] == orders.values[:100]
+
+    run(scenario())
+
+
+def test_pause_holds_the_records_that_were_already_taken(node):
+    orders = Orders(node, [], partitions=2)
+    orders.write("abcd", partition=0)
+
+    async def scenario():
+        calls = Calls()
+        async with orders.consumer() as consumer:
+
+            async def handle(record):
+                await calls(record)
+                if record.value == b"a0":
+                    consumer.pause([orders.first])
+
+            processing = await started(consumer, orders.name, handle)
+            await until(lambda: calls.finished)
+            await asyncio.to_thread(orders.write, "x", partition=1)
+            await until(lambda: "x0" in calls.finished)
+            assert calls.finished == ["a0", "x0"]
+            consumer.resume([orders.first])
+            await until(lambda: calls.finished == ["a0", "x0", "b0", "c0", "d0"])
+        await processing
+
+    run(scenario())
+
+
+@pytest.mark.parametrize(("target", "expected"), [(4, [0, 1, 4, 5]), (0, [0, 1, 0, 1, 2, 3, 4, 5])], ids=["forward", "back"])
+def test_seek_discards_the_records_that_were_already_taken(node, target, expected):
+    orders = Orders(node, "aaaaaa")
+    offsets = []
+
+    async def scenario():
+        async with orders.consumer() as consumer:
+
+            async def handle(record):
+                offsets.append(record.offset)
+                if len(offsets) == 2:
+                    consumer.seek(orders.first, target)
+                if record.offset == 5:
+                    consumer.stop()
+
+            await (await started(consumer, orders.name, handle))
+        assert (offsets, (await orders.committed()).offset) == (expected, 6)
+
+    run(scenario())
+
+
+def test_finished_records_are_not_repeated_after_retention_has_deleted_the_unfinished_one(node):
+    orders = Orders(node, "abba")
+
+    async def scenario():
+        async with orders.consumer() as consumer:
+            calls = Calls("a0")
+            processing = await started(consumer, orders.name, calls, concurrency=2)
+            await until(lambda: len(calls.finished) == 2)
+            processing.cancel()
+            await asyncio.wait([processing])
+        async with Admin(node.bootstrap) as admin:
+            (await admin.delete_records({orders.first: 1})).all()
+        assert await orders.process_rest("a1") == ["a1"]
+
+    run(scenario())
+
+
+def test_compressed_records_are_not_decoded_far_beyond_the_limit_for_bytes(node):
+    orders = Orders(node, [])
+
+    async def scenario():
+        async with Producer(node.bootstrap, compression_type="zstd") as producer:
+            for _ in range(40):
+                await producer.send(orders.name, bytes(900_000), key="a")
+        async with orders.consumer() as consumer:
+            open_counts = []
+
+            def handle(record):
+                open_counts.append(sum(part.open_count for part in consumer._positions[orders.first].parts))
+                if record.offset == 39:
+                    consumer.stop()
+
+            await (await started(consumer, orders.name, handle, buffer_bytes=1 << 20))
+        assert max(open_counts) <= 10
 
     run(scenario())
 

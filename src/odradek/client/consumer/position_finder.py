@@ -9,7 +9,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
-from typing import Final, final
+from typing import Final, NamedTuple, final
 
 from odradek.base.error_codes import ErrorCode
 from odradek.base.identifiers import EARLIEST_TIMESTAMP, LATEST_TIMESTAMP, ZERO_UUID, TopicPartition
@@ -35,6 +35,12 @@ RETRY_S: Final = 0.1
 # A partition may be unknown to the brokers for this long before a poll raises.
 UNKNOWN_S_MAX: Final = 5.0
 _TOPIC_ERRORS: Final = (ErrorCode.TOPIC_AUTHORIZATION_FAILED, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
+
+
+class _OutOfRange(NamedTuple):
+    state: PartitionState
+    position: int
+    resumed_from: OffsetAndMetadata | None
 
 
 @final
@@ -77,7 +83,7 @@ class PositionFinder:
         self._lookups: dict[PartitionState, object] = {}
         self._unknown_since_s: dict[TopicPartition, float] = {}
         # The positions that were out of range, until the lookup of the new position has finished.
-        self._out_of_range: dict[TopicPartition, tuple[PartitionState, int]] = {}
+        self._out_of_range: dict[TopicPartition, _OutOfRange] = {}
 
     def begin(self) -> None:
         """Start a lookup for the partitions that have neither a position nor a lookup in progress."""
@@ -105,7 +111,7 @@ class PositionFinder:
         """The position was deleted, or never existed."""
         state = self._positions[partition]
         if state.position is not None and self._reset_policy(partition) != "none":
-            self._out_of_range[partition] = state, state.position
+            self._out_of_range[partition] = _OutOfRange(state, state.position, state.resumed_from)
         self._reset_position(state, f"{partition} no longer has offset {state.position}")
 
     def on_recreated(self, partition: TopicPartition) -> None:
@@ -267,8 +273,10 @@ class PositionFinder:
 
     def _report_reset(self, state: PartitionState, offset: int) -> None:
         """The message has all details, because a program without a logging setup prints nothing else."""
-        owner, position = self._out_of_range.pop(state.partition, (None, offset))
+        owner, position, resumed_from = self._out_of_range.pop(state.partition, (None, offset, None))
         if owner is state and position < offset:
+            # The finished records that retention has left are still finished.
+            state.resumed_from = resumed_from
             state.skipped_count += offset - position
             log.warning(
                 "records were deleted before they were read; skipping offsets %d to %d of %s", position, offset - 1, state.partition

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 from abc import ABC, abstractmethod
 from collections.abc import Coroutine, Iterable
-from typing import Any, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar
 
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import Misuse
@@ -23,6 +23,9 @@ from odradek.client.errors import BrokerError, DeadlinePassed
 from odradek.client.history.consumer_history import ConsumerHistory
 from odradek.config.group.offset_reset import OffsetResetStrategy
 
+if TYPE_CHECKING:
+    from odradek.client.processing.run import ProcessingRun
+
 Result = TypeVar("Result")
 
 
@@ -38,6 +41,7 @@ class ReadingPositions(ABC):
     _requester: Requester
     _timeout_s: float
     _is_committed_only: bool
+    _run: ProcessingRun | None
 
     @abstractmethod
     async def _request(self, work: Coroutine[Any, Any, Result]) -> Result:
@@ -51,7 +55,7 @@ class ReadingPositions(ABC):
         >>> consumer.pause([TopicPartition("orders", 0)])
         """
         for partition in as_partitions(partitions):
-            self._state(partition).is_paused = True
+            self._set_paused(self._state(partition), is_paused=True)
         # Their buffered records no longer hold back fetches for other partitions.
         self._fetcher.wake()
 
@@ -61,9 +65,14 @@ class ReadingPositions(ABC):
         >>> consumer.resume([TopicPartition("orders", 0)])
         """
         for partition in as_partitions(partitions):
-            self._state(partition).is_paused = False
+            self._set_paused(self._state(partition), is_paused=False)
         self._fetcher.wake()
         self._fetcher.arrived.set()
+
+    def _set_paused(self, state: PartitionState, *, is_paused: bool) -> None:
+        state.is_paused = is_paused
+        if self._run is not None:
+            self._run.set_paused(state, is_paused=is_paused)
 
     def paused(self) -> frozenset[TopicPartition]:
         """The partitions that are paused.
@@ -84,7 +93,9 @@ class ReadingPositions(ABC):
         b'milk'
         """
         target = as_offset(offset)
-        self._state(partition).start_at(target.offset, NO_EPOCH if target.leader_epoch is None else target.leader_epoch)
+        state = self._state(partition)
+        self._before_seek(state)
+        state.start_at(target.offset, NO_EPOCH if target.leader_epoch is None else target.leader_epoch)
         self._fetcher.wake()
 
     async def seek_to_beginning(self, partitions: Iterable[TopicPartition] | None = None) -> None:
@@ -120,6 +131,7 @@ class ReadingPositions(ABC):
         b'coffee'
         """
         for state in self._positions.states() if partitions is None else [self._state(one) for one in as_partitions(partitions)]:
+            self._before_seek(state)
             self._finder.go_to_committed(state)
 
     def set_offset_reset(self, topic: str, policy: str) -> None:
@@ -157,8 +169,13 @@ class ReadingPositions(ABC):
         offsets = await self._request(self._finder.offsets_at([state.partition for state in states], timestamp))
         for state in states:
             if self._positions.is_current(state):
+                self._before_seek(state)
                 state.start_at(offsets[state.partition])
         self._fetcher.wake()
+
+    def _before_seek(self, state: PartitionState) -> None:
+        if self._run is not None:
+            self._run.discard_backlog(state)
 
     # Querying
 

@@ -23,7 +23,14 @@ from odradek.records.record import Header
 
 # Any record that the consumer could fetch must fit, so that only the topic's own limit applies.
 _RECORD_BYTES_MAX: Final = 128 << 20
-_PRODUCER_SETTINGS: Final = {"acks": "all", "max.request.size": _RECORD_BYTES_MAX, "buffer.memory": _RECORD_BYTES_MAX, "linger.ms": 0}
+# A topic's limit applies after compression, so the original may have fitted only because of that. Every client reads gzip.
+_PRODUCER_SETTINGS: Final = {
+    "acks": "all",
+    "compression.type": "gzip",
+    "max.request.size": _RECORD_BYTES_MAX,
+    "buffer.memory": _RECORD_BYTES_MAX,
+    "linger.ms": 0,
+}
 
 
 @final
@@ -65,7 +72,15 @@ class DeadLetterTopic:
         except BrokerError as rejection:
             if rejection.code != ErrorCode.MESSAGE_TOO_LARGE:
                 raise
-            await self._send(record, headers(text_bytes_max=SHORT_TEXT_BYTES_MAX))
+            await self._send_shortened(record, headers(text_bytes_max=SHORT_TEXT_BYTES_MAX))
+
+    async def _send_shortened(self, record: ConsumerRecord, headers: list[Header]) -> None:
+        try:
+            await self._send(record, headers)
+        except BrokerError as rejection:
+            if rejection.code != ErrorCode.MESSAGE_TOO_LARGE:
+                raise
+            raise BrokerError(rejection.code, "it is too large; raise max.message.bytes of that topic above the source's") from rejection
 
     async def _send(self, record: ConsumerRecord, headers: list[Header]) -> None:
         if self._producer is None:

@@ -77,7 +77,7 @@ class ProcessingRun:
     """Implements `WorkerOwner`. The consumer calls `before_revoking` and `before_losing` from its rebalance task."""
 
     def __init__(self, parts: ConsumerParts, handler: Handler, options: ProcessOptions, dead_letters: DeadLetterTopic | None) -> None:
-        self.backlog = Backlog(options)
+        self.backlog = Backlog(options, parts.positions)
         self.workers = Workers(self.backlog, handler, options, dead_letters, parts.rng, self)
         self._parts = parts
         self._dead_letters = dead_letters
@@ -144,12 +144,11 @@ class ProcessingRun:
         for partition in partitions:
             state = partition.state
             commit = commits.get(state.partition)
-            state.set_full(is_full=False)
             if commit is not None and partition.jobs:
                 state.seek(commit.offset, NO_EPOCH if commit.leader_epoch is None else commit.leader_epoch)
             if commit is not None:
                 state.resume_from(commit)
-            self.backlog.drop(partition)
+            self._drop(partition)
         self._parts.wake_fetcher()
 
     # Polling
@@ -180,7 +179,7 @@ class ProcessingRun:
         self._is_session_expiring = bool(self.backlog.partitions) and self._parts.session_share_left() < _SESSION_SHARE_TO_RUN
         if self._is_session_expiring and not was_expiring:
             log.warning("handlers are suspended until the group coordinator is reachable again: group %s", self._parts.group_id)
-            self._cancel_handlers(self.backlog.partitions.values(), _UNREACHABLE)
+            self._cancel_handlers([job.partition for job in (*self.workers.running, *self.workers.threads)], _UNREACHABLE)
         self.workers.wake()
 
     def _take(self, state: PartitionState, part: FetchedPart) -> int | None:
@@ -193,7 +192,8 @@ class ProcessingRun:
             state.set_full(is_full=True)
             self._parts.wake_fetcher()
             return None
-        records = part.peek(count)
+        # Decoding further batches while some records are left would let them pile up outside the limits.
+        records = part.peek(min(count, part.open_count or count))
         if not records:
             return 0
         return self.backlog.take(partition, records, part.leader_epoch)
@@ -204,6 +204,22 @@ class ProcessingRun:
             partition.resume_count = -1
             partition.state.set_full(is_full=False)
             self._parts.wake_fetcher()
+
+    def set_paused(self, state: PartitionState, *, is_paused: bool) -> None:
+        """The application has paused or resumed a partition. That also applies to the records that were already taken."""
+        partition = self.backlog.partitions.get(state.partition)
+        if partition is not None:
+            self.backlog.set_paused(partition, is_paused=is_paused)
+            self.workers.wake()
+
+    def discard_backlog(self, state: PartitionState) -> None:
+        """The application is about to seek. Running handlers finish, but they are neither retried nor waited for by commits."""
+        partition = self.backlog.partitions.get(state.partition)
+        if partition is not None and not partition.is_released:
+            self._release([partition])
+            self._drop(partition)
+        elif partition is not None:
+            self.backlog.clear(partition)
 
     # Commits
 
@@ -278,8 +294,12 @@ class ProcessingRun:
         if gone:
             self._release(gone)
         for partition in gone:
-            self._full.pop(partition, None)
-            self.backlog.drop(partition)
+            self._drop(partition)
+
+    def _drop(self, partition: PartitionBacklog) -> None:
+        self._full.pop(partition, None)
+        partition.state.set_full(is_full=False)
+        self.backlog.drop(partition)
 
     def _release_assigned(self, names: Collection[TopicPartition]) -> list[PartitionBacklog]:
         partitions = [self.backlog.of(state) for state in self._parts.positions.states() if state.partition in names]
@@ -293,8 +313,8 @@ class ProcessingRun:
     async def _wait_for_handlers(self, partitions: Collection[PartitionBacklog], deadline_s: float) -> bool:
         """Return False if some are still running at the deadline, or when the member is evicted."""
         workers = self.workers
-        awaited = set(partitions)
-        while any(job.partition in awaited for job in (*workers.running, *workers.threads)):
+        awaited = {partition.state for partition in partitions}
+        while any(job.partition.state in awaited for job in (*workers.running, *workers.threads)):
             if self._clock() >= min(deadline_s, self._close_deadline_s) or self._parts.is_evicted():
                 return False
             workers.job_ended.clear()
@@ -306,11 +326,11 @@ class ProcessingRun:
             await asyncio.wait(tasks, timeout=_CLEANUP_S)
 
     def _cancel_handlers(self, partitions: Collection[PartitionBacklog], reason: str) -> list[asyncio.Task[None]]:
-        cancelled = set(partitions)
-        threads = {job for job in self.workers.threads if job.partition in cancelled}
+        cancelled = {partition.state for partition in partitions}
+        threads = {job for job in self.workers.threads if job.partition.state in cancelled}
         # A thread keeps running, and its result still counts if the partition stays.
         continuing = {job for job in threads if not job.partition.is_released}
-        tasks = [task for job, task in self.workers.running.items() if job.partition in cancelled and job not in continuing]
+        tasks = [task for job, task in self.workers.running.items() if job.partition.state in cancelled and job not in continuing]
         if threads:
             log.warning("handlers cannot be cancelled, and the next owner may run their keys too: %d threads; %s", len(threads), reason)
         elif tasks:

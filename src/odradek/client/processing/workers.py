@@ -188,6 +188,10 @@ class Workers:
         """Run this job, and further ones until the turn is over. This loop is the cost per record, so its usual path has few calls."""
         scheduler, backlog, running, clock = self._scheduler, self._backlog, self.running, self._loop.time
         while job is not None:
+            if job.partition.is_paused:
+                backlog.hold(job)
+                job = scheduler.start_next()
+                continue
             running[job] = task
             retry_delay_s = None
             try:

@@ -101,6 +101,11 @@ class FetchedPart:
     def is_empty(self) -> bool:
         return self._taken == len(self._records) and not self._batches
 
+    @property
+    def open_count(self) -> int:
+        """The number of records that are decoded and not taken."""
+        return len(self._records) - self._taken
+
     def left(self) -> tuple[bytes | memoryview, Iterable[BatchAt]]:
         """The data, and the batches in it that have untaken records. The first batch may also contain records that were taken."""
         if self._taken == len(self._records):
@@ -124,13 +129,12 @@ class FetchedPart:
             if has_records and header.partition_leader_epoch != self.leader_epoch:
                 break
             try:
-                self._open_batch()
+                size += self._open_batch()
             except CorruptRecords:
                 if has_records:
                     # The records before the damaged batch come first; a later call raises.
                     break
                 raise
-            size += header.size
         self.opened_bytes = size
         return self._records[self._taken : self._taken + count_max]
 
@@ -197,10 +201,14 @@ class FetchedPart:
         self.next_offset = self._batch_end
         return found
 
-    def _open_batch(self) -> None:
+    def _open_batch(self) -> i64:
+        """Return the size of the batch after decompression."""
         data, position, header = self._next_batch()
+        size: i64 = header.size
         if self._is_shown(data, position, header):
             decoded = self._decoded(data, position, header)
+            if header.codec() != 0:
+                size = max(size, values_size(decoded))
             if self._taken:
                 self._records, self._taken = self._records[self._taken :], 0
             if self._records:
@@ -208,6 +216,7 @@ class FetchedPart:
             else:
                 self._records = decoded
         self._done_with(header)
+        return size
 
     def _next_batch(self) -> tuple[bytes, int, BatchHeader]:
         """A buffer that contains the next batch, the batch's position in it, and its header."""
@@ -343,3 +352,12 @@ def _headers(cursor: RecordCursor, body: bytes, count: i64, end: i64) -> tuple[H
         begin = cursor.part()
         headers.append(Header(name, None if begin < 0 else body[begin : cursor.position]))
     return tuple(headers)
+
+
+def values_size(records: list[ConsumerRecord]) -> i64:
+    size: i64 = 0
+    for record in records:
+        value: bytes | None = record.value
+        if value is not None:
+            size += len(value)
+    return size

@@ -1,15 +1,15 @@
 """The records that `Consumer.process` has taken and not finished: which offsets can be committed, and how many more records fit.
 
-All partitions share one limit for records and one for bytes. A partition may take more while it holds less than is still free. So a
-partition that is stuck uses at most half of the space that the others leave, and never blocks them. It is also full when the offsets of
-its finished records might no longer fit into a commit's metadata.
+Half of each limit, for records and for bytes, is divided evenly among the partitions, so that stuck ones never block the others. Beyond
+its own share, a partition may take more while it holds less than the partitions together leave of that half. It is also full when the
+offsets of its finished records might no longer fit into a commit's metadata.
 
 mypyc compiles this module; it also runs interpreted.
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection, Hashable, Sequence
+from collections.abc import Collection, Hashable, Sequence, Sized
 from typing import Final, final
 
 from odradek.base.identifiers import TopicPartition
@@ -42,7 +42,7 @@ class RecordJob(Job):
 class PartitionBacklog:
     """The unfinished records of one assigned partition. A partition that is revoked and assigned again gets a new one."""
 
-    __slots__ = ("_inherited", "_inherited_commit", "is_released", "jobs", "resume_count", "size", "state")
+    __slots__ = ("_inherited", "_inherited_commit", "held", "is_paused", "is_released", "jobs", "resume_count", "size", "state")
 
     def __init__(self, state: PartitionState) -> None:
         self.state = state
@@ -53,6 +53,9 @@ class PartitionBacklog:
         self.resume_count = -1
         # True once the partition is being handed over, after which none of its records starts.
         self.is_released = False
+        # Whether the application has paused the partition, and the jobs that would have started meanwhile.
+        self.is_paused = False
+        self.held: list[RecordJob] = []
         self._inherited_commit: OffsetAndMetadata | None = None
         self._inherited: finished.FinishedOffsets | None = None
 
@@ -86,13 +89,16 @@ class PartitionBacklog:
 class Backlog:
     """Passes the records that it takes to `scheduler`."""
 
-    def __init__(self, options: ProcessOptions) -> None:
+    def __init__(self, options: ProcessOptions, assignment: Sized) -> None:
+        self._assignment = assignment
         self.scheduler = Scheduler[RecordJob](options.concurrency)
         self.partitions: dict[TopicPartition, PartitionBacklog] = {}
         self.metadata_characters_max = METADATA_CHARACTERS_MAX
         self._order = options.order
-        self._free_records = options.buffer_records
-        self._free_bytes = options.buffer_bytes
+        self._records_max = options.buffer_records
+        self._bytes_max = options.buffer_bytes
+        self._record_count = 0
+        self._size = 0
 
     def of(self, state: PartitionState) -> PartitionBacklog:
         if state.partition not in self.partitions:
@@ -101,14 +107,20 @@ class Backlog:
 
     def allowance(self, partition: PartitionBacklog, count_max: int) -> int:
         """How many more records the partition may take now, up to `count_max`. `take` also applies the limit for bytes."""
-        if partition.is_released or partition.size >= self._free_bytes:
+        if partition.is_released or self._space(partition.size, self._size, self._bytes_max) <= 0:
             return 0
-        count = min((self._free_records - len(partition.jobs) + 1) // 2, count_max)
+        count = min(self._space(len(partition.jobs), self._record_count, self._records_max), count_max)
         capacity = finished.metadata_capacity(self.metadata_characters_max)
         # If the broker accepts no useful metadata, waiting would not prevent repeats.
         while count > 0 and capacity > finished.size_bound(0, 0) and partition.metadata_size_bound(count) > capacity:
             count //= 2
         return max(count, 0)
+
+    def _space(self, own: int, total: int, limit: int) -> int:
+        """How much more a partition may take, in records or in bytes. One that holds nothing may always take a record."""
+        half = limit // 2
+        own_share = max(half // max(len(self._assignment), 1), 1)
+        return max(own_share - own, (half - total - own + 1) // 2)
 
     def take(self, partition: PartitionBacklog, records: Sequence[ConsumerRecord], leader_epoch: int) -> int:
         """Queue the next records of a partition, which all have this epoch. Return how many were taken or skipped, at least one."""
@@ -118,7 +130,7 @@ class Backlog:
         topic_partition = partition.state.partition
         is_by_key = self._order == "key"
         lane: Hashable = topic_partition if self._order == "partition" else None
-        size_max = (self._free_bytes - partition.size) // 2
+        size_max = self._space(partition.size, self._size, self._bytes_max)
         jobs = partition.jobs
         count_before = len(jobs)
         taken_count = taken_size = 0
@@ -137,11 +149,11 @@ class Backlog:
             jobs[job] = None
             self.scheduler.add(job)
             taken_size += size
-            if taken_size > size_max:
+            if taken_size >= size_max:
                 break
         partition.size += taken_size
-        self._free_bytes -= taken_size
-        self._free_records -= len(jobs) - count_before
+        self._size += taken_size
+        self._record_count += len(jobs) - count_before
         return taken_count
 
     def finish(self, job: RecordJob) -> bool:
@@ -153,9 +165,19 @@ class Backlog:
             return False
         del jobs[job]
         partition.size -= job.size
-        self._free_bytes += job.size
-        self._free_records += 1
+        self._size -= job.size
+        self._record_count -= 1
         return len(jobs) == partition.resume_count
+
+    def hold(self, job: RecordJob) -> None:
+        """Set a job of a paused partition aside instead of running it."""
+        self.scheduler.suspend(job)
+        job.partition.held.append(job)
+
+    def set_paused(self, partition: PartitionBacklog, *, is_paused: bool) -> None:
+        partition.is_paused = is_paused
+        while partition.held and not is_paused:
+            self.scheduler.resume(partition.held.pop())
 
     def release(self, partitions: Collection[PartitionBacklog]) -> None:
         """Start no more records of these partitions. Their unfinished records still limit commits."""
@@ -166,8 +188,13 @@ class Backlog:
     def drop(self, partition: PartitionBacklog) -> None:
         """Forget a released partition."""
         del self.partitions[partition.state.partition]
-        self._free_bytes += partition.size
-        self._free_records += len(partition.jobs)
+        self.clear(partition)
+
+    def clear(self, partition: PartitionBacklog) -> None:
+        """Let commits pass the unfinished records of a released partition."""
+        self._size -= partition.size
+        self._record_count -= len(partition.jobs)
+        partition.size = 0
         partition.jobs.clear()
 
     def commits(self, positions: dict[TopicPartition, OffsetAndMetadata]) -> dict[TopicPartition, OffsetAndMetadata]:
