@@ -17,6 +17,7 @@ from odradek.connect.connectors.cdc.envelope import ChangeEvents, table_topic
 from odradek.connect.core.source_offsets import Fields
 from odradek.connect.data.record import ConnectRecord
 from odradek.connect.plugin.errors import RetriableError
+from odradek.connect.repair.announcements import Announced, Announcements
 from odradek.connect.repair.state import TABLE, Phase, TableState, digests, entries, partition_of
 from odradek.connect.repair.topics import TopicInfo, Topics
 from odradek.connect.repair.turns import Output
@@ -53,11 +54,14 @@ class Watch:
         self.policy_problems: dict[str, str] = {}
         self._due_s, self._is_flushed = 0.0, True
         self._checked = asyncio.Event()
+        self._announcements = Announcements(capture, topics, outlet)
 
     async def start(self) -> None:
         """The first check precedes the initial snapshot, so that it reveals DDL during the snapshot."""
         if self._is_automatic:
             await self._check((), is_snapshot_next=self._capture.starts_with_snapshot)
+        elif repaired := [state.topic for state in self.states.values() if state.topic and state.definition]:
+            await self._announcements.withdraw(repaired)
         for name, state in () if self._is_automatic else self.states.items():
             if not state.is_pending:
                 await self.update(name, definition="")  # so that turning the setting on again repairs the table
@@ -154,12 +158,16 @@ class Watch:
         watched = list(filter(self._watches, self.shapes))
         found = await self._topics.describe({self.topic_of[name] for name in watched})
         delay_s = min((time.monotonic() - started_s) / CHECK_SHARE_MAX, CHECK_DELAY_S_MAX)
-        before = dict(self.states)
+        before, announced = dict(self.states), []
         for name in watched:
             topic = found.get(self.topic_of[name])
             if self.shapes[name].key and table_topic(settings, self.shapes[name].table) not in keyless_topics:
                 topic = await self._prepared_topic(name, topic)
             await self._compare(name, topic, is_snapshot_next=is_snapshot_next)
+            if topic is not None and name in self._capture.compacted:
+                version = f"{self.states[name].definition} {topic.version}"
+                announced.append(Announced(self.shapes[name].table, self.topic_of[name], topic, version))
+        await self._announcements.update(announced)
         for name in self.states.keys() - self.shapes.keys():
             if self.states[name].phase != Phase.MISSING:
                 await self.update(name, **TableState(self.states[name].topic, Phase.MISSING.value)._asdict())

@@ -12,6 +12,7 @@ from odradek.sql.adhoc.from_clause import FromClause
 from odradek.sql.adhoc.names import NamedColumns, Namespace, UnknownColumn, matching
 from odradek.sql.adhoc.program import Program, Sql
 from odradek.sql.adhoc.scalars import Scalars
+from odradek.sql.adhoc.source_types import adapted
 from odradek.sql.adhoc.windows import with_base, with_interval
 from odradek.sql.errors import SqlError
 from odradek.sql.functions.registry import FunctionKind
@@ -75,7 +76,8 @@ class Binder:
                     raise
                 return found
 
-        return rewrite(expression, replacement)
+        bound = rewrite(expression, replacement)
+        return adapted(bound, visible.column) if visible.has_source_types else bound
 
     def column(self, bound: ColumnRef) -> Sql:
         return self.outer_columns.get(bound) or self.added_columns.get(bound) or self._sources.column(bound)

@@ -9,6 +9,7 @@ from typing import final
 from odradek.sql.adhoc.conditions import all_of, bounds_of, conjuncts
 from odradek.sql.adhoc.names import NamedColumns, Namespace
 from odradek.sql.adhoc.program import Program, SourceUse, Sql, Translated
+from odradek.sql.adhoc.source_types import adapted
 from odradek.sql.errors import SqlError
 from odradek.sql.expressions.standard_casts import shared_type
 from odradek.sql.syntax.expressions import Cast, ColumnRef, Comparison, Expression, FunctionCall
@@ -65,7 +66,8 @@ class FromClause:
             raise SqlError("The sides of the NATURAL JOIN have no common column.", join.position, "Use ON or CROSS JOIN.")
         for name in names:
             left, right = (side.bind(ColumnRef(name, position=join.position)) for side in (self.names, own))
-            leaf.conditions.append(Comparison(">=" if join.is_asof and name == names[-1] else "=", left, right, position=join.position))
+            condition = Comparison(">=" if join.is_asof and name == names[-1] else "=", left, right, position=join.position)
+            leaf.conditions.append(adapted(condition, lambda node: self.names.column(node) or own.column(node)))
             merged[name] = FunctionCall("COALESCE", (left, right)) if join.kind == "FULL" else right if join.kind == "RIGHT" else left
             one, other = self.names.column(left), own.column(right)
             if self._program.is_standard and one and other and one.type != other.type and (wider := shared_type(one.type, other.type)):

@@ -67,6 +67,7 @@ class Namespace:
         self._merged: dict[str, Expression] = {}
         self._replaced: set[Expression] = set()
         self._columns = {ColumnRef(column.name, source.alias): column for source in sources for column in source.columns}
+        self.has_source_types = any(column.source_type for column in self._columns.values())
         self._by_folded_name: dict[str, list[ColumnRef]] = {}
         for reference, column in self._columns.items():
             for name in {reference.name.upper(), (column.label or reference.name).upper()}:
@@ -85,6 +86,10 @@ class Namespace:
     def column(self, bound: Expression) -> Column | None:
         """Return the column if the expression is a bound reference to one."""
         return self._columns.get(bound) if isinstance(bound, ColumnRef) else None
+
+    def source_type(self, bound: Expression) -> str | None:
+        column = self.column(bound)
+        return None if column is None else column.source_type
 
     def bind(self, reference: ColumnRef) -> Expression:
         """Raises UnknownColumn, or SqlError if the name is ambiguous."""

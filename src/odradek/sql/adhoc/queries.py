@@ -13,6 +13,7 @@ from odradek.sql.adhoc.names import NamedColumns, matching, unique_names
 from odradek.sql.adhoc.program import Program, SourceUse, Sql, Translated
 from odradek.sql.adhoc.scalars import Scalars
 from odradek.sql.adhoc.select import SelectTranslator, final_clauses
+from odradek.sql.adhoc.source_types import check_set_operation
 from odradek.sql.adhoc.sources import Sources
 from odradek.sql.adhoc.text_times import set_operation
 from odradek.sql.errors import LimitExceeded, SqlError, nearest
@@ -153,6 +154,7 @@ class _Translator:
         else:
             text = f" {union.operator} {'' if union.distinct else 'ALL '}".join(texts)
         positions = [(one, union_position(one.expression, names)) for one in union.order_by]
+        check_set_operation([part.columns for part in parts], [index for _, index in positions], compares_rows=compares_rows)
         keys = [
             scalars.probed_sort_key(replace(one, expression=ColumnRef(names[index], position=one.expression.position)), outputs[index])
             for one, index in positions
@@ -217,7 +219,8 @@ def _recursive_union(cte: CommonTable) -> tuple[Union, tuple[str, ...]]:
 
 
 def _columns(named: Sequence[Column], outputs: Sequence[Sql]) -> tuple[Column, ...]:
-    return tuple(Column(column.name, one.type or STRING, label=column.label) for column, one in zip(named, outputs, strict=True))
+    pairs = zip(named, outputs, strict=True)
+    return tuple(Column(column.name, output.type or STRING, label=column.label, source_type=column.source_type) for column, output in pairs)
 
 
 def _union_types(union: Union, parts: Sequence[Translated], functions: Functions) -> list[SqlType | None]:

@@ -71,6 +71,8 @@ class Source:
     # In either dialect, reading it or its views fails if its connector has been stopped or disconnected for longer, has yet to
     # finish its snapshot, or if the result has any other fault. Heartbeats are 5 s apart, so the limit must be well above that.
     staleness_limit_ms: int | None = None
+    # Whether `*` has the columns in the order of the schema, which is the source database's, instead of the key first.
+    has_source_order: bool = False
 
     @property
     def noun(self) -> str:

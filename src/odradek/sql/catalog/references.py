@@ -51,6 +51,8 @@ def pinned(reference: SourceRef, name: str, *, is_topic: bool = False) -> Source
 def star_columns(name: str, catalog: Catalog) -> tuple[str, ...]:
     if (source := catalog.sources.get(name)) is None:
         return tuple(one.name for one in catalog.plain_views[name].columns)
+    if source.has_source_order:
+        return tuple(column.name for column in source.schema.columns)
     schema, bounds = source.schema, WINDOW_COLUMNS if source.window else ()
     return tuple(one.name for one in (source.view.columns if source.view else (*schema.keys, *bounds, *schema.values, *schema.headers)))
 

@@ -15,6 +15,7 @@ from odradek.client import Admin, AdminClient, BrokerError, ClientError, Consume
 from odradek.client.history.completeness import TableTopic
 from odradek.client.history.core.completeness import Cause
 from odradek.client.history.core.divergence import LogDiverged
+from odradek.client.history.source_tables import SourceTable, read_source_table
 from odradek.client.services.state_topics import REPLICAS_WANTED
 from odradek.serde.registered_schema import Refusal
 from odradek.serde.registry_client import RegistryClient, registry_path
@@ -127,6 +128,15 @@ class Cluster:
             deleted = sum(offset for partition, offset in starts.items() if partition.topic == topic)
             found[topic] = TopicHistory(ids.get(topic), deleted, "compact" in policy)
         return found
+
+    async def source_table(self, topic: str) -> SourceTable | None:
+        """A server that may not read the description treats it as missing."""
+        try:
+            return await read_source_table(self.admin, topic)
+        except BrokerError as error:
+            if error.code != ErrorCode.GROUP_AUTHORIZATION_FAILED:
+                raise
+            return None
 
     async def existing_partitions(self, topics: Collection[str], is_visible: Callable[[str], bool]) -> list[TopicPartition]:
         """Raises SqlError if a topic is missing."""

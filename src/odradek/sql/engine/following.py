@@ -20,6 +20,7 @@ from odradek.base.identifiers import LATEST_TIMESTAMP
 from odradek.changes.order import PARTITION, supersedes
 from odradek.client import ClientError, ConsumerRecord, TopicPartition
 from odradek.sql.adhoc.run import picker
+from odradek.sql.adhoc.source_types import adapted_select
 from odradek.sql.catalog.catalog import Catalog
 from odradek.sql.catalog.model import ROWTIME, Source
 from odradek.sql.codegen.compiler import compile_predicate
@@ -69,6 +70,7 @@ class Follower:
         self._permissions = permissions
         self._problems: set[str] = set()
         alias, (select, weight) = select.source.alias or source.name, _without_weight(select, source)
+        select = adapted_select(select, source.visible_columns)
         on_error = failing(self._on_error) if settings.dialect.is_standard else self._on_error
         projection = compile_projection(select, source, alias, services.functions.with_settings(settings.dialect.settings), on_error)
         self._project = projection.project

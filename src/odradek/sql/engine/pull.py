@@ -12,6 +12,7 @@ from math import prod
 from typing import Any, Final, final
 
 from odradek.sql.adhoc.conditions import conjuncts, is_volatile
+from odradek.sql.adhoc.source_types import adapted_select
 from odradek.sql.catalog.catalog import Catalog
 from odradek.sql.catalog.model import Source
 from odradek.sql.codegen.compiler import ErrorHandler, compile_predicate, compile_row, constant_value
@@ -107,7 +108,15 @@ def pull_source(query: Query, catalog: Catalog, functions: Functions) -> Source 
                 return None
         elif isinstance(node, ScalarSubquery | InSubquery | Exists) or batch_feature(node):
             return None
-    return source
+    return source if query.emit or _is_right_as_text(query, source) else None
+
+
+def _is_right_as_text(query: Select, source: Source) -> bool:
+    """Whether the source database's types change nothing. An ad hoc query reports their errors, after it has authorized the source."""
+    try:
+        return adapted_select(query, source.visible_columns) == query
+    except SqlError:
+        return False
 
 
 def _has_plain_names(query: Select, source: Source) -> bool:
@@ -274,7 +283,7 @@ def compile_projection(query: Select, source: Source, alias: str, functions: Fun
     keys = (*source.schema.keys, *(_WINDOW_COLUMNS if source.window is not None else ()))
     visible = (*keys, *(column for column in source.schema.columns if column.part != "key"))
     positions = {column.name: (index, column.type) for index, column in enumerate((*visible, Column("ROWTIME", BIGINT)))}
-    visible = source.view.columns if source.view else visible
+    visible = source.visible_columns if source.view or source.has_source_order else visible
 
     def resolve(expression: Expression) -> Any:
         if not isinstance(expression, ColumnRef):

@@ -101,6 +101,7 @@ class Services:
             settings.planning,
             topic_ids=lambda names: self.blocking(self.cluster.topic_ids([*names, self.commands.topic])),
             topic_histories=lambda names: self.blocking(self.cluster.topic_histories(names)),
+            source_table=lambda name: self.blocking(self.cluster.source_table(name)),
         )
 
     def blocking(self, lookup: Coroutine[Any, Any, T]) -> T:

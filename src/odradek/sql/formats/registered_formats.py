@@ -36,6 +36,12 @@ FORMAT_NAMES: Final = {schema_type: name for name, schema_type in SCHEMA_TYPES.i
 _PLAIN_NUMERIC: Final = DecimalType(38, 18)
 _PLAIN_NUMERIC_FIELDS: Final = [("SCALE", "INTEGER"), ("VALUE", "BYTES")]
 
+_NO_SCHEMA_HINT: Final = "Declare the columns, or check that the topic's producers use this registry."
+_NO_CHANGES_HINT: Final = (
+    "Declare the columns, or check that the connector runs and writes Avro to this registry. "
+    "The table needs a primary key, and if it is empty, the connector needs topic.repair=true."
+)
+
 
 class SchemaUnavailable(RegistryError):
     """The output schema cannot be registered or found. It is not a fault of one record, so the query must fail instead of skipping it."""
@@ -71,7 +77,7 @@ class RegisteredFormat:
             wanted = f"Subject: {self._subject}" if schema_id is None else f"Schema Id: {schema_id}"
             raise SqlError(
                 f"Schema for message {part}s on topic '{self._topic}' does not exist in the Schema Registry.\n{wanted}",
-                hint="Declare the columns, or check that the topic's producers use this registry.",
+                hint=_NO_CHANGES_HINT if self._spec.is_debezium else _NO_SCHEMA_HINT,
             )
         if schema.schema_type != SCHEMA_TYPES[self._spec.name]:
             actual = FORMAT_NAMES[schema.schema_type]

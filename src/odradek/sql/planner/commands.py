@@ -13,7 +13,7 @@ from odradek.sql.catalog.model import Source
 from odradek.sql.catalog.plan import Aggregate, Join, QueryPlan, first_source
 from odradek.sql.dialect import Dialect
 from odradek.sql.errors import SqlError
-from odradek.sql.planner.change_notices import change_type_notices
+from odradek.sql.planner.change_notices import change_notices, types_in_schema, with_source_types
 from odradek.sql.planner.command import Command, command_id, id_part
 from odradek.sql.planner.declarations import check_column_names, declared_source
 from odradek.sql.planner.dropping import drop, listed_ids
@@ -50,10 +50,6 @@ from odradek.sql.types.sql_types import PRIMITIVES, backquoted
 VIEW_STATEMENTS: Final = (CreateView, CreatePlainView, RenameView, CreateIndex, DropIndex)
 COMMAND_STATEMENTS: Final = (CreateSource, CreateAsSelect, *VIEW_STATEMENTS, InsertSelect, DropSource, AlterSource, CreateType, DropType)
 _RESERVED_ID_PREFIXES: Final = ("INSERTQUERY_", "CTAS_", "CSAS_", "CST_")
-_TRUNCATE_NOTICE: Final = (
-    "By default, a connector does not publish TRUNCATE, so truncated rows would stay in this table. "
-    "The connector's topic.repair=true deletes them. With skipped.operations=none, queries fail instead."
-)
 _EAGER_JOIN_NOTICE: Final = (
     "This outer join emits a record with NULLs immediately, even if its match arrives later. "
     "To emit only the records that stay unmatched, add GRACE PERIOD after WITHIN."
@@ -158,13 +154,17 @@ def _create(statement: CreateSource, text: str, catalog: Catalog, facts: Facts, 
         query = PersistentQuery(query_id, "SOURCE_TABLE", text, (source.name,), None, plan_source_table(source))
     message = f"{source.kind.capitalize()} created" if query is None else f"Created query with ID {query.id}"
     identifier = command_id(source.kind, source.name, "create")
-    notices = (_TRUNCATE_NOTICE,) * source.value_format.is_debezium + tuple(
+    notices = tuple(
         f"The column {one.label} has the type {one.type}. Unlike in PostgreSQL, its values are not rounded, padded, limited or normalized."
         for one in statement.columns
         if one.is_widened
     )
     if source.value_format.is_debezium:
-        notices += change_type_notices(source.schema.columns, is_standard=facts.functions.dialect.is_standard)
+        table = facts.source_table(source.topic)
+        described = {} if table is None else table.types or {}
+        types = facts.source_types(source.topic, lambda: types_in_schema(source, facts.formats) | described)
+        source = with_source_types(source, types)
+        notices += change_notices(source, table, is_standard=facts.functions.dialect.is_standard)
     return Command(catalog.with_source(source), identifier, message, create_topic=topic, start=query, created=source, notices=notices)
 
 

@@ -31,10 +31,13 @@ def declared_source(statement: CreateSource, clause: WithClause, text: str, fact
             "Statement is missing the 'VALUE_FORMAT' property from the WITH clause. "
             "Either provide one or set a default via the 'ksql.persistence.default.format.value' config."
         )
+    positions: dict[str, int] = {}
     if clause.choice("ENVELOPE", ("DEBEZIUM",)):
         _check_change_table(statement, clause)
         keys, key_format = _change_part(topic, declared.keys, clause.format_name(True) or value_name.upper(), True, clause, facts)
         values, value_format = _change_part(topic, declared.values, value_name.upper(), False, clause, facts)
+        if not declared.values:
+            positions = {column.name: position for position, column in enumerate(values)}
         values = declared.values or tuple(one for one in values if all(one.name != key.name.upper() for key in keys))
     else:
         key_name = clause.format_name(True) or facts.default_key_format()
@@ -42,6 +45,10 @@ def declared_source(statement: CreateSource, clause: WithClause, text: str, fact
         values, value_format = _part(statement.name, topic, declared.values, value_name.upper(), False, clause, facts)
     is_inferred = (keys, values) != (declared.keys, declared.values)
     schema = Schema((*declared.headers, *keys, *values)) if is_inferred else declared
+    ordered = Schema(tuple(sorted(schema.columns, key=lambda column: positions.get(column.name.upper(), -1))))
+    has_source_order = ordered != schema and facts.keeps_source_order()
+    if has_source_order:
+        schema = ordered
     if not schema.columns:
         raise SqlError(
             "No columns supplied.", statement.position, f"List the columns: the {value_format.name} format has no schema to read."
@@ -76,6 +83,7 @@ def declared_source(statement: CreateSource, clause: WithClause, text: str, fact
         text,
         partitioner,
         clause.preload(statement.kind),
+        has_source_order=has_source_order,
     )
 
 

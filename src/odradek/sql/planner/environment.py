@@ -7,6 +7,7 @@ from dataclasses import asdict, dataclass, field, replace
 from typing import Any, Final, NamedTuple
 
 from odradek.client import ConsumerRecord
+from odradek.client.history.source_tables import SourceTable
 from odradek.sql.catalog.model import Source
 from odradek.sql.dialect import Dialect
 from odradek.sql.errors import SqlError
@@ -53,6 +54,8 @@ class Environment:
     newest_records: Callable[[str], Sequence[ConsumerRecord]] | None = None
     # The plan that the statement's view already has, if that is not among its facts.
     view_plan: Mapping[str, Any] | None = None
+    # Returns how a CDC source describes the table of a topic, if it does.
+    source_table: Callable[[str], SourceTable | None] = lambda name: None
 
 
 def is_true(value: object) -> bool:
@@ -110,6 +113,21 @@ class Facts:
     def topic_histories(self, names: Collection[str]) -> dict[str, TopicHistory]:
         found = self._answer("topic-histories", lambda: {} if self.is_replay else self._env.topic_histories(names))
         return {name: TopicHistory(*history) for name, history in found.items()}
+
+    def source_table(self, topic: str) -> SourceTable | None:
+        """The answer is not recorded, so a replay has none."""
+        return None if self.is_replay else self._env.source_table(topic)
+
+    def source_types(self, topic: str, read: Callable[[], dict[str, str]]) -> dict[str, str]:
+        question = f"source-types/{topic}"
+        if not self.is_replay and (types := read()):
+            self.recorded[question] = types
+        found: dict[str, str] = self.recorded.get(question, {})
+        return found
+
+    def keeps_source_order(self) -> bool:
+        """False for a table that an earlier release has declared with its key first. Call this only where the two orders differ."""
+        return bool(self._answer("source-order", lambda: not self.is_replay))
 
     def existing_topic(self, name: str) -> TopicInfo:
         if (info := self.topic(name)) is None:

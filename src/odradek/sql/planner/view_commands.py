@@ -108,6 +108,8 @@ def _view_query(statement: CreateView, text: str, catalog: Catalog, facts: Facts
     if VIEW_PLAN not in facts.recorded:
         facts.recorded[VIEW_PLAN] = _new_plan(statement, clause, catalog, facts)
     view = load_plan(facts.recorded[VIEW_PLAN])
+    if source_types := facts.recorded[VIEW_PLAN].get("source_types"):
+        view = replace(view, columns=tuple(replace(column, source_type=source_types.get(column.name)) for column in view.columns))
     sources = [catalog.source(one) for one in facts.recorded[VIEW_PLAN]["sources"]]
     named = ViewSources(catalog, facts)
     pinned = replace(statement, query=named.pin(statement.query), or_replace=False, if_not_exists=False)
@@ -159,7 +161,10 @@ def _new_plan(statement: CreateView, clause: WithClause, catalog: Catalog, facts
         sources.expand(statement.query), sources.find, facts.functions, retention_ms=clause.duration_ms("RETENTION"), kept_key=kept_key
     )
     view = replace(view, transactions=_transaction_log(view, clause, facts))
-    return dump_plan(view) | {"sources": list(sources.declared)}
+    stored = dump_plan(view) | {"sources": list(sources.declared)}
+    if source_types := {column.name: column.source_type for column in view.columns if column.source_type}:
+        stored["source_types"] = source_types
+    return stored
 
 
 def _transaction_log(view: ViewPlan, clause: WithClause, facts: Facts) -> TransactionLog | None:

@@ -75,7 +75,8 @@ def plan_view(
     if retention_ms is not None and not shared.uses_retention:
         hint = "Group by a TIMESTAMP or DATE such as DATE_TRUNC('hour', ROWTIME), or by a WINDOW without its own RETENTION."
         raise SqlError("The view's retention applies to nothing.", query.position, hint)
-    return replace(plan, columns=tuple(replace(one, label=own.label) for one, own in zip(plan.columns, checked.columns, strict=True)))
+    pairs = zip(plan.columns, checked.columns, strict=True)
+    return replace(plan, columns=tuple(replace(column, label=own.label, source_type=own.source_type) for column, own in pairs))
 
 
 def _plan(query: ast.Query, translator: Translator, algebra: Algebra, kept_key: Sequence[str]) -> ViewPlan:

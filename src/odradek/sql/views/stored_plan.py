@@ -91,6 +91,10 @@ CLASSES: Final[Mapping[str, type]] = {
     "TransactionLog": plan.TransactionLog,
     "ViewPlan": ViewPlan,
 }
+_NOT_STORED: Final[Mapping[type, tuple[str, ...]]] = {
+    model.Source: ("staleness_limit_ms", "has_source_order"),
+    schema.Column: ("source_type",),
+}
 _NAMES: Final = {cls: name for name, cls in CLASSES.items()}
 _COLLECTIONS: Final = {"tuple": tuple, "list": list, "frozenset": frozenset, "dict": dict}
 
@@ -118,13 +122,11 @@ def load_plan(stored: Mapping[str, Any]) -> ViewPlan:
 
 @cache
 def stored_fields(cls: Any) -> dict[str, bool]:
-    """The names of the fields, and whether the constructor takes each. Positions in the statement and limits on reads are not stored."""
+    """The names of the fields, and whether the constructor takes each. What only planning or a read needs is not stored."""
     if issubclass(cls, tuple):
         return dict.fromkeys(cls._fields, True)
-    skipped = "position" if issubclass(cls, expressions.Node) else None
-    if cls is model.Source:
-        skipped = "staleness_limit_ms"
-    return {field.name: field.init for field in dataclasses.fields(cls) if field.name != skipped}
+    skipped = ("position",) if issubclass(cls, expressions.Node) else _NOT_STORED.get(cls, ())
+    return {field.name: field.init for field in dataclasses.fields(cls) if field.name not in skipped}
 
 
 class _Encoder:

@@ -63,7 +63,7 @@ def wait_briefly(is_visible: Callable[[], bool]) -> bool:
 
 
 class Capture(ABC):
-    """Tables are named SCHEMA.TABLE. `shapes`, `log_end` and `read_window` block, and belong in `in_thread`."""
+    """Tables are named SCHEMA.TABLE. `shapes`, `builder`, `log_end` and `read_window` block, and belong in `in_thread`."""
 
     def __init__(self, settings: CdcSettings, selection: Selection, chunks: ChunkSource, in_thread: InThread) -> None:
         self.settings, self.in_thread = settings, in_thread
@@ -94,6 +94,10 @@ class Capture(ABC):
     @abstractmethod
     def shapes(self) -> list[Shape]:
         """The captured tables, without the signal table."""
+
+    @abstractmethod
+    def builder(self, table: Table) -> ChangeEvents:
+        """The builder for a table's current definition. Raises ConnectError or UnreadableTable."""
 
     @abstractmethod
     def log_end(self) -> LogPosition:

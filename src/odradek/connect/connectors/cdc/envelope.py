@@ -163,6 +163,18 @@ class ChangeEvents:
             return any(repr(self._value(one, before[one.position])) != repr(self._value(one, after[one.position])) for one in self._keys)
         return any(before[one.position] != after[one.position] for one in self._keys)
 
+    @property
+    def key_schema(self) -> Schema | None:
+        return self._key_schema
+
+    def source_types(self) -> dict[str, str]:
+        """The database's types of those fields whose values would compare or print differently with the type of their schema."""
+        types = {field.name: self._source_type(field) for field in (*self._keys, *self._fields)}
+        return {name: source_type for name, source_type in types.items() if source_type}
+
+    def _source_type(self, field: EventField) -> str:
+        return "real" if field.schema.type == "float32" else ""
+
     def lacks_key(self, row: Values) -> bool:
         """Whether a column of the record key is null."""
         return any(row[one.position] is None for one in self._keys)

@@ -7,6 +7,7 @@ from collections.abc import Callable, Sequence
 from typing import TYPE_CHECKING, Any, Final, final
 
 from odradek.connect.connectors.cdc.capture import Capture, InThread, LogPosition, Shape, wait_briefly
+from odradek.connect.connectors.cdc.envelope import ChangeEvents
 from odradek.connect.connectors.cdc.incremental import UnreadableTable, Window
 from odradek.connect.connectors.cdc.selection import Selection, Table
 from odradek.connect.connectors.cdc.signals import Progress
@@ -80,6 +81,9 @@ class MySqlCapture(Capture):
             elif self._selection.has_column([table], name):
                 (additions if starts_as_null else facts).append(f"{name} {declared}")
         return Shape(table, names, key, facts, additions, reformatted=[name for name, _, declared, *_ in columns if declared == "json"])
+
+    def builder(self, table: Table) -> ChangeEvents:
+        return self._records.of_table(table, self._server.definition(table))
 
     def log_end(self) -> LogPosition:
         file, pos, *_ = self._server.binlog_status()

@@ -6,9 +6,10 @@ from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any, Final, final
 
 from odradek.connect.connectors.cdc.capture import Capture, InThread, LogPosition, Shape, wait_briefly
+from odradek.connect.connectors.cdc.envelope import ChangeEvents
 from odradek.connect.connectors.cdc.incremental import Window
 from odradek.connect.connectors.cdc.selection import Table
-from odradek.connect.connectors.cdc.signals import Progress
+from odradek.connect.connectors.cdc.signals import Progress, Request
 from odradek.connect.connectors.postgres_changes.chunks import PostgresChunks
 from odradek.connect.connectors.postgres_changes.envelope import TableSource
 from odradek.connect.connectors.postgres_changes.publication import Publication
@@ -69,6 +70,9 @@ class PostgresCapture(Capture):
         if set("cud") <= set(self._publication.definition().operations):
             return found
         return [one._replace(problem="the publication does not send inserts, updates and deletes") for one in found]
+
+    def builder(self, table: Table) -> ChangeEvents:
+        return self._chunks.builder(Request(table.schema, table.name))
 
     def log_end(self) -> LogPosition:
         return (int(self._replication.run(_LOG_END)[0][0]),)

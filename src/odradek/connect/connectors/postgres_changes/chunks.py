@@ -13,6 +13,7 @@ from odradek.connect.connectors.jdbc.database import is_passing, reason_of
 from odradek.connect.connectors.jdbc.library import sqlalchemy
 from odradek.connect.connectors.postgres.column_types import table_columns
 from odradek.connect.connectors.postgres.text_format import identifier, quoted, without_placeholders
+from odradek.connect.connectors.postgres_changes.envelope import TableRecords
 from odradek.connect.connectors.postgres_changes.replication import Replication
 from odradek.connect.connectors.postgres_changes.settings import ChangesSettings
 from odradek.connect.connectors.postgres_changes.tables import CapturedTable, Tables
@@ -43,6 +44,11 @@ class PostgresChunks:
         if str(request) not in self._captured:
             raise UnreadableTable("it was dropped, or is no longer captured")
         return self._captured[str(request)]
+
+    def builder(self, request: Request) -> TableRecords:
+        """Raises ConnectError or UnreadableTable."""
+        connection = self._replication.connection
+        return self._tables.records(connection, self._tables.snapshot_layout(connection, self._find(request)))
 
     def primary_key(self, request: Request) -> Sequence[str]:
         """Raises UnreadableTable."""
