@@ -16,7 +16,7 @@ from odradek.streams.runtime.offset_metadata import (
     with_finished_offsets,
 )
 from tests.sampling import random_seed
-from tests.streams.runtime.harness import EXACTLY_ONCE, counter, in_loop
+from tests.streams.runtime.harness import EXACTLY_ONCE, in_loop
 from tests.support.polling import until
 
 
@@ -91,22 +91,29 @@ async def test_task_takes_no_input_while_a_call_after_a_store_cannot_start(kafka
     assert (calls.started, await committed_offset(kafka)) == (["1", "2"], 2)
 
 
+@pytest.mark.parametrize("is_stopping", [False, True], ids=["periodic", "last"])
 @in_loop
-async def test_worker_keeps_polling_while_a_commit_waits_for_the_calls_of_a_flushed_cache(kafka):
+async def test_worker_keeps_polling_while_a_commit_waits_for_the_calls_of_a_flushed_cache(kafka, is_stopping):
     await kafka.create()
     await kafka.write(["x"] * 5, keys=list("abcde"))
     calls = Calls("1")
-    app = kafka.app()
+    app = kafka.app({"commit.interval.ms": 600_000})
     counts = app.stream(kafka.source, value=str).group_by_key().count("counts")
     counts.to_stream().map_values(str).foreach_async(calls.call, concurrency=1)
     async with app.start() as instance:
+        (worker,) = await instance.call(lambda worker: worker)
+        await until(lambda: worker.counters.records_consumed == 5 and not any(task.queues.count for task in worker._tasks.running.values()))
+        if is_stopping:
+            worker.stop()
+        else:
+            worker.request_commit()
         await until(lambda: calls.started)
         await kafka.write(["x"], keys=["f"])
-        await until(lambda: counter(instance, "records_consumed"), accept=lambda count: count == 6)
+        await until(lambda: worker.counters.records_consumed == 6)
         assert not await committed_offset(kafka)
         calls.release()
-        await until(lambda: committed_offset(kafka), accept=lambda offset: offset == 6)
-    assert calls.started == ["1"] * 6
+        await until(lambda: committed_offset(kafka), accept=lambda offset: offset == 5)
+    assert calls.started[:5] == ["1"] * 5
 
 
 @in_loop

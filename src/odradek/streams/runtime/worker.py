@@ -259,6 +259,7 @@ class Worker:
         self._set_state(State.PENDING_SHUTDOWN)
         try:
             await _finish_running_calls(self._tasks.running.values())
+            await self._poll_until_drained()
             if self._needs_reset or await self._commit(is_last=True):
                 return
             reason = "the group is rebalancing, or its coordinator is not available"
@@ -267,6 +268,14 @@ class Worker:
                 raise
             reason = str(error)
         log.warning("the last commit failed; the records since the previous one will be processed again", extra={"reason": reason})
+
+    async def _poll_until_drained(self) -> None:
+        """Stay in the group while the last commit waits for async calls."""
+        while not self._needs_reset and not self._prepare_commit():
+            self._is_busy = False
+            await self._poll()
+            for task in self._tasks.running.values():
+                self._tasks.limit_input(task)
 
     async def _commit_healthy_tasks(self) -> None:
         """Without a transaction, the output of the other tasks is already written, and each restart would repeat it."""
