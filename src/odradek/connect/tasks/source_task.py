@@ -73,7 +73,7 @@ class Companion(Protocol):
         """Returns whether it has work, in which case the task polls again without a pause."""
 
     def admits(self, record: ConnectRecord) -> bool:
-        """Whether to send a record, which it may amend. Only asked while `is_withholding`."""
+        """Whether to send a record, which it may amend. The task calls this only while `is_withholding`."""
 
     @property
     def is_withholding(self) -> bool: ...
