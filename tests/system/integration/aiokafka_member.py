@@ -45,6 +45,8 @@ class AiokafkaMember(NotingMember):
                     await self.commit(consumer)
             await self.commit(consumer)
         finally:
+            # `stop` leaves the group without a callback, and another member can get the partitions before it returns.
+            self.notebook.leaving()
             await consumer.stop()
 
     async def commit(self, consumer: Any) -> bool:
