@@ -83,10 +83,11 @@ async def test_task_takes_no_input_while_a_call_after_a_store_cannot_start(kafka
     await kafka.create()
     await kafka.write(["x"] * 20, keys=["busy"] * 20)
     calls = Calls("1")
-    app = kafka.app({"statestore.cache.max.bytes": 0})
+    app = kafka.app({"statestore.cache.max.bytes": 0, "commit.interval.ms": 600_000})
     app.stream(kafka.source, value=str).group_by_key().count("counts").to_stream().map_values(str).foreach_async(calls.call)
     instance = await app.start().start()
-    await until(lambda: calls.started)
+    (worker,) = await instance.call(lambda worker: worker)
+    await until(lambda: any(task.records_processed >= 2 for task in worker._tasks.running.values()))
     await close_while_held(instance, calls)
     assert (calls.started, await committed_offset(kafka)) == (["1", "2"], 2)
 
