@@ -142,8 +142,6 @@ class RunningTask:
 
     def prepare_flush(self, advance_time: Callable[[RunningTask], None]) -> bool:
         """Start the async calls that `flush` would wait for. Return True if there are none left."""
-        if not self.async_calls.may_delay_commits:
-            return True
         self._forward_results()
         if self.state.is_dirty and not self.async_calls.delays_commit:
             self.core.flush()
