@@ -175,13 +175,21 @@ def test_timeouts_and_cancellations_inside_a_handler_are_failures(node, handler,
     assert [letter_of(record, []).reason for record in run(dead_letters(orders))] == [reason] * 2
 
 
-@pytest.mark.parametrize(("handler", "error"), [(lambda record: iter_values(), Misuse), (lambda record: pytest.skip(), BaseException)])
+class Abort(BaseException):
+    pass
+
+
+def abort(record):
+    raise Abort
+
+
+def iter_values():
+    yield 1
+
+
+@pytest.mark.parametrize(("handler", "error"), [(lambda record: iter_values(), Misuse), (abort, Abort)])
 def test_handler_that_did_not_do_its_work_stops_processing(node, handler, error):
     orders = Orders(node, "a")
     with pytest.raises(error):
         run(process_all(orders, handler))
     assert run(orders.committed()).offset == 0
-
-
-def iter_values():
-    yield 1
