@@ -76,6 +76,10 @@ class MetadataLog:
         return cls(filesystem, directory, log, clock)
 
     @property
+    def filesystem(self) -> FileSystem:
+        return self._filesystem
+
+    @property
     def directory(self) -> str:
         return self._directory
 

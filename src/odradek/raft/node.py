@@ -161,6 +161,10 @@ class RaftNode:
         return self.has_committed_epoch or (isinstance(role, Follower) and role.has_committed_end)
 
     @property
+    def log(self) -> LogOutline:
+        return self._replica.log
+
+    @property
     def log_end_offset(self) -> int:
         return self._replica.log.end_offset
 

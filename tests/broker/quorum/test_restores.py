@@ -8,6 +8,7 @@ from odradek.base.restored_history import generation_at
 from odradek.metadata.restore_generation import generation_of
 from odradek.raft.restore_file import ABANDONED_EPOCH_FILE, abandon_history
 from odradek.storage.directories.restore_marker import mark_restored
+from tests.broker.quorum.test_snapshot_of_the_leader import SETTINGS as FREQUENT_SNAPSHOTS
 from tests.broker.quorum.three_nodes import Cluster, DedicatedCluster, active_controller, quorum_of
 from tests.simulator.machine.disk import CrashKind
 from tests.simulator.machine.node import LOG_DIRECTORY, NodeFailed
@@ -124,7 +125,7 @@ def test_majority_that_missed_the_restore_keeps_its_data():
     run(scenario)
 
 
-@pytest.mark.parametrize("kind", ["same backup", "later backup", "lost disks"])
+@pytest.mark.parametrize("kind", ["same backup", "later backup", "lost disks", "disk rollback"])
 def test_node_that_missed_a_second_restore_is_rejected(kind):
     async def scenario(site):
         *others, late = site.nodes
@@ -138,13 +139,35 @@ def test_node_that_missed_a_second_restore_is_rejected(kind):
         generation = generation_of(late.image)
         if kind == "lost disks":
             site.clock.set_wall_clock(JULY_2026_MS + DAY_MS)
-        await site.restore(*others, is_disk_lost=kind == "lost disks")
+        await site.restore(*others, is_disk_lost=kind in ("lost disks", "disk rollback"))
         # At first, the node with the longest log and one restored node are a majority.
         early = asyncio.gather(others[0].start(), site.rejects(late, MISSED))
         await asyncio.sleep(10)
         await asyncio.gather(others[1].start(), early)
         assert await site.values_after(b"new") == [b"saved", b"new"]
         assert generation_of(others[0].image) > generation
+
+    run(scenario)
+
+
+@pytest.mark.parametrize("is_restored_again", [False, True])
+def test_restored_node_accepts_only_a_snapshot_of_its_own_restore(is_restored_again):
+    async def scenario(site):
+        *others, late = site.nodes
+        await site.restore(*site.nodes)
+        await site.cluster.start()
+        await stop(*site.nodes)
+        if is_restored_again:
+            await site.restore(*others, is_disk_lost=True)
+        for node in others:
+            node.configure(FREQUENT_SNAPSHOTS)
+        await start(*others)
+        await asyncio.sleep(20)
+        if is_restored_again:
+            await site.rejects(late, MISSED)
+            await site.restore(late, is_disk_lost=True)
+        await late.start()
+        assert generation_of(late.image) == generation_of(others[0].image)
 
     run(scenario)
 

@@ -24,6 +24,7 @@ from odradek.base.errors import CorruptRecords, RequestRefused, StartRefused, St
 from odradek.broker.quorum.commit_waiters import CommitWaiters
 from odradek.broker.quorum.disk_work import DiskWork
 from odradek.broker.quorum.ended_voters import EndedVoters
+from odradek.broker.quorum.history_guard import HistoryGuard
 from odradek.broker.quorum.metadata_flush import MetadataFlush
 from odradek.broker.quorum.raft_peers import RaftPeers
 from odradek.broker.quorum.restore_watch import RestoreWatch
@@ -123,6 +124,7 @@ class RaftDriver:
         self.on_ended: Callable[[int], None] = _nothing
         self._ended = EndedVoters(lambda: self._node.voter_ids)
         self._restores = RestoreWatch(node)
+        self._history = HistoryGuard(node, metadata_log)
         # The monotonic time of the last message from each node. A new leader has no other information about silent nodes.
         self.heard_at_ms: dict[int, int] = {}
         # The last leader other than this node, and the monotonic time at which this node last became the leader.
@@ -220,6 +222,7 @@ class RaftDriver:
             StartRefused: the quorum state or the leader's first record could not be written.
         """
         try:
+            self._history.check_start()
             self._take(Started())
             self.check()
             if self._node.is_whole_quorum:
@@ -337,6 +340,8 @@ class RaftDriver:
     def _on_outcome(self, outcome: ResponseReceived | RequestFailed) -> None:
         with self._failing():
             self._restores.check(outcome)
+            if isinstance(outcome, ResponseReceived) and not self._is_closed:
+                self._history.check_response(outcome)
         self._take(outcome)
         # A VersionsRequest probes the address that an operator gave for a new voter. A refusal there may only mean a typo.
         if isinstance(outcome, RequestFailed) and outcome.is_refused and not isinstance(outcome.request, VersionsRequest):
@@ -474,6 +479,7 @@ class RaftDriver:
 
     def _install(self, snapshot_id: SnapshotId) -> None:
         def install(snapshot: Snapshot) -> None:
+            self._history.check_snapshot(snapshot)
             self._log.install_snapshot(snapshot_id)
             self.installed_count += 1
             history = snapshot.quorum or self._node.committed_quorum
