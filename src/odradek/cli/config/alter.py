@@ -12,6 +12,7 @@ from odradek.cli.output.table import lines_of
 from odradek.cli.problems import CommandFailed, ExitCode
 from odradek.cli.topic.arguments import unset_names
 from odradek.cli.topic.protection import add_force_argument, check_alteration
+from odradek.cli.topic.validation_note import validation_notes
 from odradek.client.admin.admin_client import AdminClient
 from odradek.config.resource_type import ResourceType
 
@@ -46,6 +47,9 @@ def run(options: argparse.Namespace) -> int:
         result = "would be changed" if options.dry_run else "changed"
         rows = [{"resource": text_of(one), "settings": names, "result": result} for one in resources if one not in outcomes.refused]
         failures = [failed(f"cannot change {text_of(one)}", error) for one, error in outcomes.refused.items()]
-        return Report(lines_of(options.output, _COLUMNS, rows) if rows else [], failures, done_count=len(rows))
+        report = Report(lines_of(options.output, _COLUMNS, rows) if rows else [], failures, done_count=len(rows))
+        if rows:
+            report.notes += validation_notes(changes)
+        return report
 
     return change(options, effect)

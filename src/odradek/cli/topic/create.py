@@ -8,6 +8,7 @@ from odradek.base.error_codes import ErrorCode
 from odradek.cli.common.assignments import parse_assignments
 from odradek.cli.common.cluster_command import Report, add_cluster_arguments, perform
 from odradek.cli.topic.arguments import add_topic_arguments, refused, results
+from odradek.cli.topic.validation_note import validation_notes
 from odradek.client.admin.admin_client import AdminClient
 from odradek.client.admin.core.topic_calls import DEFAULT, NewTopic
 from odradek.client.errors import Refused
@@ -33,7 +34,8 @@ def count(text: str) -> int:
 
 
 def run(options: argparse.Namespace) -> int:
-    topic = NewTopic(options.partitions, options.replication_factor, parse_assignments(options.set, option="--set"))
+    settings = parse_assignments(options.set, option="--set")
+    topic = NewTopic(options.partitions, options.replication_factor, settings)
     names = list(dict.fromkeys(options.topics))
 
     async def effect(admin: AdminClient) -> Report:
@@ -49,7 +51,10 @@ def run(options: argparse.Namespace) -> int:
                 rows.append(_row(name, None, None, "exists"))
             else:
                 failures.append(refused(name, "cannot be created", error))
-        return results(options.output, rows, failures)
+        report = results(options.output, rows, failures)
+        if outcomes.done:
+            report.notes += validation_notes(settings)
+        return report
 
     return perform(options, effect)
 

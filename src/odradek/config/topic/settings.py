@@ -33,7 +33,7 @@ _STRATEGIES = OneOf(
 KEY_SCHEMA_VALIDATION = boolean(
     "confluent.key.schema.validation",
     False,
-    "Whether a record's key must have a schema id that is registered for the topic.",
+    "Whether a record's key must have a schema id that is registered for the topic; the payload after the id is not checked.",
     internal=True,
 )
 
@@ -48,7 +48,7 @@ KEY_SUBJECT_NAME_STRATEGY = string(
 VALUE_SCHEMA_VALIDATION = boolean(
     "confluent.value.schema.validation",
     False,
-    "Whether a record's value must have a schema id that is registered for the topic.",
+    "Whether a record's value must have a schema id that is registered for the topic; the payload after the id is not checked.",
     internal=True,
 )
 
