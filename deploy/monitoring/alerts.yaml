@@ -90,6 +90,13 @@ groups:
         annotations:
           summary: "The log directory {{ $labels.directory }} of {{ $labels.instance }} is slow or stalled."
           description: Its partitions are delayed. Check the disk, and move replicas off it.
+      - alert: OdradekCorruptSegments
+        expr: odradek_log_corrupt_segments > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has {{ $value }} corrupt segments."
+          description: Search its log for `segment is corrupt`, and replace those replicas from intact ones or from a backup.
       # The services have already waited 30 seconds when they report these conditions.
       - alert: OdradekServiceLostBrokers
         expr: odradek_service_brokers_reachable == 0

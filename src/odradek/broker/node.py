@@ -28,6 +28,7 @@ if TYPE_CHECKING:
     from odradek.broker.fetch.remote_times import RemoteTimes
     from odradek.broker.groups.coordinator import GroupCoordinator
     from odradek.broker.logs.replica_moves import ReplicaMoves
+    from odradek.broker.logs.scrubber import Scrubber
     from odradek.broker.produce.path import ProducePath
     from odradek.broker.produce.schemas.enforcement import SchemaEnforcement
     from odradek.broker.quorum.broker_peers import BrokerPeers
@@ -79,6 +80,8 @@ class Node:
     share_partitions: SharePartitionLeaders | None = field(init=False, default=None)
     # None until the first batch for a topic that validates schema ids.
     schemas: SchemaEnforcement | None = field(init=False, default=None)
+    # None until the first check of the closed segments.
+    scrubber: Scrubber | None = field(init=False, default=None)
     # The other brokers.
     brokers: BrokerPeers = field(init=False)
     moves: ReplicaMoves = field(init=False)

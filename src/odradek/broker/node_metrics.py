@@ -105,6 +105,7 @@ class NodeMetrics:
         from odradek.broker.metrics.high_watermarks import RemoteHighWatermarks
         from odradek.broker.metrics.lag import LagMetrics
         from odradek.broker.metrics.replicas import ReplicaMetrics
+        from odradek.broker.metrics.scrubber import scrubber_families
         from odradek.broker.metrics.share_groups import share_group_families
         from odradek.broker.metrics.streams_groups import streams_group_families
         from odradek.broker.metrics.topics import TopicMetrics
@@ -113,6 +114,7 @@ class NodeMetrics:
         node.logs.on_flushed = flushes.record
         self._sources += (
             at_hand(flushes.families),
+            at_hand(lambda: scrubber_families(node.scrubber)),
             LagMetrics(node.partitions, node.groups.loaded_shards, RemoteHighWatermarks(node.metadata, node.brokers)).families,
             ReplicaMetrics(node.partitions, upkeep.fetchers, upkeep.proposals).families,
             TopicMetrics(node.partitions, node.metadata, node.node_id).families,

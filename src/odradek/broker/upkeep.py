@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import asyncio
 from concurrent.futures import Executor
-from typing import TYPE_CHECKING, final
+from typing import TYPE_CHECKING, Final, final
 
 from odradek.broker.background import Background
 from odradek.broker.configs.dynamic import SettingsChange
@@ -26,13 +26,16 @@ from odradek.broker.replicas.large_writes import LargeWrites
 from odradek.broker.replicas.leader_session import FetchLimits
 from odradek.broker.replicas.replication_throttle import ReplicationThrottle
 from odradek.config.broker import table as setting
-from odradek.config.broker.own_settings import LOG_DIR_STALL_TIMEOUT_MS
+from odradek.config.broker.own_settings import LOG_DIR_STALL_TIMEOUT_MS, LOG_SCRUB_BYTES_PER_SECOND
 from odradek.config.broker.precedence import cordoned_log_directories, metadata_log_directory
 from odradek.config.settings import Settings
 from odradek.net.dialler import Dialler
 
 if TYPE_CHECKING:
     from odradek.broker.replicas.tiered_start import TieredStart
+
+# After a start, the disks are busy with replicas that catch up.
+SCRUB_DELAY_S: Final = 600
 
 
 @final
@@ -92,6 +95,8 @@ class Upkeep:
             self._tasks.keep(TimedFlush(node.partitions, self.group_commit, node.clock).run, name="timed flush"),
             self._tasks.keep(self.cleaner.run, name="log cleaner"),
         ]
+        if node.settings[LOG_SCRUB_BYTES_PER_SECOND] > 0:
+            self._running.append(self._tasks.keep(self._scrub, name="log scrubber"))
 
     def begin_registered(self) -> None:
         """Start replication, heartbeats, and the reports of ISR and directory changes to the controller."""
@@ -115,6 +120,16 @@ class Upkeep:
             task.cancel()
         self.disks.close()
         await self.cleaner.close()
+
+    async def _scrub(self) -> None:
+        node = self._foundation.node
+        await asyncio.sleep(SCRUB_DELAY_S)
+        if node.scrubber is None:
+            # Imported here, so that the start does not load it.
+            from odradek.broker.logs.scrubber import Scrubber
+
+            node.scrubber = Scrubber(node.logs, node.pool, node.rng, node.settings[LOG_SCRUB_BYTES_PER_SECOND])
+        await node.scrubber.run()
 
     def _on_settings_changed(self, change: SettingsChange) -> None:
         if cordoned_log_directories(change.before) != cordoned_log_directories(change.after):

@@ -35,3 +35,5 @@ PARTITIONS_MAX: Final = 100
 STALLED_TABLES_KEY: Final = "odradek.iceberg.stalled"
 # The value has to fit in a protocol string of 32 KiB.
 STALLED_TABLES_MAX: Final = 5
+# Another such key. Its value is the number of corrupt segments that the broker has found.
+CORRUPT_SEGMENTS_KEY: Final = "odradek.log.corrupt.segments"

@@ -65,6 +65,8 @@ SETTINGS: Mapping[str, str] = {
     "log.flush.offset.checkpoint.interval.ms": "5000",
     "log.flush.start.offset.checkpoint.interval.ms": "5000",
     "log.segment.delete.delay.ms": "4000",
+    # The scrubber starts later than most scenarios end, and its timer would change the meaning of the kept seeds.
+    "odradek.log.scrub.bytes.per.second": "0",
 }
 
 

@@ -26,6 +26,7 @@ SETTINGS = {"offsets.topic.num.partitions": "1", "odradek.unclean.recovery.timeo
 # Other tests cause these conditions and check the metrics. Each sample has a healthy value, and then the value that fires the alert.
 BY_SAMPLES = {
     "LogDirectorySlow": {'odradek_log_directory_slow{directory="/data"}': (0, 1)},
+    "CorruptSegments": {"odradek_log_corrupt_segments": (0, 1)},
     "ServiceLostBrokers": {BROKERS.name: (1, 0), READY.name: (1, 0)},
     "ServiceStalled": {STALLED.name + '{part="task"}': ("_", 1), READY.name: (1, 0)},
     "ServiceNotReady": {BROKERS.name: (1, 1), READY.name: (1, 0)},

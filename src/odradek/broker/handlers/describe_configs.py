@@ -30,7 +30,7 @@ from odradek.protocol.messages.describe_configs import (
     DescribeConfigsResponse,
     DescribeConfigsResult,
 )
-from odradek.protocol.tracing import STALLED_TABLES_KEY, TRACE_RESOURCES
+from odradek.protocol.tracing import CORRUPT_SEGMENTS_KEY, STALLED_TABLES_KEY, TRACE_RESOURCES
 from odradek.security.acl import AclOperation, ResourceKind
 
 # In a request with more resources, topics with the same overrides share their encoded entries. A topic takes about a millisecond.
@@ -95,8 +95,15 @@ def _result(
         return result
     if resource.resource_type == ResourceType.BROKER and resource.resource_name and wanted.keys == {STALLED_TABLES_KEY}:
         entries = [_stalled_tables(node, context)]
+    if resource.resource_type == ResourceType.BROKER and resource.resource_name and wanted.keys == {CORRUPT_SEGMENTS_KEY}:
+        entries = [_corrupt_segments(node)]
     result.configs = entries
     return result
+
+
+def _corrupt_segments(node: Node) -> DescribeConfigsResourceResult:
+    count = 0 if node.scrubber is None else len(node.scrubber.corrupt_partitions())
+    return DescribeConfigsResourceResult(name=CORRUPT_SEGMENTS_KEY, value=str(count), read_only=True)
 
 
 def _stalled_tables(node: Node, context: RequestContext) -> DescribeConfigsResourceResult:

@@ -14,6 +14,7 @@ from odradek.client.admin.core.cluster_calls import ClusterListing
 from odradek.client.admin.core.config_calls import Resource
 from odradek.client.connection.core.cluster import NO_LEADER
 from odradek.client.errors import ClientError, Refused
+from odradek.client.tracing.calls import corrupt_segments
 from odradek.config.resource_type import ResourceType
 
 # A larger clock skew gives records misleading timestamps and expires tokens.
@@ -44,6 +45,8 @@ async def check_cluster(admin: AdminClient, listing: ClusterListing) -> AsyncIte
         )
     else:
         yield Finding(f"all partitions of {len(cluster.topics)} topics have leaders")
+    async for finding in _check_segments(admin, listing):
+        yield finding
     missing = [factor async for factor in _check_factors(admin, listing, cluster.topics)]
     for finding in missing:
         yield finding
@@ -55,6 +58,22 @@ async def check_cluster(admin: AdminClient, listing: ClusterListing) -> AsyncIte
 
 def _brokers(count: int) -> str:
     return f"{count} broker{'s' * (count != 1)}"
+
+
+async def _check_segments(admin: AdminClient, listing: ClusterListing) -> AsyncIterator[Finding]:
+    for node_id, broker in listing.brokers.items():
+        if broker.is_fenced:
+            continue
+        try:
+            count = await corrupt_segments(admin, node_id)
+        except ClientError:
+            # The client may not be authorized to describe broker configs.
+            continue
+        if count:
+            yield Finding(
+                f"corrupt segments on broker {node_id}: {count}",
+                "search its log for `segment is corrupt`, and replace those replicas from intact ones or from a backup",
+            )
 
 
 async def _check_factors(admin: AdminClient, listing: ClusterListing, topics: Collection[str]) -> AsyncIterator[Finding]:

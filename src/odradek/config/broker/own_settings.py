@@ -275,6 +275,13 @@ LOG_DIR_STALL_TIMEOUT_MS = integer(
     minimum=0,
 )
 
+LOG_SCRUB_BYTES_PER_SECOND = long(
+    "odradek.log.scrub.bytes.per.second",
+    4 << 20,
+    "The maximum rate at which a broker reads its closed segments in the background to find corrupt batches; 0 disables the check.",
+    minimum=0,
+)
+
 OWN_SETTINGS: Mapping[str, Setting[object]] = {
     row.name: row for row in sorted((row for row in list(vars().values()) if isinstance(row, Setting)), key=lambda row: row.name)
 }

@@ -90,10 +90,12 @@ class Lease:
 class LogOwner:
     """The leases of one log, granted or waiting, in the order of their requests."""
 
-    __slots__ = ("leases",)
+    __slots__ = ("leases", "revocations_count")
 
     def __init__(self) -> None:
         self.leases: tuple[Lease, ...] = ()
+        # A reader without a lease compares this before and after it reads.
+        self.revocations_count = 0
 
     @property
     def is_being_cleaned(self) -> bool:
@@ -113,5 +115,6 @@ class LogOwner:
 
     def revoke_all(self, reason: Revocation) -> None:
         """Revoke every lease; see `Lease.revoke`."""
+        self.revocations_count += 1
         for lease in self.leases:
             lease.revoke(reason)
