@@ -57,8 +57,12 @@ def _zone_arguments(plan: ViewPlan, functions: Functions) -> Iterator[Expression
 
 
 def _nodes_of_removable_rows(plan: ViewPlan) -> Iterator[Expression]:
-    flows = (flow for step in plan.steps for rows in step.inputs if not rows.is_append_only for flow in rows.flows)
-    return (node for flow in flows for stage in flow.stages for node in walk(stage.expression))
+    for step in plan.steps:
+        removable_inputs = [rows for rows in step.inputs if not rows.is_append_only]
+        for rows in removable_inputs:
+            for flow in rows.flows:
+                for stage in flow.stages:
+                    yield from walk(stage.expression)
 
 
 def _parsed_zones(plan: ViewPlan) -> Iterator[Expression]:
