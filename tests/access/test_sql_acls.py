@@ -123,7 +123,7 @@ ROUTES = {
     **dict.fromkeys(("/healthcheck", "/chc/live", "/chc/ready"), ("", None)),
     **dict.fromkeys(("/query", "/query-stream", "/ws/query"), ("READ:orders", QUERY)),
     **dict.fromkeys(("/internal/read", "/internal/statuses", "/ksql/terminate"), ("NEVER:orders", "{}")),
-    **dict.fromkeys(("/internal/stop", "/close-query"), ("NEVER:orders", '{"queryId": "OPEN"}')),
+    **dict.fromkeys(("/internal/commits", "/internal/stop", "/close-query"), ("NEVER:orders", '{"queryId": "OPEN"}')),
     "/ksql": ("", '{"ksql": "SHOW STREAMS; SHOW TABLES;"}'),
     "/definitions/export": ("", "{}"),
     "/definitions/plan": ("", '{"files": {"a.sql": "CREATE VIEW plain AS SELECT * FROM cards"}, "prefixes": [""], "prune": true}'),

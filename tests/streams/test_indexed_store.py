@@ -6,6 +6,7 @@ from hypothesis import strategies as st
 
 from odradek.streams.stores import indexed
 from odradek.streams.stores.backend import MemoryBackend
+from odradek.streams.stores.held_writes import HeldWrites
 
 WRITES = st.lists(st.tuples(st.sampled_from(b"abcdef"), st.none() | st.integers(0, 3)), max_size=5)
 
@@ -31,3 +32,17 @@ def test_an_index_is_complete_or_unused(steps):
     assert found is not None
     opened(backend).build(())
     assert backend.scan(b"", indexed.FIRST_KEY, 1) == []
+
+
+def test_held_writes_reach_the_backend_only_when_released():
+    backend, restored = MemoryBackend(), [(b"a", b"1"), (b"b", b"1"), (b"d", b"1")]
+    writes = HeldWrites(backend)
+    writes.write(restored)
+    writes.is_holding = True
+    writes.write([(b"a", None), (b"c", b"2")])
+    assert backend.scan(b"", None, 9) == restored
+    assert (writes.get(b"a"), writes.scan(b"", None, 1), writes.scan(b"", b"d", 1, True)) == (None, [(b"b", b"1")], [(b"c", b"2")])
+    assert writes.size_bytes > 0
+
+    writes.release()
+    assert (backend.scan(b"", None, 9), writes.size_bytes) == ([(b"b", b"1"), (b"c", b"2"), (b"d", b"1")], 0)

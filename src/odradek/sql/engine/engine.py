@@ -71,9 +71,8 @@ class Engine:
         self.services = services = Services(settings, access or Access(), self._on_change, self._on_written)
         if peers is not None and services.access.needs_login:
             peers = replace(peers, keys=PeerKeys(services.cluster, peers.endpoint))
-        endpoint = None if peers is None else peers.endpoint
         self._runs_all = runs_all or peers is not None
-        self.queries: PersistentQueries = PersistentQueries(services, endpoint, runs_all=self._runs_all)
+        self.queries: PersistentQueries = PersistentQueries(services, peers, runs_all=self._runs_all)
         self.tables = Tables(services, self.queries, peers)
         self.catalogs = SourceCatalogs(services)
         self.client_queries = ClientQueries(services, self.queries, self.tables, self.catalogs)

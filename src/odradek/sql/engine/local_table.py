@@ -50,23 +50,23 @@ class LocalTable:
 
     def get(self, key: Row) -> list[Row] | None:
         serialized = self.codec.encode_key(key)
-        values = self._committed_values(serialized) if self.has_snapshots else self._latest_values(serialized)
+        values = self._snapshot_values(serialized) if self.has_snapshots else self._store_values(serialized)
         if values is None:
             return None
         rows = [self._access.row(key, self.codec.decode_value(value)) for value in values]
         return [row for row in rows if row is not None]
 
-    def _latest_values(self, key: bytes) -> list[bytes] | None:
+    def _store_values(self, key: bytes) -> list[bytes] | None:
         stores = self._stores()
         if not stores:
             return None
         expected = 0 if len(stores) == 1 else self._partitioner(key, len(stores))
-        if (value := stores.pop(expected).cache.serialized(key)) is not None:
+        if (value := _visible_value(stores.pop(expected), key)) is not None:
             return [value]
         # A table that is not repartitioned keeps the partitions of its source, whose producer may not use Java's partitioner.
-        return [value for _, store in sorted(stores.items()) if (value := store.cache.serialized(key)) is not None]
+        return [value for _, store in sorted(stores.items()) if (value := _visible_value(store, key)) is not None]
 
-    def _committed_values(self, key: bytes) -> list[bytes] | None:
+    def _snapshot_values(self, key: bytes) -> list[bytes] | None:
         partitions, values = self.partitions(), []
         for partition in partitions:
             with partition.visible() as backend:
@@ -97,3 +97,10 @@ class LocalTable:
                 return False
             rows_max -= len(keys)
         return True
+
+
+def _visible_value(store: KeyValueStore[Any, Any], key: bytes) -> bytes | None:
+    if not isinstance(store, IndexedStore):
+        return store.cache.serialized(key)
+    stored = store.synced().get(key)
+    return None if stored is None else stored[_TIMESTAMP_BYTES:]

@@ -15,14 +15,15 @@ from odradek.base.errors import OdradekError
 from odradek.sql.engine.cluster import ignoring
 from odradek.sql.engine.garbage_collection import collect_garbage
 from odradek.sql.engine.index_builder import build_indexes
+from odradek.sql.engine.peers import Peers
 from odradek.sql.engine.permissions import Permissions
 from odradek.sql.engine.replacement import Replacement
 from odradek.sql.engine.runner import QueryRunner
 from odradek.sql.engine.services import Services
 from odradek.sql.engine.state import Deployment
+from odradek.sql.engine.visible_commits import await_visible_commits
 from odradek.sql.errors import SqlError
 from odradek.sql.planner.preloading import awaited_tables
-from odradek.streams.assignment.task_id import HostInfo
 from odradek.streams.runtime.state_directory import application_directory
 from odradek.streams.runtime.status import State as InstanceState
 from odradek.streams.runtime.worker import Worker
@@ -48,12 +49,13 @@ _PRELOAD_ROUND_S: Final = 30.0
 
 @final
 class PersistentQueries:
-    """A server runs all queries. An embedded engine, which has no `endpoint`, runs those that `demand` names unless `runs_all` is set."""
+    """A server runs all queries. An embedded engine, which has no `peers`, runs those that `demand` names unless `runs_all` is set."""
 
-    def __init__(self, services: Services, endpoint: HostInfo | None, *, runs_all: bool) -> None:
+    def __init__(self, services: Services, peers: Peers | None, *, runs_all: bool) -> None:
         self.runners: dict[str, QueryRunner] = {}
         self._services = services
-        self._endpoint = endpoint
+        self._peers = peers
+        self._endpoint = None if peers is None else peers.endpoint
         self._runs_all = runs_all
         self._replacements: dict[str, tuple[Replacement, asyncio.Task[None]]] = {}
         # When each replacement stopped for its switch. It had just caught up, so its next runner has no backfill.
@@ -293,7 +295,8 @@ class PersistentQueries:
         ):
             await asyncio.sleep(_POLL_S)
         if runner.view is not None:
-            await self.unless_retired(deployment, runner.view.catch_up(pause))
+            if await self.unless_retired(deployment, runner.view.catch_up(pause)):
+                await await_visible_commits(runner, self._peers)
             return
         sources = set(deployment.query.plan.topics)
         inputs = {

@@ -36,7 +36,7 @@ from odradek.streams.backends.snapshots import SnapshotUse
 from odradek.streams.query.model import Entry, Page, Query, StoreUnavailable
 from odradek.streams.records import Windowed
 from odradek.streams.runtime.worker import Worker
-from odradek.streams.stores.indexed import MATCHES_MAX
+from odradek.streams.stores.indexed import MATCHES_MAX, IndexedStore
 from odradek.streams.stores.key_value import KeyValueSpec, KeyValueStore
 
 T = TypeVar("T")
@@ -315,6 +315,9 @@ def _page_query(running: Running, settings: SqlSettings, index: IndexRead | None
 
 def _read_local(worker: Worker, name: str, partition: int, key: Row) -> tuple[Any, int] | None:
     store = worker.local_stores(name).get(partition)
+    if isinstance(store, IndexedStore):
+        stored = store.synced().get(store.encode_key(key))
+        return None if stored is None else store.cache.decoded(stored)
     return store.read(key) if isinstance(store, KeyValueStore) else None
 
 

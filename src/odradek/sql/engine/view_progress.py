@@ -163,7 +163,7 @@ class ViewProgress:
         return self._committed_values is not None and self._committed_values.keys() <= local.keys()
 
     async def faults(self, local: Mapping[TopicPartition, dict[str, int]]) -> tuple[list[Finding], Counter[str]]:
-        """Return the faults and the counts. `local` has those of this server's tasks, whose stores show uncommitted changes."""
+        """Return the faults and the counts. `local` has those of this server's tasks, which match the rows in their stores."""
         if not self.is_local(local):
             with suppress(ClientError, TimeoutError):
                 async with asyncio.timeout(_WARNINGS_S_MAX):

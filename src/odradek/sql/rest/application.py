@@ -25,6 +25,7 @@ from odradek.sql.engine.session import EngineSession, status_entity
 from odradek.sql.engine.settings import CATCH_UP_MS, IDLE_TIMEOUT_S, SERVICE_ID, is_overridable
 from odradek.sql.engine.usage import sql_usage
 from odradek.sql.engine.visibility import sees_query
+from odradek.sql.engine.visible_commits import await_local_commits
 from odradek.sql.errors import SqlError
 from odradek.sql.folders.export import export_folder
 from odradek.sql.folders.messages import Folder
@@ -104,6 +105,7 @@ class Application:
                 ("GET", "/clusterStatus"): (Need.READ, self._cluster_status),
                 ("GET", "/is_valid_property"): (Need.READ, self._is_valid_property),
                 ("POST", "/internal/read"): (Need.OWN_CHECK, self._read_for_peer),
+                ("POST", "/internal/commits"): (Need.OWN_CHECK, self._commits_for_peer),
                 ("POST", "/internal/statuses"): (Need.OWN_CHECK, self._statuses_for_peer),
                 ("POST", "/internal/stop"): (Need.OWN_CHECK, self._stop_for_peer),
             }
@@ -358,6 +360,13 @@ class Application:
 
     async def _read_for_peer(self, exchange: Exchange) -> object:
         return msgspec.json.encode(await self._engine.tables.read_for_peer(await exchange.body(TableRead)))
+
+    async def _commits_for_peer(self, exchange: Exchange) -> object:
+        request = await exchange.body(_QueryId)
+        runner = self._engine.queries.runners.get(request.query_id)
+        if runner is not None:
+            await await_local_commits(runner)
+        return True
 
     async def _statuses_for_peer(self, exchange: Exchange) -> object:
         return {query_id: runner.status for query_id, runner in self._engine.queries.runners.items()}

@@ -87,6 +87,9 @@ def _stored(backend: Backend, spec: StoreSpec, query: Query, partition: int) -> 
 
 def _indexed(backend: Backend, spec: IndexedSpec, query: Query, start: bytes, end: bytes | None) -> Iterator[tuple[bytes, bytes]]:
     """The entries keep the order of their keys, so one whose sort key changes between two pages is neither repeated nor skipped."""
+    if query.key == start and start >= FIRST_KEY:
+        found = backend.get(start)
+        return iter([] if found is None else [(start, found)])
     if query.index is not None:
         if (keys := matching_keys(backend, query.index, query.index_ranges)) is not None:
             wanted = (key for key in keys if start <= key and (end is None or key < end))
@@ -96,7 +99,7 @@ def _indexed(backend: Backend, spec: IndexedSpec, query: Query, start: bytes, en
 
 
 def _scan(store: StateStore, codec: StoreCodec, query: Query, partition: int) -> Iterator[Visit]:
-    if isinstance(store, IndexedStore) and query.index is not None:
+    if isinstance(store, IndexedStore):
         return _stored(store.synced(), codec.spec, query, partition)
     if isinstance(store, KeyValueStore):
         visits = _key_values(store, query, partition)

@@ -50,6 +50,8 @@ class RunningTask:
         self.core = core = state.core
         self.partitions = partitions
         self.committed = dict(committed)
+        # The values of the offset metadata at the start or at the last commit. The dict is replaced, never modified.
+        self.committed_values: dict[str, int] = {}
         self.paused: set[TopicPartition] = set()
         self.records_processed = 0
         # While this is set, the queued records wait for the `GrowthGuard`.
@@ -95,7 +97,9 @@ class RunningTask:
     def start(self, *, has_watermarks: bool) -> None:
         """Initialize the operators, which may already write to the stores."""
         self.state.is_dirty = True
+        self.state.hide_uncommitted()
         self.core.start()
+        self.committed_values = dict(self.core.context.offset_metadata)
         self.async_calls = AsyncOperators(self.core, has_watermarks=has_watermarks)
         self._join_order = JoinOrderCheck(self.core, self.partitions)
 
@@ -221,6 +225,7 @@ class RunningTask:
         """Kafka has committed everything that the task has processed, so the local state can follow."""
         own = {one: offsets[one] for one in self.partitions if one in offsets}
         self.committed |= own
+        self.committed_values = dict(self.core.context.offset_metadata)
         self._inherited = {
             partition: finished for partition, finished in self._inherited.items() if self.committed[partition].offset < finished.end
         }

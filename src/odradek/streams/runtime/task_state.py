@@ -25,6 +25,8 @@ from odradek.streams.processors.task import Task
 from odradek.streams.runtime.state_directory import LockedDirectory
 from odradek.streams.settings import STATE_BACKEND, StreamsSettings
 from odradek.streams.stores.backend import Backend, MemoryBackend
+from odradek.streams.stores.held_writes import HeldWrites
+from odradek.streams.stores.indexed import IndexedStore
 from odradek.streams.stores.store import StoreSpec
 
 log = logging.getLogger("odradek.streams")
@@ -84,6 +86,7 @@ class TaskState:
         self._database: Database | None = None
         self._memory: dict[str, Backend] = {}
         self._core: Task | None = None
+        self._held: list[HeldWrites] = []
 
     def try_open(self) -> bool:
         """Return False while another worker of the instance still holds the directory."""
@@ -150,9 +153,17 @@ class TaskState:
             return self._database.backend(spec.name)
         return self._memory.setdefault(spec.name, MemoryBackend())
 
+    def hide_uncommitted(self) -> None:
+        """Let the queries of this core's indexed stores see only commits. Snapshots already do that, for a transaction of any size."""
+        if self.snapshots is None:
+            self._held = [store.hold_writes() for store in self.core.stores.values() if isinstance(store, IndexedStore)]
+
     @property
     def uncommitted_bytes(self) -> int:
-        return 0 if self._database is None else self._database.uncommitted_bytes
+        size_bytes = 0 if self._database is None else self._database.uncommitted_bytes
+        for writes in self._held:
+            size_bytes += writes.size_bytes
+        return size_bytes
 
     @property
     def snapshots(self) -> Snapshots | None:
@@ -168,6 +179,8 @@ class TaskState:
 
     def commit(self) -> None:
         """Make the data and `positions` durable. Kafka must have committed the changelog records up to `positions`."""
+        for writes in self._held:
+            writes.release()
         if self._database is not None:
             kept = self.persistent_changelogs().items()
             rows = [(*one, spec.name, spec.kind, self._identity(one), self.positions[one]) for one, spec in kept]
@@ -177,6 +190,7 @@ class TaskState:
     def release_core(self) -> None:
         """Drop the operators and caches of a task that has stopped, and whatever it wrote after its last commit."""
         self._core = None
+        self._held = []
         self.positions = {one: position for one, position in self.positions.items() if self.changelogs[one].uses_backend}
         if self._database is not None:
             self._database.rollback()
@@ -191,6 +205,7 @@ class TaskState:
         log.warning("discarding the local state of a task", extra={"task": self.name, "reason": reason})
         self._core, self._memory, self.positions, self.topic_ids, self.is_dirty = None, {}, {}, {}, False
         self.histories = {}
+        self._held = []
         if self._directory is not None:
             self._close_database()
             self._directory.clear()
@@ -210,6 +225,7 @@ class TaskState:
         """Discard what is not committed, and unlock the directory. `state.cleanup.delay.ms` counts from now."""
         is_corrupt = self._database is not None and self._database.is_corrupt
         self._core, self._memory, self.is_open = None, {}, False
+        self._held = []
         self._close_database()
         directory, self._directory = self._directory, None
         if directory is not None:

@@ -151,6 +151,7 @@ class Worker:
         self._has_urgent_input = False
         self._committed_s = 0.0
         self._is_writing = False
+        self._open_commit: int | None = None
         self._global_warnings: set[str] = set()
         self._tasks: TaskSet
         self._membership: Membership
@@ -514,10 +515,13 @@ class Worker:
         self._current = None
         await self._writer.forget_closed_guests()
         await self._writer.choose_timeout(is_long=any(task.core.has_long_flush for task in tasks))
-        if self._cohort is None:
-            offsets = await self._write_alone(tasks)
-        else:
-            offsets = await self._write_in_cohort(self._cohort, tasks, is_urgent=is_urgent)
+        try:
+            if self._cohort is None:
+                offsets = await self._write_alone(tasks)
+            else:
+                offsets = await self._write_in_cohort(self._cohort, tasks, is_urgent=is_urgent)
+        finally:
+            self._open_commit = None
         if offsets is None:
             return False
         for task in tasks:
@@ -561,6 +565,7 @@ class Worker:
             task.on_flushed(written)
             task.core.context.offset_metadata.update(self._clients.environment.offset_values)
         self._tasks.count_skipped()
+        self._open_commit = self.counters.commits
         positions = self._tasks.input.offsets_to_commit() if tasks else {}
         return {partition: offset for task in tasks for partition, offset in task.changed_offsets(positions).items()}
 
@@ -783,10 +788,14 @@ class Worker:
         usable = ((task_id, state) for task_id, state in states if task_id in self._tasks.running or (include_stale and state.is_open))
         return {task_id.partition: state.core.stores[name] for task_id, state in usable if name in state.core.stores}
 
+    def open_commit(self) -> int | None:
+        """The number of a commit that Kafka may have completed, although the stores do not show it yet."""
+        return self._open_commit
+
     def offset_values(self) -> dict[TopicPartition, dict[str, int]]:
-        """The values that the running tasks will commit with their next offsets. Like the stores, they are ahead of the last commit."""
+        """The values that the running tasks have committed with their offsets. The caller must not modify them."""
         tasks = self._tasks.running.values() if self.has_started else ()
-        return {partition: dict(task.core.context.offset_metadata) for task in tasks for partition in task.partitions}
+        return {partition: task.committed_values for task in tasks for partition in task.partitions}
 
     def mark_dirty(self, store: str) -> None:
         """Make the next commit save what a caller has written to the backends of a store."""

@@ -14,6 +14,7 @@ from weakref import WeakSet
 import msgspec
 
 from odradek.streams.stores.backend import Backend
+from odradek.streams.stores.held_writes import HeldWrites
 from odradek.streams.stores.key_value import KeyValueSpec, KeyValueStore
 from odradek.streams.stores.store import StoreContext
 
@@ -45,11 +46,18 @@ class IndexedSpec(KeyValueSpec):
 class IndexedStore(KeyValueStore[Any, Any]):
     def __init__(self, spec: IndexedSpec, context: StoreContext) -> None:
         self.indexes, self._backend = IndexingBackend(context.backend, spec.sort_key), context.backend
-        super().__init__(spec, replace(context, backend=self.indexes))
+        self._writes = HeldWrites(self.indexes)
+        super().__init__(spec, replace(context, backend=self._writes))
+
+    def hold_writes(self) -> HeldWrites:
+        """From now on, `synced` shows only the writes that the caller has released."""
+        self._writes.is_holding = True
+        return self._writes
 
     def synced(self) -> Backend:
-        """Return the backend with the indexes, after applying the cached updates."""
-        self.cache.scan(FIRST_KEY, FIRST_KEY)
+        """Return the backend with the indexes, after applying the cached updates unless they are held."""
+        if not self._writes.is_holding:
+            self.cache.scan(FIRST_KEY, FIRST_KEY)
         return self._backend
 
 
