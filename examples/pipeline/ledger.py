@@ -36,12 +36,11 @@ class Book(Processor):
         booked.put(record.key, new)
 
 
-app = Streams(
+app = Streams.exactly_once(
     "ledger",
     settings={
         "bootstrap.servers": "127.0.0.1:9092",
         "state.dir": "data/streams",
-        "processing.guarantee": "exactly_once_v2",
         "deserialization.exception.handler": "continue",
         "errors.dead.letter.queue.topic.name": "ledger-dlq",
     },

@@ -5,10 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from contextvars import ContextVar
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, Self
 
+from odradek.base.errors import SettingError
 from odradek.base.install_hint import import_hint
 from odradek.streams.dsl.builder import StreamsBuilder
+from odradek.streams.dsl.materialized import AnySerde
 from odradek.streams.testing.driver import TestDriver
 
 if TYPE_CHECKING:
@@ -19,7 +21,24 @@ _IS_INTERCEPTING = ContextVar("is_intercepting", default=False)
 
 
 class Streams(StreamsBuilder):
-    """A stream processing application: a topology and the settings to run it with."""
+    """A stream processing application: a topology and the settings to run it with.
+
+    Create one with `Streams.exactly_once`. The constructor has Kafka's default, at_least_once, with which a crash can count records twice.
+    """
+
+    @classmethod
+    def exactly_once(
+        cls, application_id: str, settings: Mapping[str, Any] | None = None, *, default_key: AnySerde = None, default_value: AnySerde = None
+    ) -> Self:
+        """Create an application whose results, state and offsets commit in one transaction, so that no record counts twice.
+
+        With ACLs, it needs Write on the transactional ids that start with `application_id`. Raises SettingError for another guarantee.
+        """
+        combined = {"processing.guarantee": "exactly_once_v2", **(settings or {})}
+        guarantee = combined["processing.guarantee"]
+        if guarantee != "exactly_once_v2":
+            raise SettingError(f"Streams.exactly_once cannot have processing.guarantee={guarantee}; remove it, or call Streams(...)")
+        return cls(application_id, combined, default_key=default_key, default_value=default_value)
 
     def test(self, settings: Mapping[str, Any] | None = None, *, start_time: int = 0, partitions: int | None = None) -> TestDriver:
         """Return a driver that runs the topology without a broker, in virtual time. `settings` override the application's.

@@ -80,6 +80,17 @@ def test_every_type_reaches_python_and_arrow(broker, opened):
         ]
 
 
+def test_query_with_state_warns_unless_its_guarantee_was_chosen(broker, opened):
+    with opened() as sql:
+        sql.execute(ORDERS.format(broker.create_topic()))
+        (warning,) = sql.execute(TOTALS).warnings
+        assert "can count or emit records twice" in warning
+        assert sql.execute("CREATE STREAM copied AS SELECT * FROM orders").warnings == []
+        for guarantee in ("at_least_once", "exactly_once_v2"):
+            sql.execute(f"SET 'processing.guarantee' = '{guarantee}'")
+            assert sql.execute(TOTALS.replace("totals", guarantee)).warnings == []
+
+
 def test_latest_means_the_time_of_the_statement_even_if_the_query_first_runs_later(broker, opened):
     orders = broker.create_topic()
     orders.send('{"amount": 100}', key="ada")

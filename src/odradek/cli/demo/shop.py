@@ -121,12 +121,11 @@ class Shop:
         """Sum each customer's spending, and create a payment and a shipment for each order, exactly once."""
         settings = {
             "bootstrap.servers": self._addresses.bootstrap,
-            "processing.guarantee": "exactly_once_v2",
             "commit.interval.ms": "1000",
             "query.listener": str(self._addresses.streams_port),
             "state.dir": str(self._directory / "streams"),
         }
-        app = Streams("shop", settings=settings)
+        app = Streams.exactly_once("shop", settings=settings)
         orders = app.stream("orders", value=self._serde)
         spend = orders.group_by_key().aggregate(lambda: 0, lambda order, total: total + order.cents, "spend")
         spend.to_stream().map_values(lambda cents: {"cents": cents}).to("customer-spend")

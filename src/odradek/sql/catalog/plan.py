@@ -214,6 +214,10 @@ class QueryPlan:
         return self.root.shape.is_table
 
     @property
+    def has_state(self) -> bool:
+        return any(isinstance(step, Join) or step.shape.is_table for step in self.root.walk())
+
+    @property
     def window(self) -> WindowInfo | None:
         return self.root.shape.window
 

@@ -71,6 +71,10 @@ Interruptible: TypeAlias = Callable[[], AbstractAsyncContextManager[None]]
 TRIAL_NUMBERS: Final = 1 << 40
 _ATTEMPTS_MAX: Final = 20
 _BACKOFF_S: Final = 0.05
+AT_LEAST_ONCE_WARNING: Final = (
+    "The query runs at least once, so after a crash it can count or emit records twice. To prevent that, use a materialized view, or run "
+    "SET 'processing.guarantee' = 'exactly_once_v2'; before the statement. To accept it, set 'at_least_once'."
+)
 _DETACHED_NOTICE: Final = "Views or queries of other users read this. They now fail with the reason, until their owners recreate them."
 
 
@@ -309,9 +313,14 @@ async def perform(services: Services, before: State, outcome: Outcome, change: C
     if is_view:
         asks_for_latest = settings.starts_at_latest and "auto.offset.reset" in settings.given
         return warnings + ["A view reads its sources from the beginning, although auto.offset.reset is latest."] * asks_for_latest
-    if command.start is None or command.start.id in before.deployments or not settings.starts_at_latest:
+    if command.start is None:
         return warnings
-    return warnings + await _start_at_latest(services, outcome.state, outcome.state.deployments[command.start.id])
+    if command.start.id not in before.deployments and settings.starts_at_latest:
+        warnings += await _start_at_latest(services, outcome.state, outcome.state.deployments[command.start.id])
+    # A source table only stores the latest record of each key, which a repetition does not change.
+    if command.start.kind != "SOURCE_TABLE" and command.start.plan.has_state and "processing.guarantee" not in settings.given:
+        warnings.append(AT_LEAST_ONCE_WARNING)
+    return warnings
 
 
 async def _check_view_topic(cluster: Cluster, topic: str, deployment: Deployment) -> None:

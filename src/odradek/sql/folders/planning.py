@@ -9,7 +9,6 @@ from typing import Final, final
 
 from odradek.security.acl import AclOperation
 from odradek.sql.catalog.catalog import PersistentQuery
-from odradek.sql.catalog.plan import Join
 from odradek.sql.catalog.references import map_references
 from odradek.sql.engine.errors import Forbidden, Unavailable
 from odradek.sql.engine.ownership import OwnerLacksAcl
@@ -153,8 +152,7 @@ class _Planner:
         """A view reads new partitions, but the state of another query is partitioned like its sources."""
         trial = self._trial
         for query_id, one in trial.state.deployments.items():
-            has_state = any(isinstance(step, Join) or step.shape.is_table for step in one.query.plan.root.walk())
-            if has_state and one.query.kind not in ("VIEW", "REPLACEMENT") and query_id in trial.services.state.deployments:
+            if one.query.plan.has_state and one.query.kind not in ("VIEW", "REPLACEMENT") and query_id in trial.services.state.deployments:
                 name = query_id if query_id in trial.visible.deployments else "another user's query"
                 hint = "Use `odradek topic grow`, run REPARTITION for the queries that it lists, and then apply the folder."
                 for topic in filter(trial.grows, one.query.plan.topics):
