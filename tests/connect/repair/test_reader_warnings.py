@@ -72,6 +72,41 @@ def test_new_sink_gets_the_current_key_although_its_first_batch_has_a_former_one
     eventually(copied_rows, [(1, 7), (1, 8)])
 
 
+@only_postgres
+@pytest.mark.timeout(300)
+def test_copies_keep_their_rows_after_a_key_change_and_resume_when_it_is_reverted(copies, server, worker, tmp_path):
+    def copied_rows():
+        with suppress(UndefinedTable), psycopg.connect(server.jdbc_url.removeprefix("jdbc:")) as connection:
+            return connection.execute("SELECT id, n FROM kept ORDER BY id").fetchall()
+
+    def migrate(key):
+        copies.sql(f"ALTER TABLE t DROP CONSTRAINT t_pkey, ADD PRIMARY KEY ({key})")
+        copies.compare("t")
+
+    rows = [(key, key * 10) for key in range(1, 9)]
+    copies.start({"topic.creation.default.partitions": "1"})
+    start_sink(worker, server, copies.topic(), "kept")
+    settings = FAST | {"state.dir": str(tmp_path), "ksql.service.id": "kept"}
+    with closing(odradek.sql.connect(bootstrap=copies.bootstrap, settings=settings)) as sql:
+        sql.execute(f"""
+            CREATE TABLE t (id INT PRIMARY KEY, n INT) WITH (KAFKA_TOPIC = '{copies.topic()}', FORMAT = 'JSON', ENVELOPE = 'DEBEZIUM');
+            CREATE MATERIALIZED VIEW kept AS SELECT * FROM t; REFRESH MATERIALIZED VIEW kept""")
+        eventually(copied_rows, rows)
+
+        migrate("id, n")
+        with pytest.raises(odradek.sql.SqlError, match=r"key is \(id, n\).*stopped before deleting"):
+            sql.execute("REFRESH MATERIALIZED VIEW kept")
+        wait_until(lambda: "stopped before deleting" in json.dumps(worker("GET /connectors/kept/status")[1]))
+        assert (sorted(sql.execute("SELECT * FROM kept")), copied_rows()) == (rows, rows)
+
+        copies.sql("DELETE FROM t WHERE id = 1")
+        migrate("id")
+        worker("POST /connectors/kept/tasks/0/restart")
+        sql.execute("REFRESH MATERIALIZED VIEW kept")
+        assert sorted(sql.execute("SELECT * FROM kept")) == rows[1:]
+        eventually(copied_rows, rows[1:])
+
+
 def reason_of(copies, table):
     async def read():
         async with Admin(copies.bootstrap) as admin:

@@ -77,6 +77,8 @@ class TableJob:
         self._start = Progress([Request(table.schema, table.name, surrogate_key=key[0] if len(key) == 1 else "")])
         self._partition = partition_of(TABLE, name)
         self._has_values = False
+        # The fields of the record key. They stay unknown for an empty table, whose copies should become empty too.
+        self._key_fields: list[str] | None = None
         self._rows, self._progress_due_s = 0, time.monotonic() + PROGRESS_INTERVAL_S
 
     async def compare(self, on_progress: Callable[[int], Awaitable[None]]) -> Comparison:
@@ -197,6 +199,8 @@ class TableJob:
         if made is None or made.key is None or made.topic != self._topic:
             raise UnreadableTable(f"a row has no record with a key in the topic {self._topic}")
         partition = partition_of_key(made.key, len(self._info.partitions) or 1)
+        if self._key_fields is None:
+            self._key_fields = self._events.key_fields(made.key, [Header(*header) for header in made.headers])
         if not self._has_values:
             return key_id(partition, made.key), partition, _PRESENT, ""
         return key_id(partition, made.key), partition, *self._content(made.key, made.value, [Header(*one) for one in made.headers])
@@ -237,7 +241,7 @@ class TableJob:
         # The stream may have written one of the keys again.
         await self._scan_topic(index, tail, await self._flushed_ends())
         extra = index.extra_offsets(records[0].partition, records[0].offset, records[-1].offset)
-        deletes = [rows for one in records if one.offset in extra and (rows := self._events.deletes(one, source))]
+        deletes = [rows for one in records if one.offset in extra and (rows := self._events.deletes(one, source, self._key_fields or ()))]
         self._foreign += sum(one.offset in extra for one in records) - len(deletes)
         await self._output.send_serialized(self._topic, [row for rows in deletes for row in rows], self._partition, state._asdict())
         await self._store(phase=Phase.DELETING.value, deletes=state.deletes + len(deletes), foreign=self._foreign)

@@ -8,6 +8,8 @@ from contextlib import suppress
 from hashlib import blake2b
 from typing import Any, Final, final
 
+from odradek.changes.differences import is_same_key
+from odradek.changes.key_changes import NEW_KEY_HEADER, new_key_value
 from odradek.client.consumer.core.fetched_part import ConsumerRecord
 from odradek.connect.connectors.cdc.capture import Shape
 from odradek.connect.connectors.cdc.envelope import table_topic
@@ -31,7 +33,7 @@ ORIGIN_HEADER: Final = "__odradek.origin"
 DELETE_MARK: Final = Header(REPAIR_HEADER, b"delete")
 SCHEMAS_MAX: Final = 1_000
 _PREFIX_HEADER: Final = "__debezium.context.connectorLogicalName"
-_EVENT_HEADERS: Final = frozenset({REPAIR_HEADER, "__debezium.oldkey", "__debezium.newkey", "__op"})
+_EVENT_HEADERS: Final = frozenset({REPAIR_HEADER, NEW_KEY_HEADER, "__debezium.oldkey", "__debezium.newkey", "__op"})
 _ENVELOPE: Final = frozenset({"before", "after", "source", "op"})
 _IDENTITY: Final = ("name", "db", "schema", "table")
 _UNDECODABLE: Final = 0
@@ -59,6 +61,14 @@ class StoredEvents:
         except DataError:
             return key.decode(errors="backslashreplace")
 
+    def key_fields(self, key: bytes | None, headers: Sequence[Header]) -> list[str]:
+        """Empty unless the key has named fields."""
+        try:
+            found = self._key.read(self._topic, key, headers)[0]
+        except DataError:
+            return []
+        return list(found) if isinstance(found, dict) else []
+
     def digest(self, value: bytes | None, headers: Sequence[Header]) -> int | None:
         """Of the row, in which a null equals an absent column. None for a delete."""
         try:
@@ -78,10 +88,14 @@ class StoredEvents:
         columns = sorted(item for item in row.items() if item[1] is not None and item[0] not in self._unlogged)
         return int.from_bytes(blake2b(repr(columns).encode(), digest_size=6).digest())
 
-    def deletes(self, record: ConsumerRecord, source: Mapping[str, Any]) -> list[Row]:
+    def deletes(self, record: ConsumerRecord, source: Mapping[str, Any], current_key: Sequence[str]) -> list[Row]:
         """The records that delete this one's key, with its key bytes, partition and schema. Empty unless the record is this table's."""
         assert record.value is not None, "a tombstone needs no delete"
         headers = [*(one for one in record.headers if one[0] not in _EVENT_HEADERS), DELETE_MARK]
+        former_key = self.key_fields(record.key, record.headers) if current_key else []
+        # A converter with other settings returns a key's JSON wrapper instead of its fields.
+        if former_key and set(former_key) != {"schema", "payload"} and not is_same_key(former_key, current_key):
+            headers.append(Header(NEW_KEY_HEADER, new_key_value(current_key)))
         tombstone: Row = (record.key, None, record.partition, None, without_schema_header(headers, is_key=False))
         try:
             prefix, document, encode = self._open(record.value, record.headers)

@@ -290,6 +290,8 @@ class PersistentQueries:
             await asyncio.sleep(quick_delays_s.pop(0) if quick_delays_s else _POLL_S)
             return runner.is_active
 
+        if runner.awaits_key:
+            await runner.recover(asyncio.get_running_loop().time())
         while runner.is_active and not (
             runner.runs_elsewhere or (runner.running and runner.running.instance.state is InstanceState.RUNNING)
         ):

@@ -14,7 +14,9 @@ from functools import partial
 from typing import Any, Final, TypeVar, final
 
 from odradek.base.backoff import Backoff, RestartDelays
+from odradek.base.errors import OdradekError
 from odradek.client import ClientError, NewTopic
+from odradek.client.consumer.newest_records import newest_records
 from odradek.client.history.table_watch import stored_warnings
 from odradek.security.sentences import who
 from odradek.sql.engine.cluster import Cluster
@@ -41,6 +43,7 @@ from odradek.sql.planner.processing_log import ProcessingFailure
 from odradek.sql.planner.realignment import Realignment
 from odradek.sql.planner.topology import RunnableQuery, build
 from odradek.sql.planner.view_query import ViewQueryPlan, view_plan_of
+from odradek.sql.views.key_change import KeyChanged, last_use_of_key_ms
 from odradek.sql.views.problems import total_counts
 from odradek.sql.views.topology import RunnableView
 from odradek.streams.assignment.partitions import PartitionCountChanged
@@ -62,6 +65,7 @@ log = logging.getLogger("odradek.sql")
 _EMBEDDED_CLIENT: Final = "odradek-sql-embedded"
 _MEMBERS_CHECK_S: Final = 1.0
 _RECOVERY_POLL_S: Final = 0.1
+_KEY_CHECK_S: Final = 5.0
 # The healthy tasks of a failing query commit too, so one commit does not prove a recovery.
 _HEALTHY_CHECKS: Final = 3
 # Lambdas and table functions multiply the work for one record.
@@ -134,6 +138,9 @@ class QueryRunner:
         self.warnings: list[str] = []
         self._missed: list[str] = []
         self.has_failed = False
+        # Whether the view has stopped until a source table has its former key again.
+        self.awaits_key = False
+        self._key_uses_ms: dict[str, int] = {}
         # Why the query is suspended. It then processes nothing, but keeps its offsets and its state.
         self.denial: str | None = None
         self._owner = services.access.owner(deployment.record.owner)
@@ -239,9 +246,36 @@ class QueryRunner:
                     await self._run_instance()
                 await self._sleep(_MEMBERS_CHECK_S)
             except Exception as error:
+                if isinstance(error.__cause__, KeyChanged):
+                    await self._await_key(error, error.__cause__)
+                    continue
                 self._failed_start_s = started_s
                 self._note(error)
                 await self._sleep(delays.after_run(clock() - started_s))
+
+    async def _await_key(self, error: Exception, change: KeyChanged) -> None:
+        """Return when the migration has been reverted. The view does not fail if that has already happened."""
+        while not self._stopping.is_set():
+            started_s = asyncio.get_running_loop().time()
+            last_use_ms = await self._last_use_of_key_ms(change)
+            if last_use_ms > change.timestamp_ms:
+                self._key_uses_ms[change.source.topic] = last_use_ms
+                self.has_failed = self.awaits_key = False
+                return
+            self._failed_start_s = started_s
+            if not self.awaits_key:
+                self.awaits_key = True
+                self._note(error)
+            await self._sleep(_KEY_CHECK_S)
+
+    async def _last_use_of_key_ms(self, change: KeyChanged) -> int:
+        cluster = self._services.cluster
+        formats = self._services.formats_of(self._owner, self.deployment.application_id)
+        try:
+            records = [record async for record in newest_records(cluster.admin, [change.source.topic], cluster.timeout_s)]
+            return await asyncio.to_thread(last_use_of_key_ms, change.source, formats, records)
+        except (OdradekError, OSError):
+            return -1
 
     async def update_warnings(self) -> None:
         if self.view is not None:
@@ -325,6 +359,7 @@ class QueryRunner:
         codec = None if query.table is None else StoreCodec(topology, query.table.store)
         if isinstance(query, RunnableView) and isinstance(plan := deployment.query.plan, ViewQueryPlan):
             await look_up_limits(services.cluster, instance.settings, plan.sink.topic, query.view.limits)
+            query.view.key_uses_ms.update(self._key_uses_ms)
         fences = None
         if isinstance(query, RunnableView) and (transactions := query.view.plan.transactions):
             fences = ViewFences(services.cluster, deployment.application_id, transactions)

@@ -43,6 +43,8 @@ class View:
     counts: Counter[str] = field(default_factory=Counter)
     limits: RecordLimits = field(default_factory=RecordLimits)
     fences: FenceService = field(default_factory=FenceService)
+    # By topic, a time at which its table had the declared key. Earlier changes of the key were reverted.
+    key_uses_ms: dict[str, int] = field(default_factory=dict)
 
 
 def packed_batches(items: list[Any]) -> Iterator[bytes]:

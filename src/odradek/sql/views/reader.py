@@ -7,6 +7,7 @@ from functools import cached_property
 from operator import attrgetter
 from typing import Final, final
 
+from odradek.changes.key_changes import new_key_of
 from odradek.sql.adhoc.run import picker
 from odradek.sql.catalog.model import Source
 from odradek.sql.errors import FormatError
@@ -17,6 +18,7 @@ from odradek.sql.planner.source_rows import source_columns
 from odradek.sql.types.sql_types import Row
 from odradek.sql.views.encoding import Change, key_getter, pack
 from odradek.sql.views.exchange import Exchange, View
+from odradek.sql.views.key_change import KeyChanged
 from odradek.sql.views.operators.change_table import VERSIONS_KEY
 from odradek.sql.views.plan import ReadStep
 from odradek.sql.views.problems import UNREADABLE, Problems
@@ -122,6 +124,7 @@ class ChangeTableReader(Reader):
     def __init__(self, view: View, step: ReadStep, node: NodeContext, source: Source) -> None:
         super().__init__(view, step, node)
         names, self._table = [one.name for one in step.columns], view.plan.steps[step.number]
+        self._source = source
         self._rows = ChangeRows(source, view.env.formats, names, self._log_failure)
         self._pick = picker(list(map([one.name for one in source_columns(source)].index, names)))
         self._key_of = key_getter(self._table.inputs[0].keys)
@@ -135,9 +138,17 @@ class ChangeTableReader(Reader):
             except FormatError as error:
                 self._skip(record, error)
                 continue
+            if row is None:
+                self._check_key(record, key)
             self._problems.on_readable_key(record.key or b"")
             data = b"" if row is None else pack(pick(row))
             versions[pack(key if isinstance(key, bytes) else key_of(key))] = timestamp_ms, partition, data, position, tag
+
+    def _check_key(self, delete: RawRecord, key: Row | bytes) -> None:
+        """A key in bytes is not the declared one, so its delete removes no row."""
+        new_key = new_key_of(delete.headers)
+        if new_key and not isinstance(key, bytes) and delete.timestamp_ms >= self._view.key_uses_ms.get(delete.topic, -1):
+            raise KeyChanged(self._source, new_key, delete.timestamp_ms)
 
     def _send(self) -> None:
         self._view.counts[self._step.id] += len(self._versions)

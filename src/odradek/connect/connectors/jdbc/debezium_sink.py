@@ -17,6 +17,7 @@ from typing import Any, ClassVar, Final, final
 from odradek.base.identifiers import TopicPartition
 from odradek.changes.differences import REPORTED_MAX
 from odradek.changes.envelopes import MESSAGE, TRUNCATE
+from odradek.changes.key_changes import new_key_of
 from odradek.changes.placeholders import Placeholder
 from odradek.changes.reader import Change, ChangeReader
 from odradek.connect.connectors.debezium_types import CONNECTOR_HEADER, UNAVAILABLE_VALUE
@@ -144,6 +145,8 @@ class DebeziumJdbcSink(SinkConnector[DebeziumSinkSettings]):
         self._source_fields = [one.removeprefix("source.") for one in (*needed, "source.connector")]
         self._placeholder = Placeholder(self.settings.unavailable_value_placeholder)
         self._readers: dict[str, ChangeReader] = {}
+        # The time of the newest previewed event, by its topic and the fields of its key.
+        self._key_uses_ms: dict[tuple[str, frozenset[str]], int] = {}
         self._assigned: set[TopicPartition] = set()
         self._audit_due_s = 0.0
         self._ledger_topics: tuple[str, ...] = ()
@@ -213,6 +216,20 @@ class DebeziumJdbcSink(SinkConnector[DebeziumSinkSettings]):
         if self._sink.copies is not None and change.version is not None and record.value is not None:
             table = self._table_of({"topic": record.topic} | self._source_names(record.value))
             self._sink.copies.previewed[record.original_topic, table].note(change.version, change.stamp)
+        if isinstance(record.key, dict) and not new_key_of(record.headers):
+            use = record.original_topic, frozenset(record.key)
+            self._key_uses_ms[use] = max(record.timestamp or 0, self._key_uses_ms.get(use, 0))
+
+    def _new_key(self, delete: ConnectRecord) -> list[str]:
+        """The source's new key, unless it has the configured key fields or the migration was reverted."""
+        new_key = new_key_of(delete.headers)
+        if not new_key or not isinstance(delete.key, dict):
+            return []
+        configured = set(self.settings.primary_key_fields)
+        last_use_ms = self._key_uses_ms.get((delete.original_topic, frozenset(delete.key)), 0)
+        if (configured and configured <= set(new_key)) or last_use_ms > (delete.timestamp or 0):
+            return []
+        return new_key
 
     def _with_parsed_key(self, record: ConnectRecord) -> ConnectRecord:
         return record.with_key(*self._sink.rules.parsed_key(record)) if isinstance(record.key, str) else record
@@ -256,7 +273,10 @@ class DebeziumJdbcSink(SinkConnector[DebeziumSinkSettings]):
         if record.value is None and not self.settings.delete_enabled:
             count_loss(Loss.DELETE)
             return None
-        return self._sink.rules.row(record.with_topic(self._table_of(names)), change)
+        row = self._sink.rules.row(record.with_topic(self._table_of(names)), change)
+        if record.value is None and self.copies_tables:
+            row.new_key = self._new_key(record)
+        return row
 
     def _applies_truncation(self, record: ConnectRecord) -> bool:
         """Raises DataError if the truncation could delete rows that were written after it."""

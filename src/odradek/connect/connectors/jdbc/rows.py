@@ -63,6 +63,8 @@ class Row:
     untyped: Collection[str] = ()
     connector: str = ""
     change: Change = NO_CHANGE
+    # For a delete that is due only to a change of the source's key: the columns of the new key.
+    new_key: Collection[str] = ()
     # Set while the row is written: its key in the ledger, whether it must not be applied, and whether it was inserted with a placeholder.
     entry: str = ""
     is_skipped: bool = False

@@ -13,9 +13,11 @@ from itertools import groupby
 from typing import TYPE_CHECKING, ClassVar, final
 
 from odradek.base.errors import OdradekError
+from odradek.changes.differences import is_same_key
 from odradek.connect.connectors.jdbc.change_values import SCHEMA_HINT
 from odradek.connect.connectors.jdbc.connection_checks import connection_problems
 from odradek.connect.connectors.jdbc.copies import Copies
+from odradek.connect.connectors.jdbc.copy_status import primary_key
 from odradek.connect.connectors.jdbc.database import Database, reason_of
 from odradek.connect.connectors.jdbc.library import sqlalchemy
 from odradek.connect.connectors.jdbc.rows import Row, RowRules
@@ -155,6 +157,8 @@ class JdbcSink(SinkConnector[JdbcSinkSettings]):
             if self.settings.auto_create:
                 return  # there is nothing to delete, and only a row has all columns of the new table
         table, names = self._table(connection, batch)
+        if first.values is None:
+            _check_key(connection, table, batch)
         self._statements.execute(connection, table, names, batch)
 
     def _mark_rejected(self, row: Row) -> str:
@@ -206,6 +210,16 @@ class JdbcSink(SinkConnector[JdbcSinkSettings]):
             table = self.database.widen_table(connection, table, missing)
             names = _column_names(table, first.schemas)
         return table, names
+
+
+def _check_key(connection: Connection, table: Table, deletes: Sequence[Row]) -> None:
+    """Raises ConnectError, which `errors.tolerance` does not skip, if the deletes would empty a table that cannot take the new rows."""
+    delete = next((row for row in deletes if row.new_key), None)
+    if delete is not None and is_same_key(primary_key(connection, table), delete.keys):
+        raise ConnectError(
+            f"The source's key is ({', '.join(delete.new_key)}), which is not the PRIMARY KEY of the table {table.name}. The sink has "
+            "stopped before deleting its rows. Empty the table and give it that key, or revert the migration. Then restart the task."
+        )
 
 
 def _is_about_value(error: Exception) -> bool:

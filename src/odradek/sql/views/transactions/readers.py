@@ -46,6 +46,8 @@ class EventReader(ChangeTableReader):
             except FormatError as error:
                 self._skip(record, error)
                 continue
+            if row is None:
+                self._check_key(record, key)
             version = timestamp_ms, partition, b"" if row is None else pack(self._pick(row)), position, tag
             self._events.append(Event(offset, timestamp_ms, *origin, pack(key if isinstance(key, bytes) else self._key_of(key)), version))
 
