@@ -14,7 +14,7 @@ import odradek.sql
 from odradek.client import Admin, TopicPartition
 from odradek.client.consumer.partition_reader import PartitionReader
 from odradek.client.history import source_heartbeats, table_watch
-from odradek.client.history.source_status import read_reasons
+from odradek.client.history.source_status import migration_reason, missing_table_reason, read_reasons
 from odradek.connect.repair import reader_warnings
 from odradek.connect.repair.job import TableJob
 from odradek.iceberg.topic_writer import TopicKeeping
@@ -131,6 +131,29 @@ def test_skipped_truncate_is_reported_until_the_topic_has_no_extra_rows(copies):
     eventually(lambda: [reason_of(copies, "t"), reason_of(copies, "reloaded")], [skipped, None])
     copies.request("repair", "t")
     eventually(lambda: reason_of(copies, "t"), None)
+
+
+@both
+def test_changes_without_events_are_reported_without_repair(copies):
+    tables = ["t", "filled", "gone", "harmless"]
+    changed, missing = migration_reason(copies.shop.name), missing_table_reason(copies.shop.name)
+    copies.create(*tables[1:])
+    copies.sql("ALTER TABLE harmless ADD note text")
+    copies.start({"topic.repair": "false", "topic.repair.check.interval.ms": "100", "table.exclude.list": r".*\.(fresh|old)"})
+
+    copies.sql("ALTER TABLE harmless ADD c int", "VACUUM FULL harmless" if copies.shop.is_postgres else "OPTIMIZE TABLE harmless")
+    copies.sql("ALTER TABLE filled ADD c int DEFAULT 1")
+    copies.compare("t")
+    eventually(lambda: reason_of(copies, "filled"), changed)
+    with copies.stopped():
+        copies.create("fresh")
+        copies.sql("UPDATE fresh SET n = 0", "ALTER TABLE t RENAME TO old", "ALTER TABLE fresh RENAME TO t", "DROP TABLE gone")
+    eventually(lambda: [reason_of(copies, table) for table in tables], [changed, changed, missing, None])
+    wait_until(lambda: "was migrated or replaced" in copies.trace() and "was dropped" in copies.trace())
+
+    copies.request("repair", "filled")
+    copies.compare()
+    eventually(lambda: [reason_of(copies, table) for table in tables], [changed, None, None, None])
 
 
 @only_postgres

@@ -32,6 +32,10 @@ def truncation_reason(connector: str) -> str:
     return f"{_FAILURE_PREFIX}{connector} has skipped a TRUNCATE"
 
 
+def migration_reason(connector: str) -> str:
+    return f"{_FAILURE_PREFIX}{connector} has no events for a migration or replacement of that table"
+
+
 def missing_table_reason(connector: str) -> str:
     return f"{_FAILURE_PREFIX}{connector} no longer captures that table, which was dropped, renamed or excluded"
 

@@ -1,4 +1,4 @@
-"""Warns the copies of a table while its repair is blocked or takes long, and after a failure, a DROP or a skipped TRUNCATE."""
+"""Warns the copies of a table while its repair is blocked or takes long, and after a failure, a DROP or a change without events."""
 
 from __future__ import annotations
 
@@ -6,17 +6,27 @@ import asyncio
 import logging
 import time
 from collections.abc import Iterable, Mapping
-from typing import Final, final
+from typing import TYPE_CHECKING, Final, final
 
 from odradek.client.admin.admin import Admin
 from odradek.client.errors import ClientError
-from odradek.client.history.source_status import failure_reason, missing_table_reason, read_reasons, truncation_reason, write_reason
+from odradek.client.history.source_status import (
+    failure_reason,
+    migration_reason,
+    missing_table_reason,
+    read_reasons,
+    truncation_reason,
+    write_reason,
+)
 from odradek.connect.core.source_offsets import Fields
 from odradek.connect.error_redaction import error_redactor
-from odradek.connect.repair.state import TABLE, Phase, TableState, entries
+from odradek.connect.repair.state import CHANGED, MISSING, TABLE, Phase, TableState, entries
 from odradek.connect.store.errors import StoreFailed
 from odradek.connect.tasks.host import Host, TaskPlan
 from odradek.security.acl import AclOperation
+
+if TYPE_CHECKING:
+    from odradek.connect.repair.drift import Drift
 
 log = logging.getLogger("odradek.connect")
 
@@ -51,17 +61,20 @@ class ReaderWarnings:
             captured = {state.topic for state in states.values() if state.phase != Phase.MISSING}
             missing = {state.topic for state in states.values() if state.topic} - captured
             reasons |= dict.fromkeys(missing, missing_table_reason(self._plan.id.connector))
-        await self._publish_if_due(states, reasons)
+        await self._publish_if_due({state.topic for state in states.values()}, reasons)
 
-    async def update_truncated(self, states: Mapping[str, TableState]) -> None:
+    async def update_unrepaired(self, states: Mapping[str, TableState], drift: Drift) -> None:
         """Like `update`, for a source without `topic.repair`."""
-        reason = truncation_reason(self._plan.id.connector)
-        await self._publish_if_due(states, {state.topic: reason for state in states.values() if state.has_skipped_truncate})
+        connector = self._plan.id.connector
+        by_mark = {CHANGED: migration_reason(connector), MISSING: missing_table_reason(connector)}
+        reasons = {state.topic: truncation_reason(connector) for state in states.values() if state.has_skipped_truncate}
+        reasons |= {table.topic: by_mark[table.mark] for table in drift.marked.values()}
+        await self._publish_if_due({state.topic for state in states.values()} | drift.reported_topics, reasons)
 
-    async def _publish_if_due(self, states: Mapping[str, TableState], reasons: Mapping[str, str]) -> None:
+    async def _publish_if_due(self, topics: set[str], reasons: Mapping[str, str]) -> None:
         if self._relevant(reasons) == self._attempted and time.monotonic() < self._due_s:
             return
-        await self._publish({one.topic for one in states.values()}, reasons)
+        await self._publish(topics, reasons)
         self._attempted, self._due_s = self._relevant(reasons), time.monotonic() + (RETRY_S if self.problem else REFRESH_S)
 
     def _reason(self, problem: str, pending_s: float) -> str:

@@ -22,6 +22,7 @@ from odradek.connect.data.schema import STRING
 from odradek.connect.plugin.connector import RETAINED
 from odradek.connect.plugin.errors import ConnectError, RetriableError, ToleranceExceeded
 from odradek.connect.repair.cataloging import Cataloging
+from odradek.connect.repair.drift import Drift
 from odradek.connect.repair.heartbeats import Heartbeats
 from odradek.connect.repair.job import Parts, TableJob
 from odradek.connect.repair.keyless_job import KeylessJob
@@ -30,7 +31,18 @@ from odradek.connect.repair.requirements import comparison_problems, record_form
 from odradek.connect.repair.row_keys import RowKeys
 from odradek.connect.repair.size_limits import SizeLimits
 from odradek.connect.repair.skipped_truncates import SkippedTruncates
-from odradek.connect.repair.state import ANSWER, COMPARE, COMPARISON, REPAIR, Comparison, TableRequest, TableState, entries, partition_of
+from odradek.connect.repair.state import (
+    ANSWER,
+    COMPARE,
+    COMPARISON,
+    MISSING,
+    REPAIR,
+    Comparison,
+    TableRequest,
+    TableState,
+    entries,
+    partition_of,
+)
 from odradek.connect.repair.stored_events import ORIGIN_HEADER
 from odradek.connect.repair.topics import Topics
 from odradek.connect.repair.turns import Output, Turns
@@ -79,6 +91,7 @@ class Repairs:
             capture.can_suspend = True
         self._warnings = ReaderWarnings(plan, host, reports_missing=not capture.settings.table_catalog)
         self._truncates = SkippedTruncates(self._parts)
+        self._drift = Drift(self._parts, offsets)
         self._unsettled = UnsettledTopics(plan, self._parts) if capture.settings.provide_transaction_metadata else None
         self._cataloging = Cataloging(plan, self._parts, heartbeats) if capture.settings.table_catalog else None
         self._row_keys = RowKeys()
@@ -111,6 +124,7 @@ class Repairs:
             # A view can be created as soon as the watch has created the topics of its tables.
             await self._unsettled.publish()
         await self._watch.start()
+        await self._drift.start(is_enabled=not (self._capture.settings.topic_repair or self._problem(REPAIR)))
         if self._cataloging:
             await self._cataloging.start()
 
@@ -139,7 +153,7 @@ class Repairs:
         has_news = bool(capture.versions or capture.reasons or capture.has_gap or (self._unsettled and self._unsettled.is_due))
         return (
             has_news
-            or bool(capture.failures or capture.skipped_truncates)
+            or bool(capture.failures or capture.skipped_truncates or capture.altered)
             or capture.is_active
             or self._adds_origins
             or time.monotonic() >= self._requests_due_s
@@ -152,6 +166,7 @@ class Repairs:
         if self._capture.skipped_truncates and not self._capture.settings.topic_repair and not self._problem(REPAIR):
             await self._truncates.store()
         self._capture.skipped_truncates.clear()
+        await self._drift.store_altered()
         failures, self._capture.failures = self._capture.failures, {}
         for name, problem in failures.items():
             await self._suspend(name, problem)
@@ -247,6 +262,8 @@ class Repairs:
             await self._cancel()
         if is_due := time.monotonic() >= self._requests_due_s:
             await self._read_requests()
+        if self._capture.connection_count and not self._capture.is_snapshotting:
+            await self._drift.check_if_due()
         if self._cataloging:
             await self._cataloging.after_send()
             await self._drop_outdated_jobs()
@@ -255,8 +272,8 @@ class Repairs:
         if is_due or was_active != self._capture.is_active:
             if self._capture.settings.topic_repair:
                 await self._warnings.update(self._watch.states)
-            elif self._truncates.has_marked:
-                await self._warnings.update_truncated(self._watch.states)
+            elif self._truncates.has_marked or self._drift.reported_topics:
+                await self._warnings.update_unrepaired(self._watch.states, self._drift)
             self._report()
         if self._unsettled:
             await self._unsettled.after_send()
@@ -268,6 +285,8 @@ class Repairs:
         if requests != self._requests:
             self._requests = requests
             self._retry_s.clear()
+            # A job ends only the marks that precede it.
+            self._drift.hurry()
             if self._job_name == COMPARE:
                 await self._cancel()
 
@@ -287,6 +306,7 @@ class Repairs:
         if not self._watch.is_current or self._watch.states[name].problem:
             await self._watch.refreshed()
         started_s = time.monotonic()
+        self._drift.before_job(name)
         try:
             if problem := self._problem(REPAIR):
                 raise UnreadableTable(problem)
@@ -309,6 +329,10 @@ class Repairs:
                     await self._watch.update(name, problem=str(error) or type(error).__name__)
                     await self._output.flush()
             return
+        if name in self._drift.marked:
+            async with self._turns.take():
+                await self._drift.on_equal(name)
+                await self._output.flush()
         state = self._watch.states[name]
         log.info("a topic was repaired", extra={"table": name, "rows": state.rows, "deletes": state.deletes})
 
@@ -341,11 +365,14 @@ class Repairs:
             if self._compared.get(name) != request.id:
                 await self._compare_table(request, name)
         async with self._turns.take():
+            if not (request.tables or problem):
+                await self._drift.forget_missing()
             await self._answer(COMPARE, request, "done", problem=problem or None)
 
     async def _compare_table(self, request: TableRequest, name: str) -> None:
         topic = self._watch.topic_of.get(name, "")
         self._truncates.before_comparison(name)
+        self._drift.before_job(name)
         try:
             found = await TableJob(self._parts, name).compare(lambda rows: self._answer(COMPARE, request, "running", table=name, rows=rows))
         except _TABLE_ERRORS as error:
@@ -353,6 +380,7 @@ class Repairs:
         async with self._turns.take():
             await self._output.advance(partition_of(COMPARISON, name), {"id": request.id, "topic": topic, **found._asdict()})
             await self._truncates.after_comparison(name, found)
+            await self._drift.after_comparison(name, found)
             await self._output.flush()
             self._compared[name] = request.id
 
@@ -366,6 +394,13 @@ class Repairs:
         remedy = f"run `odradek connect compare {self._plan.id.connector} --repair`, or set topic.repair=true"
         truncated = [name for name in self._truncates.tables() if name not in shown]
         lines += [f"the topic of {name} may have rows that a TRUNCATE has removed: {remedy}" for name in truncated[:NOTICE_TABLES_MAX]]
+        for name in sorted(self._drift.marked.keys() - shown.keys())[:NOTICE_TABLES_MAX]:
+            if self._drift.marked[name].mark == MISSING:
+                acknowledge = f"drop its copies, and run `odradek connect compare {self._plan.id.connector}` to end this warning"
+                lines.append(f"{name} was dropped, renamed or excluded, but its topic keeps its rows: {acknowledge}")
+            else:
+                lines.append(f"the topic of {name} may differ from it, because the table was migrated or replaced: {remedy}")
+        lines.append(self._drift.problem)
         if (
             notice := "\n".join(filter(None, [*self._capture.warnings, self._watch.problem, *lines, self._warnings.problem]))
         ) != self._notice:

@@ -23,8 +23,12 @@ REPAIR: Final = "repair"
 TABLE: Final = "table"
 COMPARISON: Final = "comparison"
 ANSWER: Final = "answer"
+DEFINITION: Final = "definition"
 # Every record needs an offset, also those of the catalog and of barriers.
 OWN_TOPIC: Final = "topic"
+# The marks of a DEFINITION.
+CHANGED: Final = "changed"
+MISSING: Final = "missing"
 
 
 class Phase(StrEnum):

@@ -114,6 +114,9 @@ class Capture(ABC):
         self.reasons: dict[str, str] = {}
         # The tables whose TRUNCATE has no event.
         self.skipped_truncates: set[Table] = set()
+        # If the log has DDL: the lower-case names of the tables whose rows it may have changed, and the number of all statements so far.
+        self.altered: set[str] = set()
+        self.ddl_count = 0
         self.has_gap = self.has_ddl = False
         # The tables with a row that could not be converted, and why.
         self.failures: dict[str, str] = {}
@@ -139,6 +142,10 @@ class Capture(ABC):
     @abstractmethod
     def shapes(self) -> list[Shape]:
         """The captured tables, without the signal table."""
+
+    def logical_shapes(self) -> list[Shape]:
+        """Like `shapes`, but without the facts that TRUNCATE or routine maintenance changes."""
+        return self.shapes()
 
     @abstractmethod
     def builder(self, table: Table) -> ChangeEvents:

@@ -40,7 +40,7 @@ class CdcSettings(ExactSourceSettings, TlsSettings):
         default=False,
     )
     topic_repair_check_interval_ms: int = setting(
-        "How often topic.repair checks the definitions of the tables and topics.", default=5_000, minimum=100
+        "How often to check the definitions of the tables, and with topic.repair also the topics.", default=5_000, minimum=100
     )
     topic_repair_partitions_delay_ms: int = setting(
         "How long a repair waits after a topic has gained partitions. It should exceed the consumers' `metadata.max.age.ms`.",

@@ -496,6 +496,10 @@ class MySqlChanges(CdcSource[MySqlSettings]):
             tables = [one for one in self._captured_tables() if one.schema == ddl.database]
         for table in tables:
             self._needs_repair(table, "it was truncated" if ddl.is_truncate else "it was created, altered or replaced")
+        self.capture.ddl_count += 1
+        first_words = without_leading_comments(statement.sql).upper().split(maxsplit=2)[:2]
+        if not ddl.is_truncate and first_words != ["CREATE", "TABLE"]:
+            self.capture.altered.update(str(table).lower() for table in tables if self._is_captured(table))
 
     def _needs_repair(self, table: Table, reason: str) -> None:
         if self._is_captured(table):

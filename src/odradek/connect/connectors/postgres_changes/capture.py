@@ -90,6 +90,11 @@ class PostgresCapture(Capture):
             return found
         return [one._replace(problem="the publication does not send inserts, updates and deletes") for one in found]
 
+    def logical_shapes(self) -> list[Shape]:
+        tables = self._tables.captured(self._replication.connection)
+        shapes = Shapes(self._replication, self._selection, tables, has_unique_keys=self.settings.is_debezium)
+        return [shapes.logical(captured) for captured in tables if not self._selection.is_signal_table(captured.table)]
+
     def _after_publishing(self, before: Sequence[CapturedTable]) -> list[CapturedTable]:
         """List the tables again. A new partition may have had changes before it was published."""
         previous = {captured.table: (captured.published.keys(), captured.memberships) for captured in before}

@@ -15,12 +15,13 @@ from odradek.connect.connectors.postgres_changes.tables import CapturedTable
 
 # A rewrite gives a table a new file. A rename updates its row type, which also reveals a rename that was undone.
 _STORAGE: Final = f"""
-    SELECT c.oid::bigint, concat_ws(' ', c.oid, c.relfilenode, t.xmin), c.relispartition AND NOT EXISTS ({WAS_ATTACHED % "c.oid"})
+    SELECT c.oid::bigint, concat_ws(' ', c.oid, c.relfilenode, t.xmin), c.relispartition AND NOT EXISTS ({WAS_ATTACHED % "c.oid"}),
+        c.reltoastrelid::bigint
     FROM pg_class c JOIN pg_type t ON t.oid = c.reltype WHERE c.oid = ANY (CAST(%s AS oid[]))"""
 _COLUMNS: Final = """
     SELECT attrelid::bigint, attname AS name, concat_ws(' ', attnum, attname, atttypid, atttypmod) AS definition,
         format_type(atttypid, atttypmod) AS declaration, attcollation::bigint AS collation,
-        atthasmissing AS fills_rows, attgenerated <> '' AS is_generated,
+        atthasmissing AS fills_rows, atthasdef OR attidentity <> '' AS has_default, attgenerated <> '' AS is_generated,
         concat_ws(' ', attnotnull, (SELECT md5(regexp_replace(adbin::text, ':location -?[0-9]+', '', 'g')) FROM pg_attrdef
             WHERE adrelid = attrelid AND adnum = attnum)) AS constraints,
         ARRAY(SELECT concat_ws(' ', e.oid, enumlabel) FROM pg_enum e WHERE enumtypid IN (t.oid, t.typelem, t.typbasetype)) AS labels,
@@ -55,10 +56,10 @@ class Shapes:
         names = [one.name for one in self._columns[table.id]]
         indexes = (columns for _, is_identity, columns in self._keys[table.id] if is_identity or self._has_unique_keys)
         key: list[str] = self._selection.key_columns(lineage, names) or next(indexes, [])
-        facts, additions = [f"key {key}", *(storage for _, storage, _ in self._storage[table.id])], list[str]()
+        facts, additions = [f"key {key}", *(storage for _, storage, *_ in self._storage[table.id])], list[str]()
         leaf_ids = [leaf.id for leaf, *_ in captured.lineages]
         for leaf_id in leaf_ids:
-            for _, storage, was_created_empty in self._storage[leaf_id]:
+            for _, storage, was_created_empty, _ in self._storage[leaf_id]:
                 kept = additions if was_created_empty else facts
                 kept.append(f"{storage} {leaf_id in captured.published}")
                 if leaf_id in captured.memberships:
@@ -78,6 +79,28 @@ class Shapes:
         sent = {name for one in captured.published.values() if one.can_send_generated for name in one.columns}
         unlogged = [one.name for one in self._columns[table.id] if one.is_generated and one.name not in sent]
         return Shape(table, names, key, facts, additions, unlogged, problem)
+
+    def logical(self, captured: CapturedTable) -> Shape:
+        """ALTER TABLE replaces the TOAST table when it rewrites rows, whereas TRUNCATE, VACUUM FULL and CLUSTER keep it."""
+        shape = self.of(captured)
+        facts = [f"key {shape.key}", f"table {captured.table.id}"]
+        additions: list[str] = []
+        for leaf, *_ in captured.lineages:
+            for _, _, was_created_empty, toast_id in self._storage[leaf.id]:
+                if was_created_empty:
+                    additions.append(f"table {leaf.id}")
+                else:
+                    facts.append(f"table {leaf.id}")
+                if toast_id:
+                    additions.append(f"toast {toast_id}")
+        leaf_columns = [column for leaf, *_ in captured.lineages for column in self._columns[leaf.id]]
+        filled = {column.name for column in leaf_columns if column.fills_rows or column.has_default}
+        for column in self._columns[captured.table.id]:
+            if column.name in shape.key or self._selection.has_column(captured.lineage, column.name):
+                kept = facts if column.name in filled else additions
+                kept.append(f"{column.definition} {column.members}")
+                additions += column.labels
+        return shape._replace(facts=facts, additions=additions)
 
     def details(self, table: Table) -> Details:
         columns = self._columns[table.id]
