@@ -141,6 +141,8 @@ class Cursor:
         token = self.peek(ahead)
         if token.key == "AT":
             return self.peek(ahead + 1).key != "TIME" or self.peek(ahead + 2).key != "ZONE"
+        if token.key == "BY" and self.is_standard:
+            return self.peek(ahead - 1).key not in ("GROUP", "ORDER", "PARTITION")
         return token.kind == "quoted" or (token.kind == "word" and token.key not in RESERVED)
 
     def name(self, *, keep_case: bool = False) -> str:
