@@ -5,6 +5,7 @@ import pytest
 
 from odradek.client import Admin, Producer
 from odradek.sql.adhoc.column_cache import ColumnCache
+from odradek.sql.adhoc.plans import PlanCache
 from odradek.sql.adhoc.running import QueryContext, explain_query, run_query
 from odradek.sql.catalog.catalog import Catalog
 from odradek.sql.formats.codecs import Formats
@@ -23,6 +24,7 @@ class Cluster:
         self.formats = Formats(MemoryRegistry())
         self.functions = Functions()
         self.cache = ColumnCache(64 << 20)
+        self.plans = PlanCache()
         self.warnings = []
         self.columns = ()
 
@@ -42,7 +44,7 @@ class Cluster:
         async def connected():
             async with Admin(self.kafka.bootstrap) as admin:
                 given = {"catalog": Catalog(), "formats": self.formats, "functions": self.functions, "admin": admin}
-                given |= {"user": "ann", "column_cache": self.cache}
+                given |= {"user": "ann", "column_cache": self.cache, "plans": self.plans}
                 return await work(QueryContext(**given | options))
 
         return asyncio.run(connected())

@@ -4,6 +4,7 @@ from odradek.sql.dialect import Dialect
 from odradek.sql.functions.registry import Functions
 from odradek.sql.functions.standard.library import CATEGORY
 from tests.sampling import random_seed
+from tests.sql.adhoc.plan_comparison import compare_standard
 from tests.sql.standard.comparison import Comparison
 from tests.sql.standard.float_rounding import differ_by_rounding
 
@@ -13,6 +14,10 @@ def test_generated_expressions_and_queries_give_postgresql_results_or_errors(ora
     comparison.run(expressions=300, queries=30)
     assert comparison.differences == []
     assert comparison.counts["expressions in DuckDB"]["equal"] > 150
+
+
+def test_reused_plans_of_generated_queries_equal_new_plans(oracle):
+    assert compare_standard(oracle, random_seed(), 4)["reused with other literals"] >= 4
 
 
 def test_no_ksqldb_function_is_available_under_a_postgresql_name(oracle):

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from decimal import Decimal
 from itertools import starmap
 from typing import Final, final
+
+import pyarrow as pa
 
 from odradek.sql.adhoc.program import Sql
 from odradek.sql.adhoc.python_aggregates import PythonAggregate
@@ -216,9 +218,10 @@ class AggregateWriter:
             return None
         total = Sql(self._apply("sum", f"CAST({value.text} AS {storage_of(bound).name})"), DecimalType(DECIMAL_DIGITS_MAX, bound.scale))
         scale, count = self._apply("max", f"strlen(split_part({value.text}, '.', 2))"), self._apply("count", value.text)
+        is_sum = self._call.name == "SUM"
 
         def finish(total: Decimal, scale: int, count: int) -> Decimal | None:
-            return None if not count else rounded(total, scale) if self._call.name == "SUM" else mean(rounded(total, scale), count)
+            return None if not count else rounded(total, scale) if is_sum else mean(rounded(total, scale), count)
 
         return self._finished(finish, total, Sql(scale, BIGINT), Sql(count, BIGINT))
 
@@ -226,7 +229,13 @@ class AggregateWriter:
         return not is_volatile(self._call.written, self._scalars.program.functions)
 
     def _finished(self, finish: Callable[..., Decimal | None], *sums: Sql) -> str:
-        return self._scalars.program.call(lambda table: starmap(finish, rows_of(table, [one.type for one in sums])), sums, NUMERIC).text
+        """A plan keeps `finish`, so it must not refer to this writer."""
+        types = [total.type for total in sums]
+
+        def compute(table: pa.Table) -> Iterable[object]:
+            return starmap(finish, rows_of(table, types))
+
+        return self._scalars.program.call(compute, sums, NUMERIC, build=lambda _: compute).text
 
     def _defined(self, statistic: str, arguments: Sequence[Sql]) -> str:
         """An undefined statistic of finite values is NaN in DuckDB, and NULL in PostgreSQL."""

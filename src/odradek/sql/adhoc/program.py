@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
+from functools import cache, partial
 from itertools import count
-from typing import Any, NamedTuple, cast, final
+from typing import Any, NamedTuple, TypeAlias, cast, final
 
 import pyarrow as pa
 
@@ -15,12 +16,15 @@ from odradek.sql.adhoc.run import Run, size_of
 from odradek.sql.adhoc.sources import Source
 from odradek.sql.binder import tree
 from odradek.sql.binder.semantics import semantics_of
-from odradek.sql.codegen.writer import failing
+from odradek.sql.codegen.writer import ErrorHandler, failing
 from odradek.sql.duck.jobs import Callback
 from odradek.sql.duck.storage import storage_of
 from odradek.sql.functions.registry import Functions
 from odradek.sql.types.schema import Column
 from odradek.sql.types.sql_types import SqlType
+
+# Yields one value for each row of arguments.
+Compute: TypeAlias = Callable[[pa.Table], Iterable[Any]]
 
 
 class Sql(NamedTuple):
@@ -38,6 +42,16 @@ class Translated(NamedTuple):
     columns: tuple[Column, ...]
 
 
+class PythonCall(NamedTuple):
+    """A function that DuckDB calls. Compiled code has state and reports to one run, so each run calls `build`."""
+
+    name: str
+    parameters: Sequence[str]
+    result: SqlType | None
+    is_volatile: bool
+    build: Callable[[ErrorHandler], Compute]
+
+
 @dataclass(slots=True)
 class SourceUse:
     """One mention of a source in FROM. `used` maps the indexes of the columns that the query names to their names in DuckDB."""
@@ -51,7 +65,7 @@ class SourceUse:
 
 @final
 class Program:
-    def __init__(self, functions: Functions, run: Run) -> None:
+    def __init__(self, functions: Functions, run: Run, *, name_suffix: str = "") -> None:
         self.functions = functions
         self.semantics = semantics_of(functions)
         self.run = run
@@ -59,6 +73,7 @@ class Program:
         self.sort_keys: dict[Sql, str] = {}
         # The name or the expression of each input of the bound tree that has been written.
         self.values: dict[tree.Input, Sql] = {}
+        self.calls: list[PythonCall] = []
         self.callbacks: list[Callback] = []
         self.setup: list[str] = []
         self.numeric_text = NumericText()
@@ -68,8 +83,22 @@ class Program:
         self.has_values_list = False
         self.has_distinct_aggregates = False
         self.has_ordered_callbacks = False
+        # False if the translation is valid only for this run.
+        self.is_reusable = True
+        self._name_suffix = name_suffix
         self._numbers = count(1)
         self._uses: dict[tree.Scan, SourceUse] = {}
+
+    def copy_from(self, other: Program) -> None:
+        """Take all that an execution needs from a finished translation."""
+        self.setup = list(other.setup)
+        self.numeric_text = other.numeric_text
+        self.has_joins = other.has_joins
+        self.has_distinct_aggregates = other.has_distinct_aggregates
+        self.has_ordered_callbacks = other.has_ordered_callbacks
+        self._uses = {scan: replace(use) for scan, use in other._uses.items()}
+        for call in other.calls:
+            self.add_call(call)
 
     @property
     def uses(self) -> list[SourceUse]:
@@ -84,26 +113,41 @@ class Program:
 
     def name(self, prefix: str = "c") -> str:
         """Return a name that is unique in the whole query, so that no reference needs a qualifier."""
-        return f"{prefix}{next(self._numbers)}"
+        return f"{prefix}{next(self._numbers)}{self._name_suffix}"
 
     def call(
-        self, compute: Callable[[pa.Table], Iterable[Any]], arguments: Sequence[Sql], result: SqlType | None, *, is_volatile: bool = False
+        self,
+        compute: Compute,
+        arguments: Sequence[Sql],
+        result: SqlType | None,
+        *,
+        is_volatile: bool = False,
+        build: Callable[[ErrorHandler], Compute] | None = None,
     ) -> Sql:
-        """Return a call of a Python function, which yields one value for each row of arguments."""
+        """Return a call of a Python function. `build` creates `compute` for another run. Without it, the plan is not reused."""
+        if build is None:
+            self.is_reusable = False
+        # Without an argument, a function would not learn the number of rows.
+        typed = [(one.text, storage_of(one.type).name) for one in arguments] or [("0", "BIGINT")]
+        call = PythonCall(self.name("python"), [name for _, name in typed], result, is_volatile, build or (lambda _: compute))
+        self.add_call(call, compute)
+        return Sql(f"{call.name}({', '.join(f'CAST({text} AS {name})' for text, name in typed)})", result)
+
+    def add_call(self, call: PythonCall, compute: Compute | None = None) -> None:
+        """Without `compute`, the function is built at its first use. Most serve only unusual rows, and are never called."""
+        result = call.result
         storage, run = storage_of(result), self.run
+        built = cache(partial(call.build, self.on_expression_error))
         may_be_large = result is not None and result.base in ("STRING", "BYTES", "JSON", "JSONB", "ARRAY", "MAP", "STRUCT")
 
         def evaluate(table: pa.Table) -> pa.Array:
             values, size_bytes = [], 0
-            for value in compute(table):
+            for value in (compute or built())(table):
                 run.check()
                 values.append(value)
                 if may_be_large and (size_bytes := size_bytes + size_of(value)) > run.memory_bytes:
                     raise run.memory_error("An expression", "Compute smaller values.")
             return storage.array(values)
 
-        # Without an argument, a function would not learn the number of rows.
-        typed = [(one.text, storage_of(one.type).name) for one in arguments] or [("0", "BIGINT")]
-        callback = Callback(self.name("python"), [name for _, name in typed], storage.name, is_volatile, evaluate)
-        self.callbacks.append(callback)
-        return Sql(f"{callback.name}({', '.join(f'CAST({text} AS {name})' for text, name in typed)})", result)
+        self.calls.append(call)
+        self.callbacks.append(Callback(call.name, call.parameters, storage.name, call.is_volatile, evaluate))

@@ -2,25 +2,30 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Final, assert_never, final
 
 from odradek.sql.adhoc.program import Program, Sql, Translated
 from odradek.sql.adhoc.scalars import Scalars
-from odradek.sql.adhoc.select import SelectWriter, final_clauses
-from odradek.sql.adhoc.sources import Sources
+from odradek.sql.adhoc.select import SelectWriter, WriteCondition, final_clauses
 from odradek.sql.adhoc.text_times import set_operation
 from odradek.sql.binder import tree
 from odradek.sql.binder.queries import Binder
-from odradek.sql.errors import LimitExceeded
-from odradek.sql.syntax.queries import Query
+from odradek.sql.errors import LimitExceeded, Position
+from odradek.sql.syntax.queries import Query, SourceRef
 from odradek.sql.types.sql_types import STRING
 
 TEXT_LENGTH_MAX: Final = 8 << 20
 ITERATIONS_MAX: Final = 100_000
 
 
-def translate_query(query: Query, sources: Sources, program: Program) -> Translated:
+def _write_condition(condition: tree.Scalar, scalars: Scalars) -> str:
+    return scalars.condition([condition], "WHERE")
+
+
+def translate_query(
+    query: Query, sources: Callable[[SourceRef], tree.Table], program: Program, write_condition: WriteCondition = _write_condition
+) -> Translated:
     """Bind a query and write it. Raises SqlError if it is invalid; `program.uses` then has the columns that the binder had reached."""
     binder = Binder(sources, program.functions)
     try:
@@ -28,19 +33,25 @@ def translate_query(query: Query, sources: Sources, program: Program) -> Transla
     finally:
         for scan in binder.scans:
             program.use_of(scan)
-    return _QueryWriter(program).write(bound)
+    return _QueryWriter(program, write_condition).write(bound)
+
+
+def check_length(length: int, position: Position | None) -> None:
+    if length > TEXT_LENGTH_MAX:
+        raise LimitExceeded(f"The query is too large: its translation exceeds {TEXT_LENGTH_MAX:,} characters.", position)
 
 
 @final
 class _QueryWriter:
-    def __init__(self, program: Program) -> None:
+    def __init__(self, program: Program, write_condition: WriteCondition) -> None:
+        self._write_condition = write_condition
         self._program = program
         self._previous_rows: dict[tree.PreviousRows, Translated] = {}
 
     def write(self, query: tree.Query) -> Translated:
         match query:
             case tree.Select():
-                result = SelectWriter(query, self._program, self.write).write()
+                result = SelectWriter(query, self._program, self.write, self._write_condition).write()
             case tree.SetOperation():
                 result = self._set_operation(query)
             case tree.Recursion():
@@ -50,8 +61,7 @@ class _QueryWriter:
                 result = Translated(self._converted(self._previous_rows[query], outputs, as_keys=False), outputs, query.columns)
             case _:
                 assert_never(query)
-        if len(result.text) > TEXT_LENGTH_MAX:
-            raise LimitExceeded(f"The query is too large: its translation exceeds {TEXT_LENGTH_MAX:,} characters.", query.position)
+        check_length(len(result.text), query.position)
         return result
 
     def _outputs(self, query: tree.Query) -> list[Sql]:

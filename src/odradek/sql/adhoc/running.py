@@ -22,8 +22,8 @@ from odradek.sql.adhoc.declared_source import DeclaredSource, StateScan
 from odradek.sql.adhoc.execution import Execution
 from odradek.sql.adhoc.json_topic import ColumnsChanged
 from odradek.sql.adhoc.loop_bridge import LoopBridge
+from odradek.sql.adhoc.plans import PlanCache
 from odradek.sql.adhoc.program import Program
-from odradek.sql.adhoc.queries import translate_query
 from odradek.sql.adhoc.run import BATCH_ROWS, MEMORY_BYTES_DEFAULT, SPILL_BYTES_DEFAULT, Batch, Run
 from odradek.sql.adhoc.sources import Source, UnknownSource
 from odradek.sql.adhoc.topic_source import TopicSource
@@ -78,6 +78,7 @@ class QueryContext:
     # One user's queries reuse a DuckDB database. With None, the query opens a new one.
     user: str | None = None
     column_cache: ColumnCache | None = None
+    plans: PlanCache = field(default_factory=PlanCache)
     # For metadata that the user need not be allowed to read.
     server_formats: Formats | None = None
     guard: TopicGuard = field(default_factory=TopicGuard)
@@ -201,7 +202,8 @@ class _RunningQuery:
             program = Program(self._context.functions, self._run)
             sources = cache(self._source)
             try:
-                translated = translate_query(adapt_query(query, sources, program.functions).query, sources, program)
+                adapted = adapt_query(query, sources, program.functions).query
+                translated = self._context.plans.translate(adapted, sources, program, self._context.user)
                 break
             except SqlError as error:
                 if self._plan_count > RESTARTS_MAX or not self._search(error, program):

@@ -6,17 +6,17 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
-from typing import Any, final
+from typing import Any, TypeAlias, final
 
 from odradek.sql.adhoc.native import NativeWriter, NotNative, comparison
-from odradek.sql.adhoc.program import Program, Sql, Translated
+from odradek.sql.adhoc.program import Compute, Program, Sql, Translated
 from odradek.sql.adhoc.standard_native import StandardWriter, numeric_key
 from odradek.sql.adhoc.text_times import once, sortable
 from odradek.sql.binder import tree
 from odradek.sql.binder.comparable import compared_types, is_comparable, is_container
 from odradek.sql.binder.conditions import conjuncts, is_volatile
 from odradek.sql.binder.scalars import field_value
-from odradek.sql.codegen.compiler import compile_predicate, compile_value
+from odradek.sql.codegen.compiler import ErrorHandler, compile_predicate, compile_value
 from odradek.sql.codegen.table_functions import compile_table_functions
 from odradek.sql.duck.storage import literal, rows_of
 from odradek.sql.expressions.scope import Scope
@@ -34,6 +34,9 @@ from odradek.sql.types.sql_types import (
     has_spellings,
     nested_types,
 )
+
+# Creates a function of a row for the run with this error handler. A plan keeps it, so it must not refer to a program.
+_Compiler: TypeAlias = Callable[[ErrorHandler], Callable[[Row], Any]]
 
 
 @final
@@ -64,8 +67,12 @@ class Scalars:
         if target is not None and target != result:
             expression, result = Cast(expression, target, position=expression.position), target
         scope, inputs = self._scope(scalar)
-        on_error = (lambda *_: None) if self.is_probe else self.program.on_expression_error
-        return self._written(expression, scope, inputs, result, lambda: compile_value(expression, scope, on_error), as_test=False)
+        is_probe = self.is_probe
+
+        def compiled(on_error: ErrorHandler) -> Callable[[Row], Any]:
+            return compile_value(expression, scope, (lambda *_: None) if is_probe else on_error)
+
+        return self._written(expression, scope, inputs, result, compiled, as_test=False)
 
     def operand(self, operand: tree.Operand) -> Sql:
         return self.value(operand.value, operand.type or STRING)
@@ -81,7 +88,7 @@ class Scalars:
         """Return an equal value in which the entries of maps are sorted, because DuckDB compares them in order."""
         if value.type is None or not any(isinstance(one, MapType) for one in nested_types(value.type)):
             return value
-        return self._python(lambda row: _with_sorted_maps(row[0]), [value], value.type)
+        return self._python(lambda _: lambda row: _with_sorted_maps(row[0]), [value], value.type)
 
     def may_be_time(self, value: Sql) -> bool:
         """Whether equal values can have different spellings, so that only their `comparable` forms may be compared."""
@@ -105,7 +112,7 @@ class Scalars:
         if sort_key := SORT_KEYS.get(value.type):
             # DuckDB recognizes a repeated expression only if it calls the same function.
             if value not in (keys := self.program.sort_keys):
-                keys[value] = self._python(lambda row: None if row[0] is None else sort_key(row[0]), [value], STRING).text
+                keys[value] = self._python(lambda _: lambda row: None if row[0] is None else sort_key(row[0]), [value], STRING).text
             return keys[value]
         return sortable(value.text) if self.may_be_time(value) else self.key(value).text
 
@@ -129,8 +136,7 @@ class Scalars:
             values = self.value(bound.value.part(call.arguments[0], self.program.functions), array)
         else:
             scope, inputs = self._scope(bound.value)
-            compiled = compile_table_functions([call], scope, self.program.on_expression_error)
-            values = self._python(lambda row: [value for (value,) in compiled.rows(row)], inputs, array, call)
+            values = self._python(partial(_compile_table_function, call, scope), inputs, array, call)
         return Sql(f"unnest({values.text})", array.item)
 
     def _scope(self, scalar: tree.Scalar) -> tuple[Scope, list[Sql]]:
@@ -160,8 +166,7 @@ class Scalars:
     def _test(self, condition: tree.Scalar, clause: str) -> str:
         test = condition.expression
         scope, inputs = self._scope(condition)
-        on_error = self.program.on_expression_error
-        return self._written(test, scope, inputs, BOOLEAN, lambda: compile_predicate(test, scope, on_error, clause), as_test=True).text
+        return self._written(test, scope, inputs, BOOLEAN, partial(compile_predicate, test, scope, clause=clause), as_test=True).text
 
     def _written(
         self,
@@ -169,7 +174,7 @@ class Scalars:
         scope: Scope,
         inputs: list[Sql],
         result: SqlType,
-        compiled: Callable[[], Callable[[Row], Any]],
+        compiled: _Compiler,
         as_test: bool,
     ) -> Sql:
         has_postgres_operators = self.program.semantics.has_postgres_operators
@@ -180,16 +185,24 @@ class Scalars:
             if all(one.text.isidentifier() or (not writer.exceptions and text.count(one.text) == 1) for one in inputs):
                 if writer.exceptions:
                     text = (
-                        f"(CASE WHEN {' OR '.join(writer.exceptions)} THEN {self._python(compiled(), inputs, result).text} ELSE {text} END)"
+                        f"(CASE WHEN {' OR '.join(writer.exceptions)} THEN {self._python(compiled, inputs, result).text} ELSE {text} END)"
                     )
                 return Sql(text, result)
-        return self._python(compiled(), inputs, result, node)
+        return self._python(compiled, inputs, result, node)
 
-    def _python(self, function: Callable[[Row], Any], inputs: Sequence[Sql], result: SqlType, origin: Expression | None = None) -> Sql:
+    def _python(self, compiled: _Compiler, inputs: Sequence[Sql], result: SqlType, origin: Expression | None = None) -> Sql:
+        # Compiling completes `inputs`.
+        function = compiled(self.program.on_expression_error)
         types = [one.type for one in inputs]
         # DuckDB would evaluate a call without inputs once, and even if there are no rows.
         varies = not inputs or (origin is not None and is_volatile(origin, self.program.functions, with_user_functions=False))
-        return self.program.call(lambda table: map(function, rows_of(table, types)), inputs, result, is_volatile=varies)
+        return self.program.call(
+            _for_each_row(function, types),
+            inputs,
+            result,
+            is_volatile=varies,
+            build=lambda on_error: _for_each_row(compiled(on_error), types),
+        )
 
     def _comparison(self, condition: tree.Scalar) -> str | None:
         """Translate each side separately. A side that fails is NULL, which drops the row just as a failed condition does."""
@@ -209,6 +222,15 @@ class Scalars:
         if types[0] == DOUBLE and not self.program.semantics.orders_nan:
             left, right = (left, without_nan(right)) if test.operator in ("<", "<=") else (without_nan(left), right)
         return comparison(test.operator, left, right, None)
+
+
+def _for_each_row(function: Callable[[Row], Any], types: Sequence[SqlType | None]) -> Compute:
+    return lambda table: map(function, rows_of(table, types))
+
+
+def _compile_table_function(call: FunctionCall, scope: Scope, on_error: ErrorHandler) -> Callable[[Row], Any]:
+    compiled = compile_table_functions([call], scope, on_error)
+    return lambda row: [value for (value,) in compiled.rows(row)]
 
 
 def without_nan(text: str) -> str:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from typing import TypeVar, final
+from typing import TypeAlias, TypeVar, final
 
 from odradek.sql.adhoc.aggregates import AggregateWriter
 from odradek.sql.adhoc.from_clause import FromWriter
@@ -20,11 +20,16 @@ from odradek.sql.syntax.expressions import Comparison, Literal, walk
 from odradek.sql.types.sql_types import BIGINT, STRING
 
 _Key = TypeVar("_Key")
+# Writes one condition of WHERE.
+WriteCondition: TypeAlias = Callable[[tree.Scalar, Scalars], str]
 
 
 @final
 class SelectWriter:
-    def __init__(self, select: tree.Select, program: Program, write_query: Callable[[tree.Query], Translated]) -> None:
+    def __init__(
+        self, select: tree.Select, program: Program, write_query: Callable[[tree.Query], Translated], write_condition: WriteCondition
+    ) -> None:
+        self._write_condition = write_condition
         self._select = select
         self._program = program
         self._scalars = Scalars(program, write_query, has_text_times=select.has_text_times)
@@ -95,7 +100,7 @@ class SelectWriter:
     def _where(self) -> None:
         """Filter the rows, and probe the text that the query compares by order."""
         select, scalars = self._select, self._scalars
-        test = scalars.condition(select.where, "WHERE")
+        test = " AND ".join(self._write_condition(condition, scalars) for condition in select.where)
         probes = list(map(scalars.probe, select.ordered_text.in_where))
         on = [condition for item in select.sources for condition in item.conditions]
         for value in (*select.where, *on, *select.having, *select.qualify, *select.outputs):

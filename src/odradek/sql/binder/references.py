@@ -26,7 +26,7 @@ Outer: TypeAlias = Callable[[ColumnRef], Scalar] | None
 
 _WINDOW: Final = "(window)"
 _WINDOW_BOUNDS: Final = (ColumnRef("WINDOWSTART", _WINDOW), ColumnRef("WINDOWEND", _WINDOW))
-_WITHOUT_PARENTHESES: Final = ("CURRENT_DATE", "CURRENT_TIME", "CURRENT_TIMESTAMP")
+WITHOUT_PARENTHESES: Final = ("CURRENT_DATE", "CURRENT_TIME", "CURRENT_TIMESTAMP")
 
 
 class Output(NamedTuple):
@@ -155,7 +155,7 @@ class References:
                 value = self._outer(reference)
                 self.outer_values[bound] = OuterValue(value.type or STRING, value)
                 return bound
-        is_function = reference.source is None and reference.name in _WITHOUT_PARENTHESES
+        is_function = reference.source is None and reference.name in WITHOUT_PARENTHESES
         return FunctionCall(reference.name, (), position=reference.position) if is_function else None
 
     def _output_named(self, expression: Expression) -> Expression | None:

@@ -19,6 +19,7 @@ import sys
 import tempfile
 import threading
 from collections.abc import Callable, Iterator
+from itertools import compress
 from typing import Any, Final, NamedTuple
 
 import msgpack
@@ -225,7 +226,10 @@ def _execute(parent: _Parent, job: dict[str, Any], connection: Any) -> list[str]
         step = max(1, len(part) * PART_BYTES_MAX // max(1, part.nbytes))
         for start in range(0, max(1, len(part)), step):
             parent.request("rows", rows=part.slice(start, step).combine_chunks())
-    advanced = [name for name in job["sequences"] if connection.execute(f"SELECT nextval('{name}') > 1").fetchall()[0][0]]
+    advanced: list[str] = []
+    if job["sequences"]:
+        tests = ", ".join(f"nextval('{name}') > 1" for name in job["sequences"])
+        advanced = list(compress(job["sequences"], connection.execute(f"SELECT {tests}").fetchall()[0]))
     # Unlike temporary objects, functions belong to the whole database.
     for name, *_ in job["functions"]:
         connection.remove_function(name)

@@ -12,6 +12,7 @@ from typing import Final, final
 
 from odradek.sql.adhoc.conditions import Bounds
 from odradek.sql.adhoc.declared_source import StateScan
+from odradek.sql.adhoc.plans import PlanCache
 from odradek.sql.adhoc.running import QueryContext, explain_query, run_query
 from odradek.sql.analysis.null_rule import null_rule_warnings
 from odradek.sql.binder.names import matching
@@ -64,13 +65,15 @@ from odradek.sql.results import Rows
 from odradek.sql.syntax.expressions import ColumnRef
 from odradek.sql.syntax.formatting import format_query
 from odradek.sql.syntax.parameters import nodes_of, with_fixed_clock
+from odradek.sql.syntax.parser import StatementText, parse_statement
 from odradek.sql.syntax.queries import Query, Select, SelectExpression, SourceRef
-from odradek.sql.syntax.statements import Print
+from odradek.sql.syntax.statements import Print, Statement
 from odradek.sql.types.schema import Column
 from odradek.web.limits import RequestRate
 
 _ID_BITS: Final = 63
 _DIALECTS_CACHED: Final = 32
+_SYNTAX_TREES_MAX: Final = 256
 
 
 @final
@@ -90,6 +93,15 @@ class ClientQueries:
         self._rate = RequestRate(services.settings[PULL_RATE_MAX])
         self._has_rate_limit = services.settings[PULL_RATE_MAX] != PULL_RATE_MAX.default
         self.lookups = BoundLookups(services, tables, self.warnings, self.databases, self._admit_lookup)
+        self.plans = PlanCache()
+        self._planned_state = services.state
+        self.parse = lru_cache(_SYNTAX_TREES_MAX)(_parse)
+
+    def forget_outdated(self) -> None:
+        self.lookups.forget_outdated()
+        if self._planned_state is not self._services.state:
+            self._planned_state = self._services.state
+            self.plans.clear()
 
     def _check_rate(self) -> None:
         if self._has_rate_limit and self._rate.wait_s("", self._services.loop.time()):
@@ -247,6 +259,7 @@ class ClientQueries:
     def _adhoc_context(
         self, settings: SqlSettings, reads: Reads, on_progress: Callable[[str], None] | None, reader: Tables | None = None
     ) -> QueryContext:
+        self.forget_outdated()
         services, tables, catalog = self._services, reader or self._tables, reads.permissions.visible().catalog
 
         def scan_table(name: str, bounds: Bounds) -> StateScan:
@@ -270,6 +283,7 @@ class ClientQueries:
             admin=services.cluster.admin,
             user=reads.permissions.caller.principal,
             column_cache=services.column_cache,
+            plans=self.plans,
             server_formats=services.formats,
             scan_table=scan_table,
             copies=services.copies,
@@ -278,6 +292,11 @@ class ClientQueries:
             is_strict=settings[ADHOC_STRICT],
             on_progress=on_progress,
         )
+
+
+def _parse(piece: StatementText, dialect: Dialect, user: str) -> Statement:
+    """`user` is a part of the cache's key, so that a response time does not reveal the queries of other users."""
+    return parse_statement(piece, dialect=dialect)
 
 
 def _source_names(query: Query, catalog: Catalog) -> list[str]:

@@ -141,7 +141,7 @@ class Engine:
 
     async def _sweep_copies(self) -> None:
         self.services.copies.sweep(self.services.state.catalog.sources)
-        self.client_queries.lookups.forget_outdated()
+        self.client_queries.forget_outdated()
 
     async def _check_access(self) -> None:
         self.client_queries.open.sweep()

@@ -8,7 +8,7 @@ from collections.abc import AsyncGenerator, AsyncIterator, Callable, Sequence
 from contextlib import closing
 from dataclasses import replace
 from functools import partial
-from typing import Final, final
+from typing import Final, NamedTuple, final
 
 import pyarrow as pa
 
@@ -30,6 +30,7 @@ from odradek.sql.errors import SqlError
 from odradek.sql.expressions.text_order import NumericTextWarning
 from odradek.sql.functions.aggregate_forms import function_kind
 from odradek.sql.functions.registry import FunctionKind, Functions
+from odradek.sql.planner.source_rows import query_columns
 from odradek.sql.results import Rows
 from odradek.sql.source_types.queries import adapt_select
 from odradek.sql.syntax.batch_features import batch_feature
@@ -45,11 +46,13 @@ from odradek.sql.syntax.expressions import (
     IsNull,
     Literal,
     Logical,
+    children,
     walk,
 )
+from odradek.sql.syntax.fingerprints import fingerprint
 from odradek.sql.syntax.queries import AllColumns, AllFields, Exists, InSubquery, Query, ScalarSubquery, Select, SelectExpression, SourceRef
 from odradek.sql.types.schema import Column
-from odradek.sql.types.sql_types import Row
+from odradek.sql.types.sql_types import STRING, Row, nested_types
 from odradek.sql.user_threads import UserThread
 from odradek.sql.views.indexes import IndexLayout
 
@@ -57,6 +60,7 @@ from odradek.sql.views.indexes import IndexLayout
 _PREVIEW_ROWS_MAX: Final = 10_000
 _SIMPLE_NODES_MAX: Final = 200
 _CACHED_MAX: Final = 256
+_CACHED_RANGES_MAX: Final = 200
 _FAILED: Final = "An expression failed and became NULL"
 _MIRRORED: Final = {"=": "=", "<": ">", "<=": ">=", ">": "<", ">=": "<="}
 
@@ -121,14 +125,23 @@ class _Problems(threading.local):
         self.warnings: list[str] = []
 
 
+class _ScanFilter(NamedTuple):
+    """A compiled WHERE, and the index that it can use in this catalog."""
+
+    catalog: Catalog
+    matches: Callable[[Row], bool] | None
+    index_read: IndexRead | None
+
+
 @final
 class TablePulls:
-    """Projections are cached, so a lookup by key compiles nothing."""
+    """Projections and simple filters are cached, so a lookup by key or a repeated scan compiles nothing."""
 
     def __init__(self, tables: Tables, functions: Functions) -> None:
         self._tables = tables
         self.functions = functions
         self._projections: dict[object, Projection] = {}
+        self._filters: dict[object, _ScanFilter] = {}
         self._problems = _Problems()
         # The indexes of the views in one catalog.
         self._layouts: tuple[Catalog, dict[str, dict[str, IndexLayout]]] = Catalog(), {}
@@ -144,13 +157,34 @@ class TablePulls:
     ) -> tuple[Projection, Callable[[Row], bool] | None, Keys | IndexRead | None]:
         self._problems.warnings = warnings
         projection, where = self._projection(query, source), query.where
-        found: Keys | IndexRead | None = None if where is None else projection.binder.keys(where)
-        if found is None and where is not None and source.view:
-            found = self._index(query, source)
-        matches: Callable[[Row], bool] | None = found.contains if isinstance(found, IndexRead) else None
-        if where is not None and not (found and found.is_exact):
-            matches = projection.compile_filter(projection.binder.condition(where))
-        return projection, matches, found
+        if where is None:
+            return projection, None, None
+        keys = projection.binder.keys(where)
+        if keys is None:
+            scan = self._scan_filter(query, where, projection)
+            return projection, scan.matches, scan.index_read
+        if keys.is_exact:
+            return projection, None, keys
+        return projection, projection.compile_filter(projection.binder.condition(where)), keys
+
+    def _scan_filter(self, query: Select, where: Expression, projection: Projection) -> _ScanFilter:
+        source, catalog = projection.source, self._tables.catalog
+        condition = fingerprint(where)
+        known = self._filters.get((projection, condition))
+        if known is not None and known.catalog is catalog:
+            return known
+        index = self._index(query, source) if source.view else None
+        if index is not None and index.is_exact:
+            scan = _ScanFilter(catalog, index.contains, index)
+        else:
+            scan = _ScanFilter(catalog, projection.compile_filter(projection.binder.condition(where)), index)
+        # A simple query calls no function, so it does not read the clock.
+        is_reusable = condition is not None and is_simple(query) and not _may_order_text(where, source)
+        if is_reusable and (index is None or len(index.ranges) <= _CACHED_RANGES_MAX):
+            if len(self._filters) >= _CACHED_MAX:
+                self._filters.clear()
+            self._filters[projection, condition] = scan
+        return scan
 
     def _index(self, query: Select, view: Source) -> IndexRead | None:
         assert isinstance(query.source, SourceRef)
@@ -251,13 +285,26 @@ class TablePulls:
 
     def _projection(self, query: Select, source: Source) -> Projection:
         assert isinstance(query.source, SourceRef)
-        key = (source.name, query.source.alias, query.items)
+        key = fingerprint((source.name, query.source.alias, query.items))
         found = self._projections.get(key)
         if found is None or found.source is not source:
             if len(self._projections) >= _CACHED_MAX:
                 self._projections.clear()
-            found = self._projections[key] = Projection(query, source, query.source.alias or source.name, self.functions, self._on_error)
+            found = Projection(query, source, query.source.alias or source.name, self.functions, self._on_error)
+            if key is not None:
+                self._projections[key] = found
         return found
+
+
+def _may_order_text(where: Expression, source: Source) -> bool:
+    """Such a filter samples its operands for a warning, so it has the state of one query."""
+    not_text = {column.name for column in query_columns(source) if STRING not in nested_types(column.type)}
+    for node in walk(where):
+        if isinstance(node, Between) or (isinstance(node, Comparison) and node.operator in ("<", "<=", ">", ">=")):
+            has_other_type = any(isinstance(operand, ColumnRef) and operand.name in not_text for operand in children(node))
+            if not has_other_type:
+                return True
+    return False
 
 
 def _is_key_range(condition: Expression | None, keys: Sequence[Column]) -> bool:

@@ -60,6 +60,7 @@ from odradek.sql.syntax.secrets import masked
 from odradek.sql.syntax.tokens import StatementText, split_statements
 from odradek.sql.types.schema import Column
 from odradek.sql.types.sql_types import SqlType, unfolded
+from odradek.sql.user_threads import SHORT_TEXT_MAX
 from odradek.streams.query.model import StoreUnavailable
 from odradek.web.access.caller import Caller
 
@@ -77,6 +78,7 @@ _CHANGING = (
 # A statement that is in neither list is rejected.
 _READING = (s.QueryStatement, s.Print, s.Show, s.Describe, s.Explain, s.RefreshView, s.AssertTopic, s.AssertSchema, s.SetProperty, s.Define)
 _OPEN_QUERY_ID = re.compile(r"transient_.*|(query|print)_[0-9]+", re.IGNORECASE)
+_QUERY_START = re.compile(r"(?:\s|/\*.*?\*/|--.*+)*+(?:select|with)\b", re.IGNORECASE)
 _FIXED_TAGS = {
     s.InsertValues: "INSERT",
     s.InsertSelect: "INSERT",
@@ -140,8 +142,13 @@ class EngineSession:
         return self._services.overridden(tuple(self.properties.items()))
 
     def parse(self, text: str | StatementText, state: State | None = None) -> s.Statement:
-        variables = {name.upper(): value for name, value in self.variables.items()} if self.settings[SUBSTITUTION] else None
-        return parse_statement(text, variables, self._types(state or self._services.state), dialect=self.settings.dialect)
+        piece = StatementText(text) if isinstance(text, str) else text
+        settings, types = self.settings, self._types(state or self._services.state)
+        # Without variables and custom types, the tree depends only on the text and the dialect.
+        if len(piece.text) <= SHORT_TEXT_MAX and _QUERY_START.match(piece.text) and "${" not in piece.text and not types:
+            return self._parts.clients.parse(piece, settings.dialect, self.permissions.caller.principal)
+        variables = {name.upper(): value for name, value in self.variables.items()} if settings[SUBSTITUTION] else None
+        return parse_statement(piece, variables, types, dialect=settings.dialect)
 
     async def split(self, text: str) -> list[StatementText]:
         return await self.permissions.thread.parse(text, split_statements, text, is_standard=self.settings.dialect.is_standard)

@@ -6,7 +6,7 @@ import re
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import AsyncExitStack, suppress
 from dataclasses import replace
-from functools import lru_cache, partial
+from functools import partial
 from typing import Final, TypeVar, final
 
 from odradek.sql.engine.bound_lookups import BoundLookup
@@ -58,11 +58,10 @@ from odradek.sql.results import Answer, Rows
 from odradek.sql.syntax import statements
 from odradek.sql.syntax.expressions import Expression, FunctionCall, Literal
 from odradek.sql.syntax.parameters import bind, nodes_of, with_fixed_calls
-from odradek.sql.syntax.parser import StatementText, parse_statement, split_statements
+from odradek.sql.syntax.parser import StatementText, split_statements
 from odradek.sql.syntax.queries import CommonTable, SourceRef
 from odradek.sql.types.schema import Column
 from odradek.sql.types.sql_types import BIGINT, INTEGER, STRING, SqlType, unfolded
-from odradek.sql.user_threads import SHORT_TEXT_MAX
 
 T = TypeVar("T")
 
@@ -71,7 +70,6 @@ _QUERY_WORDS: Final = ("SELECT", "WITH", "VALUES", "TABLE")
 PORTALS_MAX: Final = 32
 # The limit on the text of the prepared statements and the parameters of the portals together.
 KEPT_BYTES_MAX: Final = 16 << 20
-_SYNTAX_TREES_MAX: Final = 32
 
 _QUERIES: Final = (statements.QueryStatement, statements.Print)
 _WITH_ROWS: Final = (*_QUERIES, statements.Show, statements.Describe, statements.Explain)
@@ -102,7 +100,6 @@ class Backend:
         self.skipped_parse: tuple[str, Prepared] | None = None
         self.notice_count = 0
         self._session = session
-        self._syntax_trees = lru_cache(_SYNTAX_TREES_MAX)(lambda piece, dialect: parse_statement(piece, dialect=dialect))
         self._identity = identity
         self._send = send
         self._definitions = SessionDefinitions(session, self.transactions)
@@ -247,12 +244,7 @@ class Backend:
         for number, start, end in reversed(commands.count_parameters(text)):
             count = 0 if values is None else _count(values[number - 1] if 1 <= number <= len(values) else None, number)
             text = f"{text[:start]} {count:<{max(0, end - start - 1)}}{text[end:]}"
-        piece = command.text._replace(text=text)
-        # Without variables and custom types, the tree depends only on the text and the dialect.
-        if command.first_word in ("SELECT", "WITH") and len(text) <= SHORT_TEXT_MAX and "${" not in text and not self._session.types:
-            statement = self._syntax_trees(piece, self.settings.dialect)
-        else:
-            statement = self._session.parse(piece)
+        statement = self._session.parse(command.text._replace(text=text))
         self._check_search_path(statement, command)
         statement = self._temporary.expanded(statement)
         if values is None:

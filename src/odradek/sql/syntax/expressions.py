@@ -211,10 +211,21 @@ class StructConstructor(Expression):
     values: tuple[Expression, ...]
 
 
+_FIELD_NAMES: Final[dict[type, tuple[str, ...]]] = {}
+
+
+def field_names(node: Any) -> tuple[str, ...]:
+    """The fields of a dataclass, other than its position. `dataclasses.fields` is too slow to call for each node."""
+    kind = type(node)
+    if kind not in _FIELD_NAMES:
+        _FIELD_NAMES[kind] = tuple(each.name for each in dataclasses.fields(node) if each.name != "position")
+    return _FIELD_NAMES[kind]
+
+
 def children(expression: Expression) -> Iterator[Expression]:
     """Yield the direct subexpressions, in the order of the text. Subqueries are not entered."""
-    for each in dataclasses.fields(expression):
-        value = getattr(expression, each.name)
+    for name in field_names(expression):
+        value = getattr(expression, name)
         if isinstance(value, Expression):
             yield value
         elif isinstance(value, tuple):
@@ -235,10 +246,10 @@ def rewrite(expression: Expression, replacement: Callable[[Expression], Expressi
     if (replaced := replacement(expression)) is not None:
         return replaced
     changes: dict[str, Any] = {}
-    for each in dataclasses.fields(expression):
-        value = getattr(expression, each.name)
+    for name in field_names(expression):
+        value = getattr(expression, name)
         if isinstance(value, Expression):
-            changes[each.name] = rewrite(value, replacement)
+            changes[name] = rewrite(value, replacement)
         elif isinstance(value, tuple) and value and isinstance(value[0], Expression):
-            changes[each.name] = tuple([rewrite(item, replacement) for item in value])
+            changes[name] = tuple([rewrite(item, replacement) for item in value])
     return dataclasses.replace(expression, **changes) if changes else expression

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator, Sequence
 from typing import Any, TypeVar
 
 from odradek.sql.errors import SqlError
-from odradek.sql.syntax.expressions import Cast, Expression, FunctionCall, Literal, Node, Parameter
+from odradek.sql.syntax.expressions import Cast, Expression, FunctionCall, Literal, Node, Parameter, field_names
 from odradek.sql.syntax.queries import OrderItem, Select
 from odradek.sql.syntax.statements import Explain, InsertValues, QueryStatement, Statement
 from odradek.sql.types.sql_types import TIMESTAMP_TZ, SqlType
@@ -23,7 +23,7 @@ def nodes_of(root: Node) -> Iterator[Node]:
         current = pending.pop()
         if isinstance(current, Node):
             yield current
-            pending += (getattr(current, field.name) for field in dataclasses.fields(current))
+            pending += [getattr(current, name) for name in field_names(current)]
         elif type(current) is tuple:
             pending += current
 

@@ -1,0 +1,77 @@
+"""Finds what the queries that can share a plan have in common.
+
+A *filter* is a condition of WHERE, between its top-level ANDs, that names a column and has no subquery. Its SELECT must not be inside an
+expression, because the binder merges equal expressions. The *shape* of a query is all of it except the literals of its filters.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from typing import NamedTuple
+
+from odradek.sql.binder.conditions import conjuncts
+from odradek.sql.binder.references import WITHOUT_PARENTHESES
+from odradek.sql.functions.registry import FunctionKind, Functions
+from odradek.sql.syntax import queries as ast
+from odradek.sql.syntax.expressions import ColumnRef, Expression, FunctionCall, Literal, Node, walk
+from odradek.sql.syntax.fingerprints import Fingerprint, fingerprint
+from odradek.sql.syntax.parameters import nodes_of
+
+
+class Shape(NamedTuple):
+    key: Fingerprint
+    # The literals that the key omits, and the index of each one by its id.
+    literals: Sequence[Literal]
+    indexes: dict[int, int]
+
+
+def shape_of(query: ast.Query, functions: Functions) -> Shape | None:
+    """Return None if the query must be bound for each run."""
+    filter_nodes = [node for condition in _filters(query) for node in walk(condition)]
+    all_nodes = list(nodes_of(query))
+    # One object can be in several places of a tree.
+    elsewhere = Counter(map(id, all_nodes)) - Counter(map(id, filter_nodes))
+    for node in all_nodes:
+        if _calls_user_function(node, functions) or (id(node) in elsewhere and may_read_clock(node, functions)):
+            return None
+    by_id = {id(node): node for node in filter_nodes if isinstance(node, Literal) and id(node) not in elsewhere}
+    literals = list(by_id.values())
+    indexes = {literal_id: index for index, literal_id in enumerate(by_id)}
+    key = fingerprint(query, indexes)
+    if key is None or fingerprint(literals) is None:
+        return None
+    return Shape(key, literals, indexes)
+
+
+def may_read_clock(node: Node, functions: Functions) -> bool:
+    """The translation can replace such a call with its result. Every function that reads the clock does so without arguments."""
+    if isinstance(node, FunctionCall):
+        return not node.arguments and functions.kind(node.name) is FunctionKind.SCALAR
+    return isinstance(node, ColumnRef) and node.name in WITHOUT_PARENTHESES
+
+
+def _calls_user_function(node: Node, functions: Functions) -> bool:
+    if not isinstance(node, FunctionCall | ast.AnalyticCall) or functions.kind(node.name) is None:
+        return False
+    return functions.get(node.name).path != "internal"
+
+
+def _filters(query: ast.Query) -> Iterator[Expression]:
+    pending: list[Node | None] = [query]
+    while pending:
+        node = pending.pop()
+        if isinstance(node, ast.Select):
+            yield from filter(_is_filter, conjuncts(node.where))
+            pending += (node.source, *node.ctes)
+        elif isinstance(node, ast.Union):
+            pending += (*node.parts, *node.ctes)
+        elif isinstance(node, ast.Join):
+            pending += (node.left, node.right)
+        elif isinstance(node, ast.Subquery | ast.CommonTable):
+            pending.append(node.query)
+
+
+def _is_filter(condition: Expression) -> bool:
+    kinds = set(map(type, walk(condition)))
+    return ColumnRef in kinds and kinds.isdisjoint((ast.ScalarSubquery, ast.InSubquery, ast.Exists))
