@@ -247,6 +247,26 @@ def test_read_fails_if_a_column_is_added_after_it_was_planned(shop, monkeypatch)
     assert shop.columns("SELECT * FROM @.orders") == [*COLUMNS, "coupon"]
 
 
+def test_read_fails_only_if_it_may_use_a_column_that_changed_after_it_was_planned(shop, monkeypatch):
+    shop.create()
+    run_query, columns = client_queries.run_query, dict(COLUMNS)
+
+    async def plan_and_migrate(query, context):
+        rows = await run_query(query, context)
+        await asyncio.to_thread(shop.publish, table(shop.name, "orders", columns))
+        return rows
+
+    monkeypatch.setattr(client_queries, "run_query", plan_and_migrate)
+    columns["coupon"] = "string"
+    assert list(shop.run("SELECT count(*), sum(cents) FROM @.orders")) == [(0, None)]
+    del columns["coupon"]
+    with pytest.raises(SqlError, match="have changed during this query"):
+        list(shop.run("SELECT count(coupon) FROM @.orders"))
+    columns["gift"] = "string"
+    with pytest.raises(SqlError, match="have changed during this query"):
+        list(shop.run("SELECT a.id FROM @.orders a NATURAL JOIN @.orders b"))
+
+
 def test_view_fails_only_while_a_column_that_it_uses_differs(shop):
     shop.create()
     shop.run("CREATE MATERIALIZED VIEW @_total AS SELECT sum(cents) AS total, count(id) FROM @.orders")

@@ -168,7 +168,7 @@ class ClientQueries:
         query_id = f"query_{random.getrandbits(_ID_BITS)}"
         with self.open.slot(PULL_MAX, reads, text) as keep:
             names = [source.name] if source else await thread.run(_source_names, query, permissions.visible().catalog)
-            check = ReadCheck(self.warnings, self.databases, names, settings, reads)
+            check = ReadCheck(self.warnings, self.databases, names, settings, reads, query)
             check.add(await self._tables.prepare(names, settings))
             if source is not None and source.view and source is not self._services.state.catalog.sources.get(source.name):
                 # The view has switched to its replacement meanwhile.

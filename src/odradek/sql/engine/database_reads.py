@@ -1,14 +1,16 @@
 """Lets a query read the tables of a database source only while they equal the database's, directly or through views.
 
 The connector announces a snapshot or a repair in its catalog before it writes the first such event. A query waits for their end, and
-fails if another has started by the time it has read its rows. It also fails if it has read a table whose columns changed meanwhile.
+fails if another has started by the time it has read its rows. It also fails if a column that it may use has changed meanwhile.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import suppress
+from functools import partial
+from itertools import zip_longest
 from typing import Final, NamedTuple, TypeAlias, final
 
 from odradek.changes.catalog import ROW_KEY, CatalogTable, TableStatus
@@ -25,8 +27,9 @@ from odradek.sql.engine.visibility import reads_all
 from odradek.sql.errors import SqlError
 from odradek.sql.faults import INCOMPLETE, Finding
 from odradek.sql.planner.database_tables import outdated_columns
+from odradek.sql.syntax.expressions import ColumnRef
 from odradek.sql.syntax.parameters import nodes_of
-from odradek.sql.syntax.queries import Query, SourceRef
+from odradek.sql.syntax.queries import AllColumns, Join, Query, SourceRef
 from odradek.web.access.caller import Caller
 
 _POLL_S: Final = 0.05
@@ -201,19 +204,24 @@ class DatabaseReads:
         """What the findings about a view derive from, other than the SQL catalog."""
         return [(self.catalog_of(table).problem, self.described(table)) for table in self.lineage(name).inputs]
 
-    def watch(self, names: Sequence[str], caller: Caller) -> TableWatch | None:
+    def watch(self, names: Sequence[str], caller: Caller, query: Query | None) -> TableWatch | None:
         """Call this when a read starts. Returns None if it does not depend on a database source."""
         if not self._services.state.catalog.databases:
             return None
         lineages = {name: self.lineage(name) for name in names if self.lineage(name).inputs}
-        return TableWatch(self, lineages, caller) if lineages else None
+        if not lineages:
+            return None
+        return TableWatch(self, lineages, caller, partial(_used_columns, query, self._services.state.catalog.plain_views))
 
 
 @final
 class TableWatch:
     """Compares the tables of one read with their state at its start."""
 
-    def __init__(self, reads: DatabaseReads, lineages: dict[str, _Lineage], caller: Caller) -> None:
+    def __init__(
+        self, reads: DatabaseReads, lineages: dict[str, _Lineage], caller: Caller, used_columns: Callable[[], set[str] | None]
+    ) -> None:
+        self._used_columns = used_columns
         self._reads, self._names, self._caller = reads, list(lineages), caller
         self._inputs = list({table.table.name: table for lineage in lineages.values() for table in lineage.inputs}.values())
         self._at_start = reads.readiness(self._inputs)
@@ -261,14 +269,47 @@ class TableWatch:
                 yield topics, f"{name} is not complete: its topic was recreated, and its source has yet to fill it again. {status}", True
             elif described.ready_offsets != self._at_start[name]:
                 yield topics, f"{name} was read again during this query, as after a migration. Run the query again.", True
-            elif name in self._names and _has_other_columns(table, described):
+            elif name in self._names and self._uses_any(_changed_columns(table, described)):
                 yield topics, f"The columns of {name} have changed during this query. Run the query again.", True
 
+    def _uses_any(self, columns: set[str]) -> bool:
+        if not columns:
+            return False
+        used = self._used_columns()
+        return used is None or not used.isdisjoint(columns)
 
-def _has_other_columns(table: _Input, described: CatalogTable) -> bool:
-    """Adding a nullable column needs no repair, so `SELECT *` could return later rows without it."""
+
+def _changed_columns(table: _Input, described: CatalogTable) -> set[str]:
+    """The upper-case names of the columns that were added, dropped, renamed or moved.
+
+    Adding a nullable column needs no repair, so `SELECT *` could return later rows without it.
+    """
     declared = table.database.tables.get(table.collection)
     if declared is None:
-        return False
-    declared_names = [column.name for column in declared.columns if column.field != ROW_KEY]
-    return declared_names != [column.name for column in described.columns]
+        return set()
+    before = [(column.name, column.field) for column in declared.columns if column.field != ROW_KEY]
+    after = [(column.name, column.field) for column in described.columns]
+    changed: set[str] = set()
+    for (old_name, old_field), (new_name, new_field) in zip_longest(before, after, fillvalue=("", "")):
+        if old_name != new_name:
+            changed.update(name.upper() for name in (old_name, old_field, new_name, new_field))
+    return changed
+
+
+def _used_columns(query: Query | None, plain_views: Collection[str]) -> set[str] | None:
+    """The upper-case names of the columns in a query, or None if it may use columns that it does not name."""
+    if query is None:
+        return None
+    names: set[str] = set()
+    for node in nodes_of(query):
+        match node:
+            case AllColumns() | ColumnRef(may_be_row=True) | ColumnRef(name="*") | Join(using=()):
+                return None
+            case SourceRef() if matching(node.name, plain_views):
+                return None
+            case ColumnRef():
+                # In `a.b`, the column can be a struct named `a`.
+                names.update(filter(None, (node.name, node.source)))
+            case Join():
+                names.update(node.using or ())
+    return {name.upper() for name in names}

@@ -14,6 +14,7 @@ from odradek.sql.engine.visibility import reads_all
 from odradek.sql.errors import SqlError
 from odradek.sql.faults import Finding, reject_faults
 from odradek.sql.results import Rows
+from odradek.sql.syntax.queries import Query
 
 _NOT_SUPPORTED: Final = "0A000"
 
@@ -23,7 +24,13 @@ class ReadCheck:
     """The methods raise IncompleteResult. A fault can appear or end during a read, so the sources are checked before and after it."""
 
     def __init__(
-        self, warnings: QueryWarnings, databases: DatabaseReads, sources: Sequence[str], settings: SqlSettings, reads: Reads
+        self,
+        warnings: QueryWarnings,
+        databases: DatabaseReads,
+        sources: Sequence[str],
+        settings: SqlSettings,
+        reads: Reads,
+        query: Query | None = None,
     ) -> None:
         is_strict = settings.dialect.is_standard or warnings.staleness_limit_ms(sources) is not None
         self.rejects_faults = is_strict and not settings[ALLOW_INCOMPLETE]
@@ -32,7 +39,7 @@ class ReadCheck:
         self._needs_latest = settings[CATCH_UP_MS] > 0 or settings[OWN_WRITES]
         self._needs_own_writes = settings[OWN_WRITES]
         self._found: list[Finding] = []
-        self._tables = databases.watch(sources, self._caller)
+        self._tables = databases.watch(sources, self._caller, query)
 
     def add(self, findings: Sequence[Finding]) -> None:
         self._found += findings
