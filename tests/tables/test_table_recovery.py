@@ -9,14 +9,15 @@ import pytest
 from pyiceberg.exceptions import BadRequestError, CommitFailedException
 
 from odradek.base.errors import OdradekError
-from odradek.tables import file_compaction, table_location
+from odradek.tables import file_compaction, second_names, table_location
 from odradek.tables.catalog import catalog_properties
 from odradek.tables.file_compaction import FileCompaction
 from odradek.tables.iceberg_table import IcebergTable, OffsetsMoved
 from odradek.tables.log_position import LogPosition
 from odradek.tables.maintenance import Maintenance
-from odradek.tables.orphan_files import UNSHARED_PROPERTY, delete_orphans
+from odradek.tables.orphan_files import delete_orphans
 from odradek.tables.purge import REQUEST_PROPERTY, RESULT_PROPERTY
+from odradek.tables.second_names import UNSHARED_PROPERTY, SecondNameSearch
 from odradek.tables.snapshot_expiry import MIN_COUNT_PROPERTY, SnapshotExpiry
 from tests.tables.test_iceberg_table import ids, next_offsets, rows
 from tests.tables.test_maintenance import FUTURE_MS, add
@@ -169,6 +170,35 @@ def test_cleanup_spares_files_that_may_be_shared(table, reason, monkeypatch, cap
     assert ("were not deleted" in caplog.text) == (reason != "gc.enabled")
 
 
+def test_snapshots_expire_only_once_the_second_name_is_gone(table, caplog):
+    catalog, maintenance = table.table.catalog, Maintenance()
+    table.table.transaction().set_properties({MIN_COUNT_PROPERTY: "1"}).commit_transaction()
+    twin = catalog.register_table((table.table.name()[0], "twin"), table.table.metadata_location)
+    add(table, [2])
+
+    maintenance.run_if_due(loaded(table), FUTURE_MS)
+    assert twin.scan().to_arrow().num_rows == 2
+    assert "table snapshots were not expired" in caplog.messages
+
+    catalog.drop_table(twin.name())
+    maintenance.run_if_due(loaded(table), 2 * FUTURE_MS)
+    assert loaded(table).snapshot_by_id(twin.current_snapshot().snapshot_id) is None
+
+
+def test_search_for_a_second_name_reloads_known_tables_in_turn(table, monkeypatch):
+    monkeypatch.setattr(second_names, "RELOADED_MAX", 1)
+    catalog, namespace, search = table.table.catalog, table.table.name()[0], SecondNameSearch()
+    for name in "ab":
+        catalog.create_table((namespace, name), table.table.schema())
+    assert search.has_second_name(table.table) is False
+    with patch.object(catalog, "load_table", wraps=catalog.load_table) as load:
+        assert (search.has_second_name(table.table), load.call_count) == (False, 1)
+
+    catalog.drop_table((namespace, "b"))
+    catalog.register_table((namespace, "b"), table.table.metadata_location)
+    assert search.has_second_name(table.table) is True
+
+
 def test_purge_in_a_large_catalog_fails_until_the_table_is_declared_unshared(table, monkeypatch):
     def purge(properties):
         table.table.transaction().set_properties(properties).commit_transaction()
@@ -179,7 +209,7 @@ def test_purge_in_a_large_catalog_fails_until_the_table_is_declared_unshared(tab
 
     monkeypatch.setattr(table_location, "TABLES_MAX", 0)
     left, _ = delay_commit(table, 2)
-    assert purge({REQUEST_PROPERTY: "1"}).startswith("1: failed: unreferenced files remain")
+    assert purge({REQUEST_PROPERTY: "1"}).startswith("1: failed: old snapshots remain")
     assert left < files(table)
     assert purge({REQUEST_PROPERTY: "2", UNSHARED_PROPERTY: "true"}) == "2: done"
     assert left & files(table) == set()

@@ -9,8 +9,9 @@ from typing import Final, final
 from pyiceberg.table import Table
 
 from odradek.tables.file_compaction import FileCompaction
-from odradek.tables.orphan_files import FilesMayBeShared, delete_orphans
+from odradek.tables.orphan_files import delete_orphans
 from odradek.tables.purge import Purge, pending_request
+from odradek.tables.second_names import FilesMayBeShared
 from odradek.tables.snapshot_expiry import MAX_AGE_PROPERTY, SnapshotExpiry, has_retention, limit_of
 
 log = logging.getLogger("odradek.tables")
@@ -34,6 +35,7 @@ class Maintenance:
         self._table_id: object = None
         self._due_sequence = self._due_ms = self._cleaned_ms = 0
         self._has_warned = False
+        self._sharing_warning_due_ms = 0
         self._purge: Purge | None = None
 
     def run_if_due(self, table: Table, now_ms: int) -> bool:
@@ -58,7 +60,7 @@ class Maintenance:
 
     def _run_jobs(self, table: Table, now_ms: int) -> bool:
         errors, is_unfinished = [], False
-        for job in (partial(self._expiry.run, now_ms=now_ms), self._compaction.run, partial(self._clean_if_due, now_ms=now_ms)):
+        for job in (partial(self._expire, now_ms=now_ms), self._compaction.run, partial(self._clean_if_due, now_ms=now_ms)):
             try:
                 is_unfinished |= job(table)
             except Exception as error:  # raised below, so that one failing job does not stop the others
@@ -68,6 +70,15 @@ class Maintenance:
         if errors:
             raise errors[0]
         return is_unfinished
+
+    def _expire(self, table: Table, now_ms: int) -> bool:
+        try:
+            return self._expiry.run(table, now_ms)
+        except FilesMayBeShared as error:
+            if now_ms >= self._sharing_warning_due_ms:
+                self._sharing_warning_due_ms = now_ms + INTERVAL_MS_MAX
+                log.warning("table snapshots were not expired", extra={"table": ".".join(table.name()), "reason": str(error)})
+            return False
 
     def _clean_if_due(self, table: Table, now_ms: int) -> bool:
         age_ms = limit_of(table.metadata, ORPHAN_AGE_PROPERTY, ORPHAN_AGE_MS)

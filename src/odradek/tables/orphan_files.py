@@ -18,28 +18,22 @@ from pyiceberg.serializers import FromInputFile
 from pyiceberg.table import Table, TableProperties
 from pyiceberg.utils.properties import property_as_bool
 
-from odradek.base.errors import OdradekError
 from odradek.tables.data_files import delete_files
 from odradek.tables.durable_file_io import DurableFileIO
 from odradek.tables.file_names import locations, name_prefix
+from odradek.tables.second_names import require_unshared
 from odradek.tables.snapshot_expiry import SnapshotExpiry
 from odradek.tables.snapshots import FileChanges, commit_snapshot
-from odradek.tables.table_location import TABLES_MAX, tables_sharing_location
+from odradek.tables.table_location import tables_sharing_location
 from odradek.tables.table_positions import offsets_summary
 
 log = logging.getLogger("odradek.tables")
 
 # The sequence number of the latest cleanup's snapshot.
 CLEANUP_PROPERTY: Final = "odradek.orphan-files.sequence-number"
-# The owner's statement that the table has no second name, for a catalog that cannot be searched.
-UNSHARED_PROPERTY: Final = "odradek.orphan-files.unshared"
 # The most that one run deletes.
 FILES_MAX: Final = 200
 _METADATA_NAME: Final = re.compile(r"\d+-[0-9a-f-]+(\.gz)?\.metadata\.json")
-
-
-class FilesMayBeShared(OdradekError):
-    """Files that this table does not reference may belong to a second name of it."""
 
 
 def delete_orphans(table: Table, expiry: SnapshotExpiry, written_before_ms: int) -> bool:
@@ -72,17 +66,12 @@ def _find(table: Table, expiry: SnapshotExpiry, written_before_ms: int) -> list[
         return []
     # A table that is registered under a second name has the same UUID, and its own metadata files.
     others = tables_sharing_location(table)
-    if others is not None and table.metadata.table_uuid not in others:
+    has_second_name = None if others is None else table.metadata.table_uuid in others
+    if has_second_name is False:
         return (written + metadata)[:FILES_MAX]
     if not written:
         return []
-    if others is not None:
-        raise FilesMayBeShared("unreferenced files remain, because the table has a second name in the catalog")
-    if not property_as_bool(table.properties, UNSHARED_PROPERTY, False):
-        raise FilesMayBeShared(
-            f"unreferenced files remain, because the catalog has over {TABLES_MAX} tables or an unreadable one; "
-            f"if the table has no second name, set its property {UNSHARED_PROPERTY}=true"
-        )
+    require_unshared(table, "unreferenced files remain", has_second_name=has_second_name)
     return written[:FILES_MAX]
 
 

@@ -18,7 +18,8 @@ from pyiceberg.utils.properties import property_as_bool
 from odradek.base.errors import OdradekError
 from odradek.tables.data_files import read_rows
 from odradek.tables.file_compaction import replace_files
-from odradek.tables.orphan_files import FilesMayBeShared, delete_orphans
+from odradek.tables.orphan_files import delete_orphans
+from odradek.tables.second_names import FilesMayBeShared
 from odradek.tables.snapshot_expiry import SnapshotExpiry
 from odradek.tables.snapshots import FileChanges, commit_snapshot, commit_updates
 from odradek.tables.table_positions import offsets_summary

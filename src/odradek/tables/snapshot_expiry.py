@@ -19,6 +19,7 @@ from pyiceberg.table.update import RemoveSnapshotRefUpdate, RemoveSnapshotsUpdat
 from pyiceberg.utils.properties import property_as_bool, property_as_int
 
 from odradek.tables.data_files import delete_files
+from odradek.tables.second_names import SecondNameSearch, require_unshared
 from odradek.tables.snapshots import commit_updates
 
 MAX_AGE_PROPERTY: Final = "history.expire.max-snapshot-age-ms"
@@ -76,16 +77,19 @@ class SnapshotExpiry:
     def __init__(self) -> None:
         self._manifests: dict[str, tuple[str, ...]] = {}
         self._files: dict[str, tuple[str, ...]] = {}
+        self._search = SecondNameSearch()
 
     def run(self, table: Table, now_ms: int) -> bool:
         """Expire the oldest snapshots. Return whether work is left."""
         return self.expire(table, *expired(table.metadata, now_ms))
 
     def expire(self, table: Table, refs: Sequence[str], due: Sequence[Snapshot]) -> bool:
-        """Remove these references and the oldest of these snapshots. Return whether work is left."""
+        """Remove these references and the oldest of these snapshots. Return whether work is left. Raises FilesMayBeShared."""
         snapshots = sorted(due, key=lambda one: one.sequence_number)[:SNAPSHOTS_MAX]
         if not refs and not snapshots:
             return False
+        # The snapshots stay too, because no later cleanup or purge would find the files that other engines wrote for them.
+        require_unshared(table, "old snapshots remain", has_second_name=self._search.has_second_name(table))
         candidates = self._reachable(table, snapshots) | {one.statistics_path for one in table.metadata.statistics}
         updates = [RemoveSnapshotRefUpdate(ref_name=name) for name in refs]
         if ids := [one.snapshot_id for one in snapshots]:

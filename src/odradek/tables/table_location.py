@@ -40,14 +40,22 @@ def ensure_own_location(table: Table) -> bool:
 def tables_sharing_location(table: Table) -> set[UUID] | None:
     """The UUIDs of the catalog's other tables at this table's location, or None if the catalog cannot be searched."""
     try:
-        names = list(islice(_table_names(table.catalog, ()), TABLES_MAX + 1))
-        if len(names) > TABLES_MAX:
+        names = other_table_names(table)
+        if names is None:
             return None
-        others = (table.catalog.load_table(name) for name in names if name != table.name())
+        others = (table.catalog.load_table(name) for name in names)
         return {one.metadata.table_uuid for one in others if _directory(one) == _directory(table)}
     except Exception as error:  # catalogs and stores raise many libraries' errors, for example for another user's table
         log.debug("the catalog cannot be searched", exc_info=error)
         return None
+
+
+def other_table_names(table: Table) -> set[Identifier] | None:
+    """Return None if the catalog has too many tables. Propagates the catalog's errors."""
+    names = list(islice(_table_names(table.catalog, ()), TABLES_MAX + 1))
+    if len(names) > TABLES_MAX:
+        return None
+    return set(names) - {table.name()}
 
 
 def _table_names(catalog: Catalog, parent: Identifier) -> Iterator[Identifier]:
