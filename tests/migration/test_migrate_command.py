@@ -9,11 +9,13 @@ import socket
 import pytest
 from confluent_kafka import Consumer, Producer, TopicPartition
 
+from odradek.cli.output import status_line
 from odradek.config.properties import format_properties, parse_properties
 from odradek.migration import zookeeper_reader
 from odradek.migration.findings import MigrationFailed
 from odradek.storage.files.filesystem import RealFileSystem
-from tests.migration.recorded import WITHOUT_IDS, files_under, old_broker, recorded
+from tests.migration.recorded import SEGMENT, WITHOUT_IDS, files_under, old_broker, recorded
+from tests.migration.test_log_directories import OLD_MESSAGE
 from tests.support.certificates import Authority
 from tests.support.node_in_process import NodeInProcess
 from tests.support.odradek_node import free_port
@@ -49,6 +51,32 @@ def test_a_dry_run_writes_only_the_new_file(command, tmp_path):
     assert new.stat().st_mode & 0o777 == 0o600
     assert parse_properties(new.read_text())["delegation.token.secret.key"] == "a:b=c\\=d"
     assert run_line(f"{command} --dry-run --set num.partitions=many").code == 1
+
+
+@pytest.mark.parametrize(
+    ("tail", "code", "expected"),
+    [
+        (OLD_MESSAGE, 1, "before Kafka 0.11, which Odradek cannot serve: orders-0"),
+        (b"\xff" * 40, 0, "could not read past an invalid or incomplete batch"),
+        (bytes(40), 0, "read the headers of"),
+    ],
+    ids=["downgraded", "damaged", "preallocated"],
+)
+def test_format_check_names_what_it_skips_and_reads_it_on_request(command, tmp_path, monkeypatch, tail, code, expected):
+    monkeypatch.setattr(status_line, "PLAIN_EVERY_S", 0)
+    segment = tmp_path / "1/a/orders-0" / SEGMENT
+    batch = segment.read_bytes()
+    segment.write_bytes(batch + batch + tail)
+
+    sampled = run_line(f"{command} --dry-run")
+    assert sampled.code == 0
+    assert f"not the other {len(batch + tail)} bytes" in sampled.out
+
+    full = run_line(f"{command} --dry-run --check-all-batches")
+    assert full.code == code
+    assert expected in full.out
+    assert ("could not read" in full.out) == ("could not read" in expected)
+    assert "batches checked; segment 1 of 1 in log 1 of" in full.err
 
 
 def test_nothing_changes_without_the_fingerprint_or_while_the_broker_runs(command, tmp_path):

@@ -9,10 +9,10 @@ from typing import Final
 
 from odradek.base.identifiers import METADATA_TOPIC_NAME, NO_LEADER_EPOCH, TopicPartition, Uuid
 from odradek.config.properties import parse_properties
+from odradek.migration.format_check import FormatCheck
 from odradek.migration.journal import Journal, read_journal
 from odradek.raft.metadata_log import metadata_log_directory
 from odradek.raft.snapshot_files import list_snapshots
-from odradek.records.header import CURRENT_MAGIC, MAGIC_POSITION
 from odradek.storage.directories.clean_shutdown import has_clean_shutdown
 from odradek.storage.directories.meta_properties import META_PROPERTIES
 from odradek.storage.errors import CorruptCheckpoint
@@ -23,7 +23,6 @@ from odradek.storage.recovery.found_logs import UNREADABLE_ID, topic_id_in
 
 # The epoch of a migrated snapshot. Kafka reserves 0 for the bootstrap snapshot, and every leader of the new quorum has a higher one.
 MIGRATED_EPOCH: Final = 1
-_LENGTH: Final = slice(8, 12)
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -55,7 +54,7 @@ class FoundDirectory:
         return parse_properties(self.meta_properties or "")
 
 
-def survey_directory(filesystem: FileSystem, path: str) -> FoundDirectory:
+def survey_directory(filesystem: FileSystem, path: str, formats: FormatCheck | None = None) -> FoundDirectory:
     """Describe the directory at `path`, which may not exist.
 
     Raises:
@@ -66,13 +65,15 @@ def survey_directory(filesystem: FileSystem, path: str) -> FoundDirectory:
         return FoundDirectory(path=path)
     journal = read_journal(filesystem, path)
     names = sorted(filesystem.list_directories(path))
+    formats = formats or FormatCheck()
     logs = []
-    for name in names:
+    for number, name in enumerate(names, start=1):
         partition = parse_log_directory_name(name)
         if partition is not None and partition.topic != METADATA_TOPIC_NAME:
+            label = f"log {number:,} of {len(names):,} in {path}"
             # A running broker may delete the log at any time.
             with suppress(FileNotFoundError):
-                logs.append(_survey_log(filesystem, f"{path}/{name}", partition))
+                logs.append(_survey_log(filesystem, f"{path}/{name}", partition, formats, label))
     # A power loss can tear the partition.metadata that an earlier run was writing.
     given_ids = set(journal.logs_given_ids if journal else ())
     logs = [replace(log, topic_id=None) if log.topic_id == UNREADABLE_ID and str(log.partition) in given_ids else log for log in logs]
@@ -123,25 +124,15 @@ def _text_of(filesystem: FileSystem, path: str) -> str | None:
     return filesystem.read_bytes(path).decode("iso-8859-1") if filesystem.exists(path) else None
 
 
-def _survey_log(filesystem: FileSystem, directory: str, partition: TopicPartition) -> FoundLog:
+def _survey_log(filesystem: FileSystem, directory: str, partition: TopicPartition, formats: FormatCheck, label: str) -> FoundLog:
     epochs = []
     # A corrupt checkpoint is rebuilt from the segments when the log is opened.
     with suppress(CorruptCheckpoint):
         epochs = read_epoch_checkpoint(filesystem, f"{directory}/{LEADER_EPOCH_CHECKPOINT}")
-    segments = [name for name in filesystem.list_names(directory) if name.endswith(LOG_SUFFIX)]
+    segments = [f"{directory}/{name}" for name in filesystem.list_names(directory) if name.endswith(LOG_SUFFIX)]
     return FoundLog(
         partition=partition,
         topic_id=topic_id_in(filesystem, directory),
         last_leader_epoch=max((entry.epoch for entry in epochs), default=NO_LEADER_EPOCH),
-        has_old_format=any(_starts_with_old_format(filesystem, f"{directory}/{name}") for name in segments),
+        has_old_format=formats.finds_old_format(filesystem, segments, label),
     )
-
-
-def _starts_with_old_format(filesystem: FileSystem, segment: str) -> bool:
-    """Check a segment's first batch. Formats are upgraded, not downgraded, so old batches come first; reading all would take hours."""
-    try:
-        front = filesystem.open(segment).pread(MAGIC_POSITION + 1, 0)
-    except FileNotFoundError:
-        return False
-    # A preallocated segment starts with zeros.
-    return len(front) > MAGIC_POSITION and any(front[_LENGTH]) and front[MAGIC_POSITION] < CURRENT_MAGIC

@@ -29,6 +29,7 @@ from odradek.config.broker.quorum_addresses import parse_voters
 from odradek.config.properties import format_properties
 from odradek.migration.directory_survey import survey_directory
 from odradek.migration.directory_writer import locked, migrate_node
+from odradek.migration.format_check import FormatCheck
 from odradek.migration.plan import NodePlan, Plan, check_ready, plan_migration
 from odradek.migration.server_properties import Choices, log_directories_of, resolved
 from odradek.migration.znodes import Tree
@@ -56,9 +57,10 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     add("--dry-run", action="store_true", help="report and write the new properties files only; the cluster may be running")
     add("--fingerprint", metavar="HEX", help="from a dry run on the stopped cluster; required if other machines have nodes")
     add("--set", action="append", default=[], metavar="NAME=VALUE", help="a setting for the new files; can be repeated")
-    add("--unset", action="append", default=[], metavar="NAME", help="an old setting to omit from the new files; can be repeated")
+    add("--unset", action="append", default=[], metavar="NAME", help="an old setting to omit; can be repeated")
     add("--output-dir", type=Path, metavar="DIR", help="where to write kraft-ID.properties; default: next to each --config")
     add("--allow-unclean-shutdown", action="store_true", help="migrate a broker that crashed, although it may have lost records")
+    add("--check-all-batches", action="store_true", help="check the message format of every batch (slow)")
     user = parser.add_mutually_exclusive_group()
     user.add_argument("--sasl-user", metavar="NAME", help="authenticate to ZooKeeper with SASL DIGEST-MD5, as brokers do")
     user.add_argument("--digest-user", metavar="NAME", help="authenticate to ZooKeeper with its digest scheme")
@@ -78,8 +80,7 @@ def run(options: argparse.Namespace) -> int:
         check_user(paths)
         # Lock before reading, so that no local broker can change ZooKeeper or its logs afterwards.
         with locked(filesystem, [] if options.dry_run else paths):
-            survey = partial(survey_directory, filesystem)
-            plan = plan_migration(_read(options, files), files, choices, survey, allow_unclean=options.allow_unclean_shutdown)
+            plan = _plan(options, files, choices, filesystem)
             for old, node in zip(options.config, plan.nodes, strict=True):
                 check_start(node, plan.findings)
                 check_earlier_file(_new_path(options, old, node), node, plan.findings, is_dry_run=options.dry_run)
@@ -104,9 +105,23 @@ def run(options: argparse.Namespace) -> int:
     return ExitCode.REFUSED if plan.findings.blockers else ExitCode.DONE
 
 
+def _plan(options: argparse.Namespace, files: Sequence[Mapping[str, str]], choices: Choices, filesystem: RealFileSystem) -> Plan:
+    status = status_line()
+    formats = FormatCheck(reads_all=options.check_all_batches, show_progress=status.show)
+    survey = partial(survey_directory, filesystem, formats=formats)
+    try:
+        plan = plan_migration(_read(options, files), files, choices, survey, allow_unclean=options.allow_unclean_shutdown)
+    finally:
+        status.clear()
+    plan.findings.notices += formats.notices()
+    return plan
+
+
 def _choices(options: argparse.Namespace) -> Choices:
     if not options.config and not options.dry_run:
         raise _wrong("--config is required, except with --dry-run")
+    if options.check_all_batches and not options.config:
+        raise _wrong("--check-all-batches needs --config, which names the log directories")
     if options.config and not options.controllers:
         raise _wrong("--controllers is required with --config, for example 1@kafka1:9093,2@kafka2:9093,3@kafka3:9093")
     try:
