@@ -96,6 +96,16 @@ def signed_in(url, user, password):
     return session
 
 
+def test_acl_page_warns_of_write_on_all_topics(secured):
+    admin = signed_in(secured.url, "admin", secured.password)
+    acl = {"principal": "User:loader", "permission": "allow", "operation": "write", "resource": "topic", "pattern": "literal", "name": "*"}
+    admin.post("security/acls/create", acl).raise_for_status()
+    until(lambda: "odradek acl create --principal User:loader --deny" in admin.client.get("security/acls").text)
+
+    admin.post("security/acls/delete", acl | {"confirm": "User:loader"}).raise_for_status()
+    until(lambda: "may write to every topic" not in admin.client.get("security/acls").text)
+
+
 @pytest.mark.parametrize("verb", ["save", "delete"])
 def test_sessions_end_when_the_console_changes_the_password_or_deletes_the_user(secured, verb):
     admin, name = signed_in(secured.url, "admin", secured.password), f"user-to-{verb}"

@@ -18,9 +18,10 @@ from odradek.client.admin.core.quota_calls import QuotaEntity
 from odradek.client.errors import ClientError, MechanismNotSupported, Refused
 from odradek.controller.topic_names import topic_name_complaint
 from odradek.security.acl import WILDCARD, Acl, AclOperation, PatternType, Permission, ResourceKind
+from odradek.security.escalation import escalation_warning
 from odradek.security.quota_keys import USER
 from odradek.security.quota_sentences import number, subject
-from odradek.security.sentences import escalation_warning, sentence
+from odradek.security.sentences import sentence
 from odradek.web.kafka_credentials import Credentials, connector_as, rejection
 
 _AUTHORIZER: Final = "org.apache.kafka.metadata.authorizer.StandardAuthorizer"

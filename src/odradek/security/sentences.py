@@ -69,15 +69,3 @@ def thing(resource: ResourceKind, name: str, pattern: PatternType = PatternType.
 def quoted(name: str) -> str:
     """Quote a name if it would be ambiguous in a sentence."""
     return name if _PLAIN.fullmatch(name) else json.dumps(name, ensure_ascii=False)
-
-
-def escalation_warning(acl: Acl) -> str | None:
-    """A user who can write the topics of a service can make it run anything with its own permissions."""
-    is_for_all_topics = acl.resource is ResourceKind.TOPIC and acl.pattern is PatternType.LITERAL and acl.name == WILDCARD
-    allows_writing = acl.permission is Permission.ALLOW and acl.operation in (AclOperation.WRITE, AclOperation.ALL)
-    if not (is_for_all_topics and allows_writing):
-        return None
-    return (
-        "Write on all topics includes those in which SQL, Connect and the registry keep their state, "
-        "and so gives the permissions of these services: name a prefix instead, or deny those topics"
-    )

@@ -10,7 +10,8 @@ from odradek.cli.common.cluster_command import Report, add_change_arguments, add
 from odradek.cli.problems import CommandFailed, ExitCode
 from odradek.client.admin.admin_client import AdminClient
 from odradek.security.acl import OPERATIONS, WILDCARD, Acl, Permission
-from odradek.security.sentences import escalation_warning, sentence, thing
+from odradek.security.escalation import escalation_warning
+from odradek.security.sentences import sentence, thing
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:

@@ -16,6 +16,8 @@ from odradek.client.connection.core.cluster import NO_LEADER
 from odradek.client.errors import ClientError, Refused
 from odradek.client.tracing.calls import corrupt_segments
 from odradek.config.resource_type import ResourceType
+from odradek.security.escalation import RISK, escalated_principals, remedy
+from odradek.security.sentences import who
 
 # A larger clock skew gives records misleading timestamps and expires tokens.
 CLOCK_MS_MAX: Final = 5_000
@@ -52,6 +54,8 @@ async def check_cluster(admin: AdminClient, listing: ClusterListing) -> AsyncIte
         yield finding
     if not any(OFFSETS_TOPIC in finding.what for finding in missing):
         yield await _check_group(admin, is_anything_seen=bool(cluster.topics))
+    async for finding in _check_acls(admin):
+        yield finding
     async for finding in _check_clock(admin):
         yield finding
 
@@ -116,6 +120,16 @@ def _no_coordinator(error: ClientError) -> Finding:
         f"check the controller's log: {OFFSETS_TOPIC} has no leader, or cannot be created (offsets.topic.replication.factor may be "
         "greater than the number of brokers)",
     )
+
+
+async def _check_acls(admin: AdminClient) -> AsyncIterator[Finding]:
+    try:
+        acls = await admin.acls.list()
+    except ClientError:
+        # The cluster has no authorizer, or the client may not list its ACLs.
+        return
+    for principal in escalated_principals(acls):
+        yield Finding(f"{who(principal)} may write to every topic", f"{RISK}: {remedy(principal)}", is_hint=True)
 
 
 async def _check_clock(admin: AdminClient) -> AsyncIterator[Finding]:

@@ -10,7 +10,7 @@ from odradek.base.quick_dataclass import dataclass
 @final
 @dataclass(frozen=True, slots=True)
 class Finding:
-    """A check passes if it has no `help_line` or is only a hint. Hints concern clients that are less tolerant than ours."""
+    """A check passes if it has no `help_line` or is only a hint. A hint names a risk that does not stop this client."""
 
     what: str
     help_line: str | None = None

@@ -16,11 +16,13 @@ from odradek.console.http.fields import Fields
 from odradek.console.http.page import Change, Page, Routes, option
 from odradek.security.acl import CLUSTER_NAME, WILDCARD, Acl, AclFilter, AclOperation, PatternType, Permission, ResourceKind
 from odradek.security.authorizer import Authorizer, Reason
+from odradek.security.escalation import RISK, escalated_principals, remedy
 from odradek.security.sentences import action, sentence, thing, who
 
 routes: Final = Routes()
 
 # The keys are the resource types of `odradek acl`.
+ESCALATIONS_SHOWN_MAX: Final = 3
 RESOURCES: Final = {
     "topic": ResourceKind.TOPIC,
     "group": ResourceKind.GROUP,
@@ -105,11 +107,21 @@ async def acls(page: Page) -> Response:
     return page.render(
         "security/acls.html",
         acls=shown,
+        escalations=_escalations(entries),
         values_of=_values_of,
         resources=list(RESOURCES),
         operations=list(OPERATIONS),
         test=_test(page, entries) if page.query.text("principal") else None,
     )
+
+
+def _escalations(entries: Sequence[Acl]) -> list[tuple[str, str]]:
+    """The title and text of each warning."""
+    principals = escalated_principals(entries)
+    warnings = [(f"{who(name)} may write to every topic", f"{RISK}: {remedy(name)}.") for name in principals[:ESCALATIONS_SHOWN_MAX]]
+    if len(principals) > len(warnings):
+        warnings.append((f"{len(principals):,} users may write to every topic", "`odradek doctor` lists them all."))
+    return warnings
 
 
 def _values_of(acl: Acl) -> dict[str, str]:

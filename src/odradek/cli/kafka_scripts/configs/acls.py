@@ -14,6 +14,7 @@ from odradek.cli.kafka_scripts.script import FAILED, Script
 from odradek.client.admin.core.acl_calls import CreateAcls, DeleteAcls, DescribeAcls
 from odradek.client.errors import ClientError
 from odradek.security.acl import CLUSTER_NAME, OPERATIONS, WILDCARD, Acl, AclFilter, AclOperation, PatternType, Permission, ResourceKind
+from odradek.security.escalation import escalation_warning
 
 TABLE: Final = OptionTable("""
 --bootstrap-server HOST:PORT,...  the brokers to connect to
@@ -206,6 +207,8 @@ async def _add(cluster: ClusterAccess, wanted: Mapping[Resource, Collection[Acl]
         if new:
             print(f"Adding ACLs for resource `{_pattern_text(resource)}`: \n {_lines(new)}\n")
             (await cluster.ask(CreateAcls(), new)).all()
+        for warning in dict.fromkeys(filter(None, map(escalation_warning, new))):
+            print(f"Warning: {warning}", file=sys.stderr)
 
 
 async def _remove(cluster: ClusterAccess, wanted: Mapping[Resource, Collection[Acl]], *, is_forced: bool) -> None:
