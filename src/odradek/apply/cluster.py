@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import re
 from collections.abc import Collection, Coroutine, Iterable, Iterator
-from contextlib import AsyncExitStack, ExitStack, contextmanager
+from contextlib import AbstractAsyncContextManager, AsyncExitStack, ExitStack, contextmanager
 from functools import cached_property
 from http import HTTPStatus
 from typing import TYPE_CHECKING, Final, TypeVar
@@ -14,20 +14,20 @@ from odradek.apply.errors import ApplyError, InvalidFolder
 from odradek.apply.options import Options, Progress, Target
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import Misuse, SettingError
-from odradek.client.admin.admin_client import connected
+from odradek.client.admin.admin_client import AdminClient, connected
+from odradek.client.admin.core.acl_calls import operations_in
 from odradek.client.admin.requests import Questions
 from odradek.client.connection.broker_connection import VERSION, ClientIdentity
 from odradek.client.connection.connector import connector_for
 from odradek.client.connection.core.address import parse_addresses
 from odradek.client.connection.core.cluster import TopicDescription
-from odradek.client.connection.core.keyed_call import Call, K, Outcomes, V, in_parts
+from odradek.client.connection.core.keyed_call import Call, K, Outcomes, V
 from odradek.client.connection.secure_connector import credentials
 from odradek.client.errors import Refused
 from odradek.client.runtime.loop_time import RealTimeLoop
 from odradek.config.client.context_settings import BOOTSTRAP_SERVERS, CONNECT_URL, registry_client_name
 from odradek.protocol.message import Message
 from odradek.protocol.messages.describe_cluster import DescribeClusterRequest, DescribeClusterResponse
-from odradek.protocol.messages.metadata import MetadataRequest, MetadataRequestTopic, MetadataResponse
 from odradek.security.acl import AclFilter, AclOperation, ResourceKind
 from odradek.serde.errors import RegistryRefused, RegistryUnreachable, SubjectError
 from odradek.serde.registry_client import RegistryClient
@@ -59,11 +59,13 @@ class Cluster:
         closing = AsyncExitStack()
         stack.callback(lambda: self.run(closing.aclose()))
         stack.callback(progress.clear)
+        self.admin = self.run(closing.enter_async_context(self.new_admin()))
+
+    def new_admin(self) -> AbstractAsyncContextManager[AdminClient]:
+        """A client with separate connections, which any event loop can open."""
+        addresses = parse_addresses(self.target.bootstrap)
         connector = connector_for(self._services.security)
-        admin = connected(
-            parse_addresses(target.bootstrap), ClientIdentity(CLIENT_ID, VERSION), timeout_s=self.timeout_s, connector=connector
-        )
-        self.admin = self.run(closing.enter_async_context(admin))
+        return connected(addresses, ClientIdentity(CLIENT_ID, VERSION), timeout_s=self.timeout_s, connector=connector)
 
     def run(self, call: Coroutine[object, object, V]) -> V:
         # In Python 3.11, a Runner computes the repr of its task's result, which is slow for the settings of thousands of topics.
@@ -112,7 +114,7 @@ class Cluster:
 
     def allows(self, operation: AclOperation) -> bool:
         """Whether the caller has this permission on the cluster. Unlike a denied request, this leaves no entry in the audit log."""
-        return _includes(self._cluster_operations, operation)
+        return operation in operations_in(self._cluster_operations)
 
     def require_administrator(self, purpose: str) -> None:
         """For the requests that have no dry run. Reporting drift needs no such permission."""
@@ -120,16 +122,8 @@ class Cluster:
             raise ApplyError(f"you may not {purpose}", help_line="it needs an Alter ACL on the cluster")
 
     def denied_topics(self, operation: AclOperation, topics: Collection[str]) -> set[str]:
-        denied: set[str] = set()
-        for names in in_parts(topics):
-            request = MetadataRequest(
-                topics=[MetadataRequestTopic(name=name) for name in names],
-                allow_auto_topic_creation=False,
-                include_topic_authorized_operations=True,
-            )
-            described = self.request(request, MetadataResponse).topics
-            denied |= set(names) - {topic.name for topic in described if _includes(topic.topic_authorized_operations, operation)}
-        return denied
+        allowed = self.run(self.admin.acls.topic_operations(topics))
+        return {topic for topic in topics if operation not in allowed[topic]}
 
     def rejections(self, dry_run: Outcomes[K, V]) -> dict[K, Refused]:
         """Return the errors of a dry run. With `read_only`, a denial is not one. Raises any error that is not a broker's response."""
@@ -222,7 +216,3 @@ def require_described(topic: str, error_code: int) -> None:
     """Check a topic's error code from a metadata response."""
     if error_code != ErrorCode.NONE:
         raise ApplyError(f'topic "{topic}" cannot be described: {Refused(error_code)}')
-
-
-def _includes(authorized_operations: int, operation: AclOperation) -> bool:
-    return bool(authorized_operations >> operation & 1)

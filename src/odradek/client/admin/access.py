@@ -6,7 +6,7 @@ import secrets
 from collections.abc import Collection, Mapping, Sequence
 from typing import Final, final
 
-from odradek.client.admin.core.acl_calls import CreateAcls, DeleteAcls, DescribeAcls
+from odradek.client.admin.core.acl_calls import CreateAcls, DeleteAcls, DescribeAcls, DescribeTopicOperations
 from odradek.client.admin.core.cluster_calls import WHOLE_CLUSTER
 from odradek.client.admin.core.credential_calls import (
     ITERATIONS_DEFAULT,
@@ -21,7 +21,7 @@ from odradek.client.admin.core.token_calls import DEFAULT_MS, CreateToken, Deleg
 from odradek.client.admin.requests import Questions
 from odradek.client.arguments import as_names
 from odradek.client.connection.core.keyed_call import Outcomes
-from odradek.security.acl import Acl, AclFilter
+from odradek.security.acl import Acl, AclFilter, AclOperation
 
 SALT_BYTES: Final = 24
 EVERYTHING: Final = AclFilter()
@@ -35,6 +35,14 @@ class Acls:
 
     def __init__(self, questions: Questions) -> None:
         self._questions = questions
+
+    async def topic_operations(self, topics: Collection[str]) -> dict[str, frozenset[AclOperation]]:
+        """The operations that this client may perform on each topic. There are none for a topic that it may not describe.
+
+        >>> AclOperation.READ in (await admin.acls.topic_operations(["orders"]))["orders"]
+        True
+        """
+        return (await self._questions.each(DescribeTopicOperations(), as_names(topics))).all()
 
     async def create(self, acls: Collection[Acl]) -> None:
         """Create ACLs. Existing ones are kept. Raises the first error.

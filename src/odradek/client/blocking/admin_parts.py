@@ -46,6 +46,7 @@ class Acls(_Part):
     create = blocking(access.Acls.create)
     list = blocking(access.Acls.list)
     delete = blocking(access.Acls.delete)
+    topic_operations = blocking(access.Acls.topic_operations)
 
 
 @final

@@ -5,12 +5,11 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
+from odradek.console.charts.column_types import is_number_type, is_time_type
 from odradek.console.errors import Failure
 
 ALL_NUMBERS: Final = "*"
 NO_SPLIT: Final = "-"
-_NUMBER_TYPES: Final = ("INTEGER", "BIGINT", "DOUBLE", "DECIMAL", "DECFLOAT")
-_TIME_TYPES: Final = ("DATE", "TIME")
 # These BIGINT columns hold milliseconds since 1970.
 _MILLISECOND_NAMES: Final = ("ROWTIME", "WINDOWSTART", "WINDOWEND")
 
@@ -26,11 +25,11 @@ class Column(NamedTuple):
 
     @property
     def is_time(self) -> bool:
-        return self.type.startswith(_TIME_TYPES) or self.is_milliseconds
+        return is_time_type(self.type) or self.is_milliseconds
 
     @property
     def is_number(self) -> bool:
-        return self.type.startswith(_NUMBER_TYPES) and not self.is_milliseconds
+        return is_number_type(self.type) and not self.is_milliseconds
 
 
 class Choice(NamedTuple):

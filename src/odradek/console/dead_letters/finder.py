@@ -23,7 +23,6 @@ from odradek.console.cluster.sample import Sample
 from odradek.console.dead_letters.backlog import READ_TIMEOUT_S, stored_ranges
 from odradek.console.dead_letters.origin import origin_of, share_group_of
 from odradek.console.dead_letters.resolution import GROUP_SUFFIX, is_resolved, read_resolved
-from odradek.protocol.messages.metadata import MetadataRequest, MetadataRequestTopic, MetadataResponse
 
 TOPICS_MAX: Final = 50
 # The partitions of a topic share this number.
@@ -86,9 +85,11 @@ class QueueFinder:
         written = {partition.topic for partition, end in sample.ends.items() if end}
         likely = sorted(filter(_LIKELY_NAME.search, written & sample.cluster.topics.keys()))
         try:
-            names = await _readable(admin, likely[:TOPICS_MAX])
+            allowed = await admin.acls.topic_operations(likely[:TOPICS_MAX])
         except ClientError:
             return
+        # A denied fetch would add an entry to the audit log at each refresh.
+        names = [name for name, operations in allowed.items() if AclOperation.READ in operations]
         self._tails = {partition: tail for partition, tail in self._tails.items() if partition.topic in names}
         self._queues = {name: queues for name, queues in self._queues.items() if name in names}
         for name in names:
@@ -112,18 +113,6 @@ class QueueFinder:
                     tail.owner_by_offset |= await asyncio.to_thread(_owners, batches)
             tail.end = stored.until
         return {partition: self._tails[partition] for partition in ranges}
-
-
-async def _readable(admin: AdminClient, names: list[str]) -> list[str]:
-    """The topics that the user may read. A denied fetch would add an entry to the audit log at each refresh."""
-    if not names:
-        return []
-    topics = [MetadataRequestTopic(name=name) for name in names]
-    request = MetadataRequest(topics=topics, allow_auto_topic_creation=False, include_topic_authorized_operations=True)
-    connection = await admin.requester.pool.to_any(READ_TIMEOUT_S)
-    response = await connection.request(request, MetadataResponse, READ_TIMEOUT_S, version_min=8)
-    allowed = {topic.name for topic in response.topics if topic.topic_authorized_operations >> AclOperation.READ & 1}
-    return [name for name in names if name in allowed]
 
 
 def _owners(batches: ReadBatches) -> dict[int, _Owner]:

@@ -139,15 +139,15 @@ async def _search_events(page: Page, topic: TopicDescription, search: Search) ->
     yield "status", "Live: waiting for records"
     total = 0
     # The first records of a tail decide its columns.
-    first_rows = scan.rows
+    columns = field_columns(scan.rows) if scan.rows else None
     async with aclosing(reader.tail(ends)) as batches:
         async for rows, arrived, skipped in batches:
             total += arrived
-            if rows and not first_rows:
-                first_rows = rows
-                yield "head", page.html("records/head.html", columns=field_columns(rows))
+            if rows and columns is None:
+                columns = field_columns(rows)
+                yield "head", page.html("records/head.html", columns=columns)
             if rows:
-                yield "prepend", page.html("records/rows.html", topic=topic, search=search, rows=rows, columns=field_columns(first_rows))
+                yield "prepend", page.html("records/rows.html", topic=topic, search=search, rows=rows, columns=columns)
             sampled = "; the topic is too fast to show every record" if skipped else ""
             yield "status", f"Live: {counted(total, 'new offset')}{sampled}" if total else "Live: waiting for records"
 

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any, Final, NamedTuple
 
+from odradek.console.charts.column_types import is_number_type, is_time_type
 from odradek.console.cluster.services import Service
 from odradek.sql.dialect import DIALECT_SETTING, Dialect
 
 _DIALECT_NAMES: Final = {"standard": "Standard (PostgreSQL)", "ksqldb": "ksqlDB"}
-_NUMBER_TYPES: Final = ("integer", "bigint", "double", "decimal", "numeric")
 _TYPE_NAMES: Final = {"DECFLOAT": "NUMERIC", "TIME_US": "TIME", "TIMESTAMP_US": "TIMESTAMP", "TIMESTAMP_TZ": "TIMESTAMPTZ"}
 
 
@@ -29,12 +29,12 @@ class Source(NamedTuple):
 
     @property
     def has_time(self) -> bool:
-        return any(column.type.startswith(("date", "time")) for column in self.columns)
+        return any(is_time_type(column.type) for column in self.columns)
 
     @property
     def last_number(self) -> str | None:
         """The column that a chart shows by default."""
-        return next((column.name for column in reversed(self.columns) if column.type in _NUMBER_TYPES), None)
+        return next((column.name for column in reversed(self.columns) if is_number_type(column.type)), None)
 
     @property
     def is_internal(self) -> bool:

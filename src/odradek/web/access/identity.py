@@ -8,12 +8,13 @@ from contextlib import asynccontextmanager
 from typing import Final
 
 from odradek.client import ClientError, UnsupportedByBroker
+from odradek.client.admin.core.acl_calls import operations_in, read_topic_operations, topic_operations_request
 from odradek.client.connection.broker_connection import VERSION, ClientIdentity, Connection
 from odradek.client.connection.core.address import Address
 from odradek.client.connection.node_pool import NodePool
 from odradek.protocol.messages.create_delegation_token import CreatableRenewers, CreateDelegationTokenRequest, CreateDelegationTokenResponse
 from odradek.protocol.messages.describe_cluster import DescribeClusterRequest, DescribeClusterResponse
-from odradek.protocol.messages.metadata import MetadataRequest, MetadataRequestTopic, MetadataResponse
+from odradek.protocol.messages.metadata import MetadataResponse
 from odradek.security.acl import OPERATIONS, WILDCARD, AclOperation, Permission, ResourceKind
 from odradek.security.authorizer import EVERYBODY
 from odradek.security.service_authorizer import ServiceAuthorizer
@@ -52,7 +53,7 @@ async def is_super_user(connection: Connection, principal: str, authorizer: Serv
     """
     request = DescribeClusterRequest(include_cluster_authorized_operations=True)
     cluster = await connection.request(request, DescribeClusterResponse, TIMEOUT_S)
-    if not _has_all(cluster.cluster_authorized_operations, ResourceKind.CLUSTER):
+    if not _has_all(operations_in(cluster.cluster_authorized_operations), ResourceKind.CLUSTER):
         return False
     acls = [one for one in authorizer.acls if one.resource is ResourceKind.TOPIC and one.name != WILDCARD]
     acls.sort(key=lambda one: (one.permission is Permission.ALLOW, one.principal not in (principal, EVERYBODY), one.name))
@@ -61,11 +62,10 @@ async def is_super_user(connection: Connection, principal: str, authorizer: Serv
     denied = [name for name in names if not all(authorizer.allows(principal, one, ResourceKind.TOPIC, name) for one in operations)]
     if not denied:
         return False
-    topics = [MetadataRequestTopic(name=name) for name in denied[:PROBED_TOPICS_MAX]]
-    probe = MetadataRequest(topics=topics, allow_auto_topic_creation=False, include_topic_authorized_operations=True)
-    response = await connection.request(probe, MetadataResponse, TIMEOUT_S)
-    return bool(response.topics) and all(_has_all(one.topic_authorized_operations, ResourceKind.TOPIC) for one in response.topics)
+    probed = denied[:PROBED_TOPICS_MAX]
+    response = await connection.request(topic_operations_request(probed), MetadataResponse, TIMEOUT_S)
+    return all(_has_all(allowed, ResourceKind.TOPIC) for allowed in read_topic_operations(probed, response).values())
 
 
-def _has_all(bits: int, kind: ResourceKind) -> bool:
-    return all(bits >> one & 1 for one in OPERATIONS[kind] - {AclOperation.ALL})
+def _has_all(allowed: frozenset[AclOperation], kind: ResourceKind) -> bool:
+    return allowed.issuperset(OPERATIONS[kind] - {AclOperation.ALL})

@@ -10,7 +10,7 @@ from typing import final
 
 from odradek.base.errors import Misuse
 from odradek.client.connection.secure_connector import credentials
-from odradek.config.client.load import load_client_settings
+from odradek.config.client.load import load_known_settings
 from odradek.config.client.security_settings import SECURITY_SETTINGS
 from odradek.web.access.access import Access
 from odradek.web.access.audit import Audit, writing_audit
@@ -59,7 +59,7 @@ def _own_principal(client: Mapping[str, str]) -> str | None:
         return None
     table = {setting.name: setting for setting in SECURITY_SETTINGS}
     try:
-        user, _ = credentials(load_client_settings(table, {name: text for name, text in client.items() if name in table}))
+        user, _ = credentials(load_known_settings(table, client))
     except Misuse:
         return None
     return f"User:{user}"

@@ -10,10 +10,12 @@ from odradek.client.admin.core.cluster_calls import AT_CONTROLLER
 from odradek.client.connection.core.keyed_call import ApiResult, Ask, in_parts
 from odradek.client.connection.core.lookups import ControllerLookup
 from odradek.client.errors import Refused
+from odradek.protocol.field_versions import METADATA_TOPIC_AUTHORIZED_OPERATIONS_SINCE
 from odradek.protocol.message import Message
 from odradek.protocol.messages.create_acls import AclCreation, CreateAclsRequest, CreateAclsResponse
 from odradek.protocol.messages.delete_acls import DeleteAclsFilter, DeleteAclsRequest, DeleteAclsResponse
 from odradek.protocol.messages.describe_acls import DescribeAclsRequest, DescribeAclsResponse
+from odradek.protocol.messages.metadata import MetadataRequest, MetadataRequestTopic, MetadataResponse
 from odradek.security.acl import Acl, AclFilter, AclOperation, PatternType, Permission, ResourceKind
 
 
@@ -135,3 +137,34 @@ def exact_filter(entry: Acl) -> AclFilter:
         operation=entry.operation,
         permission=entry.permission,
     )
+
+
+@final
+class DescribeTopicOperations:
+    """The operations that the caller may perform on each topic (KIP-430)."""
+
+    def __init__(self) -> None:
+        self.lookup: ControllerLookup[str] = ControllerLookup()
+
+    def asks(self, keys: Collection[str]) -> Iterator[Ask[str]]:
+        for names in in_parts(keys):
+            yield Ask(topic_operations_request(names), MetadataResponse, names, version_min=METADATA_TOPIC_AUTHORIZED_OPERATIONS_SINCE)
+
+    def read(self, node_id: int, ask: Ask[str], response: Message) -> ApiResult[str, frozenset[AclOperation]]:
+        assert isinstance(response, MetadataResponse)
+        return ApiResult(done=read_topic_operations(ask.keys, response))
+
+
+def topic_operations_request(names: Collection[str]) -> MetadataRequest:
+    topics = [MetadataRequestTopic(name=name) for name in names]
+    return MetadataRequest(topics=topics, allow_auto_topic_creation=False, include_topic_authorized_operations=True)
+
+
+def read_topic_operations(names: Collection[str], response: MetadataResponse) -> dict[str, frozenset[AclOperation]]:
+    bits_by_name = {topic.name: topic.topic_authorized_operations for topic in response.topics}
+    return {name: operations_in(bits_by_name.get(name, 0)) for name in names}
+
+
+def operations_in(bits: int) -> frozenset[AclOperation]:
+    """Decode the authorized operations of a response."""
+    return frozenset(operation for operation in AclOperation if bits >> operation & 1)

@@ -41,8 +41,10 @@ class NoConsumerGroup(ClientError):
 class DescribeGroups:
     """Consumer groups of either protocol: each is requested as a group of KIP-848 first, then as a classic one."""
 
-    def __init__(self) -> None:
+    def __init__(self, protocol_type: str = CONSUMER_PROTOCOL_TYPE) -> None:
+        """`protocol_type` also admits the classic groups of another kind of member."""
         self.lookup = CoordinatorLookup(CoordinatorKind.GROUP)
+        self._protocol_types = ("", CONSUMER_PROTOCOL_TYPE, protocol_type)
         self._not_found_message_of_classic: dict[str, str | None] = {}
 
     def asks(self, keys: Collection[str]) -> Iterator[Ask[str]]:
@@ -89,7 +91,7 @@ class DescribeGroups:
                 api_result.refused[group_id] = Refused(code, self._not_found_message_of_classic.get(group_id) or group.error_message)
             elif code != ErrorCode.NONE:
                 api_result.add_error(group_id, code, group.error_message, AT_COORDINATOR)
-            elif group.protocol_type not in ("", CONSUMER_PROTOCOL_TYPE):
+            elif group.protocol_type not in self._protocol_types:
                 api_result.refused[group_id] = NoConsumerGroup(f"group {group_id} is not a consumer group ({group.protocol_type})")
             else:
                 api_result.done[group_id] = classic_group(node_id, group)
