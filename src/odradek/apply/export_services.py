@@ -13,10 +13,11 @@ from odradek.apply.errors import ApplyError
 from odradek.apply.exported_folder import ExportedFolder
 from odradek.apply.folder import SCHEMAS
 from odradek.apply.planning import topic_of
-from odradek.apply.schemas import call
+from odradek.apply.schemas import call, is_registration_denied
 from odradek.apply.variables import escaped
 from odradek.config.redaction import HIDDEN, reader_config
 from odradek.registry.core.contracts import VERSION_PROPERTY
+from odradek.security.acl import AclOperation
 from odradek.serde.registered_schema import Refusal
 from odradek.serde.registry_client import RegistryClient, registry_path
 from odradek.serde.subjects.schema_folder import texts_of
@@ -64,7 +65,10 @@ def export_subjects(folder: ExportedFolder, cluster: Cluster, sql: SqlResources)
     listed = [subject for subject in sorted(call(registry, "GET", "subjects")) if not sql.registers_subjects_of(topic_of(subject))]
     internal = {subject for subject in listed if has_internal_name(topic_of(subject))}
     folder.omit("subjects", "their topics look internal", internal)
-    versions = {subject: versions_of(registry, subject) for subject in listed if subject not in internal}
+    subjects = [subject for subject in listed if subject not in internal]
+    foreign = _subjects_of_other_teams(cluster, subjects)
+    folder.omit("subjects", "you may only read them", foreign)
+    versions = {subject: versions_of(registry, subject) for subject in subjects if subject not in foreign}
     latest = {subject: numbers[-1] for subject, numbers in versions.items() if numbers}
 
     levels: dict[str, object] = {}
@@ -83,6 +87,14 @@ def export_subjects(folder: ExportedFolder, cluster: Cluster, sql: SqlResources)
         if value not in (_DEFAULTS.get(name), False):
             what = "compatibility level" if name == "compatibilityLevel" else name
             folder.notes.append(f"a folder cannot define the registry's default {what}, which is {value}")
+
+
+def _subjects_of_other_teams(cluster: Cluster, subjects: Collection[str]) -> set[str]:
+    """An administrator who applied a team's folder with these would revert their owners' later changes."""
+    if cluster.allows(AclOperation.DESCRIBE_CONFIGS):
+        # This user exports the whole cluster, and may well have no permission to write.
+        return set()
+    return {subject for subject in subjects if is_registration_denied(cluster.registry, subject)}
 
 
 def _export_subject(folder: ExportedFolder, registry: RegistryClient, subject: str, latest: Mapping[str, int]) -> str | None:

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Final
 
@@ -139,9 +139,16 @@ def _plan_services(plan: Plan, cluster: Cluster, folder: Folder, schemas: Mappin
         connected = plan_connectors(plan, cluster, folder, sql_connectors)
         uses.add(connected.named, connected.owns)
         for topic in sorted(deleted & connected.named.keys()):
-            users = ", ".join(connected.named[topic])
-            plan.reject(f"cannot prune the query of topic {topic}: {users} uses that topic", help_line="keep it, or change the connector")
+            who_uses = _who_uses(connected.named[topic])
+            plan.reject(f"cannot prune the query of topic {topic}: {who_uses} that topic", help_line="keep it, or change the connector")
     return uses
+
+
+def _who_uses(users: Sequence[str]) -> str:
+    *others, last = sorted(users)
+    if not others:
+        return f"{last} uses"
+    return f"{', '.join(others)} and {last} use"
 
 
 def _add_costs_of_query_topics(plan: Plan, folder: Folder, reader: UsageReader) -> None:
@@ -175,7 +182,7 @@ def _prune_topics(plan: Plan, cluster: Cluster, topics: list[TopicDescription], 
         hidden = sorted({use.user for use in usage.of(topic.name) if use.is_hidden and not use.is_optional})
         optional_uses[topic.name] = [use for use in usage.of(topic.name) if use.is_optional and use.user not in changed]
         if users := uses.users.get(topic.name) or hidden:
-            plan.reject(f"cannot prune topic {topic.name}: {', '.join(users)} uses it", help_line="add the topic to the folder")
+            plan.reject(f"cannot prune topic {topic.name}: {_who_uses(users)} it", help_line="add the topic to the folder")
         else:
             deleted.append(topic)
     with plan.checking("cannot prune the topics"):

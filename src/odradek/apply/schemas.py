@@ -42,6 +42,12 @@ def _dry_run(plan: Plan, registry: RegistryClient, subject: str, action: Literal
         raise ApplyError(f"cannot {action} subject {subject}: {response['problem']}")
 
 
+def is_registration_denied(registry: RegistryClient, subject: str) -> bool:
+    """Whether the caller lacks the permission, whatever the subject's mode. False if the registry has no dry run."""
+    response = registry.ask("GET", registry_path("v1", "dry-run", "subjects", subject, "register"))
+    return isinstance(response, dict) and str(response.get("problem")).startswith("you may not ")
+
+
 def subject_config(registry: RegistryClient, subject: str) -> dict[str, Any]:
     """The subject's own settings, without the registry's defaults."""
     response = registry.ask("GET", registry_path("config", subject))

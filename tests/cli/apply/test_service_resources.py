@@ -105,10 +105,11 @@ def test_misspelled_connector_setting_is_an_error(platform, tmp_path):
 
 
 def test_topic_of_another_folders_connector_is_not_pruned(platform, tmp_path):
-    used = {"topics": {"used-a": {"partitions": 1}}, "connectors": {"reader": {"config": {**SINK, "topics": "used-a"}}}}
+    sink = {"config": {**SINK, "topics": "used-a"}}
+    used = {"topics": {"used-a": {"partitions": 1}}, "connectors": {"reader": sink, "second": sink}}
     platform.apply(write(tmp_path, {"a.yaml": used}))
     write(tmp_path, {"a.yaml": {"prefixes": {"topics": "used-"}, "topics": {"used-b": {"partitions": 1}}}})
-    assert "connector reader uses it" in platform.apply(tmp_path, "--prune", code=1).err
+    assert "connector reader and connector second use it" in platform.apply(tmp_path, "--prune", code=1).err
     assert set(platform.topics("used-")) == {"used-a"}
 
 
@@ -395,7 +396,8 @@ def test_team_exports_what_it_shares_and_names_the_rest(platform, tmp_path):
     platform.apply(write(tmp_path / "admin", {"a.sql": sql}))
     platform.cluster.add_user("loan", acl("loan", "ALL", "loan-*"), acl("loan", "READ", "lend-out"))
     wait_until(lambda: platform.http.get(f"{platform.urls['registry']}/subjects", auth=login("loan")).json() == ["lend-out-value"])
-    platform.apply(write(tmp_path / "team", {"a.yaml": "topics: {loan-a: {partitions: 1}}"}), user="loan")
+    own = {"a.yaml": "topics: {loan-a: {partitions: 1}}", "schemas/loan-a-value.avsc": record("A", id="int")}
+    platform.apply(write(tmp_path / "team", own), user="loan")
 
     result = platform.run("export", tmp_path / "out", user="loan")
 
@@ -405,8 +407,15 @@ def test_team_exports_what_it_shares_and_names_the_rest(platform, tmp_path):
     assert not (tmp_path / "out/sql").exists()
     assert "not an administrator" in result.err
     assert list(yaml.safe_load((tmp_path / "out/topics.yaml").read_text())["topics"]) == ["loan-a"]
-    assert (tmp_path / "out/schemas/lend-out-value.avsc").exists()
+    assert [path.name for path in (tmp_path / "out/schemas").iterdir()] == ["loan-a-value.avsc"]
+    assert "you may only read them: lend-out-value" in result.err
     platform.apply(tmp_path / "out", "--check", user="loan")
+
+    whole_cluster = {acl("loan", operation, "kafka-cluster", ResourceKind.CLUSTER) for operation in ("DESCRIBE", "DESCRIBE_CONFIGS")}
+    platform.cluster.admin.acls.create(whole_cluster)
+    wait_until(lambda: whole_cluster <= set(platform.cluster.admin.acls.list()))
+    assert platform.run("export", tmp_path / "backup", user="loan").code == 0
+    assert (tmp_path / "backup/schemas/lend-out-value.avsc").exists()
 
 
 def test_generated_pairs(platform):
