@@ -41,11 +41,11 @@ class Cluster:
                 return found[1]
         raise SystemExit("Odradek did not start")
 
-    def run(self, *arguments):
+    def run(self, *arguments, stdin=None):
         """Run an `odradek` command against this cluster, and return its output."""
         environment = {**os.environ, "XDG_CONFIG_HOME": str(self.directory), "ODRADEK_CONTEXT": ""}
         command = [*ODRADEK, *map(str, arguments)]
-        return subprocess.run(command, env=environment, stdout=subprocess.PIPE, text=True, timeout=WAIT_S, check=True).stdout
+        return subprocess.run(command, env=environment, input=stdin, stdout=subprocess.PIPE, text=True, timeout=WAIT_S, check=True).stdout
 
     def create_connector(self, name, config):
         """Create a connector. The cluster needs `--connect-port 0`, and this can be called once."""

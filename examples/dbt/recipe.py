@@ -1,7 +1,9 @@
-"""dbt-postgres builds this project twice and after changes to its models, runs its tests, and generates its documentation."""
+"""dbt-postgres builds the project of docs/dbt.md, then this larger one, also after changes, and runs its tests and documentation."""
 
 import json
 import os
+import re
+import shlex
 import shutil
 from collections import Counter
 from contextlib import closing
@@ -9,7 +11,9 @@ from pathlib import Path
 
 import psycopg2
 from dbt.cli.main import dbtRunner
-from harness import check, cluster, orders, revenue
+from harness import check, cluster, orders, revenue, wait_until
+
+GUIDE = Path(__file__).resolve().parents[2] / "docs" / "dbt.md"
 
 
 def dbt(*words):
@@ -20,10 +24,38 @@ def dbt(*words):
     return {one.node.name: one.message for one in getattr(outcome.result, "results", ()) if one.status in ("error", "fail")}
 
 
-def query(text):
+def rows(text):
     with closing(psycopg2.connect(host="127.0.0.1", user="dbt", dbname="standard")) as connection, connection.cursor() as cursor:
         cursor.execute(text)
-        return dict(cursor.fetchall())
+        return cursor.fetchall()
+
+
+def query(text):
+    return dict(rows(text))
+
+
+def follow_guide(kafka):
+    """Save the files of the guide's first example, and run its commands."""
+    example, _ = GUIDE.read_text(encoding="utf-8").split("## Model your own database")
+    for name, content in re.findall(r"`([\w/]+\.(?:sql|yml|csv))`[^\n]*\n\n```\w+\n(.*?)```", example, re.DOTALL):
+        Path(name).parent.mkdir(exist_ok=True)
+        Path(name).write_text(content)
+    for command, output in re.findall(r"^\$ (.*)\n((?:[^$`].*\n)*)", example, re.MULTILINE):
+        run_guide_command(kafka, command, output.splitlines())
+
+
+def run_guide_command(kafka, command, output):
+    match shlex.split(command):
+        case ["odradek", *words]:
+            kafka.run(*words)
+        case ["echo", line, "|", "odradek", *words]:
+            kafka.run(*words, stdin=f"{line}\n")
+        case ["~/dbt/bin/dbt", *words]:
+            check("the guide's project builds", dbt(*words), {})
+        case ["psql", *_, "-c", text]:
+            wait_until(f"{output} from {text}", lambda: ["|".join(map(str, row)) for row in rows(text)] == output)
+        case _:
+            raise SystemExit(f"FAILED: the guide has an unknown command: {command}")
 
 
 def edit(model, old, new):
@@ -37,18 +69,22 @@ os.environ["DO_NOT_TRACK"] = "1"
 
 with cluster("--sql-port", "0", "--postgres-port", "0") as kafka:
     os.environ["PGPORT"] = kafka.printed_address("PostgreSQL port:")
-    os.chdir(shutil.copytree(Path(__file__).parent, kafka.directory / "project"))
-    kafka.produce("orders", orders(0, 3000))
-    check("the first build passes", dbt("build"), {})
-    check("the view is complete when dbt ends", query("SELECT shop, cents FROM revenue"), revenue(orders(0, 3000)))
+    project = kafka.directory / "project"
+    project.mkdir()
+    os.chdir(project)
+    follow_guide(kafka)
+    everything = [{"shop": shop, "cents": cents} for shop, cents in rows("SELECT shop, cents FROM orders")]
+    check("the guide has written its orders", len(everything), 5)
 
-    kafka.produce("orders", orders(3000, 3100))
-    everything = orders(0, 3100)
-    check("the second build passes", dbt("build"), {})
+    shutil.copytree(Path(__file__).parent, project, dirs_exist_ok=True)
+    kafka.produce("orders", orders(6, 3000))
+    everything += orders(6, 3000)
+    check("the whole project builds", dbt("build"), {})
+    check("the view is complete when dbt ends", query("SELECT shop, cents FROM revenue"), revenue(everything))
     check("a view that dbt kept has the new orders", query("SELECT * FROM order_counts"), Counter(one["shop"] for one in everything))
 
     edit("paid_orders", "cents > 0", "cents > 500")
-    check("a changed view builds", dbt("run"), {})
+    check("a changed view builds", dbt("build", "--exclude-resource-type", "test"), {})
     check("its dependant follows", query("SELECT shop, cents FROM revenue"), revenue(one for one in everything if one["cents"] > 500))
 
     edit("revenue", "sum(cents)", "-sum(cents)")

@@ -2,6 +2,7 @@
 
 import json
 import random
+import re
 from pathlib import Path
 
 import pytest
@@ -16,6 +17,7 @@ from odradek.cli.node.container.first_start import CLUSTER_ID_DEFAULT, plan_form
 from odradek.config.broker.settings_file import load_broker_settings
 from odradek.security.jaas import parse_login_module
 from odradek.storage.files.filesystem import RealFileSystem
+from tests.docs.guide_text import DOCS, fragment_with, guide
 
 APACHE = {
     "KAFKA_NODE_ID": "1",
@@ -76,6 +78,22 @@ def test_empty_environment_gives_a_single_node(read, tmp_path):
     assert node.ignored == ["KAFKA_OPTS"]
     assert node.properties["log.dirs"] == str(tmp_path / "var/lib/kafka/data")
     assert (plan(node).cluster_id, plan(node).quorum) == (CLUSTER_ID_DEFAULT, InitialQuorum.STATIC)
+
+
+def test_first_example_of_the_guide_matches_the_image_and_its_default_settings(read, tmp_path):
+    page = guide("deployment.md")
+    commands = r"docker build -t (\S+) (\S+)\ndocker run -p 127\.0\.0\.1:(\d+):(\d+) \1\n"
+    _, context, host_port, port = re.fullmatch(commands, fragment_with(page, "docker run")).groups()
+    address, volume = re.search(r"clients at `(.*?)`.* volume at exactly `(.*?)`", page).groups()
+    dockerfile = (DOCS.parent / context / "Dockerfile").read_text()
+    properties = read({}).properties
+
+    assert {f"EXPOSE {port}", f"VOLUME {volume}"} <= set(dockerfile.splitlines())
+    assert '\nCMD ["odradek", "start", "--from-env"' in dockerfile
+    assert re.search(rf"PLAINTEXT://(0\.0\.0\.0)?:{port}\b", properties["listeners"])
+    assert address == f"localhost:{host_port}"
+    assert f"PLAINTEXT://{address}" in properties["advertised.listeners"].split(",")
+    assert properties["log.dirs"] == f"{tmp_path}{volume}"
 
 
 def test_listeners_default_to_the_advertised_ports(read):

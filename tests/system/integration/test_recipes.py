@@ -8,7 +8,9 @@ from pathlib import Path
 
 import pytest
 
-RUN = Path(__file__).resolve().parents[3] / "examples" / "run.py"
+from tests.docs.guide_text import fragment_with, guide
+
+REPOSITORY = Path(__file__).resolve().parents[3]
 
 
 @pytest.mark.sampled(one_in=3)
@@ -17,7 +19,10 @@ RUN = Path(__file__).resolve().parents[3] / "examples" / "run.py"
 def test_recipe_passes(recipe):
     if recipe == "clickhouse" and shutil.which("clickhouse-server", path=os.environ["PATH"] + ":/usr/sbin") is None:
         pytest.skip("clickhouse-server is not installed")
-    done = subprocess.run([sys.executable, RUN, recipe], capture_output=True, text=True, check=False)
+    command = ["python", "examples/run.py", recipe]
+    if recipe == "dataframes":
+        assert fragment_with(guide("integrations.md"), "run.py").split() == command
+    done = subprocess.run([sys.executable, *command[1:]], cwd=REPOSITORY, capture_output=True, text=True, check=False)
 
     assert done.returncode == 0, done.stdout + done.stderr
     assert "ok: " in done.stdout
