@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Iterator, Sequence
+from contextlib import closing
 from dataclasses import replace
 from typing import Final
 
@@ -13,6 +14,7 @@ from odradek.apply.errors import ApplyError, PartlyApplied
 from odradek.apply.folder import Folder
 from odradek.apply.planning import make_plan
 from odradek.apply.results import ApplyResult, PlanResult
+from odradek.apply.run_lock import RunLock
 from odradek.apply.subfolders import lock_subfolders
 from odradek.apply.topic_costs import record_counts
 from odradek.base.error_codes import ErrorCode
@@ -27,7 +29,23 @@ _FIRST_PAUSE_S: Final = 0.05
 def apply_folder(
     cluster: Cluster, folder: Folder, on_plan: Callable[[PlanResult], object] | None, confirm: Callable[[PlanResult], bool] | None
 ) -> ApplyResult:
+    with closing(RunLock(cluster)) as lock:
+        return _apply(cluster, folder, lock, on_plan, confirm)
+
+
+def _apply(
+    cluster: Cluster,
+    folder: Folder,
+    lock: RunLock,
+    on_plan: Callable[[PlanResult], object] | None,
+    confirm: Callable[[PlanResult], bool] | None,
+) -> ApplyResult:
+    # The plan that runs is made under the lock, but an unanswered prompt must not block other runs.
+    if confirm is None:
+        lock.acquire()
     plan = make_plan(cluster, folder)
+    if plan.changes:
+        plan.notes += lock.notes
     shown = plan.result()
     if on_plan is not None:
         on_plan(shown)
@@ -41,11 +59,13 @@ def apply_folder(
     if confirm is not None and plan.changes:
         if not confirm(shown):
             raise ApplyError("nothing was changed")
+        lock.acquire()
         plan = _planned_again(cluster, folder, plan)
 
     # This comes first, so that it also covers what an interrupted run has created.
     plan.notes += _lock_subfolders(cluster, folder)
-    _execute(cluster, plan, folder)
+    _execute(cluster, plan, folder, lock)
+    plan.notes += lock.notes
     is_verifiable = not any(change.affects_caller for change in plan.changes)
     notes = plan.notes + (_verified(cluster, folder, has_changed=bool(plan.changes)).notes if is_verifiable else [])
     return ApplyResult(shown, tuple(note for note in dict.fromkeys(notes) if note not in shown.notes), is_verifiable)
@@ -70,7 +90,7 @@ def _essence(change: Change) -> tuple[object, ...]:
     return str(change), *change.details, change.loses_records
 
 
-def _execute(cluster: Cluster, plan: Plan, folder: Folder) -> None:
+def _execute(cluster: Cluster, plan: Plan, folder: Folder, lock: RunLock) -> None:
     unseen: set[str] = set()
     done = 0
     for batch in _batches(plan.changes):
@@ -81,6 +101,7 @@ def _execute(cluster: Cluster, plan: Plan, folder: Folder) -> None:
                 _wait_for_topics(cluster, folder, unseen)
             elif first.action != "delete":
                 unseen.update(change.name for change in batch)
+            lock.check()
             if not cluster.options.allow_data_loss:
                 _require_empty(cluster, [change.deleted_topic for change in batch if change.deleted_topic is not None])
             failures = run_batch(batch)

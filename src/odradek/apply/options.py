@@ -49,6 +49,8 @@ class Options:
     read_only: bool = False
     # Whether `apply` lists the folder's subfolders in its `odradek.lock`, so that pruning notices a missing one.
     writes_lock_file: bool = True
+    # Whether `apply` waits for other runs on the cluster, and makes them wait.
+    takes_lock: bool = True
     # The bytes per second with which each broker copies new replicas.
     throttle: int | None = None
 

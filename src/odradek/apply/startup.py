@@ -46,7 +46,10 @@ def apply_when_ready(
         # A stalled connector fails Connect's /readyz, and the folder may be what repairs it.
         _wait_until_ready(client, url, "/health/ready" if name == "connect" else "/readyz")
     # A node without authentication has no users whom ACLs could distinguish.
-    options = Options(variables=variables, variable_files=variable_files, allow_no_authorizer=not login, writes_lock_file=False)
+    # The lock would leave a group and the offsets topic in the new cluster of a test.
+    options = Options(
+        variables=variables, variable_files=variable_files, allow_no_authorizer=not login, writes_lock_file=False, takes_lock=False
+    )
     result = apply(folder, Target(bootstrap, context), options, on_plan=_print_plan)
     _print_notes(result.notes)
     print(f"applied {folder}", flush=True)

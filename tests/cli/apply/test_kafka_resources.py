@@ -1,19 +1,24 @@
 """`odradek apply` for topics, users, ACLs and quotas, on Odradek and on Apache Kafka."""
 
+import re
+import shlex
 import sys
+import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 from itertools import count
 from types import SimpleNamespace
 
 import pytest
 
-from odradek.apply import ApplyError
+from odradek.apply import ApplyError, Options, Target, apply
 from odradek.apply.execution import _require_empty
 from odradek.base.error_codes import ErrorCode
 from odradek.client import ResourceKind
 from odradek.client.connection.core.cluster import TopicDescription
 from tests.access.cluster import acl
-from tests.cli.apply.harness import running_platform, write
+from tests.cli.apply.harness import command, running_platform, write
+from tests.support.polling import wait_until
 
 HOUR_MS = 3_600_000
 NUMBERS = count()
@@ -21,7 +26,9 @@ NUMBERS = count()
 
 @pytest.fixture(scope="module", params=["odradek", "apache-kafka"])
 def platform(request, tmp_path_factory):
-    with running_platform(tmp_path_factory.mktemp(request.param), request.param, services=()) as started:
+    # Kafka's default, during which a run already holds its lock.
+    settings = {"group.initial.rebalance.delay.ms": "3000"}
+    with running_platform(tmp_path_factory.mktemp(request.param), request.param, services=(), broker_settings=settings) as started:
         yield started
 
 
@@ -203,6 +210,43 @@ def test_acl_that_cannot_match_is_rejected(platform, tmp_path, fields):
 def test_write_on_all_topics_is_a_cost(platform, tmp_path, team):
     write(tmp_path, {"a.yaml": {"acls": [{"principal": f"User:{team}", "topic": "*", "operations": "Write"}]}})
     assert "gives the permissions of these services" in platform.apply(tmp_path, "--dry-run").out
+
+
+def test_doctor_reports_write_on_all_topics_until_its_command_has_run(platform, team):
+    def hints():
+        return re.findall(rf"{team} may write to every topic\n.*`odradek (.*)`", platform.run("doctor").out)
+
+    assert hints() == []
+    connection = ["--bootstrap-server", platform.cluster.bootstrap, "--command-config", platform.directory / "home-admin/client.properties"]
+    added = command("kafka-acls", *connection, "--add", "--allow-principal", f"User:{team}", "--producer", "--topic", "*")
+    wait_until(hints)
+    (denial,) = hints()
+    assert denial in added.err
+    assert platform.run(*shlex.split(denial), "--yes").code == 0
+    wait_until(lambda: not hints())
+
+
+def test_second_run_waits_and_plans_after_the_first(platform, topics, team):
+    folder = topics(a={})
+    target = Target(platform.cluster.bootstrap, platform.cluster.client("admin"), timeout_s=120)
+    waiting, second = threading.Event(), []
+    progress = SimpleNamespace(show=lambda text: "has the lock" in text and waiting.set(), clear=lambda: None)
+
+    def start_second(_):
+        second.append(pool.submit(apply, folder, target, Options(prune=True), progress=progress))
+        wait_until(lambda: waiting.is_set() or second[0].done())
+
+    with ThreadPoolExecutor(1) as pool:
+        assert len(apply(folder, target, on_plan=start_second).plan.changes) == 1
+        assert second[0].result().plan.matches
+
+
+def test_user_without_the_acl_applies_and_is_told_of_the_missing_lock(platform, topics, team):
+    platform.cluster.add_team(team)
+    note = "this run has no lock against other runs: it needs a Read ACL on group:odradek-apply"
+    assert platform.apply(topics(a={}), user=team).err.count(note) == 1
+    platform.cluster.set_acls(team, acl(team, "ALL", f"{team}-*"), acl(team, "READ", "odradek-apply", ResourceKind.GROUP))
+    assert "no lock" not in platform.apply(topics(a={}, b={}), user=team).err
 
 
 def test_denying_the_caller_comes_last(platform, tmp_path, team):

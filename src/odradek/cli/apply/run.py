@@ -40,6 +40,7 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--allow-data-loss", action="store_true", help="allow changes that delete records")
     parser.add_argument("--allow-no-authorizer", action="store_true", help="skip the ACLs and owners if the cluster cannot enforce them")
     parser.add_argument("--reset-passwords", action="store_true", help="set the users' passwords without comparing them")
+    parser.add_argument("--no-lock", action="store_true", help="do not wait for other runs, or make them wait")
     parser.add_argument("--throttle", type=byte_rate, metavar="RATE", help="limit the copying of new replicas, such as 50MB")
     add_change_arguments(parser)
     add_connection_arguments(parser)
@@ -65,6 +66,7 @@ def _folder_options(options: argparse.Namespace) -> Options:
         reset_passwords=options.reset_passwords,
         require_running=options.require_running,
         read_only=options.check,
+        takes_lock=not options.no_lock,
         throttle=options.throttle,
     )
 
