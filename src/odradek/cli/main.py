@@ -14,9 +14,9 @@ from typing import NoReturn, cast
 
 from odradek import __version__
 from odradek.base.errors import InvalidInput, OdradekError
+from odradek.base.importing import without_collector
 from odradek.base.install_hint import POSIX_MODULES, WINDOWS_HINT
 from odradek.cli.commands import COMMANDS, GROUPS
-from odradek.cli.importing import without_collector
 from odradek.cli.parser import CommandParser, examples
 from odradek.cli.problems import CommandFailed, ExitCode, described
 

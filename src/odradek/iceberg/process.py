@@ -192,7 +192,3 @@ def main() -> int:
     assignment.is_known.wait()
     asyncio.run(keep(KeeperOptions(**json.loads(options)), assignment))
     return 0
-
-
-if __name__ == "__main__":
-    sys.exit(main())

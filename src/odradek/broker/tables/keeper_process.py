@@ -46,7 +46,7 @@ if TYPE_CHECKING:
 log = logging.getLogger("odradek.broker.tables")
 
 LIBRARIES: Final = ("pyarrow", "pyiceberg", "sqlalchemy", "msgspec")
-PROGRAM: Final = "odradek.iceberg.process"
+PROGRAM: Final = "odradek.iceberg"
 # How often the process is checked.
 LOOK_INTERVAL_S: Final = 1.0
 RESTART_DELAYS_S: Final = Backoff(1.0, 60.0)

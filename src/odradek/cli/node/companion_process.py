@@ -20,6 +20,7 @@ from urllib.parse import urlsplit
 
 from odradek.base.child_process import on_parent_exit, stop_gracefully
 from odradek.base.errors import OdradekError
+from odradek.base.importing import without_collector
 from odradek.cli.common.chosen_cluster import choose_cluster, failure_of
 from odradek.cli.node.run import start_logging
 from odradek.cli.problems import CommandFailed, ExitCode, described
@@ -37,7 +38,8 @@ def main() -> int:
     os.set_inheritable(report_pipe, False)
     (kind,) = (one for one in KINDS if one.name == name)
     module, _, function = kind.runner.partition(":")
-    serve = getattr(import_module(module), function)
+    with without_collector(is_for_good=True):
+        serve = getattr(import_module(module), function)
     parser = argparse.ArgumentParser()
     import_module(kind.options_module).add_arguments(parser)
     options = parser.parse_args(words)

@@ -14,12 +14,12 @@ from collections.abc import Callable, Container, Iterable, Mapping
 from typing import Final
 
 from odradek.base.errors import SettingError
+from odradek.base.importing import without_collector
 from odradek.base.interpreted import interpreted_notice
 from odradek.base.structured_log import LEVEL_BY_NAME, ROOT_LOGGER_NAME, LogFormat, configure, set_level
 from odradek.broker.loopback import hosts_to_bind
 from odradek.broker.metrics.address import MetricsAddress
 from odradek.broker.ready_report import ReadyReport
-from odradek.cli.importing import without_collector
 from odradek.cli.node.properties import port_number
 from odradek.cli.output.recovery_line import RecoveryLine
 from odradek.cli.output.terminal import terminal_columns

@@ -54,7 +54,7 @@ def keeper_id() -> int:
             words, status = (process / "cmdline").read_bytes(), (process / "status").read_text()
         except OSError:
             continue
-        if b"odradek.iceberg.process" in words and f"PPid:\t{os.getpid()}\n" in status:
+        if b"odradek.iceberg" in words and f"PPid:\t{os.getpid()}\n" in status:
             return int(process.name)
     raise AssertionError("the node has no table writer")
 
