@@ -49,6 +49,8 @@ def pytest_configure(config: pytest.Config) -> None:
     """Runs before the Hypothesis plugin reads `--hypothesis-seed`."""
     sampling.configure(config)
     load_certificates_on_demand()
+    # OpenBLAS's threads spin after each import of NumPy.
+    os.environ.setdefault("OPENBLAS_NUM_THREADS", "1")
     config.pluginmanager.register(skips)
     config.option.hypothesis_seed = config.option.hypothesis_seed or sampling.run_seed()
 

@@ -7,6 +7,7 @@ import time
 TIMEOUT_S = 90.0
 FIRST_PAUSE_S = 0.002
 LONGEST_PAUSE_S = 0.2
+SLOW_READ_PAUSE_S_MAX = 1.0
 
 
 class Deadline:
@@ -25,11 +26,19 @@ class Deadline:
 
 
 def _pauses(timeout_s):
-    """Growing pauses, so that a quick change is seen early and a slow one costs little CPU time."""
+    """Growing pauses, so that a quick change is seen early and a slow one costs little CPU time.
+
+    A slow read is followed by a pause of the same length, which leaves CPU time for the work that the test awaits.
+    """
     deadline = Deadline(timeout_s)
     pause_s = FIRST_PAUSE_S
+    read_start_s = time.monotonic()
     while deadline.is_ahead:
-        yield pause_s
+        now_s = time.monotonic()
+        read_s = min(now_s - read_start_s, SLOW_READ_PAUSE_S_MAX)
+        next_pause_s = max(pause_s, read_s)
+        read_start_s = now_s + next_pause_s
+        yield next_pause_s
         pause_s = min(pause_s * 1.25, LONGEST_PAUSE_S)
 
 

@@ -45,6 +45,14 @@ def run_line(line: str, given: bytes = b"") -> Ran:
     return Ran(code, flowing.decode(), errors.getvalue())
 
 
+def output_of(*words: str) -> str:
+    """The output of one command, which must succeed. A new process would spend half a second of CPU time on imports."""
+    errors = io.StringIO()
+    code, printed = _run(Command(list(words), {}, None, None), b"", errors)
+    assert code == 0, f"odradek {' '.join(words)}: {errors.getvalue()}"
+    return printed.decode()
+
+
 def commands_of(line: str) -> Iterator[Command]:
     """The commands between two `|`."""
     for words in _parts(line):

@@ -34,7 +34,7 @@ class Followed:
     def _connect(self, database):
         if self.is_postgres:
             return psycopg.connect(host="127.0.0.1", port=self.server.port, user=self.server.user, dbname=database, autocommit=True)
-        return pymysql.connect(host="127.0.0.1", port=self.server.port, user="root", database=database, autocommit=True)
+        return pymysql.connect(host="127.0.0.1", port=self.server.port, user="root", database=database, autocommit=True, ssl_disabled=True)
 
     def connect(self):
         return self._connect(self.name)

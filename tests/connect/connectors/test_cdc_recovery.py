@@ -73,7 +73,7 @@ class Shop:
             self.connection = pg8000.dbapi.connect(server.user, "127.0.0.1", "postgres", server.port)
             self.connection.autocommit = True
         else:
-            self.connection = pymysql.connect(host="127.0.0.1", port=server.port, user="root", autocommit=True)
+            self.connection = pymysql.connect(host="127.0.0.1", port=server.port, user="root", autocommit=True, ssl_disabled=True)
 
     @contextmanager
     def restarting(self, server):

@@ -63,7 +63,7 @@ class Shop:
 
 @pytest.fixture
 def shop(port):
-    with closing(pymysql.connect(host="127.0.0.1", port=port, user="root", autocommit=True)) as connection:
+    with closing(pymysql.connect(host="127.0.0.1", port=port, user="root", autocommit=True, ssl_disabled=True)) as connection:
         yield Shop(connection, port)
 
 

@@ -21,6 +21,8 @@ from confluent_kafka import Consumer
 from odradek.cli.commands import COMMANDS
 from odradek.cli.entry import Entry
 from odradek.config.resource_type import ResourceType
+from tests.support.odradek_node import SOURCE
+from tests.support.shell_line import output_of
 from tests.system.interop.picture import described_settings
 from tests.system.interop.rich_scenario import TRANSACTIONS_TOPIC, connected
 
@@ -59,6 +61,8 @@ print(json.dumps(pages))
 
 def odradek(source: Path, *words: str) -> str | None:
     """What a command of the release prints; None if it does not know the command."""
+    if source == SOURCE:
+        return output_of(*words)
     done = subprocess.run(
         [sys.executable, "-m", "odradek.cli.main", *words],
         env=os.environ | {"PYTHONPATH": str(source), "COLUMNS": "200"},

@@ -21,6 +21,7 @@ from confluent_kafka import Producer
 
 from tests.support.odradek_node import free_port
 from tests.support.polling import wait_until
+from tests.support.shell_line import output_of
 
 PLATFORM_RELEASES = Path(__file__).parent / "releases" / "platform"
 # Iceberg metadata holds absolute paths. This one leads to the working directory wherever the archive is unpacked.
@@ -95,7 +96,7 @@ class Platform:
                 archive.add(entry, entry.name)
 
     def values(self, topic):
-        return self.run(f"consume {topic} -e -b {self.bootstrap}").splitlines()
+        return output_of("consume", topic, "-e", "-b", self.bootstrap).encode().splitlines()
 
     def add_orders(self, ids):
         """Append orders to the source file, and wait until they have passed through Connect, the mirror and the table."""
@@ -104,7 +105,7 @@ class Platform:
         for read in (self.sink_ids, self.table_ids):
             wait_until(read, accept=lambda found: ids[-1] in found)
         with self.started(f"mirror run --from a={self.bootstrap} --to b={self.bootstrap} --topics orders"):
-            wait_until(lambda: b"a.orders" in self.run(f"topic list -b {self.bootstrap}"))
+            wait_until(lambda: "a.orders" in output_of("topic", "list", "-b", self.bootstrap))
             wait_until(self.mirrored_ids, accept=lambda found: ids[-1] in found)
 
     def wait_for_offsets(self, count):

@@ -23,6 +23,7 @@ from odradek.client.blocking import ShareConsumer
 from tests.support.database_server import DatabaseServer
 from tests.support.odradek_node import free_port
 from tests.support.polling import eventually
+from tests.support.shell_line import output_of
 from tests.system.interop.platform_release import Platform, is_serving
 
 PROCESSING_RELEASES = Path(__file__).parent / "releases" / "processing"
@@ -102,7 +103,7 @@ class Processing(Platform):
         return self.started_python(APPLICATION, self.bootstrap, backend, *last_id)
 
     def table(self, topic):
-        lines = self.run(rf"consume {topic} -e -f %k=%s\n -b {self.bootstrap}").decode().splitlines()
+        lines = output_of("consume", topic, "-e", "-f", r"%k=%s\n", "-b", self.bootstrap).splitlines()
         return {key: json.loads(value) for key, _, value in (line.partition("=") for line in lines)}
 
     def check_application(self, backend, count):
@@ -134,7 +135,7 @@ class Processing(Platform):
 
     def changes(self):
         """The raw key, the operation and the new row of each change record."""
-        lines = self.run(rf"consume shop.public.items -e -f %k\t%s\n -b {self.bootstrap}").decode().splitlines()
+        lines = output_of("consume", "shop.public.items", "-e", "-f", r"%k\t%s\n", "-b", self.bootstrap).splitlines()
         pairs = [(key, json.loads(value)["payload"]) for key, value in (line.split("\t") for line in lines)]
         return [(key, change["op"], change["after"]) for key, change in pairs]
 

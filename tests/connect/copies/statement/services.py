@@ -28,7 +28,7 @@ class MariaDb(DatabaseServer):
         super().__init__("mariadb")
 
     def connect(self, database=None):
-        return pymysql.connect(host="127.0.0.1", port=self.port, user=self.user, database=database, autocommit=True)
+        return pymysql.connect(host="127.0.0.1", port=self.port, user=self.user, database=database, autocommit=True, ssl_disabled=True)
 
 
 def database_server(name):
