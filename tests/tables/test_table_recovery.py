@@ -185,6 +185,17 @@ def test_snapshots_expire_only_once_the_second_name_is_gone(table, caplog):
     assert loaded(table).snapshot_by_id(twin.current_snapshot().snapshot_id) is None
 
 
+def test_snapshots_expire_in_a_catalog_that_cannot_be_searched(table, monkeypatch):
+    monkeypatch.setattr(table_location, "TABLES_MAX", 0)
+    table.table.transaction().set_properties({MIN_COUNT_PROPERTY: "1"}).commit_transaction()
+    old_id = table.table.current_snapshot().snapshot_id
+    add(table, [2])
+
+    Maintenance().run_if_due(loaded(table), FUTURE_MS)
+
+    assert loaded(table).snapshot_by_id(old_id) is None
+
+
 def test_search_for_a_second_name_reloads_known_tables_in_turn(table, monkeypatch):
     monkeypatch.setattr(second_names, "RELOADED_MAX", 1)
     catalog, namespace, search = table.table.catalog, table.table.name()[0], SecondNameSearch()
@@ -209,7 +220,7 @@ def test_purge_in_a_large_catalog_fails_until_the_table_is_declared_unshared(tab
 
     monkeypatch.setattr(table_location, "TABLES_MAX", 0)
     left, _ = delay_commit(table, 2)
-    assert purge({REQUEST_PROPERTY: "1"}).startswith("1: failed: old snapshots remain")
+    assert purge({REQUEST_PROPERTY: "1"}).startswith("1: failed: unreferenced files remain")
     assert left < files(table)
     assert purge({REQUEST_PROPERTY: "2", UNSHARED_PROPERTY: "true"}) == "2: done"
     assert left & files(table) == set()

@@ -71,7 +71,7 @@ def _find(table: Table, expiry: SnapshotExpiry, written_before_ms: int) -> list[
         return (written + metadata)[:FILES_MAX]
     if not written:
         return []
-    require_unshared(table, "unreferenced files remain", has_second_name=has_second_name)
+    require_unshared(table, has_second_name=has_second_name)
     return written[:FILES_MAX]
 
 

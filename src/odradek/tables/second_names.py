@@ -24,13 +24,13 @@ class FilesMayBeShared(OdradekError):
     """Files that this table does not reference may belong to a second name of it."""
 
 
-def require_unshared(table: Table, consequence: str, *, has_second_name: bool | None) -> None:
+def require_unshared(table: Table, *, has_second_name: bool | None) -> None:
     """Raises FilesMayBeShared. `has_second_name` is None if that is not known."""
     if has_second_name:
-        raise FilesMayBeShared(f"{consequence}, because the table has a second name in the catalog")
+        raise FilesMayBeShared("unreferenced files remain, because the table has a second name in the catalog")
     if has_second_name is None and not property_as_bool(table.properties, UNSHARED_PROPERTY, False):
         raise FilesMayBeShared(
-            f"{consequence}, because the catalog has over {TABLES_MAX} tables or an unreadable one; "
+            f"unreferenced files remain, because the catalog has over {TABLES_MAX} tables or an unreadable one; "
             f"if the table has no second name, set its property {UNSHARED_PROPERTY}=true"
         )
 

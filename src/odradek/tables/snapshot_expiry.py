@@ -19,7 +19,7 @@ from pyiceberg.table.update import RemoveSnapshotRefUpdate, RemoveSnapshotsUpdat
 from pyiceberg.utils.properties import property_as_bool, property_as_int
 
 from odradek.tables.data_files import delete_files
-from odradek.tables.second_names import SecondNameSearch, require_unshared
+from odradek.tables.second_names import FilesMayBeShared, SecondNameSearch
 from odradek.tables.snapshots import commit_updates
 
 MAX_AGE_PROPERTY: Final = "history.expire.max-snapshot-age-ms"
@@ -89,7 +89,9 @@ class SnapshotExpiry:
         if not refs and not snapshots:
             return False
         # The snapshots stay too, because no later cleanup or purge would find the files that other engines wrote for them.
-        require_unshared(table, "old snapshots remain", has_second_name=self._search.has_second_name(table))
+        # In a catalog that cannot be searched, the configured retention applies, because the metadata would otherwise grow forever.
+        if self._search.has_second_name(table):
+            raise FilesMayBeShared("old snapshots remain, because the table has a second name in the catalog")
         candidates = self._reachable(table, snapshots) | {one.statistics_path for one in table.metadata.statistics}
         updates = [RemoveSnapshotRefUpdate(ref_name=name) for name in refs]
         if ids := [one.snapshot_id for one in snapshots]:
