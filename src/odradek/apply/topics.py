@@ -25,6 +25,7 @@ from odradek.client.errors import ClientError, Refused
 from odradek.client.services.core.usage import Role, Usage, Use, partition_problem, setting_problem
 from odradek.client.services.stateful_readers import growth_warnings
 from odradek.config.topic.table import TOPIC_SETTINGS
+from odradek.config.topic.validation_note import validation_notes
 from odradek.security.acl import AclOperation, ResourceKind
 from odradek.security.sentences import action
 
@@ -151,6 +152,7 @@ def _plan_creations(plan: Plan, cluster: Cluster, topics: Mapping[str, Topic]) -
             replicas = topic.replicas or (created and created.replication_factor) or "the cluster's default"
             details = [f"{key}: {value}" for key, value in {"partitions": topic.partitions, "replicas": replicas, **topic.config}.items()]
             plan.changes.append(Change("create", "topic", name, Batched(create, name, requested[name], topic.partitions), details))
+            plan.notes += [f"topic {name}: {note}" for note in validation_notes(topic.config)]
 
 
 def _within_partition_limit(partitions: Mapping[str, int]) -> Iterator[list[str]]:
@@ -196,6 +198,7 @@ def _plan_settings(
         details = [transition(key, shown.get(key), value, unset="the cluster's default") for key, value in changes.items()]
         losses = list(setting_losses(cluster, existing[name], effective, changes, counts.get(name, 0)))
         plan.changes.append(Change("update", "topic", name, Batched(alter, name, changes), details, losses, bool(losses)))
+        plan.notes += [f"topic {name}: {note}" for note in validation_notes(changes)]
 
 
 def _parsed(name: str, text: str) -> object:

@@ -12,9 +12,9 @@ from odradek.cli.output.table import lines_of
 from odradek.cli.problems import CommandFailed, ExitCode
 from odradek.cli.topic.arguments import unset_names
 from odradek.cli.topic.protection import add_force_argument, check_alteration
-from odradek.cli.topic.validation_note import validation_notes
 from odradek.client.admin.admin_client import AdminClient
 from odradek.config.resource_type import ResourceType
+from odradek.config.topic.validation_note import validation_notes
 
 _COLUMNS: Final = ("resource", "settings", "result")
 
@@ -49,7 +49,7 @@ def run(options: argparse.Namespace) -> int:
         failures = [failed(f"cannot change {text_of(one)}", error) for one, error in outcomes.refused.items()]
         report = Report(lines_of(options.output, _COLUMNS, rows) if rows else [], failures, done_count=len(rows))
         if rows:
-            report.notes += validation_notes(changes)
+            report.notes += [f"note: {note}" for note in validation_notes(changes)]
         return report
 
     return change(options, effect)

@@ -19,11 +19,11 @@ from odradek.cli.problems import CommandFailed, ExitCode
 from odradek.cli.topic.arguments import add_topic_arguments, described_topics, nothing_asked, refused, results, unset_names
 from odradek.cli.topic.create import count
 from odradek.cli.topic.protection import add_force_argument, check_alteration
-from odradek.cli.topic.validation_note import validation_notes
 from odradek.client.admin.admin_client import AdminClient
 from odradek.client.admin.replica_mover import start_moves
 from odradek.client.connection.core.cluster import TopicDescription
 from odradek.client.errors import ClientError
+from odradek.config.topic.validation_note import validation_notes
 from odradek.reassignment.descriptions import cost_text
 from odradek.reassignment.operations import ChangeReplicationFactor
 
@@ -95,7 +95,7 @@ def run(options: argparse.Namespace) -> int:
         report = results(options.output, outcome.rows, outcome.failures)
         report.notes += notes
         if outcome.rows:
-            report.notes += validation_notes(settings)
+            report.notes += [f"note: {note}" for note in validation_notes(settings)]
         return report
 
     return change(options, effect)

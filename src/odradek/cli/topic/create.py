@@ -8,10 +8,10 @@ from odradek.base.error_codes import ErrorCode
 from odradek.cli.common.assignments import parse_assignments
 from odradek.cli.common.cluster_command import Report, add_cluster_arguments, perform
 from odradek.cli.topic.arguments import add_topic_arguments, refused, results
-from odradek.cli.topic.validation_note import validation_notes
 from odradek.client.admin.admin_client import AdminClient
 from odradek.client.admin.core.topic_calls import DEFAULT, NewTopic
 from odradek.client.errors import Refused
+from odradek.config.topic.validation_note import validation_notes
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -53,7 +53,7 @@ def run(options: argparse.Namespace) -> int:
                 failures.append(refused(name, "cannot be created", error))
         report = results(options.output, rows, failures)
         if outcomes.done:
-            report.notes += validation_notes(settings)
+            report.notes += [f"note: {note}" for note in validation_notes(settings)]
         return report
 
     return perform(options, effect)

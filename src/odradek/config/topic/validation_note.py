@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from typing import Final
 
 _SWITCHES: Final = ("confluent.key.schema.validation", "confluent.value.schema.validation")
-_NOTE: Final = "note: brokers check schema ids, not payloads, and accept any bytes after a valid id; produce with a serializer"
+_NOTE: Final = "brokers check schema ids, not payloads, and accept any bytes after a valid id; produce with a serializer"
 
 
 def validation_notes(settings: Mapping[str, str | None]) -> list[str]:
