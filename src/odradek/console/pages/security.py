@@ -21,8 +21,8 @@ from odradek.security.sentences import action, sentence, thing, who
 
 routes: Final = Routes()
 
-# The keys are the resource types of `odradek acl`.
 ESCALATIONS_SHOWN_MAX: Final = 3
+# The keys are the resource types of `odradek acl`.
 RESOURCES: Final = {
     "topic": ResourceKind.TOPIC,
     "group": ResourceKind.GROUP,

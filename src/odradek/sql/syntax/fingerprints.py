@@ -29,7 +29,7 @@ def fingerprint(root: object, masked: Mapping[int, int] | None = None) -> Finger
     size = 0
     while pending:
         value = pending.pop()
-        kind = type(value)
+        kind: type = type(value)
         size += 1
         if value is None or kind is bool:
             parts.append(value)
