@@ -168,7 +168,7 @@ class DatabaseReads:
         outdated = []
         for query in queries:
             for cause in dict.fromkeys(outdated_columns(query, catalog)):
-                remedy = f"Run CREATE OR REPLACE MATERIALIZED VIEW {query.sink} with a query that fits, or drop it and create it again."
+                remedy = f"Drop it and create it again or, if its key stays the same, run CREATE OR REPLACE MATERIALIZED VIEW {query.sink}."
                 outdated.append((query.plan.topics, f"The view {query.sink} no longer follows its database: {cause}. {remedy}"))
         return _Lineage(inputs, outdated)
 
