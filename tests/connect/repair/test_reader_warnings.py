@@ -153,7 +153,8 @@ def test_changes_without_events_are_reported_without_repair(copies):
 
     copies.request("repair", "filled")
     copies.compare()
-    eventually(lambda: [reason_of(copies, table) for table in tables], [changed, None, None, None])
+    wait_until(lambda: "was dropped" not in copies.trace())
+    eventually(lambda: [reason_of(copies, table) for table in tables], [changed, None, missing, None])
 
 
 @only_postgres

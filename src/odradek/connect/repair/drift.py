@@ -29,6 +29,8 @@ class Definition(NamedTuple):
     topic: str = ""
     facts: str = ""
     mark: str = ""
+    # The task's status then omits a missing table. The readers of its topic are still warned.
+    is_acknowledged: bool = False
 
 
 @final
@@ -41,7 +43,7 @@ class Drift:
         self._tables: dict[str, Definition] = {}
         for name, stored in entries(offsets, DEFINITION).items():
             if stored["topic"]:
-                self._tables[name] = Definition(stored["topic"], stored["facts"], stored["mark"])
+                self._tables[name] = Definition(stored["topic"], stored["facts"], stored["mark"], stored["is_acknowledged"])
         self.marked = {name: table for name, table in self._tables.items() if table.mark}
         # The topics for which this run may have a warning to publish or to withdraw.
         self.reported_topics = {table.topic for table in self.marked.values()}
@@ -147,10 +149,10 @@ class Drift:
         elif not (found.problem or found.missing or found.extra or found.different):
             await self.on_equal(name)
 
-    async def forget_missing(self) -> None:
+    async def acknowledge_missing(self) -> None:
         for name, table in list(self.marked.items()):
             if table.mark == MISSING:
-                await self._store(name, Definition())
+                await self._store(name, table._replace(is_acknowledged=True))
 
     async def _store(self, name: str, table: Definition) -> None:
         if table == self._tables.get(name, Definition()):

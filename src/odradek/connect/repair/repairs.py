@@ -366,7 +366,7 @@ class Repairs:
                 await self._compare_table(request, name)
         async with self._turns.take():
             if not (request.tables or problem):
-                await self._drift.forget_missing()
+                await self._drift.acknowledge_missing()
             await self._answer(COMPARE, request, "done", problem=problem or None)
 
     async def _compare_table(self, request: TableRequest, name: str) -> None:
@@ -394,9 +394,10 @@ class Repairs:
         remedy = f"run `odradek connect compare {self._plan.id.connector} --repair`, or set topic.repair=true"
         truncated = [name for name in self._truncates.tables() if name not in shown]
         lines += [f"the topic of {name} may have rows that a TRUNCATE has removed: {remedy}" for name in truncated[:NOTICE_TABLES_MAX]]
-        for name in sorted(self._drift.marked.keys() - shown.keys())[:NOTICE_TABLES_MAX]:
+        drifted = {name for name, table in self._drift.marked.items() if not table.is_acknowledged}
+        for name in sorted(drifted - shown.keys())[:NOTICE_TABLES_MAX]:
             if self._drift.marked[name].mark == MISSING:
-                acknowledge = f"drop its copies, and run `odradek connect compare {self._plan.id.connector}` to end this warning"
+                acknowledge = f"drop its copies, and run `odradek connect compare {self._plan.id.connector}` to hide this line"
                 lines.append(f"{name} was dropped, renamed or excluded, but its topic keeps its rows: {acknowledge}")
             else:
                 lines.append(f"the topic of {name} may differ from it, because the table was migrated or replaced: {remedy}")
