@@ -5,6 +5,7 @@ python -m tests.sql.views.comparison.index_reads [--queries 3000] [--first SEED]
 
 import argparse
 import random
+import re
 import sys
 import tempfile
 from collections import Counter
@@ -135,10 +136,16 @@ def _change_rows(rng, source, bootstrap, oracle):
                 oracle.execute(f"INSERT INTO v VALUES ({', '.join('?' * len(TYPES))})", key + values)
 
 
+def _oracle_text(template, values):
+    """DuckDB gives the three operands of BETWEEN one type, which can round a BIGINT. PostgreSQL makes two separate comparisons."""
+    expanded = re.sub(r"(\w+) BETWEEN %s AND %s", r"(\1 >= %s AND \1 <= %s)", template)
+    return expanded % tuple(map(literal, values))
+
+
 def _compare(rng, client, oracle, counts):
     template, values = generated_query(rng)
     text = template % tuple(map(literal, values))
-    expected, arguments = Counter(oracle.execute(text).fetchall()), rng.choice([(text,), (template, values)])
+    expected, arguments = Counter(oracle.execute(_oracle_text(template, values)).fetchall()), rng.choice([(text,), (template, values)])
     counts.update({"queries": 1, "empty results": not expected})
     try:
         rows = Counter(client.execute(*arguments))
