@@ -18,6 +18,7 @@ from odradek.cli.doctor.run import findings
 from odradek.client.connection.core.address import Address
 from odradek.protocol.message import Message
 from odradek.protocol.messages.api_versions import ApiVersion, ApiVersionsRequest, ApiVersionsResponse
+from odradek.protocol.messages.describe_acls import DescribeAclsRequest, DescribeAclsResponse
 from odradek.protocol.messages.describe_cluster import DescribeClusterBroker, DescribeClusterRequest, DescribeClusterResponse
 from odradek.protocol.messages.describe_configs import (
     DescribeConfigsRequest,
@@ -102,6 +103,8 @@ class Cluster:
             case DescribeConfigsRequest():
                 factor = DescribeConfigsResourceResult(name="offsets.topic.replication.factor", value=str(self.copies_of_offsets))
                 return DescribeConfigsResponse(results=[DescribeConfigsResult(resource_type=4, resource_name="1", configs=[factor])])
+            case DescribeAclsRequest():
+                return DescribeAclsResponse(error_code=ErrorCode.SECURITY_DISABLED)
             case DescribeClusterRequest():
                 brokers = [DescribeClusterBroker(1, host, port), DescribeClusterBroker(2, host, port, is_fenced=self.is_fenced)]
                 return DescribeClusterResponse(cluster_id="c", brokers=brokers[: 1 + self.is_fenced])
