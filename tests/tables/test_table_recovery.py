@@ -15,9 +15,9 @@ from odradek.tables.file_compaction import FileCompaction
 from odradek.tables.iceberg_table import IcebergTable, OffsetsMoved
 from odradek.tables.log_position import LogPosition
 from odradek.tables.maintenance import Maintenance
-from odradek.tables.orphan_files import delete_orphans
+from odradek.tables.orphan_files import UNSHARED_PROPERTY, delete_orphans
 from odradek.tables.purge import REQUEST_PROPERTY, RESULT_PROPERTY
-from odradek.tables.second_names import UNSHARED_PROPERTY, SecondNameSearch
+from odradek.tables.second_names import SecondNameSearch
 from odradek.tables.snapshot_expiry import MIN_COUNT_PROPERTY, SnapshotExpiry
 from tests.tables.test_iceberg_table import ids, next_offsets, rows
 from tests.tables.test_maintenance import FUTURE_MS, add

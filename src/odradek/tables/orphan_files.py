@@ -21,16 +21,18 @@ from pyiceberg.utils.properties import property_as_bool
 from odradek.tables.data_files import delete_files
 from odradek.tables.durable_file_io import DurableFileIO
 from odradek.tables.file_names import locations, name_prefix
-from odradek.tables.second_names import require_unshared
+from odradek.tables.second_names import FilesMayBeShared
 from odradek.tables.snapshot_expiry import SnapshotExpiry
 from odradek.tables.snapshots import FileChanges, commit_snapshot
-from odradek.tables.table_location import tables_sharing_location
+from odradek.tables.table_location import TABLES_MAX, tables_sharing_location
 from odradek.tables.table_positions import offsets_summary
 
 log = logging.getLogger("odradek.tables")
 
 # The sequence number of the latest cleanup's snapshot.
 CLEANUP_PROPERTY: Final = "odradek.orphan-files.sequence-number"
+# The owner's statement that the table has no second name, for a catalog that cannot be searched.
+UNSHARED_PROPERTY: Final = "odradek.orphan-files.unshared"
 # The most that one run deletes.
 FILES_MAX: Final = 200
 _METADATA_NAME: Final = re.compile(r"\d+-[0-9a-f-]+(\.gz)?\.metadata\.json")
@@ -66,12 +68,17 @@ def _find(table: Table, expiry: SnapshotExpiry, written_before_ms: int) -> list[
         return []
     # A table that is registered under a second name has the same UUID, and its own metadata files.
     others = tables_sharing_location(table)
-    has_second_name = None if others is None else table.metadata.table_uuid in others
-    if has_second_name is False:
+    if others is not None and table.metadata.table_uuid not in others:
         return (written + metadata)[:FILES_MAX]
     if not written:
         return []
-    require_unshared(table, has_second_name=has_second_name)
+    if others is not None:
+        raise FilesMayBeShared("unreferenced files remain, because the table has a second name in the catalog")
+    if not property_as_bool(table.properties, UNSHARED_PROPERTY, False):
+        raise FilesMayBeShared(
+            f"unreferenced files remain, because the catalog has over {TABLES_MAX} tables or an unreadable one; "
+            f"if the table has no second name, set its property {UNSHARED_PROPERTY}=true"
+        )
     return written[:FILES_MAX]
 
 
