@@ -13,10 +13,10 @@ import odradek.sql
 from odradek.client import Admin
 from odradek.client.history.source_heartbeats import Heartbeat, write_heartbeat
 from odradek.client.history.source_status import failure_reason, write_reason
-from odradek.sql.engine import source_health
-from odradek.sql.engine.source_health import Origin, liveness_finding
 from odradek.sql.errors import SqlError
 from odradek.sql.faults import INCOMPLETE
+from odradek.sql.sources import source_health
+from odradek.sql.sources.source_health import Origin, liveness_finding
 from tests.sql.standard.conftest import oracle as oracle
 from tests.support.sql_server import sql_server
 

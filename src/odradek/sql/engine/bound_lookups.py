@@ -17,7 +17,6 @@ from odradek.security.acl import AclOperation
 from odradek.sql.adhoc.run import picker
 from odradek.sql.binder.conditions import conjuncts
 from odradek.sql.catalog.model import Source
-from odradek.sql.engine.database_reads import DatabaseReads
 from odradek.sql.engine.index_reads import index_layouts
 from odradek.sql.engine.local_table import LocalTable
 from odradek.sql.engine.permissions import Permissions, check_login
@@ -31,6 +30,7 @@ from odradek.sql.engine.tables import Tables
 from odradek.sql.engine.visibility import allows
 from odradek.sql.errors import SqlError
 from odradek.sql.results import Rows
+from odradek.sql.sources.database_reads import DatabaseReads
 from odradek.sql.syntax.expressions import Cast, ColumnRef, Comparison, Expression, Parameter
 from odradek.sql.syntax.queries import Query, Select
 from odradek.sql.types.schema import Column

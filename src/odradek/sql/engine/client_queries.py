@@ -22,10 +22,8 @@ from odradek.sql.catalog.plan import QueryPlan
 from odradek.sql.copies.captured_rows import key_layout
 from odradek.sql.dialect import Dialect
 from odradek.sql.engine.bound_lookups import BoundLookup, BoundLookups
-from odradek.sql.engine.database_reads import DatabaseReads
 from odradek.sql.engine.errors import TooManyQueries
 from odradek.sql.engine.following import Follower
-from odradek.sql.engine.fresh_reads import FreshReads
 from odradek.sql.engine.index_reads import choose_index, index_layouts
 from odradek.sql.engine.open_queries import OpenQueries
 from odradek.sql.engine.permissions import Permissions, Reads
@@ -51,7 +49,6 @@ from odradek.sql.engine.settings import (
     STREAM_PULLS,
     SqlSettings,
 )
-from odradek.sql.engine.source_catalogs import SourceCatalogs
 from odradek.sql.engine.tables import Tables
 from odradek.sql.engine.view_snapshots import ViewSnapshots
 from odradek.sql.engine.visibility import sees_source
@@ -62,6 +59,9 @@ from odradek.sql.planner.preloading import awaited_tables
 from odradek.sql.planner.queries import plan_push
 from odradek.sql.planner.view_commands import suggesting_view
 from odradek.sql.results import Rows
+from odradek.sql.sources.database_reads import DatabaseReads
+from odradek.sql.sources.fresh_reads import FreshReads
+from odradek.sql.sources.source_catalogs import SourceCatalogs
 from odradek.sql.syntax.expressions import ColumnRef
 from odradek.sql.syntax.formatting import format_query
 from odradek.sql.syntax.parameters import nodes_of, with_fixed_clock

@@ -33,12 +33,12 @@ from odradek.sql.engine.persistent import PersistentQueries
 from odradek.sql.engine.services import Services
 from odradek.sql.engine.session import EngineSession, Parts
 from odradek.sql.engine.settings import LOG_CREATES_STREAM, LOG_CREATES_TOPIC, QUERIES_FILE, READ_ONLY_TOPICS, SqlSettings
-from odradek.sql.engine.source_catalogs import SourceCatalogs
 from odradek.sql.engine.state import Outcome
 from odradek.sql.engine.tables import Tables
 from odradek.sql.engine.writer import Change, Writer, perform, plan_change
 from odradek.sql.errors import SqlError
 from odradek.sql.planner.commands import COMMAND_STATEMENTS
+from odradek.sql.sources.source_catalogs import SourceCatalogs
 from odradek.sql.syntax.parser import parse, parse_statement
 from odradek.sql.syntax.statements import ControlQuery, Define, DropSource, SetProperty
 from odradek.web.access.access import Access

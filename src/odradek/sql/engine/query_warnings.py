@@ -9,10 +9,10 @@ from typing import Final, final
 from odradek.sql.engine.persistent import PersistentQueries
 from odradek.sql.engine.processing_log import is_failed_expression, is_failure
 from odradek.sql.engine.services import Services
-from odradek.sql.engine.source_health import Origin, SourceHealth
 from odradek.sql.engine.state import Deployment
 from odradek.sql.engine.visibility import reads_all, sees_query
 from odradek.sql.faults import INCOMPLETE, Finding
+from odradek.sql.sources.source_health import Origin, SourceHealth
 from odradek.sql.sqlstates import sqlstate_of_text
 from odradek.web.access.caller import Caller
 

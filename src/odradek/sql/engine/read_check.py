@@ -6,7 +6,6 @@ from collections.abc import Sequence
 from functools import partial
 from typing import Final, final
 
-from odradek.sql.engine.database_reads import DatabaseReads
 from odradek.sql.engine.permissions import Reads
 from odradek.sql.engine.query_warnings import QueryWarnings
 from odradek.sql.engine.settings import ALLOW_INCOMPLETE, CATCH_UP_MS, OWN_WRITES, SqlSettings
@@ -14,6 +13,7 @@ from odradek.sql.engine.visibility import reads_all
 from odradek.sql.errors import SqlError
 from odradek.sql.faults import Finding, reject_faults
 from odradek.sql.results import Rows
+from odradek.sql.sources.database_reads import DatabaseReads
 from odradek.sql.syntax.queries import Query
 
 _NOT_SUPPORTED: Final = "0A000"

@@ -33,7 +33,6 @@ from odradek.sql.engine.settings import (
     SqlSettings,
 )
 from odradek.sql.engine.state import Deployment
-from odradek.sql.engine.view_fences import ViewFences
 from odradek.sql.engine.view_limits import look_up_limits
 from odradek.sql.engine.view_progress import ViewProgress
 from odradek.sql.engine.visibility import allows
@@ -43,6 +42,7 @@ from odradek.sql.planner.processing_log import ProcessingFailure
 from odradek.sql.planner.realignment import Realignment
 from odradek.sql.planner.topology import RunnableQuery, build
 from odradek.sql.planner.view_query import ViewQueryPlan, view_plan_of
+from odradek.sql.sources.view_fences import ViewFences
 from odradek.sql.views.key_change import KeyChanged, last_use_of_key_ms
 from odradek.sql.views.problems import total_counts
 from odradek.sql.views.topology import RunnableView

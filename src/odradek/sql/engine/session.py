@@ -20,8 +20,6 @@ from odradek.sql.engine.bound_lookups import BoundLookup
 from odradek.sql.engine.client_queries import ClientQueries
 from odradek.sql.engine.cluster import as_sql_errors
 from odradek.sql.engine.connectors import Connectors
-from odradek.sql.engine.database_sources import DatabaseSources
-from odradek.sql.engine.database_status import DatabaseStatus
 from odradek.sql.engine.definitions import Definitions
 from odradek.sql.engine.descriptions import Descriptions
 from odradek.sql.engine.errors import Forbidden
@@ -41,7 +39,6 @@ from odradek.sql.engine.settings import (
     SqlSettings,
     normalized,
 )
-from odradek.sql.engine.source_catalogs import SourceCatalogs
 from odradek.sql.engine.state import Outcome, State, find_deployment
 from odradek.sql.engine.transaction import Transaction
 from odradek.sql.engine.visibility import visible_types
@@ -52,6 +49,9 @@ from odradek.sql.planner.database_sources import DATABASE_STATEMENTS, is_databas
 from odradek.sql.planner.environment import TopicInfo
 from odradek.sql.planner.insert_values import InsertRecord, insert_records, writable_source
 from odradek.sql.results import Answer, Rows
+from odradek.sql.sources.database_sources import DatabaseSources
+from odradek.sql.sources.database_status import DatabaseStatus
+from odradek.sql.sources.source_catalogs import SourceCatalogs
 from odradek.sql.syntax import statements as s
 from odradek.sql.syntax.formatting import format_statement
 from odradek.sql.syntax.parser import parse_statement

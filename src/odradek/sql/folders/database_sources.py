@@ -7,11 +7,11 @@ from collections.abc import Coroutine, Iterator
 from dataclasses import replace
 from typing import Any, NamedTuple, TypeVar
 
-from odradek.sql.engine.database_sources import check_topics_unused
-from odradek.sql.engine.source_connector import PASSWORD_SETTING, SourceConnector
 from odradek.sql.errors import SqlError
 from odradek.sql.folders.messages import Step
 from odradek.sql.folders.trial import Trial
+from odradek.sql.sources.database_sources import check_topics_unused
+from odradek.sql.sources.source_connector import PASSWORD_SETTING, SourceConnector
 from odradek.sql.syntax.expressions import Literal
 from odradek.sql.syntax.formatting import format_statement
 from odradek.sql.syntax.statements import CreateDatabaseSource

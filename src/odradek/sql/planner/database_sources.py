@@ -1,4 +1,4 @@
-"""Plans CREATE SOURCE and DROP SOURCE. `engine.database_sources` performs their effects on Connect."""
+"""Plans CREATE SOURCE and DROP SOURCE. `sources.database_sources` performs their effects on Connect."""
 
 from __future__ import annotations
 

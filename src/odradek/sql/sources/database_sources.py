@@ -18,12 +18,12 @@ from odradek.sql.catalog.databases import DatabaseSource, SourceChange
 from odradek.sql.engine.cluster import NO_REGISTRY
 from odradek.sql.engine.errors import Unavailable
 from odradek.sql.engine.services import Services
-from odradek.sql.engine.source_catalogs import SourceCatalogs, write_source_change
-from odradek.sql.engine.source_connector import PASSWORD_SETTING, SourceConnector
 from odradek.sql.engine.state import Outcome
 from odradek.sql.engine.visibility import allows
 from odradek.sql.engine.writer import TRIAL_NUMBERS, Change, Interruptible, Writer, Written, check_writable, plan_change
 from odradek.sql.errors import SqlError
+from odradek.sql.sources.source_catalogs import SourceCatalogs, write_source_change
+from odradek.sql.sources.source_connector import PASSWORD_SETTING, SourceConnector
 from odradek.sql.syntax.parser import parse_statement
 from odradek.sql.syntax.statements import CreateDatabaseSource, DropDatabaseSource, TransferOwner
 from odradek.web.access.caller import as_principal, principal_of

@@ -11,15 +11,15 @@ from odradek.client.errors import ClientError
 from odradek.client.history.source_barrier import READING, await_barrier
 from odradek.sql.catalog.databases import DatabaseSource
 from odradek.sql.engine.cluster import Cluster
-from odradek.sql.engine.database_reads import DatabaseReads
 from odradek.sql.engine.errors import Unavailable
 from odradek.sql.engine.permissions import Permissions
 from odradek.sql.engine.persistent import PersistentQueries
 from odradek.sql.engine.services import Services
 from odradek.sql.engine.settings import OWN_WRITES, OWN_WRITES_TIMEOUT_MS, SqlSettings
-from odradek.sql.engine.source_catalogs import SourceCatalogs
 from odradek.sql.errors import SqlError
 from odradek.sql.faults import INCOMPLETE
+from odradek.sql.sources.database_reads import DatabaseReads
+from odradek.sql.sources.source_catalogs import SourceCatalogs
 from odradek.sql.syntax.queries import Query
 
 # A source that has restarted may never respond to an earlier request.

@@ -26,7 +26,7 @@ from odradek.sql.engine.command_log import is_fenced
 from odradek.sql.engine.errors import Unavailable
 from odradek.sql.engine.services import Services
 from odradek.sql.engine.state import DATABASE_RECORD_VERSION, CommandRecord, replay
-from odradek.sql.engine.table_definitions import next_change, table_version
+from odradek.sql.sources.table_definitions import next_change, table_version
 
 log = logging.getLogger("odradek.sql")
 

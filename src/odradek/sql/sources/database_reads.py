@@ -17,16 +17,16 @@ from odradek.changes.catalog import ROW_KEY, CatalogTable, TableStatus
 from odradek.sql.binder.names import matching
 from odradek.sql.catalog.databases import DatabaseSource
 from odradek.sql.catalog.model import Source
-from odradek.sql.engine.database_status import snapshot_percent
 from odradek.sql.engine.permissions import Permissions
 from odradek.sql.engine.persistent import PersistentQueries
 from odradek.sql.engine.services import Services
 from odradek.sql.engine.settings import ALLOW_INCOMPLETE, SqlSettings
-from odradek.sql.engine.source_catalogs import SourceCatalog, SourceCatalogs
 from odradek.sql.engine.visibility import reads_all
 from odradek.sql.errors import SqlError
 from odradek.sql.faults import INCOMPLETE, Finding
 from odradek.sql.planner.database_tables import outdated_columns
+from odradek.sql.sources.database_status import snapshot_percent
+from odradek.sql.sources.source_catalogs import SourceCatalog, SourceCatalogs
 from odradek.sql.syntax.expressions import ColumnRef
 from odradek.sql.syntax.parameters import nodes_of
 from odradek.sql.syntax.queries import AllColumns, Join, Query, SourceRef

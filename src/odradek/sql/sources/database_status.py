@@ -15,9 +15,9 @@ from odradek.sql.engine.connectors import Connectors
 from odradek.sql.engine.errors import ConnectFailed
 from odradek.sql.engine.permissions import Permissions
 from odradek.sql.engine.settings import SqlSettings
-from odradek.sql.engine.source_catalogs import SourceCatalogs
 from odradek.sql.errors import SqlError
 from odradek.sql.planner.database_sources import find_database
+from odradek.sql.sources.source_catalogs import SourceCatalogs
 from odradek.web.access.caller import principal_of
 
 
