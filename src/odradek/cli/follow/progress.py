@@ -39,7 +39,7 @@ def source_report(source: Mapping[str, Any], warnings: Sequence[str], output: st
     report.notes += [f"warning: {warning}" for warning in warnings]
     if source["state"] not in _WORKING:
         what = f"the source {name} is {source['state']}"
-        report.failures.append(CommandFailed(what, why=source["problem"] or "", help_line=f"odradek connect show {source['connector']}"))
+        report.failures.append(CommandFailed(what, why=source["problem"] or "", help_line=f"odradek connect status {source['connector']}"))
         return report
     for table in source["tables"]:
         if table["state"] == "BLOCKED":

@@ -51,7 +51,7 @@ def liveness_finding(origin: Origin, heartbeat: Heartbeat | None, now_ms: int) -
             f"The worker needs Read, and this server Describe, on the group {heartbeat_group(topic)}."
         )
         return Finding(text, INCOMPLETE)
-    status = f"Run `odradek connect show {heartbeat.connector}`."
+    status = f"Run `odradek connect status {heartbeat.connector}`."
     if heartbeat.snapshot_since_ms is not None and (limit_ms is not None or now_ms - heartbeat.snapshot_since_ms > _LONG_SNAPSHOT_MS):
         return Finding(
             f"The topic {topic} lacks rows until the connector {heartbeat.connector} finishes its snapshot. {status}", INCOMPLETE
