@@ -77,6 +77,17 @@ def test_server_is_announced_when_it_was_killed_before_it_was_ready(monkeypatch,
     assert capsys.readouterr().out == "".join(READY_LINES[:2])
 
 
+def test_failed_server_does_not_withhold_the_other_addresses_but_delays_the_folder(monkeypatch, capsys):
+    folder = SimpleNamespace(start=lambda _: print("applied"), has_failed=False, stop=lambda: None)
+
+    with running(monkeypatch, ["exit 1", "true", "true"], folder) as (companions, registry, connect):
+        wait_until(lambda: companions.look_after(0) and connect.report and companions.deadline_ms)
+        assert capsys.readouterr().out == "".join([*NODE_LINE, "\n", READY_LINES[1]])
+
+        wait_until(lambda: companions.look_after(500) and registry.report)
+        assert capsys.readouterr().out == "schemas: http://localhost:8081\napplied\n"
+
+
 @pytest.mark.parametrize(
     ("is_terminal", "has_table", "expected"),
     [(True, True, [*NODE_LINE, "\n", TABLE]), (False, True, [*READY_LINES, TABLE]), (True, False, READY_LINES)],

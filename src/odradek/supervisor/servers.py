@@ -1,6 +1,7 @@
 """Runs a schema registry, a Connect worker, a SQL server, the console and the REST proxy in child processes, and restarts them.
 
-A server receives its credentials through standard input, and reports its addresses on a pipe when it is ready.
+A server receives its credentials through standard input, and reports its addresses on a pipe when it is ready. Its failure never stops
+the nodes.
 """
 
 from __future__ import annotations
@@ -9,6 +10,7 @@ import json
 import logging
 import os
 import subprocess
+import time
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Final, Protocol, final
@@ -17,6 +19,7 @@ from odradek.base.child_process import ChildProcess, describe_exit
 from odradek.base.own_program import own_program
 from odradek.broker.supervision import restart_delays_ms
 from odradek.supervisor.announcement import Announcement, ServerReport
+from odradek.supervisor.ready_output import print_line
 from odradek.supervisor.server_kinds import ServerKind
 
 log = logging.getLogger("odradek.cli")
@@ -60,7 +63,8 @@ class ServerBeside:
         self._bootstrap = ""
         self._process: ChildProcess | None = None
         self._delays_ms = restart_delays_ms()
-        self._was_killed = False
+        # Whether the server failed before it was ever ready. It stays set after a later start succeeds.
+        self.has_failed_to_start = False
         self.restart_at_ms: int | None = None
         self.report: ServerReport | None = None
         # The read end, until the process has reported.
@@ -79,26 +83,31 @@ class ServerBeside:
             os.close(writing)
         self._process.write(self._login)
 
-    def look_after(self, now_ms: int) -> bool:
-        """Restart the server, with backoff, if it was killed. Returns False if it exited, in which case it has printed the reason.
-
-        A restart that fails is repeated, because the nodes may be restarting too.
-        """
+    def look_after(self, now_ms: int) -> None:
+        """Restart the server, with backoff, whenever it exits. The cause can be temporary, such as a node that is restarting too."""
         if self.restart_at_ms is not None and self.restart_at_ms <= now_ms:
             self.restart_at_ms = None
-            self.start(self._bootstrap)
+            self.start_or_retry(self._bootstrap, now_ms)
         self._read_report()
         if (process := self._process) is None or process.poll() is None:
-            return True
+            return
         self._process, code = None, process.finish()
+        self.has_failed_to_start |= self.report is None and code >= 0
+        self._restart_later(describe_exit(code), now_ms, ran_ms=int(process.age_s * 1_000))
+
+    def start_or_retry(self, bootstrap: str, now_ms: int) -> None:
+        """Like `start`, but schedules another attempt if the system has no process, memory or descriptor to spare."""
+        try:
+            self.start(bootstrap)
+        except OSError as error:
+            self.has_failed_to_start |= self.report is None
+            self._restart_later(f"could not be spawned: {error}", now_ms, ran_ms=0)
+
+    def _restart_later(self, what_happened: str, now_ms: int, *, ran_ms: int) -> None:
         self._close_report_pipe()
-        self._was_killed |= code < 0
-        if code == 0 or not self._was_killed:
-            return False
-        delay_ms = self._delays_ms.after_run(int(process.age_s * 1_000))
+        delay_ms = self._delays_ms.after_run(ran_ms)
         self.restart_at_ms = now_ms + delay_ms
-        log.error(f"the {self.kind.title} {describe_exit(code)}; restarting it in {delay_ms / 1_000:.3g} s")
-        return True
+        log.error(f"the {self.kind.title} {what_happened}; restarting it in {delay_ms / 1_000:.3g} s")
 
     def ask_to_stop(self) -> None:
         if self._process is not None:
@@ -142,12 +151,13 @@ class Companions:
         self._bootstrap = ""
         # Set from the start until every server is ready.
         self._announcement: Announcement | None = None
+        self._announced_late: set[ServerKind] = set()
 
     def start(self, bootstrap: str, announcement: Announcement) -> None:
         self._bootstrap = bootstrap
         self._announcement = announcement
         for server in self._servers:
-            server.start(bootstrap)
+            server.start_or_retry(bootstrap, time.monotonic_ns() // 1_000_000)
         self._announce()
 
     @property
@@ -159,17 +169,24 @@ class Companions:
         return min((one.restart_at_ms for one in self._servers if one.restart_at_ms is not None), default=None)
 
     def look_after(self, now_ms: int) -> bool:
-        if not all(server.look_after(now_ms) for server in self._servers):
-            return False
+        for server in self._servers:
+            server.look_after(now_ms)
         self._announce()
         return not (self._folder and self._folder.has_failed)
 
     def _announce(self) -> None:
         if self._announcement is None:
             return
-        reports = {server.kind: server.report for server in self._servers}
+        # A server that failed must not withhold the addresses of the nodes and the other servers.
+        reports = {server.kind: server.report for server in self._servers if not server.has_failed_to_start}
         self._announcement.update(reports)
         if None in reports.values():
+            return
+        for server in self._servers:
+            if server.has_failed_to_start and server.report is not None and server.kind not in self._announced_late:
+                self._announced_late.add(server.kind)
+                print_line(f"{server.kind.ready_text} {server.report}")
+        if any(server.report is None for server in self._servers):
             return
         self._announcement = None
         if self._folder is not None:
