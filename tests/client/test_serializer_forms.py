@@ -170,8 +170,6 @@ def test_wrapper_that_hides_its_signature_cannot_write_the_topic_name(hidden):
         (object.__new__(AsyncAvroSerializer), "is asynchronous"),
         (lambda: b"", r"takes \(\)"),
         (lambda topic, headers, data: data, r"takes \(topic, headers, data\): pass a function of"),
-        (lambda value, schema: schema.encode(value), "does not show which parameter is the data"),
-        (lambda plaintext, key=b"secret": plaintext + key, "does not show which parameter is the data"),
     ],
 )
 @pytest.mark.parametrize(

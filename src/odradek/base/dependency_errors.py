@@ -22,3 +22,7 @@ def dependency_failure(error: BaseException | None) -> DependencyUnavailable | N
         seen.add(id(error))
         error = error.__cause__ or error.__context__
     return None
+
+
+class WouldWait(Exception):
+    """A deserializer needs to make a blocking request. The consumer calls it again in a thread, so that heartbeats continue."""

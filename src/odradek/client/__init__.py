@@ -59,6 +59,7 @@ if TYPE_CHECKING:
     from odradek.client.producer.record_size import record_size
     from odradek.client.runtime.client_tasks import ClientBroken
     from odradek.client.serialization import RecordDeserializer, RecordSerializer, UnreadableRecord
+    from odradek.client.serializer_forms import called_with
     from odradek.client.share.consumer import ShareConsumer
     from odradek.client.share.core.locks import AcknowledgeType
     from odradek.client.share.record import AcknowledgementFailed, ShareRecord
@@ -153,6 +154,7 @@ else:
             "UnknownBroker": "odradek.client.errors",
             "UnreadableRecord": "odradek.client.serialization",
             "UnsupportedByBroker": "odradek.client.errors",
+            "called_with": "odradek.client.serializer_forms",
             "entity": "odradek.client.admin.core.quota_calls",
             "librdkafka_partitioner": "odradek.client.producer.core.librdkafka_partitioner",
             "partition_of_key": "odradek.client.producer.core.partitioner",
@@ -243,6 +245,7 @@ __all__ = [
     "UnknownBroker",
     "UnreadableRecord",
     "UnsupportedByBroker",
+    "called_with",
     "entity",
     "librdkafka_partitioner",
     "partition_of_key",

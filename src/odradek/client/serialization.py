@@ -14,12 +14,14 @@ from contextvars import ContextVar
 from typing import TYPE_CHECKING, Any, Final, NamedTuple, Protocol, final, runtime_checkable
 
 from odradek.base.dependency_errors import DependencyUnavailable
+from odradek.base.dependency_errors import WouldWait as WouldWait
 from odradek.base.errors import Misuse
 from odradek.base.identifiers import TopicPartition
 from odradek.client.errors import ClientError
 from odradek.client.producer.core.record_parts import headers_of
 from odradek.client.record_types import Value
-from odradek.client.serializer_forms import Form, is_from, recognize
+from odradek.client.serializer_forms import STATE_THE_FORM, Form, Recognized, is_from, recognize
+from odradek.client.serializer_trial import Trial
 from odradek.records.record import Header
 
 if TYPE_CHECKING:
@@ -54,10 +56,6 @@ _FORMS_WITH_HEADERS: Final = (Form.RECORD, Form.METHOD_WITH_HEADERS, Form.DATA_A
 _RECORD_FAULT_STATUSES: Final = (404, 409, 422)
 _FRAMING_BYTES_MAX: Final = 32
 _IS_IN_LOOP: Final[ContextVar[bool]] = ContextVar("odradek_is_in_loop", default=False)
-
-
-class WouldWait(Exception):
-    """A deserializer needs to make a blocking request. The consumer calls it again in a thread, so that heartbeats continue."""
 
 
 @contextmanager
@@ -107,8 +105,8 @@ def function_serializer(serializer: Serializer | RecordSerializer, argument: str
     Raises:
         Misuse: the serializer has no known form. The message calls it `argument`.
     """
-    function, form = recognize(serializer, "serialize", argument)
-    return None if form in _FORMS_WITH_HEADERS else _without_headers(function, form, argument)
+    recognized = recognize(serializer, "serialize", argument)
+    return None if recognized.form in _FORMS_WITH_HEADERS else _without_headers(recognized, argument, reads_bytes=False)
 
 
 def pair_serializer(
@@ -127,13 +125,14 @@ def serializing(
     if serializer is None:
         return lambda topic, data, headers: data
     argument = argument or f"{_field(is_key)}_serializer"
-    function, form = recognize(serializer, "serialize", argument)
+    recognized = recognize(serializer, "serialize", argument)
+    function, form = recognized.function, recognized.form
     if form is Form.RECORD:
         return lambda topic, data, headers: function(topic, data, is_key=is_key, headers=headers)
     if form not in _FORMS_WITH_HEADERS:
-        plain = _without_headers(function, form, argument)
+        plain = _without_headers(recognized, argument, reads_bytes=False)
         return lambda topic, data, headers: plain(topic, data)
-    call = _with_headers(function, form, is_key)
+    call = _with_headers(recognized, argument, is_key=is_key, reads_bytes=False)
 
     def serialize(topic: str, data: Any, headers: list[Header]) -> Any:
         serialized = call(topic, data, headers)
@@ -152,17 +151,18 @@ def deserializing(
     if deserializer is None:
         return lambda topic, data, headers: data
     argument = argument or f"{_field(is_key)}_deserializer"
-    function, form = recognize(deserializer, "deserialize", argument)
+    recognized = recognize(deserializer, "deserialize", argument)
+    function, form = recognized.function, recognized.form
     if form is Form.RECORD:
         return lambda topic, data, headers: function(topic, data, is_key=is_key, headers=headers)
-    if form is Form.DATA:
+    if form is Form.DATA and recognized.doubt is None:
         return lambda topic, data, headers: None if data is None else function(data)
     if form is Form.TOPIC_AND_DATA:
         return lambda topic, data, headers: function(topic, data)
     if form not in _FORMS_WITH_HEADERS:
-        plain = _without_headers(function, form, argument)
+        plain = _without_headers(recognized, argument, reads_bytes=True)
         return lambda topic, data, headers: plain(topic, data)
-    call = _with_headers(function, form, is_key)
+    call = _with_headers(recognized, argument, is_key=is_key, reads_bytes=True)
     # Any call may send a blocking request.
     may_wait = _uses_confluent_registry(function)
 
@@ -178,7 +178,10 @@ def _field(is_key: bool) -> str:
     return "key" if is_key else "value"
 
 
-def _without_headers(function: Callable[..., Any], form: Form, argument: str) -> TopicSerializer:
+def _without_headers(recognized: Recognized, argument: str, *, reads_bytes: bool) -> TopicSerializer:
+    function, form, doubt = recognized
+    if doubt is not None:
+        return Trial(function, doubt, argument, reads_bytes=reads_bytes).call
     if form is Form.TOPIC_AND_DATA:
         return function
     if form is Form.DATA:
@@ -189,10 +192,7 @@ def _without_headers(function: Callable[..., Any], form: Form, argument: str) ->
     def call_and_check(topic: str, data: Any) -> Any:
         result = function(topic, data)
         if _may_be_topic_name(result, topic) and _ignores_data(function, topic, data, result):
-            raise Misuse(
-                f"{argument} was called with (topic, data) and returned the topic's name: "
-                "wrap it in a function of (data) or (data, ctx), or name its first parameter `topic`"
-            )
+            raise Misuse(f"{argument} was called with (topic, data) and returned the topic's name: {STATE_THE_FORM}")
         return result
 
     return call_and_check
@@ -214,7 +214,8 @@ def _ignores_data(function: Callable[..., Any], topic: str, data: object, result
         return False
 
 
-def _with_headers(function: Callable[..., Any], form: Form, is_key: bool) -> Callable[[str, Any, list[Header]], Any]:
+def _with_headers(recognized: Recognized, argument: str, *, is_key: bool, reads_bytes: bool) -> Callable[[str, Any, list[Header]], Any]:
+    function, form, doubt = recognized
     if form is Form.METHOD_WITH_HEADERS:
         return lambda topic, data, headers: None if data is None else function(topic, headers, data)
     # A program that has not imported confluent-kafka needs only the attributes of its context.
@@ -222,9 +223,12 @@ def _with_headers(function: Callable[..., Any], form: Form, is_key: bool) -> Cal
     context = _Context if confluent is None else confluent.SerializationContext
     field = _field(is_key) if confluent is None else confluent.MessageField(_field(is_key))
     uses_registry = _uses_confluent_registry(function)
+    trial = None if doubt is None else Trial(function, doubt, argument, reads_bytes=reads_bytes)
 
     def call_with_context(topic: str, data: Any, headers: list[Header]) -> Any:
         try:
+            if trial is not None:
+                return trial.call(topic, data, context(topic, field, headers))
             return None if data is None else function(data, context(topic, field, headers))
         except Exception as error:
             if uses_registry and _is_registry_outage(error):

@@ -1,7 +1,10 @@
 """Recognizes which arguments a serializer or deserializer expects.
 
 kafka-python, aiokafka, confluent-kafka and Odradek each call a serializer differently, and a call in the wrong form often succeeds:
-`orjson.dumps(topic, value)` serializes the topic's name. The form is therefore decided once, from the class or the signature.
+`orjson.dumps(topic, value)` serializes the topic's name.
+
+Release 0.3 called every function with `(topic, data)`, and 0.4 chose by the parameters' names. Programs of both must work. So the names
+only tell which call 0.4 made. Where the releases disagree, the function's code decides, or else a trial (`serializer_trial.py`).
 """
 
 from __future__ import annotations
@@ -13,7 +16,7 @@ from enum import Enum, auto
 from functools import partial
 from inspect import Parameter
 from types import CodeType
-from typing import Any, Final, Literal, NamedTuple
+from typing import Any, Final, Literal, NamedTuple, TypeVar
 
 from odradek.base.errors import Misuse
 from odradek.client.signatures import signature_of
@@ -28,7 +31,8 @@ _DATA_NAMES: Final = frozenset(
 )
 _CONTEXT_NAMES: Final = frozenset({"c", "context", "ctx", "serialization_context"})
 _POSITIONAL: Final = (Parameter.POSITIONAL_ONLY, Parameter.POSITIONAL_OR_KEYWORD)
-_FORMS: Final = "pass a function of (data), (topic, data) or (data, ctx), with those parameter names"
+_FORMS: Final = "pass a function of (data), (topic, data) or (data, ctx)"
+STATE_THE_FORM: Final = 'state its form, as in odradek.client.called_with(function, "data") or called_with(function, "topic", "data")'
 
 
 class Form(Enum):
@@ -50,9 +54,49 @@ class Form(Enum):
     RECORD = auto()
 
 
+class Doubt(Enum):
+    """Why a function that seems to take the data first may take `(topic, data)` instead."""
+
+    # Its signature is missing, or hidden by a wrapper.
+    ARGUMENT_COUNT = auto()
+    # It is compiled, and has an optional second parameter.
+    BUILT_IN = auto()
+    # It may read both arguments.
+    ARGUMENT_ORDER = auto()
+
+
 class Recognized(NamedTuple):
     function: Callable[..., Any]
     form: Form
+    doubt: Doubt | None = None
+
+
+_STATED_FORMS: Final = {("data",): Form.DATA, ("topic", "data"): Form.TOPIC_AND_DATA, ("data", "ctx"): Form.DATA_AND_CONTEXT}
+Result = TypeVar("Result")
+
+
+class _Stated:
+    def __init__(self, recognized: Recognized) -> None:
+        self.recognized = recognized
+
+    def __call__(self, *arguments: Any) -> Any:
+        return self.recognized.function(*arguments)
+
+
+def called_with(function: Callable[..., Result], *arguments: Literal["topic", "data", "ctx"]) -> Callable[..., Result]:
+    """State the arguments of a serializer or deserializer, as in `value_serializer=called_with(encode, "topic", "data")`.
+
+    The other forms are `"data"` alone and `"data", "ctx"`. The client then calls the function once per record, and only in this form.
+
+    Raises:
+        Misuse: the arguments are none of these forms, or the function does not accept them.
+    """
+    form = _STATED_FORMS.get(arguments)
+    if form is None:
+        raise Misuse(f'called_with got {arguments}: pass "data", or "topic", "data", or "data", "ctx"')
+    if not callable(function) or not _accepts(function, len(arguments)):
+        raise Misuse(f"{function!r} cannot be called with ({', '.join(arguments)})")
+    return _Stated(Recognized(function, form))
 
 
 def recognize(given: Any, method: Method, argument: str, *, prefers_data: bool = False) -> Recognized:
@@ -61,7 +105,7 @@ def recognize(given: Any, method: Method, argument: str, *, prefers_data: bool =
     With `prefers_data`, a function that accepts a single argument is called with the data, whatever its parameters are named.
 
     Raises:
-        Misuse: `given` has no known form, or an ambiguous one.
+        Misuse: `given` has no known form.
     """
     try:
         recognized = _recognize(given, method, prefers_data)
@@ -85,16 +129,64 @@ def _is_subclass_from(kind: type, package: str) -> bool:
 
 
 def _recognize(given: Any, method: Method, prefers_data: bool) -> Recognized:
+    if isinstance(given, _Stated):
+        return given.recognized
     if isinstance(given, type) and _needs_instance(given, method, prefers_data):
         raise Misuse(f"is a class: pass an instance, such as {given.__name__}()")
-    if callable(given) and is_from(given, "confluent_kafka"):
-        return Recognized(given, Form.DATA_AND_CONTEXT)
-    if hasattr(given, method) and not (prefers_data and callable(given)):
-        function = getattr(given, method)
-        return Recognized(function, _method_form(function, is_kafka_python=is_from(given, "kafka.serializer")))
+    function = getattr(given, method, None)
+    if callable(given) and is_from(given, "confluent_kafka") and not (function is not None and _takes_is_key(function)):
+        is_overridden = not type(given).__call__.__module__.startswith("confluent_kafka.")
+        return _verified(given, Form.DATA_AND_CONTEXT) if is_overridden else Recognized(given, Form.DATA_AND_CONTEXT)
+    if function is not None and not (prefers_data and callable(given)):
+        form = _method_form(function, is_kafka_python=is_from(given, "kafka.serializer"))
+        return _recognize_function(function, prefers_data=False) if form is None else Recognized(function, form)
     if not callable(given):
         raise Misuse(f"is not callable and has no method `{method}`: {_FORMS}")
-    return Recognized(given, _function_form(given, prefers_data))
+    return _recognize_function(given, prefers_data)
+
+
+def _recognize_function(function: Callable[..., Any], prefers_data: bool) -> Recognized:
+    form = _function_form(function, prefers_data)
+    if form not in (Form.DATA, Form.DATA_AND_CONTEXT) or (prefers_data and _accepts(function, 1)):
+        return Recognized(function, form)
+    return _verified(function, form)
+
+
+def _verified(function: Callable[..., Any], form: Form) -> Recognized:
+    """Decide between `form`, which has the data first, and `(topic, data)`, as far as that is possible without a call."""
+    if not _accepts(function, 2):
+        return Recognized(function, form)
+    if form is Form.DATA and not _accepts(function, 1):
+        return Recognized(function, Form.PRESUMED_TOPIC_AND_DATA)
+    if hasattr(function, "__wrapped__") and not _accepts(function, 0):
+        # The wrapper has its own parameters, and may pass them on in any order.
+        return Recognized(function, Form.TOPIC_AND_DATA) if _is_async(function) else Recognized(function, form, Doubt.ARGUMENT_ORDER)
+    parameters = _parameters(function) or []
+    names = [parameter.name for parameter in parameters if parameter.kind in (*_POSITIONAL, Parameter.VAR_POSITIONAL)]
+    if len(names) < 2:
+        return Recognized(function, form, Doubt.ARGUMENT_COUNT)
+    if _ignores(function, names[1]):
+        return Recognized(function, form)
+    # No release has called an asynchronous function in another form.
+    if _ignores(function, names[0]) or (_is_async(function) and not is_from(function, "confluent_kafka")):
+        return Recognized(function, Form.TOPIC_AND_DATA)
+    is_built_in = _code_of(function) is None and not isinstance(function, type)
+    return Recognized(function, form, Doubt.BUILT_IN if is_built_in else Doubt.ARGUMENT_ORDER)
+
+
+def _accepts(function: Callable[..., Any], count: int) -> bool:
+    """Whether the function itself, rather than one that it wraps, may accept `count` positional arguments."""
+    signature = signature_of(function, follow_wrapped=False)
+    try:
+        if signature is not None:
+            signature.bind(*range(count))
+    except TypeError:
+        return False
+    return True
+
+
+def _takes_is_key(function: Callable[..., Any]) -> bool:
+    return any(parameter.name == "is_key" for parameter in _parameters(function) or ())
 
 
 def _needs_instance(given: type, method: Method, prefers_data: bool) -> bool:
@@ -113,9 +205,10 @@ def _is_async(function: Callable[..., Any]) -> bool:
     return code is not None and bool(code.co_flags & inspect.CO_COROUTINE)
 
 
-def _method_form(function: Callable[..., Any], *, is_kafka_python: bool) -> Form:
+def _method_form(function: Callable[..., Any], *, is_kafka_python: bool) -> Form | None:
+    """The form of a `serialize` or `deserialize` method, or None if it has that of a function."""
     parameters = _parameters(function)
-    if parameters is None or any(parameter.name == "is_key" for parameter in parameters):
+    if parameters is None or _takes_is_key(function):
         return Form.RECORD
     positional = [parameter for parameter in parameters if parameter.kind in _POSITIONAL]
     names = [parameter.name.strip("_") for parameter in positional]
@@ -125,7 +218,7 @@ def _method_form(function: Callable[..., Any], *, is_kafka_python: bool) -> Form
         return Form.RECORD
     if is_kafka_python and _required_count(positional) <= 2:
         return Form.METHOD_OF_TOPIC_AND_DATA if len(names) >= 2 else Form.METHOD_WITH_HEADERS
-    return _function_form(function, prefers_data=False)
+    return None
 
 
 def _function_form(function: Callable[..., Any], prefers_data: bool) -> Form:
@@ -138,6 +231,9 @@ def _function_form(function: Callable[..., Any], prefers_data: bool) -> Form:
     required = _required_count(positional)
     needs_keyword = any(parameter.kind is Parameter.KEYWORD_ONLY and parameter.default is Parameter.empty for parameter in parameters)
     if required > 2 or needs_keyword or not (positional or has_varargs):
+        if _accepts(function, 2):
+            # A decorator supplies the other arguments.
+            return Form.PRESUMED_TOPIC_AND_DATA
         raise Misuse(f"takes ({', '.join(parameter.name for parameter in parameters)}): {_FORMS}")
     if len(positional) >= 2 and _is_context(positional[1]) and positional[0].name.strip("_") not in _TOPIC_NAMES:
         return Form.DATA_AND_CONTEXT
@@ -154,12 +250,10 @@ def _form_of_two(function: Callable[..., Any], first: str, second: str) -> Form:
     """Distinguish `(topic, data)` from `(data, ctx)`."""
     if first.strip("_") in _TOPIC_NAMES:
         return Form.TOPIC_AND_DATA
-    if second.strip("_") in _DATA_NAMES or first.strip("_") in _POSSIBLE_TOPIC_NAMES:
-        return Form.PRESUMED_TOPIC_AND_DATA
     if _ignores(function, second):
         return Form.DATA_AND_CONTEXT
-    if first.strip("_") in _DATA_NAMES:
-        raise _ambiguous(first, second)
+    if first.strip("_") in _DATA_NAMES and second.strip("_") not in _DATA_NAMES:
+        return Form.DATA_AND_CONTEXT
     return Form.PRESUMED_TOPIC_AND_DATA
 
 
@@ -168,15 +262,9 @@ def _form_with_optional(names: Sequence[str]) -> Form:
     first = names[0].strip("_")
     if first in _TOPIC_NAMES:
         return Form.TOPIC_AND_DATA
-    if first in _DATA_NAMES or len(names) == 1 or names[1].strip("_") not in _DATA_NAMES:
-        return Form.DATA
-    if first in _POSSIBLE_TOPIC_NAMES:
+    if first in _POSSIBLE_TOPIC_NAMES and len(names) > 1 and names[1].strip("_") in _DATA_NAMES:
         return Form.PRESUMED_TOPIC_AND_DATA
-    raise _ambiguous(names[0], names[1])
-
-
-def _ambiguous(first: str, second: str) -> Misuse:
-    return Misuse(f"takes ({first}, {second}), which does not show which parameter is the data: {_FORMS}")
+    return Form.DATA
 
 
 def _is_context(parameter: Parameter) -> bool:
@@ -210,6 +298,9 @@ def _ignores(function: Callable[..., Any], parameter: str) -> bool:
     """Whether the function never reads this parameter, which therefore cannot be the data."""
     code = _code_of(function)
     if code is None or parameter not in code.co_varnames or parameter in code.co_cellvars:
+        return False
+    # Cython's code objects have no instructions, and these functions read variables without naming them.
+    if not any(code.co_code) or {"locals", "vars", "eval"} & set(code.co_names):
         return False
     for instruction in dis.get_instructions(code):
         # Since Python 3.13, one instruction can load two variables.

@@ -1,0 +1,182 @@
+"""Generated serializers and deserializers. The oracle is the call that the author of each function meant."""
+
+import functools
+import itertools
+import json
+import pickle
+import zlib
+from types import SimpleNamespace
+
+import pytest
+from confluent_kafka.serialization import SerializationContext, StringSerializer
+
+from odradek.client import Misuse, called_with
+from odradek.client.serialization import WouldWait, check_may_wait, deserializing, function_serializer, serializing, without_waiting
+from odradek.streams.serdes import Serde, SerdeUse
+
+NAMES = ["t", "c", "ctx", "context", "destination", "item", "value", "m", "name"]
+VALUES = [{"id": 7}, "thé", "", 0, 3, [], None]
+TOPIC_BODIES = {
+    serializing: [
+        "json.dumps({1}).encode()",
+        "CODECS[{0}].dumps({1})",
+        "log({0}) or pickle.dumps({1})",
+        "log({0}) or zlib.compress(repr({1}).encode())",
+        "None if {1} is None else {0}.encode() + json.dumps({1}).encode()",
+        "json.dumps({1}, sort_keys={0}.startswith('o'))",
+        "json.dumps(locals()['{1}'])",
+    ],
+    deserializing: [
+        "{1} and json.loads({1})",
+        "CODECS[{0}].loads({1} or '[]')",
+        "log({0}) or {1}",
+        "None if {1} is None else ({0}, json.loads({1}))",
+    ],
+}
+OPTION_BODIES = {
+    serializing: ["json.dumps({0})", "json.dumps({0}, default={1})", "json.dumps({0}).encode({1} or 'utf-8')"],
+    deserializing: ["json.loads({0})", "json.loads({0}, object_hook={1})", "{0}.decode({1} or 'utf-8')"],
+}
+CONTEXT_BODIES = {
+    serializing: ["json.dumps({0})", "json.dumps([{1}.topic, {0}])", "log({1}) or json.dumps({0})", "CODECS[{1}.topic].dumps({0})"],
+    deserializing: ["json.loads({0})", "({1}.topic, json.loads({0}))", "log({1}) or json.loads({0})"],
+}
+SHAPES = [
+    "function = lambda {parameters}: {body}",
+    "class Codec:\n def __call__(self, {parameters}): return {body}\nfunction = Codec()",
+    "function = functools.partial(lambda bound, {parameters}: {body}, 1)",
+    "inner = lambda {parameters}: {body}\nfunction = functools.wraps(inner)(lambda *given: inner(*given))",
+]
+
+
+def generated(name_pairs, signatures, bodies):
+    shapes = itertools.cycle(SHAPES)
+    for signature, body in itertools.product(signatures, bodies):
+        next(shapes)
+        for names, shape in zip(name_pairs, shapes, strict=False):
+            source = shape.format(parameters=signature.format(*names), body=body.format(*names))
+            scope = {"CODECS": {"orders": json}, "log": lambda subject: str(subject)[:0]}
+            scope.update(json=json, pickle=pickle, zlib=zlib, functools=functools)
+            exec(source, scope)
+            yield source, scope["function"]
+
+
+def differences(adapt, functions, meant):
+    values = VALUES if adapt is serializing else [None if value is None else json.dumps(value).encode() for value in VALUES]
+    found = []
+    for (source, function), first in itertools.product(functions, values):
+        records = [first, values[0], None]
+        try:
+            call = adapt(function, is_key=False)
+            results = [call("orders", data, []) for data in records]
+        except Exception as error:
+            results = error
+        if results != [meant(function, data) for data in records]:
+            found.append((source, first, results))
+    return found
+
+
+@pytest.mark.parametrize("adapt", [serializing, deserializing])
+def test_function_of_topic_and_data_works_with_any_names(adapt):
+    functions = generated(list(itertools.permutations(NAMES, 2)), ["{}, {}", "{}, {}=None", "{}='', {}=None, more=1"], TOPIC_BODIES[adapt])
+    assert differences(adapt, functions, lambda function, data: function("orders", data))[:5] == []
+
+
+@pytest.mark.parametrize("adapt", [serializing, deserializing])
+def test_function_of_data_and_an_option_works_with_any_names(adapt):
+    names = list(itertools.product(["t", "value", "name", "order"], ["c", "context", "option", "item"]))
+    functions = generated(names, ["{}, {}=None"], OPTION_BODIES[adapt])
+    found = differences(adapt, functions, lambda function, data: None if data is None else function(data))
+    # An empty first record is also valid as this option, so both calls work. That record fails, and a later one decides.
+    undecidable = [case for case in found if "or 'utf-8'" in case[0] and case[1] in ("", 0, []) and isinstance(case[2], Misuse)]
+    assert found == undecidable
+
+
+@pytest.mark.parametrize("adapt", [serializing, deserializing])
+def test_function_of_data_and_context_works_with_any_names(adapt):
+    names = list(itertools.product(["t", "value", "name", "order"], ["c", "context", "ctx"]))
+    functions = generated(names, ["{}, {}"], CONTEXT_BODIES[adapt])
+    context = SerializationContext("orders", "value")
+    assert differences(adapt, functions, lambda function, data: None if data is None else function(data, context))[:5] == []
+
+
+def joined(first, second=None):
+    return f"{first}:{second}"
+
+
+@pytest.mark.parametrize("data", ["tea", None])
+def test_function_that_encodes_both_arguments_fails_until_its_form_is_stated(data):
+    with pytest.raises(Misuse, match=r"value_serializer accepts the data as its first and as its second .*called_with"):
+        function_serializer(joined, "value_serializer")("orders", data)
+    assert serializing(called_with(joined, "topic", "data"), is_key=False)("orders", "tea", []) == "orders:tea"
+    assert serializing(called_with(joined, "data"), is_key=False)("orders", "tea", []) == "tea:None"
+
+
+def test_streams_accepts_a_stated_form_and_any_names():
+    serde = Serde.of(called_with(joined, "topic", "data"), lambda t, c: c.decode().removeprefix(t))
+    use = SerdeUse("orders", is_key=False)
+    assert serde.decoder(use)(serde.encoder(use)("tea")) == ":tea"
+
+
+@pytest.mark.parametrize("arguments", [(), ("data", "topic"), ("topic", "data")])
+def test_stated_form_must_exist_and_fit(arguments):
+    with pytest.raises(Misuse):
+        called_with(json.dumps, *arguments)
+
+
+@pytest.mark.parametrize("function", [lambda t, c: f"{t}:{json.dumps(c)}", lambda to, item=None: item and f"{to}:{json.dumps(item)}"])
+def test_invalid_first_record_fails_and_decides_nothing(function):
+    call = serializing(function, is_key=False)
+    with pytest.raises(TypeError, match="not JSON serializable"):
+        call("orders", {1}, [])
+    assert call("orders", [1], []) == "orders:[1]"
+
+
+def test_result_that_differs_in_every_call_is_no_evidence():
+    nonces = itertools.count()
+
+    def encrypt(destination, item=None):
+        return zlib.compress(json.dumps([next(nonces), destination == "audit", item]).encode())
+
+    assert json.loads(zlib.decompress(serializing(encrypt, is_key=False)("orders", "tea", [])))[1:] == [False, "tea"]
+
+
+def test_lenient_deserializer_keeps_its_default_for_an_invalid_first_record():
+    def parse(raw, default=None):
+        try:
+            return json.loads(raw)
+        except ValueError:
+            return default
+
+    call = deserializing(parse, is_key=False)
+    assert [call("orders", data, ()) for data in (b"{", b"[1]")] == [None, [1]]
+
+
+def test_function_that_reads_its_context_is_called_once_per_record():
+    calls = []
+    call = serializing(lambda value, ctx: calls.append((value, ctx.topic, isinstance(ctx, SerializationContext))), is_key=False)
+    call("orders", "tea", [])
+    assert calls == [("tea", "orders", True)]
+
+
+def test_data_that_resembles_a_context_is_encoded():
+    call = serializing(lambda t, c: f"{t}:{c.topic}:{c.text}", is_key=False)
+    assert call("orders", SimpleNamespace(topic="tea", text="green"), []) == "orders:tea:green"
+
+
+def test_adapters_that_were_written_for_topic_and_data_work():
+    class Adapted(StringSerializer):
+        def __call__(self, topic, data):
+            return super().__call__(data)
+
+    wrapper = functools.wraps(json.dumps)(lambda topic, data: data.encode())
+    injecting = functools.wraps(lambda topic, data, codec: None)(lambda topic, data: data.encode())
+    reordering = functools.wraps(lambda value, ctx: value)(lambda topic, data: data.encode())
+    for function in (Adapted(), wrapper, reordering, injecting, lambda first, *rest: rest[0].encode()):
+        assert serializing(function, is_key=False)("orders", "tea", []) == b"tea"
+
+
+def test_blocking_request_interrupts_the_trial():
+    call = deserializing(lambda source, raw=None: (source, raw and check_may_wait()), is_key=False)
+    with without_waiting(), pytest.raises(WouldWait):
+        call("orders", b"tea", ())
