@@ -85,6 +85,9 @@ class CatalogSource(msgspec.Struct, frozen=True):
     connector: str
     kind: str
     transaction_topic: str
+    # The time zone in which the database's sessions start, as the database names it. MySQL can give an offset or an abbreviation.
+    # Release 0.4 left it empty.
+    time_zone: str = ""
 
 
 @final

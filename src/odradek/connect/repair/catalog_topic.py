@@ -55,6 +55,8 @@ class CatalogTopic:
         # The revision of the watch and `is_settled` that the topic shows. None while a record is held back.
         self._shown: tuple[int, bool] | None = None
         self._progress_due_s = 0.0
+        # The number of the connection in which the time zone was read.
+        self._zone_connection: int | None = None
 
     async def start(self) -> None:
         """Raises AccessDenied and ClientError."""
@@ -68,6 +70,8 @@ class CatalogTopic:
                     # An invalid record is replaced.
                     with suppress(ValueError):
                         self._published.apply(record.key, record.value)
+        if self._published.source is not None:
+            self._source = replace(self._source, time_zone=self._published.source.time_zone)
         if not self._capture.starts_with_snapshot:
             self.snapshot_rows = {table.topic: table.rows for table in self._published.tables.values()}
         await self.publish(may_become_ready=False)
@@ -77,6 +81,7 @@ class CatalogTopic:
         is_progress_due = time.monotonic() >= self._progress_due_s
         if self._shown == (self._watch.revision, self.is_settled) and not (is_progress_due and self._capture.is_snapshotting):
             return True
+        await self._read_time_zone()
         tables = await self._tables()
         if may_become_ready and any(map(self._becomes_ready, tables)):
             # DDL during the last chunk of a repair would otherwise be noticed only by the next probe.
@@ -90,6 +95,14 @@ class CatalogTopic:
         if is_progress_due:
             self._progress_due_s = time.monotonic() + PROGRESS_INTERVAL_S
         return is_complete
+
+    async def _read_time_zone(self) -> None:
+        if self._zone_connection == self._capture.connection_count:
+            return
+        # The polls report an outage.
+        with suppress(RetriableError):
+            self._source = replace(self._source, time_zone=await self._capture.in_thread(self._capture.time_zone))
+            self._zone_connection = self._capture.connection_count
 
     def _becomes_ready(self, table: CatalogTable) -> bool:
         published = self._published.tables.get(table.collection)

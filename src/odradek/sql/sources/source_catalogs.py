@@ -64,6 +64,12 @@ class SourceCatalog:
         """Whether the connector has listed all tables."""
         return self._is_open.is_set() and self.published.source is not None
 
+    @property
+    def time_zone(self) -> str | None:
+        """The time zone in which the database's sessions start, once the connector has reported it."""
+        source = self.published.source
+        return source.time_zone if source is not None and source.time_zone else None
+
     def wake(self) -> None:
         self._is_due.set()
 

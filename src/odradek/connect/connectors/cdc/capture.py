@@ -159,6 +159,25 @@ class Capture(ABC):
         """Like `log_end`, but it leaves an idle database alone."""
         return self.log_end()
 
+    def durable_end(self) -> LogPosition:
+        """A position after every commit that the log has on disk. It never writes to the database."""
+        return self.log_end()
+
+    @abstractmethod
+    def stream_position(self) -> LogPosition | None:
+        """The polls have returned every transaction that committed before this position. None without a connection."""
+
+    @abstractmethod
+    def position_text(self, position: LogPosition) -> str: ...
+
+    @abstractmethod
+    def snapshot_setback(self, offset: Mapping[str, Any]) -> str:
+        """Why streaming cannot continue from the running snapshot, with the remedy, if so. `offset` is that of one of its records."""
+
+    @abstractmethod
+    def time_zone(self) -> str:
+        """The time zone in which the database's sessions start."""
+
     @abstractmethod
     def definitions_version(self) -> object:
         """It changes with every DDL statement that does not set `has_ddl`, and is much cheaper than `shapes`."""

@@ -121,6 +121,22 @@ class MySqlCapture(Capture):
         file, pos, *_ = self._server.binlog_status()
         return file_number(file), pos
 
+    def stream_position(self) -> LogPosition | None:
+        return None if self.binlog is None else self.binlog.reached
+
+    def position_text(self, position: LogPosition) -> str:
+        number, offset = position
+        return f"{number:06}:{offset}"
+
+    def snapshot_setback(self, offset: Mapping[str, Any]) -> str:
+        if any(file == offset["file"] for file, *_ in self._server.query("SHOW BINARY LOGS")):
+            return ""
+        return f"the server has deleted the binlog {offset['file']} during the snapshot. Retain binlogs for longer than a snapshot takes"
+
+    def time_zone(self) -> str:
+        ((configured, of_system),) = self._server.query("SELECT @@GLOBAL.time_zone, @@GLOBAL.system_time_zone")
+        return str(of_system if configured == "SYSTEM" else configured)
+
     def has_passed(self, position: LogPosition) -> bool:
         return self.binlog is not None and self.binlog.is_between_transactions and self.binlog.reached >= position
 

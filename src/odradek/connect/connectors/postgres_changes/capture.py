@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final, final
 
 from odradek.connect.connectors.cdc.capture import Capture, InThread, LogPosition, Shape, WholeTable, wait_briefly
@@ -12,6 +12,7 @@ from odradek.connect.connectors.cdc.selection import Table
 from odradek.connect.connectors.cdc.signals import Progress, Request
 from odradek.connect.connectors.postgres_changes.chunks import PostgresChunks
 from odradek.connect.connectors.postgres_changes.envelope import TableSource
+from odradek.connect.connectors.postgres_changes.offsets import lsn_text
 from odradek.connect.connectors.postgres_changes.publication import Publication
 from odradek.connect.connectors.postgres_changes.replication import Replication
 from odradek.connect.connectors.postgres_changes.settings import ChangesSettings
@@ -138,7 +139,31 @@ class PostgresCapture(Capture):
 
     def snapshot_end(self) -> LogPosition:
         """Other connectors see the message that `log_end` writes, so only a source with repairs uses it."""
-        return self.log_end() if self.settings.topic_repair else (int(self._replication.run(_FLUSHED_END)[0][0]),)
+        return self.log_end() if self.settings.topic_repair else self.durable_end()
+
+    def durable_end(self) -> LogPosition:
+        return (int(self._replication.run(_FLUSHED_END)[0][0]),)
+
+    def stream_position(self) -> LogPosition | None:
+        if self.stream is None:
+            return None
+        stream, wal = self.stream
+        return (max(stream.sent_lsn, wal.end_lsn),)
+
+    def position_text(self, position: LogPosition) -> str:
+        return lsn_text(position[0])
+
+    def snapshot_setback(self, offset: Mapping[str, Any]) -> str:
+        if self._replication.has_slot():
+            return ""
+        return (
+            f"the replication slot {self._replication.slot} was dropped or invalidated during the snapshot. "
+            "Raise max_slot_wal_keep_size to the WAL that the database writes during a snapshot"
+        )
+
+    def time_zone(self) -> str:
+        """This session has set another one."""
+        return str(self._replication.run("SELECT reset_val FROM pg_settings WHERE name = 'TimeZone'")[0][0])
 
     def has_passed(self, position: LogPosition) -> bool:
         if self.stream is None:
