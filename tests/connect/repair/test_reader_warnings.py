@@ -13,8 +13,9 @@ from psycopg.errors import UndefinedTable
 import odradek.sql
 from odradek.client import Admin, TopicPartition
 from odradek.client.consumer.partition_reader import PartitionReader
-from odradek.client.history import source_heartbeats, table_watch
-from odradek.client.history.source_status import migration_reason, missing_table_reason, read_reasons
+from odradek.client.history import table_watch
+from odradek.client.history.source_groups import heartbeats as source_heartbeats
+from odradek.client.history.source_groups.status import migration_reason, missing_table_reason, read_reasons
 from odradek.connect.repair import reader_warnings
 from odradek.connect.repair.job import TableJob
 from odradek.iceberg.topic_writer import TopicKeeping

@@ -11,8 +11,8 @@ import sqlalchemy
 
 import odradek.sql
 from odradek.client import Admin
-from odradek.client.history.source_heartbeats import Heartbeat, write_heartbeat
-from odradek.client.history.source_status import failure_reason, write_reason
+from odradek.client.history.source_groups.heartbeats import Heartbeat, write_heartbeat
+from odradek.client.history.source_groups.status import failure_reason, write_reason
 from odradek.sql.errors import SqlError
 from odradek.sql.faults import INCOMPLETE
 from odradek.sql.sources import source_health

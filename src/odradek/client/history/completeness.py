@@ -15,7 +15,7 @@ from odradek.client.consumer.core.reading_plan import OffsetRange, ReadingPlan
 from odradek.client.consumer.partition_reader import PartitionReader
 from odradek.client.errors import BrokerError, ClientError
 from odradek.client.history.core.completeness import SETTING_NAMES, Retention
-from odradek.client.history.source_status import read_reasons, reason_warning
+from odradek.client.history.source_groups.status import read_reasons, reason_warning
 from odradek.records.batch import iterate_batches
 
 _TIMEOUT_S: Final = 30.0

@@ -12,7 +12,7 @@ from contextlib import suppress
 from typing import Any, Final, NamedTuple, final
 
 from odradek.client.errors import ClientError
-from odradek.client.history.source_tables import SourceTable
+from odradek.client.history.source_groups.tables import SourceTable
 from odradek.connect.connectors.cdc.capture import Capture
 from odradek.connect.connectors.cdc.envelope import ChangeEvents
 from odradek.connect.connectors.cdc.incremental import UnreadableTable

@@ -10,8 +10,8 @@ from typing import Final, final
 
 from odradek.client.admin.admin import Admin
 from odradek.client.errors import ClientError
-from odradek.client.history import source_heartbeats
-from odradek.client.history.source_heartbeats import Heartbeat, write_heartbeat
+from odradek.client.history.source_groups import heartbeats as source_heartbeats
+from odradek.client.history.source_groups.heartbeats import Heartbeat, write_heartbeat
 from odradek.connect.connectors.cdc.capture import Capture
 from odradek.connect.core.source_offsets import Fields
 from odradek.connect.repair.state import TABLE, Phase, TableState, entries

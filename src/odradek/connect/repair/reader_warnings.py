@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Final, final
 
 from odradek.client.admin.admin import Admin
 from odradek.client.errors import ClientError
-from odradek.client.history.source_status import (
+from odradek.client.history.source_groups.status import (
     failure_reason,
     migration_reason,
     missing_table_reason,

@@ -15,7 +15,7 @@ from odradek.client.admin.admin import Admin
 from odradek.client.consumer.consumer import Consumer
 from odradek.client.consumer.core.fetched_part import ConsumerRecord
 from odradek.client.errors import BrokerError, OperationTimedOut
-from odradek.client.history.source_tables import SourceTable, write_source_tables
+from odradek.client.history.source_groups.tables import SourceTable, write_source_tables
 from odradek.connect.client_settings import ClientSettings
 from odradek.connect.tasks.host import Host
 from odradek.connect.tasks.topic_creation import CLEANUP_POLICY, COMPACT, TopicCreation

@@ -15,7 +15,7 @@ from typing import final
 from odradek.changes.transactions import ALL_TOPICS, UNSETTLED_HEADER, unsettled_text
 from odradek.client.admin.admin import Admin
 from odradek.client.errors import ClientError
-from odradek.client.history.source_status import read_reasons, write_reason
+from odradek.client.history.source_groups.status import read_reasons, write_reason
 from odradek.connect.connectors.cdc.capture import LogPosition
 from odradek.connect.connectors.cdc.transactions import transaction_topic
 from odradek.connect.data.record import ConnectHeader, ConnectRecord

@@ -15,7 +15,7 @@ from odradek.client import Admin, AdminClient, BrokerError, ClientError, Consume
 from odradek.client.history.completeness import TableTopic
 from odradek.client.history.core.completeness import Cause
 from odradek.client.history.core.divergence import LogDiverged
-from odradek.client.history.source_tables import SourceTable, read_source_table
+from odradek.client.history.source_groups.tables import SourceTable, read_source_table
 from odradek.client.services.state_topics import REPLICAS_WANTED
 from odradek.serde.registered_schema import Refusal
 from odradek.serde.registry_client import RegistryClient, registry_path

@@ -21,7 +21,7 @@ from odradek.changes.source_types import (
     types_in_events,
     with_database_collation,
 )
-from odradek.client.history.source_tables import SourceTable
+from odradek.client.history.source_groups.tables import SourceTable
 from odradek.sql.catalog.model import Source
 from odradek.sql.planner.environment import Facts
 from odradek.sql.types.schema import Column, Schema

@@ -7,7 +7,7 @@ from dataclasses import asdict, dataclass, field, replace
 from typing import Any, Final, NamedTuple
 
 from odradek.client import ConsumerRecord
-from odradek.client.history.source_tables import SourceTable
+from odradek.client.history.source_groups.tables import SourceTable
 from odradek.sql.catalog.model import Source
 from odradek.sql.dialect import COLLATIONS_SETTING, Dialect
 from odradek.sql.errors import SqlError

@@ -10,8 +10,8 @@ from typing import Final, NamedTuple, final
 
 from odradek.base.error_codes import ErrorCode
 from odradek.client import BrokerError, ClientError
-from odradek.client.history.source_heartbeats import Heartbeat, heartbeat_group, read_heartbeats
-from odradek.client.history.source_status import is_only_stopped, read_reasons, reason_warning
+from odradek.client.history.source_groups.heartbeats import Heartbeat, heartbeat_group, read_heartbeats
+from odradek.client.history.source_groups.status import is_only_stopped, read_reasons, reason_warning
 from odradek.sql.catalog.model import Source
 from odradek.sql.engine.cluster import Cluster
 from odradek.sql.faults import INCOMPLETE, Finding

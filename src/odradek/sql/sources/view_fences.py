@@ -9,7 +9,7 @@ from typing import Final, final
 from odradek.base.backoff import Backoff
 from odradek.changes.transactions import is_unsettled
 from odradek.client import ClientError, TopicPartition
-from odradek.client.history.source_status import read_reasons
+from odradek.client.history.source_groups.status import read_reasons
 from odradek.sql.engine.cluster import Cluster
 from odradek.sql.views.exchange import TOPIC
 from odradek.sql.views.plan import TransactionLog

@@ -19,7 +19,7 @@ from odradek.client.admin.admin_client import AdminClient
 from odradek.client.admin.core.offset_calls import CommitOffsets
 from odradek.client.connection.requester import Deadline
 from odradek.client.consumer.core.offsets import OffsetAndMetadata
-from odradek.client.history.source_status import has_offsets_topic
+from odradek.client.history.source_groups.status import has_offsets_topic
 
 GROUP_SUFFIX: Final = ".source-tables"
 # The default of offset.metadata.max.bytes.

@@ -20,7 +20,7 @@ from odradek.client.admin.core.group_lag import HEARTBEAT_GROUP_SUFFIX
 from odradek.client.admin.core.offset_calls import CommitOffsets
 from odradek.client.connection.requester import Deadline
 from odradek.client.consumer.core.offsets import OffsetAndMetadata
-from odradek.client.history.source_status import has_offsets_topic
+from odradek.client.history.source_groups.status import has_offsets_topic
 
 INTERVAL_S: Final = 5.0
 _TIMEOUT_S: Final = 15.0
