@@ -56,7 +56,6 @@ class Machines:
     def localized(self, machine, line):
         for name, host in self.hosts.items():
             line = line.replace(f"{name}:9092", f"[{host}]:9092" if ":" in host else f"{host}:9092")
-            line = line.replace(f"--host {name}", f"--host {host}")
         return line.replace(STATE, str(self.root / machine))
 
     def start(self, machine, words):
@@ -79,13 +78,16 @@ class Machines:
         words = shlex.split(line)
         if words[0] == "scp":
             source, _, path = words[1].partition(":")
+            if path.endswith(".secret"):
+                self.wait_for_secret(Path(self.localized(source, path)))
             shutil.copy(self.localized(source, path), self.localized(machine, words[2]))
         elif words[-1] == "/etc/default/odradek":
             self.options[machine] = words[1].removeprefix("OPTIONS=")
         elif words[0] == "systemctl":
             self.start_unit(machine)
-            self.ready_line(machine)
         elif "status" in words:
+            for started in MACHINES:
+                self.ready_line(started)
             self.wait_for_three_voters(self.localized(machine, line))
         elif words[0] == "echo":
             return succeed(line.partition("| ")[2], f"{words[1]}\n".encode())
@@ -93,6 +95,9 @@ class Machines:
             prompts = " user create " in line or " context add alice " in line
             return succeed(self.localized(machine, f"{line} --password-stdin" if prompts else line), PASSWORD)
         return ""
+
+    def wait_for_secret(self, path):
+        wait_until(lambda: path.exists() and "END CERTIFICATE" in path.read_text(), "the cluster's secret")
 
     def wait_for_three_voters(self, status_line):
         def is_complete():

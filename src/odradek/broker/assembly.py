@@ -590,5 +590,6 @@ class NodeRun:
             cluster_id=foundation.logs.cluster_id,
             client_addresses=client_addresses(self._settings, foundation.ports),
             log_directories=tuple(directory.path for directory in foundation.logs.directories),
+            metadata=self._publisher,
             metrics_address=self._metrics.url,
         )

@@ -32,6 +32,16 @@ def is_local_only(host: str) -> bool:
     return bool(addresses) and all(is_loopback(address) for address in addresses)
 
 
+def is_this_machine(host: str) -> bool:
+    """Whether `host` is a name or address of this machine."""
+    return is_local_only(host) or not set(_resolved(host)).isdisjoint(machine_addresses())
+
+
+def is_same_host(first: str, second: str) -> bool:
+    """Whether two names or addresses are equal, or resolve to a common address."""
+    return first.lower() == second.lower() or not set(_resolved(first)).isdisjoint(_resolved(second))
+
+
 def _resolved(host: str) -> list[str]:
     """Return the addresses of `host`, or nothing if it cannot be resolved."""
     try:

@@ -1,37 +1,35 @@
 """Decides whether `odradek up` starts a standalone node or a member of a cluster, and keeps the settings that a member got when it joined.
 
 `--join` fetches these settings once. They are stored in `joined.properties` in the data directory, so that a later `odradek up` starts
-the same member.
+the same member. `admission` decides for a node that has to contact its cluster first.
 """
 
 from __future__ import annotations
 
 import argparse
-import logging
+import os
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
-from dataclasses import replace
-from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from odradek.base.errors import Misuse
 from odradek.base.quick_dataclass import dataclass
+from odradek.broker.ready_report import ReadyReport
+from odradek.cli.node.machine_addresses import is_this_machine
+from odradek.cli.node.member_file import keep_member_file, read_member_file
 from odradek.cli.node.properties import read_properties_file, up_properties
-from odradek.cli.node.secured_node import check_folder_of_member, is_secured, secured
-from odradek.cli.node.security_folder import import_secret, security_folder_of
 from odradek.cli.problems import CommandFailed, ExitCode
 from odradek.config.broker.listeners import WILDCARD_HOSTS
 from odradek.config.broker.node_settings import NODE_ID
-from odradek.config.broker.settings_file import load_broker_settings
 from odradek.config.settings import Settings
 from odradek.net.loopback import is_loopback
+from odradek.storage.directories.meta_properties import META_PROPERTIES
 from odradek.storage.files.filesystem import RealFileSystem
+from odradek.supervisor.client_listener import PORT_DEFAULT
 
 if TYPE_CHECKING:
     from odradek.client.connection.core.address import Address
-
-log = logging.getLogger("odradek.cli")
 
 JOINED_PROPERTIES: Final = "joined.properties"
 
@@ -61,7 +59,13 @@ class Membership:
     def remember(self) -> None:
         """Store the settings durably in the data directory, which has been formatted by now."""
         lines = (f"{name}={value}\n" for name, value in self.properties.items())
-        RealFileSystem().replace(str(self.directory / JOINED_PROPERTIES), "".join(lines).encode(), sync=True)
+        path = self.directory / JOINED_PROPERTIES
+        try:
+            RealFileSystem().replace(str(path), "".join(lines).encode(), sync=True)
+        except OSError:
+            # A member must also start on a full disk. Its earlier settings still lead to the cluster.
+            if not path.exists():
+                raise
 
 
 def membership_of(options: argparse.Namespace, file: Mapping[str, str], assignments: Mapping[str, str]) -> Membership:
@@ -71,43 +75,69 @@ def membership_of(options: argparse.Namespace, file: Mapping[str, str], assignme
         CommandFailed: the cluster cannot be joined.
     """
     planned = up_properties(host=options.host, port=options.port, data=options.data, file=file, assignments=assignments, is_alone=False)
-    directory = Path((planned.get("log.dirs") or planned["log.dir"]).split(",")[0])
+    directory = directory_of(planned)
+    known = read_member_file(directory)
+    if options.join is None and (known is None or _is_formatted(planned)):
+        return stored_membership(directory)
+    # Loads a client, which a node that starts alone does not need.
+    from odradek.cli.node.admission import admit
+
+    (membership,) = admit(options, directory, [planned], known, {**file, **assignments}.get(NODE_ID.name))
+    return membership
+
+
+def stored_membership(directory: Path) -> Membership:
     kept = directory / JOINED_PROPERTIES
-    if options.join is None:
-        return Membership(directory, read_properties_file(kept).properties if kept.exists() else {})
+    return Membership(directory, read_properties_file(kept).properties if kept.exists() else {})
+
+
+def directory_of(properties: Mapping[str, str]) -> Path:
+    """A node's first log directory."""
+    return _directories_of(properties)[0]
+
+
+def _directories_of(properties: Mapping[str, str]) -> list[Path]:
+    return [Path(text.strip()) for text in (properties.get("log.dirs") or properties["log.dir"]).split(",")]
+
+
+def _is_formatted(properties: Mapping[str, str]) -> bool:
+    return any(os.path.exists(directory / META_PROPERTIES) for directory in _directories_of(properties))
+
+
+def start_member_tasks(data: Path, settings: Settings, report: ReadyReport, *, seeks_vote: bool) -> None:
+    """Start the background work of a single node that has become ready. It runs in the node's process, because a supervisor forks."""
+    keep_member_file(data, settings, [report.node_id], report)
+    if seeks_vote:
+        from odradek.cli.node.quorum_growth import grow_quorum_beside
+        from odradek.cli.node.up_companions import bootstrap_of
+
+        grow_quorum_beside(settings, bootstrap_of(settings, report.client_addresses))
+
+
+def choose_host(options: argparse.Namespace, *, has_own_listeners: bool) -> None:
+    """With `--join`, default `--host` to this machine's entry in the list.
+
+    Raises:
+        CommandFailed: the other nodes could not reach this one.
+    """
+    if options.host is None and not has_own_listeners and len(options.join) > 1:
+        port = PORT_DEFAULT if options.port is None else options.port
+        own_hosts = [address.host for address in options.join if address.port == port and is_this_machine(address.host)]
+        if len(own_hosts) == 1:
+            options.host = own_hosts[0]
+    check_reachable(options.host, options.join, has_own_listeners=has_own_listeners)
+
+
+def check_reachable(host: str | None, peers: Sequence[Address], *, has_own_listeners: bool) -> None:
+    """Raises CommandFailed if `peers` could not reach a node with this `--host`."""
     # With a wildcard, the controller listens on loopback unless the settings have their own controller listener.
-    has_own_listeners = "listeners" in file or "listeners" in assignments
-    is_unreachable = options.host is None or (options.host in WILDCARD_HOSTS and not has_own_listeners)
-    if is_unreachable and not all(is_loopback(address.host) for address in options.join):
+    is_unreachable = host is None or (host in WILDCARD_HOSTS and not has_own_listeners)
+    if is_unreachable and not all(is_loopback(address.host) for address in peers):
         raise CommandFailed(
             "the other nodes must be able to reach this one",
             help_line="add --host NAME, a host name or address that they can reach; 0.0.0.0 is not one",
             code=ExitCode.WRONG_USAGE,
         )
-    # Loads a client, which a node that starts alone does not need.
-    from odradek.broker.authentication.own_clients import own_client_settings
-    from odradek.cli.node.joining import ClusterUnreachable, abandon, join, member_properties, prepare
-
-    if options.secret is not None:
-        import_secret(security_folder_of(directory), options.secret)
-    if is_secured(planned, directory, is_asked=options.secure):
-        check_folder_of_member(directory)
-        planned, _ = secured(planned, directory, options.host)
-    login = own_client_settings(load_broker_settings(planned))
-    # A node that replaces a lost one is given that node's id.
-    chosen = {name: value for name, value in {**file, **assignments}.items() if name == NODE_ID.name}
-    try:
-        found = join(options.join, directory, login, needs_id=not chosen)
-    except ClusterUnreachable as failure:
-        if not kept.exists():
-            raise
-        # After an outage of the whole cluster, no broker serves until a majority of the voters has started.
-        log.warning("starting with the stored addresses of the cluster", extra={"reason": failure.what})
-        return Membership(directory, read_properties_file(kept).properties)
-    membership = Membership(directory, member_properties(found) | chosen, found.cluster_id)
-    if not found.is_claimed:
-        return membership
-    return replace(membership, release=partial(abandon, options.join, login, found.node_id), prepare=partial(prepare, options.join, login))
 
 
 def cluster_addresses(text: str) -> Sequence[Address]:

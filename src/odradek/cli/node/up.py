@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import argparse
 import logging
+from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 
@@ -18,7 +19,8 @@ from odradek.cli.node.cluster_folder import refuse_cluster
 from odradek.cli.node.companion_choice import add_companion_arguments, check_companions, chosen_ports
 from odradek.cli.node.exposure import exposure_notice, loopback_name_notice, make_new_files_private
 from odradek.cli.node.local_cluster import NODES_MAX, automatic_replication
-from odradek.cli.node.membership import cluster_addresses, membership_of
+from odradek.cli.node.member_file import member_file_of
+from odradek.cli.node.membership import choose_host, cluster_addresses, membership_of, start_member_tasks
 from odradek.cli.node.properties import port_number, read_properties_file, up_properties
 from odradek.cli.node.run import (
     add_log_arguments,
@@ -32,10 +34,10 @@ from odradek.cli.node.run import (
 from odradek.cli.node.secured_node import how_clients_connect, is_secured, secured
 from odradek.cli.node.security_folder import SecurityFolder
 from odradek.cli.problems import CommandFailed, ExitCode
+from odradek.config.broker.node_settings import NODE_ID
 from odradek.config.broker.precedence import log_directories
 from odradek.config.broker.settings_file import load_broker_settings
 from odradek.config.properties_file import PropertiesFile
-from odradek.config.settings import Settings
 from odradek.supervisor.client_listener import HOST_DEFAULT, PORT_DEFAULT
 from odradek.supervisor.node_defaults import SINGLE_NODE_PROPERTIES
 from odradek.supervisor.ready_output import print_line
@@ -45,7 +47,8 @@ log = logging.getLogger("odradek.cli")
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--nodes", type=node_count, default=1, metavar="N", help="start N nodes on consecutive ports; default: 1")
-    parser.add_argument("--join", type=cluster_addresses, metavar="HOST:PORT,...", help="join the cluster at this address")
+    parser.add_argument("--join", type=cluster_addresses, metavar="HOST:PORT,...", help="join the cluster of these machines")
+    parser.add_argument("--accept-data-loss", action="store_true", help="rejoin although unreplicated partitions are lost")
     parser.add_argument("--data", type=Path, metavar="DIR", help="data directory; default: ~/.local/share/odradek")
     parser.add_argument("--host", help=f"address to listen on, or 0.0.0.0; default: {HOST_DEFAULT}")
     parser.add_argument("--port", type=port_number, help=f"default: {PORT_DEFAULT}; 0 picks a free port")
@@ -68,6 +71,8 @@ def run(options: argparse.Namespace) -> int:
         raise CommandFailed("--nodes starts a new cluster and --join joins an existing one: use only one", code=ExitCode.WRONG_USAGE)
     if options.secret is not None and options.join is None:
         raise CommandFailed("--secret applies only to --join", code=ExitCode.WRONG_USAGE)
+    if options.join is not None:
+        choose_host(options, has_own_listeners="listeners" in file.properties or "listeners" in assignments)
     _warn(loopback_name_notice(options.host))
     if options.apply or options.var or options.var_file:
         from odradek.cli.node.up_folder import prepare_folder
@@ -105,25 +110,22 @@ def run(options: argparse.Namespace) -> int:
         membership.remember()
     if membership.prepare is not None:
         membership.prepare(settings)
+    # The first node of a cluster has no stored settings, but it too must get its vote back when it returns with an earlier disk.
+    is_first_node = member_file_of(membership.directory).exists() and NODE_ID.name not in {**file.properties, **assignments}
+    member_tasks = partial(start_member_tasks, membership.directory, settings, seeks_vote=bool(membership.properties) or is_first_node)
     if chosen_ports(options) or options.apply:
         from odradek.cli.node.up_companions import run_with_companions
 
         _warn(notice)
-        return run_with_companions(options, settings, options.metrics_port or metrics, logins, grows_quorum=bool(membership.properties))
-    member = settings if membership.properties else None
-    return run_node(settings, options.metrics_port or metrics, ready=partial(_say_ready, logins, member, notice))
+        return run_with_companions(options, settings, options.metrics_port or metrics, logins, member_tasks)
+    return run_node(settings, options.metrics_port or metrics, ready=partial(_say_ready, logins, member_tasks, notice))
 
 
-def _say_ready(logins: SecurityFolder | None, member: Settings | None, notice: str | None, report: ReadyReport) -> None:
-    """`member` has the node's settings if it has joined a cluster."""
+def _say_ready(logins: SecurityFolder | None, member_tasks: Callable[[ReadyReport], None], notice: str | None, report: ReadyReport) -> None:
     print_ready(report)
     if logins is not None:
         print_line(how_clients_connect(logins, report.client_addresses[0]))
-    if member is not None:
-        from odradek.cli.node.quorum_growth import grow_quorum_beside
-        from odradek.cli.node.up_companions import bootstrap_of
-
-        grow_quorum_beside(member, bootstrap_of(member, report.client_addresses))
+    member_tasks(report)
     _warn(notice)
 
 

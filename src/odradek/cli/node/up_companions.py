@@ -7,7 +7,7 @@ nodes do.
 from __future__ import annotations
 
 import argparse
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from pathlib import Path
 
@@ -57,11 +57,15 @@ def bootstrap_of(settings: Settings, client_addresses: Sequence[str]) -> str:
 
 
 def run_with_companions(
-    options: argparse.Namespace, settings: Settings, metrics: MetricsAddress | None, logins: SecurityFolder | None, *, grows_quorum: bool
+    options: argparse.Namespace,
+    settings: Settings,
+    metrics: MetricsAddress | None,
+    logins: SecurityFolder | None,
+    on_ready: Callable[[ReadyReport], None],
 ) -> int:
     """Run one node and its companions until a signal stops them. Returns the exit code.
 
-    `logins` is the folder of `--secure`. `grows_quorum` is set for a node that has joined a cluster.
+    `logins` is the folder of `--secure`. `on_ready` runs in the node's process.
     """
     node_id = settings[NODE_ID]
     companions = companions_of(options, settings, logins, Path(log_directories(settings)[0]))
@@ -75,14 +79,5 @@ def run_with_companions(
         announcement = Announcement((first, last), ", ".join(node.client_addresses), has_table=options.all)
         companions.start(bootstrap_of(settings, node.client_addresses), announcement)
 
-    # The thread that grows the quorum runs in the node's process, because this process forks again when the node restarts.
-    plan = NodePlan(
-        settings, metrics, partial(start_logging, log_options(options)), partial(_grow_quorum, settings) if grows_quorum else None
-    )
+    plan = NodePlan(settings, metrics, partial(start_logging, log_options(options)), on_ready)
     return ClusterRun({node_id: plan}, on_serving, companions).run()
-
-
-def _grow_quorum(settings: Settings, report: ReadyReport) -> None:
-    from odradek.cli.node.quorum_growth import grow_quorum_beside
-
-    grow_quorum_beside(settings, bootstrap_of(settings, report.client_addresses))

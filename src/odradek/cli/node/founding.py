@@ -1,0 +1,102 @@
+"""Lets empty machines that all have the same `--join` list agree to create one cluster.
+
+Only the first machine of the list creates it, and only when every other one confirms that it is new: it has no data and no member file.
+A machine that is down or has data confirms nothing, so a replaced first machine waits for its cluster, however long that is down.
+
+A new machine confirms by sending one line to each connection on its controller port. The client port stays closed for health checks.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import hashlib
+import logging
+from collections.abc import AsyncIterator, Mapping, Sequence
+from contextlib import asynccontextmanager, closing, nullcontext
+from typing import Final
+
+from odradek.broker.loopback import hosts_to_bind
+from odradek.cli.node.cluster_search import ClusterUnreachable, FoundCluster, find_cluster
+from odradek.cli.problems import CommandFailed
+from odradek.client.connection.core.address import Address
+from odradek.supervisor.node_defaults import controller_port
+
+log = logging.getLogger("odradek.cli")
+
+PROBE_TIMEOUT_S: Final = 3.0
+CHECK_INTERVAL_S: Final = 0.5
+LOG_INTERVAL_S: Final = 30.0
+
+
+async def await_cluster(listed: Sequence[Address], own: Address, login: Mapping[str, str]) -> FoundCluster | None:
+    """Wait until the cluster of the `listed` machines responds, or return None when the new machine `own` is to create it.
+
+    Raises:
+        CommandFailed: the controller port is in use, or the machines belong to several clusters.
+    """
+    others = [address for address in listed if address != own]
+    confirmation = _confirmation(listed)
+    is_first = own == listed[0]
+    clock = asyncio.get_running_loop().time
+    next_log_s = clock()
+    async with nullcontext() if is_first else _confirming(own, confirmation):
+        while True:
+            try:
+                return await find_cluster(others, login)
+            except ClusterUnreachable as failure:
+                reason = failure.what
+            lines = await asyncio.gather(*map(_line_from, others))
+            missing = [address for address, line in zip(others, lines, strict=True) if line != confirmation]
+            if is_first and not missing:
+                return None
+            if clock() >= next_log_s:
+                next_log_s = clock() + LOG_INTERVAL_S
+                extra = {"machines": ",".join(map(str, missing)), "reason": reason}
+                log.warning("waiting for the other machines of --join", extra=extra)
+            await asyncio.sleep(CHECK_INTERVAL_S)
+
+
+async def is_any_listening(addresses: Sequence[Address]) -> bool:
+    """Whether one of these client ports accepts connections. This needs no credentials."""
+
+    async def is_listening(address: Address) -> bool:
+        try:
+            _, writer = await asyncio.wait_for(asyncio.open_connection(*address), PROBE_TIMEOUT_S)
+        except OSError:
+            return False
+        writer.close()
+        return True
+
+    return any(await asyncio.gather(*map(is_listening, addresses)))
+
+
+def _confirmation(listed: Sequence[Address]) -> bytes:
+    """The line depends on the list and its order, so machines that disagree about the first one create nothing."""
+    digest = hashlib.sha256(",".join(map(str, listed)).lower().encode()).hexdigest()
+    return f"odradek: new machine of {digest}\n".encode()
+
+
+@asynccontextmanager
+async def _confirming(own: Address, confirmation: bytes) -> AsyncIterator[None]:
+    def confirm(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        writer.write(confirmation)
+        writer.close()
+
+    port = controller_port(own.port)
+    try:
+        server = await asyncio.start_server(confirm, hosts_to_bind(own.host)[0], port)
+    except OSError as error:
+        raise CommandFailed(f"cannot listen on port {port} of {own.host}: {error.strerror}", help_line="check --host and --port") from error
+    with closing(server):
+        yield
+
+
+async def _line_from(address: Address) -> bytes | None:
+    try:
+        async with asyncio.timeout(PROBE_TIMEOUT_S):
+            reader, writer = await asyncio.open_connection(address.host, controller_port(address.port))
+            with closing(writer):
+                return await reader.readline()
+    except (OSError, ValueError):
+        # ValueError is for a line that exceeds the reader's limit.
+        return None
