@@ -3,12 +3,18 @@
 ODRADEK_MYSQLD=PATH pytest tests/connect/differential/mysql_features.py
 """
 
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing, contextmanager
 
 import pytest
 
 from odradek.connect import ConnectError
 from odradek.connect.connectors.mysql_changes.capture import MySqlCapture
+from odradek.connect.connectors.mysql_changes.server import Server
+from odradek.connect.connectors.mysql_changes.settings import MySqlSettings
+from odradek.connect.plugin.errors import RetriableError
+from odradek.connect.plugin.settings import settings_from
+from tests.connect.connectors import test_cdc_harm
 from tests.connect.connectors.test_cdc_history import assert_gap, stream
 from tests.connect.connectors.test_cdc_recovery import shop as shop
 from tests.connect.connectors.test_cdc_streaming import ids, start
@@ -69,17 +75,39 @@ def test_a_server_that_lacks_delivered_transactions_is_a_gap(shop):
     assert_gap(shop, "lacks the transactions 1111")
 
 
-def test_a_snapshot_needs_no_global_lock(shop):
+def test_a_snapshot_needs_no_global_lock(shop, monkeypatch):
     shop.sql(f"CREATE USER {shop.name}", f"GRANT SELECT, REPLICATION SLAVE, REPLICATION CLIENT ON *.* TO {shop.name}")
     start(shop, database_user=shop.name)
     stream(shop, 1)
     shop.offsets = ()
     with without_gtids(shop):
-        with pytest.raises(ConnectError, match="LOCK TABLES"):
-            shop.read(1)
+        assert ids(shop.read(2)) == [0, 1]
+        shop.offsets = ()
+        monkeypatch.setattr(Server, "await_commits", lambda *_: False)
+        with pytest.raises(RetriableError, match="LOCK TABLES"), shop.running() as poll:
+            poll()
         shop.sql(f"GRANT LOCK TABLES ON *.* TO {shop.name}")
         assert ids(shop.read(2)) == [0, 1]
         stream(shop, 2)
+
+
+def test_a_snapshot_without_gtids_waits_for_a_commit_that_is_only_in_the_binlog(shop, server):
+    start(shop)
+    shop.offsets = ()
+    with without_gtids(shop), closing(server.connect(shop.name)) as other, ThreadPoolExecutor(1) as executor:
+        shop.sql("SET GLOBAL binlog_group_commit_sync_delay = 1000000")
+        try:
+            before = shop.sql("SHOW BINARY LOG STATUS")
+            executor.submit(other.cursor().execute, "INSERT INTO t (id) VALUES (1)")
+            wait_until(lambda: shop.sql("SHOW BINARY LOG STATUS") != before)
+            assert Server(settings_from(MySqlSettings, shop.config)).await_commits(60)
+            assert shop.sql("SELECT id FROM t") == [[0], [1]]
+        finally:
+            shop.sql("SET GLOBAL binlog_group_commit_sync_delay = 0")
+
+
+def test_a_stalled_snapshot_yields_to_a_migration(shop):
+    test_cdc_harm.test_a_stalled_snapshot_yields_to_a_migration_and_resumes(shop)
 
 
 def test_partial_json_is_rejected_at_startup(shop):
@@ -94,6 +122,7 @@ def test_partial_json_is_rejected_at_startup(shop):
 
 
 def test_a_repair_without_gtids_waits_for_locked_rows(copies, server, monkeypatch):
+    monkeypatch.setattr(Server, "await_commits", lambda *_: False)
     windows, read = [], MySqlCapture.read_window
     monkeypatch.setattr(MySqlCapture, "read_window", lambda *arguments: windows.append(read(*arguments)) or windows[-1])
     with without_gtids(copies.shop), closing(server.connect(copies.shop.name)) as other:

@@ -34,6 +34,10 @@ class Connections:
     def __init__(self, address: DatabaseAddress) -> None:
         """Raises SettingError if the TLS settings cannot be applied, and ModuleNotFoundError if the driver is missing."""
         self._address = address
+        # It gets a new connection before any setting is changed, and a function that opens another one. It raises to reject it.
+        self.check_session: Callable[[Any, Callable[[], Any]], None] | None = None
+        # They override the arguments that the address implies.
+        self.driver_options: Mapping[str, str] = {}
         self.has_postgresql_driver = address.driver == POSTGRESQL_DRIVER
         tls_attempts(address.driver, address.tls)
         driver, query = address.driver, {**address.query, **({"charset": "utf8mb4"} if address.driver.startswith("mysql") else {})}
@@ -55,9 +59,19 @@ class Connections:
         sqlalchemy.event.listen(self.engine, "do_connect", self._connect)
 
     def _connect(self, dialect: Any, _: object, positional: list[Any], named: dict[str, Any]) -> Any:
-        with ExitStack() as stack:
-            defaults = stack.enter_context(libpq.connection_options(self._address.tls)) if self.has_postgresql_driver else {}
-            connection = self._first_that_connects(lambda arguments: dialect.connect(*positional, **arguments), {**defaults, **named})
+        def connect() -> Any:
+            with ExitStack() as stack:
+                defaults = stack.enter_context(libpq.connection_options(self._address.tls)) if self.has_postgresql_driver else {}
+                options = {**defaults, **named, **self.driver_options}
+                return self._first_that_connects(lambda arguments: dialect.connect(*positional, **arguments), options)
+
+        connection = connect()
+        if self.check_session is not None:
+            try:
+                self.check_session(connection, connect)
+            except BaseException:
+                connection.close()
+                raise
         if dialect.name == "postgresql":
             with closing(connection.cursor()) as cursor:
                 cursor.execute("; ".join(SESSION_SETTINGS))

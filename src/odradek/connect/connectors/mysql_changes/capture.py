@@ -25,6 +25,7 @@ if TYPE_CHECKING:
 # The errors for a denied database, table and column, and for a missing database and table.
 _DENIED: Final = frozenset({1044, 1142, 1143})
 _UNKNOWN: Final = frozenset({1049, 1146})
+_COMMITS_WAIT_S: Final = 0.1
 _UNREADABLE: Final = "the connector's user needs SELECT on the whole table, because the binlog has all of its columns"
 # MariaDB shows the default NULL as text.
 _COLUMNS: Final = """
@@ -143,9 +144,10 @@ class MySqlCapture(Capture):
     def read_window(self, progress: Progress) -> tuple[Window, Progress] | None:
         if (binlog := self.binlog) is None:
             return None
-        # Without GTIDs, only its locks show that a transaction in MySQL's binlog is not visible yet.
-        self._chunks.checks_locks = not (self._server.is_mariadb or binlog.position.gtids)
-        if not (self._chunks.checks_locks or wait_briefly(lambda: self._is_visible(binlog))):
+        is_tracked = self._server.is_mariadb or bool(binlog.position.gtids)
+        # Without GTIDs or a pause between commits, only its locks show that a transaction in MySQL's binlog is not visible yet.
+        self._chunks.checks_locks = not (is_tracked or self._server.await_commits(_COMMITS_WAIT_S))
+        if is_tracked and not wait_briefly(lambda: self._is_visible(binlog)):
             return None
         try:
             found = self._windows.read(progress, self._chunk_size)

@@ -99,5 +99,3 @@ def _grant_problems(server: Server, variables: Mapping[str, str], account: str, 
     remedy = f"Run GRANT LOCK TABLES ON *.* TO {account};"
     if has_keyless_tables:
         yield Obstacle("a consistent snapshot of a table without a primary key needs a brief lock", remedy)
-    elif variables.get("gtid_mode") != "ON" and "RELOAD" not in on_server:
-        yield Obstacle("a consistent snapshot needs GTIDs or a brief lock", remedy)

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import logging
 import re
+import time
 from collections.abc import Generator, Iterator, Mapping, Sequence
-from contextlib import closing, contextmanager, suppress
+from contextlib import AbstractContextManager, ExitStack, closing, contextmanager, suppress
 from decimal import Decimal
 from itertools import starmap
 from typing import Any, Final, NamedTuple, final
@@ -27,6 +28,7 @@ from odradek.connect.connectors.mysql_changes.columns import (
 from odradek.connect.connectors.mysql_changes.defaults import default_value, unescaped
 from odradek.connect.connectors.mysql_changes.position import Position
 from odradek.connect.connectors.mysql_changes.settings import MySqlSettings
+from odradek.connect.connectors.mysql_changes.yielding import yielding
 from odradek.connect.plugin.errors import ConnectError, RetriableError
 
 try:
@@ -42,11 +44,13 @@ RETRY_S: Final = 1.0
 _WRITE_TIMEOUT_S: Final = 86_400
 # A global sql_select_limit would end a snapshot early, without an error.
 _SESSION: Final = f"SET time_zone = '+00:00', net_write_timeout = {_WRITE_TIMEOUT_S}, sql_select_limit = {2**64 - 1}"
-# The application's writes queue behind a lock request, so the task soon withdraws it, and retries later.
-_LOCK_WAIT_S: Final = 1
+# A lock request is soon withdrawn and retried. If the worker stalls while it has the lock, the server ends the session.
+_LOCKING_SESSION: Final = "SET SESSION lock_wait_timeout = 1, wait_timeout = 1"
+COMMITS_WAIT_S: Final = 3.0
+_COMMITS_RETRY_S: Final = 0.002
 _PARSE_ERROR: Final = 1064
 # Too many connections, shutdown, a killed query or connection, a lock timeout, and the client's errors for a lost connection.
-_TRANSIENT_ERRORS: Final = frozenset({0, 1040, 1053, 1152, 1160, 1161, 1205, 1317, 1412, 1927, 2003, 2006, 2013, 2055})
+_TRANSIENT_ERRORS: Final = frozenset({0, 1040, 1053, 1152, 1160, 1161, 1205, 1317, 1412, 1927, 2003, 2006, 2013, 2055, 4031})
 _ACCESS_DENIED: Final = frozenset({1044, 1045, 1227})
 _TYPE_NAMES: Final = {
     **dict.fromkeys(("char", "varchar", "tinytext", "text", "mediumtext", "longtext"), "text"),
@@ -159,13 +163,8 @@ class Server:
 
     def binlog_status(self) -> Sequence[Any]:
         """The file, the position, the included and the ignored databases, and in MySQL the executed GTIDs."""
-        try:
-            rows = self.query("SHOW BINARY LOG STATUS")
-        except pymysql.ProgrammingError as error:
-            if error.args[0] != _PARSE_ERROR:
-                raise
-            rows = self.query("SHOW MASTER STATUS")  # MariaDB, and MySQL before 8.2
-        return tuple(rows[0])
+        with closing(self.connect()) as connection:
+            return _binlog_status(connection)
 
     def current_position(self, tables: Sequence[Table]) -> tuple[Position, bool]:
         """A position whose preceding changes of these tables are visible to later queries. With false, that holds only for its GTIDs."""
@@ -175,20 +174,35 @@ class Server:
                 _query(connection, "START TRANSACTION WITH CONSISTENT SNAPSHOT")
                 status = {name.lower(): value for name, value in _query(connection, "SHOW STATUS LIKE 'binlog_snapshot_%'")}
                 return self._mariadb_position(connection, status["binlog_snapshot_file"], int(status["binlog_snapshot_position"])), True
-            # MySQL writes a transaction to the binlog before it becomes visible, and adds its GTID afterwards. A lock waits for that.
-            may_lock = self._settings.snapshot_locking_mode.lower() != "none"
-            _query(connection, f"SET SESSION lock_wait_timeout = {_LOCK_WAIT_S}")
-            is_locked = may_lock and _is_permitted(connection, "FLUSH TABLES WITH READ LOCK")
-            file, pos, *_ = self.binlog_status()
+            # MySQL writes a transaction to the binlog before it becomes visible, and adds its GTID afterwards.
+            file, pos, *_ = _binlog_status(connection)
             position = self._mysql_position(connection, file, pos, "gtid_executed")
-            if is_locked or position.gtids:
-                return position, is_locked
-            if tables and not may_lock:
-                log.warning("a snapshot without locks or GTIDs can miss a transaction")
-            # Each of these locks releases the previous one.
-            elif not all(_is_permitted(connection, f"LOCK TABLES {quoted(one.schema)}.{quoted(one.name)} READ") for one in tables):
-                raise ConnectError("a consistent snapshot needs GTIDs, or the RELOAD or LOCK TABLES privilege for the connector's user")
+            if position.gtids:
+                return position, False
+            if tables and not self.await_commits():
+                self._await_writers(connection, tables)
             return position, True
+
+    def await_commits(self, wait_s: float = COMMITS_WAIT_S) -> bool:
+        """Wait without a lock until all that MySQL's binlog has now is visible. False if some commit is in progress all that time."""
+        end_s = time.monotonic() + wait_s
+        with closing(self.connect()) as connection:
+            while _is_committing(connection):
+                if time.monotonic() >= end_s:
+                    return False
+                time.sleep(_COMMITS_RETRY_S)
+        return True
+
+    def _await_writers(self, connection: Any, tables: Sequence[Table]) -> None:
+        """FLUSH TABLES WITH READ LOCK would block a table until its longest query ends, even after a lock timeout."""
+        if self._settings.snapshot_locking_mode.lower() == "none":
+            log.warning("a snapshot without locks or GTIDs can miss a transaction")
+            return
+        _query(connection, _LOCKING_SESSION)
+        for table in tables:
+            if not _is_permitted(connection, f"LOCK TABLES {quoted(table.schema)}.{quoted(table.name)} READ"):
+                raise ConnectionError("the snapshot waits for a pause between commits: enable GTIDs, or grant the user LOCK TABLES")
+            _query(connection, "UNLOCK TABLES")
 
     def oldest_position(self) -> Position:
         """The start of the binlog that the server retains."""
@@ -235,7 +249,7 @@ class Server:
         A whole table is read by its primary key, and from its start if that is no longer `keys.key`. A chunk raises UnreadableTable if
         its key does not order the rows. With `checks_locks`, the query fails if a transaction is changing one of them.
         """
-        with closing(self.connect()) as connection:
+        with closing(self.connect()) as connection, ExitStack() as stack:
             name = f"{quoted(table.schema)}.{quoted(table.name)}"
             # The server's default level could return uncommitted rows, or lock every row.
             _query(connection, "SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ")
@@ -245,6 +259,9 @@ class Server:
             definition = _definition(connection, table)
             if is_chunk and not definition.is_ordered_by(keys.key):
                 raise UnreadableTable(f"{', '.join(keys.key)} is not a column of numbers, strings or dates; give the table such a key")
+            # A table without a key would be read again from its start, which repeats its rows.
+            if is_chunk or definition.primary_key:
+                stack.enter_context(self._yielding(connection, name))
             key = keys.key if is_chunk else definition.primary_key if definition.is_resumable else ()
             kinds = list(definition.columns.values())
             selected = [_expression(*one) for one in definition.columns.items()]
@@ -257,6 +274,9 @@ class Server:
             with self._cancelling(connection, cursor):
                 for row in cursor:
                     yield definition, list(map(self._value, row, kinds)), list(row[len(kinds) :])
+
+    def _yielding(self, connection: Any, quoted_table: str) -> AbstractContextManager[None]:
+        return yielding(self.connect, connection, quoted_table, (pymysql.MySQLError, OSError))
 
     @contextmanager
     def _cancelling(self, connection: Any, cursor: Any) -> Iterator[None]:
@@ -274,7 +294,7 @@ class Server:
         """The definition with the binlog position at which the rows are valid, and then batches of rows. Raises UnreadableTable."""
         name = f"{quoted(table.schema)}.{quoted(table.name)}"
         try:
-            with closing(self.connect()) as connection:
+            with closing(self.connect()) as connection, self._yielding(connection, name):
                 position = self._start_exact_snapshot(connection, name)
                 _query(connection, f"SELECT 1 FROM {name} LIMIT 1", ())
                 definition = _definition(connection, table)
@@ -297,11 +317,11 @@ class Server:
             return Position(status["binlog_snapshot_file"], int(status["binlog_snapshot_position"]))
         # MySQL does not report the position of a snapshot, so the table's writes must wait while it starts.
         with closing(self.connect()) as locker:
-            _query(locker, f"SET SESSION lock_wait_timeout = {_LOCK_WAIT_S}")
+            _query(locker, _LOCKING_SESSION)
             if not _is_permitted(locker, f"LOCK TABLES {name} READ"):
                 raise UnreadableTable("it has no primary key. Add one, or grant the connector's user LOCK TABLES")
             _query(connection, start)
-            file, pos, *_ = self.binlog_status()
+            file, pos, *_ = _binlog_status(locker)
         return Position(file, pos)
 
 
@@ -314,6 +334,22 @@ def _query(connection: Any, sql: str, parameters: Sequence[Any] | None = None) -
     with connection.cursor() as cursor:
         cursor.execute(sql, parameters)
         return list(cursor.fetchall())
+
+
+def _binlog_status(connection: Any) -> Sequence[Any]:
+    try:
+        rows = _query(connection, "SHOW BINARY LOG STATUS")
+    except pymysql.ProgrammingError as error:
+        if error.args[0] != _PARSE_ERROR:
+            raise
+        rows = _query(connection, "SHOW MASTER STATUS")  # MariaDB, and MySQL before 8.2
+    return tuple(rows[0])
+
+
+def _is_committing(connection: Any) -> bool:
+    """From its write to the binlog until it is visible, a transaction owns a GTID or counts as anonymous."""
+    anonymous = [count for _, count in _query(connection, "SHOW GLOBAL STATUS LIKE 'Ongoing_anonymous_transaction_count'")]
+    return anonymous != ["0"] or bool(_query(connection, "SELECT @@GLOBAL.gtid_owned")[0][0])
 
 
 def _is_permitted(connection: Any, sql: str) -> bool:

@@ -44,8 +44,8 @@ class MySqlSettings(CdcSettings):
         one_of=("initial", "initial_only", "always", "when_needed", "no_data", "schema_only", "never", "recovery", "schema_only_recovery"),
     )  # fmt: skip
     snapshot_locking_mode: str = setting(
-        "Whether MySQL takes a global read lock while the binlog position is read. Without the RELOAD privilege, it relies on GTIDs, or "
-        "else locks one table at a time. none is exact only with GTIDs. MariaDB needs no lock.",
+        "Whether the task may briefly lock one table at a time to find its binlog position. That is needed only on a MySQL server "
+        "without GTIDs whose commits never pause.",
         default="minimal", one_of=("minimal", "minimal_percona", "none"),
     )  # fmt: skip
     include_schema_changes: bool = setting(

@@ -22,7 +22,8 @@ _GENERATED: Final = """
         CASE WHEN %s THEN pg_get_expr(d.adbin, d.adrelid) ELSE '' END, coalesce(i.inputs, '{}'),
         g.atttypid < 16384 AND i.are_plain IS NOT FALSE AND strpos(d.adbin::text, ':varattno -') = 0 AND NOT EXISTS (
             SELECT FROM pg_depend WHERE refclassid <> 'pg_class'::regclass AND refobjid >= 16384 AND (classid, objid, objsubid)
-                IN (('pg_attrdef'::regclass, d.oid, 0), ('pg_class'::regclass, g.attrelid, g.attnum)))
+                IN (('pg_attrdef'::regclass, d.oid, 0), ('pg_class'::regclass, g.attrelid, g.attnum))),
+        g.attgenerated = 'v'
     FROM pg_attribute g JOIN pg_attrdef d ON d.adrelid = g.attrelid AND d.adnum = g.attnum
     CROSS JOIN LATERAL (
         SELECT json_object_agg(a.attname, format_type(a.atttypid, a.atttypmod)) AS inputs,
@@ -40,6 +41,7 @@ class GeneratedColumn(NamedTuple):
     expression: str
     inputs: Mapping[str, str]
     is_computable: bool
+    is_virtual: bool
 
 
 def generated_columns(connection: Connection, table_ids: Iterable[int], *, with_expressions: bool) -> list[GeneratedColumn]:

@@ -10,6 +10,7 @@ from odradek.connect.connectors.cdc.prerequisites import CONNECTION_REMEDY, Obst
 from odradek.connect.connectors.jdbc.database import reason_of
 from odradek.connect.connectors.jdbc.library import sqlalchemy
 from odradek.connect.connectors.postgres.text_format import quoted
+from odradek.connect.connectors.postgres_changes.poolers import POOLER_PROBLEM, POOLER_REMEDY, SharedSessions
 from odradek.connect.connectors.postgres_changes.replication import database_of
 from odradek.connect.connectors.postgres_changes.settings import ChangesSettings
 from odradek.connect.connectors.postgres_changes.slot_lock import own_session
@@ -45,6 +46,8 @@ def check_prerequisites(settings: ChangesSettings) -> Prerequisites:
             connection.exec_driver_sql("SET TRANSACTION READ ONLY")
             connection.exec_driver_sql(f"SET statement_timeout = {STATEMENT_TIMEOUT_MS}")
             return _check(connection, settings)
+    except SharedSessions:
+        return Prerequisites([Obstacle(POOLER_PROBLEM, POOLER_REMEDY)])
     except (sqlalchemy.exc.SQLAlchemyError, OSError, ConnectError) as error:
         server = f"{settings.database_hostname}:{settings.database_port}"
         return Prerequisites([Obstacle(f"PostgreSQL at {server} cannot be queried: {reason_of(error)}", CONNECTION_REMEDY)])

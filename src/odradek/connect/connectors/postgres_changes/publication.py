@@ -140,7 +140,9 @@ class Publication:
         if not current.id:
             self._members.create(tables)
             return
+        self._members.publish_generated_columns()
         self._members.withdraw_harmful()
+        self._members.withdraw_uncaptured(tables)
         completed = self._members.add(tables, is_starting=True)
         if is_resuming:
             self._report_late(completed)

@@ -14,9 +14,9 @@ from typing import Final, NamedTuple, final
 from odradek.connect.connectors.cdc.selection import Selection, Table
 from odradek.connect.connectors.jdbc.database import is_passing, reason_of
 from odradek.connect.connectors.jdbc.library import sqlalchemy
-from odradek.connect.connectors.postgres.text_format import identifier, without_placeholders
+from odradek.connect.connectors.postgres.text_format import identifier, quoted, without_placeholders
 from odradek.connect.connectors.postgres_changes.publication_pair import LOCK_TIMEOUT_MS, PublicationPair
-from odradek.connect.connectors.postgres_changes.replica_identity import HAS_IDENTITY, SCHEMAS_VERSION
+from odradek.connect.connectors.postgres_changes.replica_identity import GENERATED_COLUMNS_VERSION, HAS_IDENTITY, SCHEMAS_VERSION
 from odradek.connect.connectors.postgres_changes.replication import Replication
 from odradek.connect.connectors.postgres_changes.settings import ChangesSettings
 from odradek.connect.connectors.postgres_changes.tables import CapturedTable
@@ -29,6 +29,11 @@ _PARTITIONED_TABLES_VERSION: Final = 13
 _LOCK_NOT_AVAILABLE: Final = "55P03"
 # Future partitions inherit a primary key, but no other replica identity.
 _PASSES_ON_KEY: Final = "SELECT 1 FROM pg_index WHERE indrelid = %s AND indisprimary AND indisvalid AND indimmediate"
+_MEMBERS: Final = """
+    SELECT pubname, c.oid::bigint, nspname, relname FROM pg_publication p JOIN pg_publication_rel ON prpubid = p.oid
+    JOIN pg_class c ON c.oid = prrelid JOIN pg_namespace n ON n.oid = relnamespace WHERE pubname IN (%s, %s)"""
+_WITHOUT_GENERATED: Final = """
+    SELECT pubname FROM pg_publication WHERE pubname IN (%s, %s) AND pubgencols <> 's' AND pg_has_role(pubowner, 'USAGE')"""
 # A stream fails on a change that is older than one of its publications. A slot's catalog_xmin precedes all changes that it has yet to send.
 _CAN_BE_STREAMED: Final = """
     SELECT 1 FROM ({companion}) i, pg_publication p WHERE p.pubname = %s AND (
@@ -74,6 +79,7 @@ class Members:
             raise ConnectError("no table matches table.include.list, so a filtered publication cannot be created")
         companion = pair.create_companion(has_all_tables=self.mode == "all_tables", is_via_root=is_via_root)
         self._execute([*pair.create_main(is_via_root=is_via_root), *companion])
+        self.publish_generated_columns()
         try:
             self._execute(pair.create_triggers())
         except sqlalchemy.exc.DBAPIError as error:
@@ -107,6 +113,27 @@ class Members:
                 # The status names the tables until a later check succeeds.
                 if is_passing(error) and not _is_lock_timeout(error):
                     raise
+
+    def withdraw_uncaptured(self, tables: Sequence[CapturedTable]) -> None:
+        """Remove the tables that a source no longer follows. Connectors without a catalog can share their publication."""
+        if not self._settings.table_catalog or self.mode != "filtered" or not self.is_managed() or self._replication.is_standby():
+            return
+        wanted = {member.id for captured in tables for member in captured.lineage}
+        for publication, *member in self._run(_MEMBERS, self._pair.main, self._pair.companion):
+            table = Table(*member)
+            if table.id not in wanted:
+                # The next start retries for a table that is busy.
+                with self._attempt(table, is_starting=False), self._transaction(STREAMING_LOCK_WAIT_MS):
+                    self._run(f"ALTER PUBLICATION {identifier(publication)} DROP TABLE ONLY {identifier(table.schema, table.name)}")
+                self.problems.pop(table, None)
+
+    def publish_generated_columns(self) -> None:
+        """PostgreSQL 18 can send stored generated columns, and rejects updates if the replica identity has one that it does not send."""
+        if not self._settings.table_catalog or self._replication.version < GENERATED_COLUMNS_VERSION:
+            return
+        if self.mode != "disabled" and self.is_managed() and not self._replication.is_standby():
+            names = self._run(_WITHOUT_GENERATED, self._pair.main, self._pair.companion)
+            self._execute([f"ALTER PUBLICATION {quoted(name)} SET (publish_generated_columns = stored)" for (name,) in names])
 
     def add(self, tables: Sequence[CapturedTable], *, is_starting: bool, adds_new: bool = True) -> list[Table]:
         """Publish what is missing. Returns the tables whose inserts were published before, but not their updates and deletes."""

@@ -15,6 +15,7 @@ Query = Callable[..., list[Any]]
 
 LISTED_TABLES_MAX: Final = 20
 SCHEMAS_VERSION: Final = 15
+GENERATED_COLUMNS_VERSION: Final = 18
 
 # These fragments take the table as `c` (pg_class) and the publication as `p` (pg_publication).
 LINEAGE: Final = "c.oid || ARRAY(SELECT relid::oid FROM pg_partition_ancestors(c.oid) WHERE relid <> c.oid)"

@@ -17,7 +17,9 @@ from typing import TYPE_CHECKING, Any, Final, final
 from urllib.parse import quote
 
 from odradek.connect.connectors.jdbc.database import Database
+from odradek.connect.connectors.postgres_changes.offsets import lsn_text
 from odradek.connect.connectors.postgres_changes.pgoutput import TEXT_SETTINGS
+from odradek.connect.connectors.postgres_changes.poolers import PoolerCheck
 from odradek.connect.connectors.postgres_changes.settings import ChangesSettings
 from odradek.connect.connectors.postgres_changes.slot_lock import SLOT_RETRY_S, SLOT_WAIT_S, SlotInUse, SlotLock, descriptor_of, own_session
 from odradek.connect.plugin.errors import ConnectError
@@ -30,6 +32,8 @@ log = logging.getLogger("odradek.connect")
 # The condition for a slot that this connector can have created.
 _OWN: Final = "(database = current_database() AND plugin = 'pgoutput')"
 _FAILOVER_VERSION: Final = 17
+# If the database's default is SERIALIZABLE, a snapshot's predicate locks could make the application's transactions fail.
+_READ_COMMITTED: Final = ("SET default_transaction_isolation = 'read committed'", "SET transaction_isolation = 'read committed'")
 
 
 def database_of(settings: ChangesSettings) -> Database:
@@ -38,7 +42,10 @@ def database_of(settings: ChangesSettings) -> Database:
     host = f"[{host}]" if ":" in host and not host.startswith("[") else host
     url = f"postgresql://{host}:{settings.database_port}/{quote(settings.database_dbname, safe='')}"
     password = None if settings.database_password is None else str.__str__(settings.database_password)
-    return Database(url, settings.database_user, password, lambda _: settings.tls)
+    database = Database(url, settings.database_user, password, lambda _: settings.tls)
+    database.connections.check_session = PoolerCheck()
+    database.connections.driver_options = settings.libpq_options
+    return database
 
 
 def pending_slot_name(slot: str) -> str:
@@ -94,8 +101,7 @@ class Replication:
         """A separate connection that is closed with the block."""
         lock = self.lock
         with own_session(self._database.engine) as connection, lock.guarding(descriptor_of(connection)):
-            for statement in TEXT_SETTINGS:
-                connection.exec_driver_sql(statement)
+            connection.exec_driver_sql("; ".join((*TEXT_SETTINGS, *_READ_COMMITTED)))
             yield connection
 
     def close(self) -> None:
@@ -125,6 +131,19 @@ class Replication:
 
     def is_standby(self) -> bool:
         return bool(self.run("SELECT pg_is_in_recovery()")[0][0])
+
+    def accepts_any_standby(self) -> bool:
+        """Whether the server would choose the connector as a synchronous standby, if it reported a flush position."""
+        return "*" in self.run("SHOW synchronous_standby_names")[0][0]
+
+    def advance_slot(self, lsn: int) -> None:
+        """Confirm a position without a stream. It does nothing while the slot is active."""
+        self.run(
+            "SELECT pg_replication_slot_advance(slot_name, target) FROM pg_replication_slots, CAST(%s AS pg_lsn) target "
+            "WHERE slot_name = %s AND NOT active AND restart_lsn IS NOT NULL AND confirmed_flush_lsn < target",
+            lsn_text(lsn),
+            self.slot,
+        )
 
     def is_slot_active(self) -> bool:
         return bool(self.run("SELECT 1 FROM pg_replication_slots WHERE slot_name = %s AND active", self.slot))

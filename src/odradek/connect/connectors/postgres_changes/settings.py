@@ -88,6 +88,11 @@ class ChangesSettings(CdcSettings):
         return self.schema_include_list or self.schema_whitelist, self.schema_exclude_list + self.schema_blacklist
 
     @property
+    def libpq_options(self) -> dict[str, str]:
+        """Those of every connection, apart from the address, the credentials and the TLS files."""
+        return {"application_name": f"odradek {self.topic_prefix}"}
+
+    @property
     def tls(self) -> Tls:
         """How to secure the connection."""
         original = Tls(

@@ -74,6 +74,7 @@ POLL_BYTES_MAX: Final = 8 << 20
 REPAIR_POLL_S: Final = 0.002
 # Listing the tables is costly, so it is done with only one in this many checks of the publication.
 CHECKS_PER_TABLE_LISTING: Final = 6
+CHECKS_PER_SLOT_ADVANCE: Final = 6
 # Fields of every offset. The epoch counts the snapshots that followed a gap; positions of different epochs cannot be compared.
 _EPOCH: Final = "epoch"
 _PUBLICATION: Final = "publication"
@@ -320,12 +321,16 @@ class PostgresChanges(CdcSource[ChangesSettings]):
             self._replication.close()
 
     def _release_slot(self) -> None:
-        if self._stream is not None:
-            try:
-                self._replication.await_confirmation(self._stream.confirmed_lsn)
-            finally:
-                self._close_stream()
-            self._replication.await_release()
+        if (stream := self._stream) is None:
+            return
+        try:
+            if stream.reports_flush:
+                self._replication.await_confirmation(stream.confirmed_lsn)
+        finally:
+            self._close_stream()
+        self._replication.await_release()
+        if stream.confirmed_lsn and not stream.reports_flush:
+            self._replication.advance_slot(stream.confirmed_lsn)
 
     def _close_stream(self) -> None:
         stream, self._stream, self.capture.stream = self._stream, None, None
@@ -416,6 +421,8 @@ class PostgresChanges(CdcSource[ChangesSettings]):
         stream.start(
             replication.slot, self._wal.replay.start_lsn, self._publication.streamed_names(Definition.parse(self._marks[_PUBLICATION]))
         )
+        stream.reports_flush = not replication.accepts_any_standby()
+        self._checks_since_confirmation = 0
         stream.confirm(confirmed_lsn)  # an older offset must not move the slot back
         self.capture.stream = stream, self._wal
         self.capture.connection_count += 1
@@ -423,10 +430,13 @@ class PostgresChanges(CdcSource[ChangesSettings]):
         self._check_due_s, self._check_count, self._idle_offset_due_s = time.monotonic() + self._interval_s, 0, 0.0
         return stream
 
-    def _check_stream(self) -> None:
+    def _check_stream(self, stream: WalStream) -> None:
         """Close the stream if the server has abandoned it, was promoted, or has another publication. The stream shows none of this."""
         replication = self._replication
         self._check_due_s, self._check_count = time.monotonic() + self._interval_s, self._check_count + 1
+        stream.reports_flush = not replication.accepts_any_standby()
+        if not stream.reports_flush and stream.confirmed_lsn > replication.confirmed_lsn():
+            self._checks_since_confirmation += 1
         # With a catalog, each check of the tables does this.
         if not self.settings.table_catalog:
             self._publication.withdraw_harmful()
@@ -438,6 +448,10 @@ class PostgresChanges(CdcSource[ChangesSettings]):
         is_unchanged = str(self._publication.definition()) == self._marks[_PUBLICATION] and replication.is_standby() == self._was_standby
         if not (is_unchanged and replication.is_slot_active()):
             self._release_slot()
+
+    def _is_slot_advance_due(self) -> bool:
+        """A stream that reports no flush position must end for the slot to move. The server would send a partial transaction again."""
+        return self._checks_since_confirmation >= CHECKS_PER_SLOT_ADVANCE and not self._wal.is_in_transaction
 
     def _builder_of(self, relation: Relation, transaction_id: int) -> TableRecords | None:
         connection = self._replication.connection
@@ -459,7 +473,9 @@ class PostgresChanges(CdcSource[ChangesSettings]):
     def _changes(self) -> tuple[list[ConnectRecord], SourceOffset | None]:
         """The next records, or else perhaps a new offset. It waits for the first record, and for the rest of a transaction."""
         if self._stream is not None and time.monotonic() >= self._check_due_s:
-            self._check_stream()
+            self._check_stream(self._stream)
+        if self._stream is not None and self._is_slot_advance_due():
+            self._release_slot()
         if self.capture.must_reconnect:
             self.capture.must_reconnect = False
             self._release_slot()
@@ -485,7 +501,7 @@ class PostgresChanges(CdcSource[ChangesSettings]):
                 wal.add(lsn, message, records)
             if len(records) > count:
                 size += len(data)
-            if not wal.is_in_transaction and self.capture.is_awaited_passed:
+            if not wal.is_in_transaction and (self.capture.is_awaited_passed or self._is_slot_advance_due()):
                 break
         if records:
             self._emitted = dict(records[-1].source_offset or {})

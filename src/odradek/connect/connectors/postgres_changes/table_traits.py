@@ -10,7 +10,7 @@ from odradek.connect.connectors.cdc.prerequisites import Obstacle
 from odradek.connect.connectors.cdc.selection import Table
 from odradek.connect.connectors.postgres.text_format import oid_array, quoted
 from odradek.connect.connectors.postgres_changes.generated import GeneratedColumn, generated_columns
-from odradek.connect.connectors.postgres_changes.replica_identity import full_identity_statements
+from odradek.connect.connectors.postgres_changes.replica_identity import GENERATED_COLUMNS_VERSION, full_identity_statements
 from odradek.connect.connectors.postgres_changes.tables import CapturedTable, Tables
 
 if TYPE_CHECKING:
@@ -54,9 +54,15 @@ class TableTraits:
         self._descendants: dict[int, list[Table]] = defaultdict(list)
         for parent_id, *child in connection.exec_driver_sql(_DESCENDANTS, (oid_array(own_ids),)):
             self._descendants[parent_id].append(Table(*child))
+        # The generated columns that the WAL lacks.
         self._generated: dict[int, list[GeneratedColumn]] = defaultdict(list)
+        can_send_generated = (connection.dialect.server_version_info or (0,))[0] >= GENERATED_COLUMNS_VERSION
+        published = {table.table.id: table.published.values() for table in captured}
         for column in generated_columns(connection, own_ids, with_expressions=False):
-            self._generated[column.table_id].append(column)
+            # A table that is not published yet joins a publication that sends them.
+            is_listed = all(column.name in sent.columns for sent in published[column.table_id])
+            if column.is_virtual or not (can_send_generated and is_listed):
+                self._generated[column.table_id].append(column)
         secured = [table for table in self._captured if table.id in self._traits and self._traits[table.id].has_row_security]
         self._filtered = {table for table in secured if tables.hides_rows(connection, table)}
 
@@ -115,6 +121,10 @@ class TableTraits:
         if any(column.name in key for column in self._generated[table.id]):
             return Obstacle("the WAL lacks a generated column of its primary key", "Give it a primary key of ordinary columns")
         unidentified = [leaf[1:] for leaf, traits in leaves if not (traits.has_full_identity or (key and key == set(traits.identity)))]
+        needs_full_identity = bool(unidentified) or any(traits.has_full_identity for _, traits in leaves)
+        if needs_full_identity and any(column.is_virtual for column in self._generated[table.id]):
+            problem = "PostgreSQL cannot publish the updates of a table with a virtual column and REPLICA IDENTITY FULL"
+            return Obstacle(problem, "Give it a primary key that is not deferrable, and REPLICA IDENTITY DEFAULT")
         if not unidentified:
             return None
         statements = full_identity_statements(unidentified)

@@ -2,6 +2,9 @@
 
 Messages stay in the socket until they are read, so a slow task holds back the server. A thread sends status updates meanwhile.
 psycopg2's replication cursor is not used, because it confirms the positions of keepalives automatically.
+
+The server never chooses a client without a flush position as its synchronous standby (`SyncRepGetCandidateStandbys`). So the stream
+withdraws that position right after each report, and reports none at all while `synchronous_standby_names` would match it.
 """
 
 from __future__ import annotations
@@ -42,6 +45,8 @@ class WalStream:
 
     def __init__(self, settings: ChangesSettings, slot_lock: SlotLock) -> None:
         self.sent_lsn = self.confirmed_lsn = 0
+        # While this is false, `confirm` does not move the slot.
+        self.reports_flush = False
         self._settings = settings
         self._lock, self._closed = threading.Lock(), threading.Event()
         with ExitStack() as stack:
@@ -118,10 +123,12 @@ class WalStream:
             self._send_status(lsn)
 
     def _send_status(self, flushed_lsn: int) -> None:
-        status = _STATUS.pack(b"r", max(self.sent_lsn, flushed_lsn), flushed_lsn, flushed_lsn, time.time_ns() // 1_000 - EPOCH_US, False)
+        written_lsn, now_us = max(self.sent_lsn, self.confirmed_lsn), time.time_ns() // 1_000 - EPOCH_US
+        positions = (flushed_lsn, 0) if flushed_lsn and self.reports_flush else (0,)
         # The next read reports a lost connection.
         with self._lock, suppress(psycopg.OperationalError):
-            self._libpq.put_copy_data(status)
+            for position in positions:
+                self._libpq.put_copy_data(_STATUS.pack(b"r", written_lsn, position, self.confirmed_lsn, now_us, False))
             self._libpq.flush()
 
     def _keep_alive(self, interval_s: float) -> None:
@@ -139,7 +146,7 @@ def _connect(settings: ChangesSettings) -> psycopg.Connection[Any]:
         options |= {
             "host": settings.database_hostname.strip("[]"), "port": settings.database_port, "dbname": settings.database_dbname,
             "user": settings.database_user, "password": str.__str__(settings.database_password or ""),
-            "replication": "database", "application_name": f"odradek {settings.topic_prefix}",
+            "replication": "database", **settings.libpq_options,
         }  # fmt: skip
         try:
             return psycopg.connect(autocommit=True, **options)
