@@ -147,7 +147,12 @@ class TablePulls:
         self._layouts: tuple[Catalog, dict[str, dict[str, IndexLayout]]] = Catalog(), {}
 
     def columns(self, query: Select, source: Source) -> tuple[Column, ...]:
-        return self.projection(query, source).columns
+        """This also binds WHERE, which gives the parameters their types."""
+        query = adapt_select(query, source, self.functions)
+        projection = self._projection(query, source)
+        if query.where is not None and self.functions.dialect.is_standard:
+            projection.binder.condition(query.where)
+        return projection.columns
 
     def projection(self, query: Select, source: Source) -> Projection:
         return self._projection(adapt_select(query, source, self.functions), source)
