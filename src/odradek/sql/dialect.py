@@ -12,6 +12,8 @@ from typing import Any, Final
 
 DIALECT_SETTING: Final = "ksql.dialect"
 TIME_ZONE_SETTING: Final = "ksql.timezone"
+DATE_ORDER_SETTING: Final = "ksql.date.order"
+DEFAULT_DATE_ORDER: Final = "MDY"
 COLLATIONS_SETTING: Final = "ksql.source.collations"
 _POSIX_ZONE: Final = re.compile(r"(?:[A-Za-z]{3,6}|<[\w:+-]{1,12}>)?([+-]?)(\d\d?)(?::([0-5]\d))?(?::([0-5]\d))?", re.ASCII)
 
@@ -22,14 +24,19 @@ class Dialect:
 
     is_standard: bool = False
     zone_name: str = "UTC"
+    # How a text such as 03/04/2026 is read.
+    date_order: str = DEFAULT_DATE_ORDER
 
     @classmethod
     def of(cls, settings: Mapping[str, Any]) -> Dialect:
-        return cls(str(settings.get(DIALECT_SETTING, "")).strip().lower() == "standard", str(settings.get(TIME_ZONE_SETTING) or "UTC"))
+        is_standard = str(settings.get(DIALECT_SETTING, "")).strip().lower() == "standard"
+        date_order = str(settings.get(DATE_ORDER_SETTING) or DEFAULT_DATE_ORDER).upper()
+        return cls(is_standard, str(settings.get(TIME_ZONE_SETTING) or "UTC"), date_order)
 
     @property
     def settings(self) -> dict[str, str]:
-        return {DIALECT_SETTING: "standard" if self.is_standard else "ksqldb", TIME_ZONE_SETTING: self.zone_name}
+        name = "standard" if self.is_standard else "ksqldb"
+        return {DIALECT_SETTING: name, TIME_ZONE_SETTING: self.zone_name, DATE_ORDER_SETTING: self.date_order}
 
     @property
     def zone(self) -> tzinfo:

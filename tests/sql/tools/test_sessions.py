@@ -72,6 +72,52 @@ def test_script(same, script):
     same(work)
 
 
+@pytest.mark.parametrize("order", ["MDY", "DMY", "YMD"])
+def test_date_style_decides_how_dates_are_read(same, order):
+    def work(uri):
+        with psycopg.connect(uri, autocommit=True) as connection:
+            connection.execute(f"SET DateStyle = 'ISO, {order}'")
+            results = []
+            for text in ("03/04/2026", "13-04-2026 01:02", "4/13/2026", "2026/03/04", "3 Apr 2026", "Apr-03-2026"):
+                terms = f"'{text}'::date, '{{\"{text}\"}}'::timestamp[], (note || '{text}')::timestamptz, day - '{text}'"
+                results.append(outcome(connection, f"SELECT {terms} FROM samples WHERE id = 2"))
+            return results
+
+    same(work)
+
+
+def test_stored_dates_keep_the_date_style_of_their_session(same):
+    def work(uri):
+        with psycopg.connect(uri, autocommit=True, options="-c DateStyle=DMY") as connection:
+            connection.execute("CREATE TABLE days (day date, written text)")
+            connection.execute("INSERT INTO days VALUES ('01/02/2026', '02/03/2026'), (%s, NULL)", ["03/04/2026"])
+            with connection.cursor().copy("COPY days (day) FROM STDIN") as copy:
+                copy.write("05/06/2026\n")
+            connection.execute("CREATE MATERIALIZED VIEW parsed AS SELECT day, written::date FROM days")
+            connection.execute("CREATE VIEW with_due AS SELECT *, '07/08/2026'::date AS due FROM parsed")
+            connection.execute("SET DateStyle = MDY")
+            return connection.execute("SELECT * FROM with_due ORDER BY day").fetchall()
+
+    same(work)
+
+
+def test_now_is_the_start_of_the_transaction(same):
+    def work(uri):
+        with psycopg.connect(uri, autocommit=True) as connection:
+            connection.execute("CREATE TABLE stamps (at timestamptz)")
+            connection.execute("CREATE VIEW clock AS SELECT now() AS at")
+            with connection.transaction():
+                times = [
+                    outcome(connection, text) for text in ("SELECT now()", "TABLE clock", "SELECT current_timestamp FROM stock LIMIT 1")
+                ]
+                times.append(outcome(connection, "SELECT statement_timestamp()"))
+                connection.execute("INSERT INTO stamps VALUES (now())")
+            times += [outcome(connection, text) for text in ("TABLE stamps", "SELECT now()", "SELECT now()")]
+            return [times.index(time) for time in times]
+
+    assert same(work) == [0, 0, 0, 3, 0, 5, 6]
+
+
 def test_query_fails_if_it_would_miss_uncommitted_rows(connection):
     connection.execute("CREATE MATERIALIZED VIEW stock_count AS SELECT count(*) AS n FROM stock")
     for name in ("stock", "stock_count"):

@@ -89,6 +89,8 @@ class QueryContext:
     is_strict: bool = False
     rejects_faults: bool = False
     on_progress: Callable[[str], None] | None = None
+    # The result of `now()` in the standard dialect, if it is not the time of planning.
+    now_us: int | None = None
 
 
 async def run_query(query: Query, context: QueryContext) -> Rows:
@@ -193,7 +195,7 @@ class _RunningQuery:
     def plan(self) -> tuple[Column, ...]:
         dialect = Dialect.of(self._context.functions.settings)
         query = expand_views(self._query, self._context.catalog, dialect, lambda name: bool(matching(name, self._topic_names)))
-        query = with_fixed_clock(query, time.time_ns() // 1000) if dialect.is_standard else query
+        query = with_fixed_clock(query, self._context.now_us or time.time_ns() // 1000) if dialect.is_standard else query
         while True:
             self._plan_count += 1
             self._run.reset()

@@ -68,7 +68,7 @@ def constant_value(expression: Expression, functions: Functions, target: SqlType
     """Evaluate an expression without columns. Raises CoercionError if the value does not convert implicitly to `target`."""
     node = check_value(expression, Scope(lambda _: None, functions))
     if target is not None and (functions.dialect.is_standard or is_standard_only(target)):
-        node = assign(node, target, functions.dialect.zone)
+        node = assign(node, target, functions.dialect)
     value = node.value if isinstance(node, Constant) else _compile_value(reported(node, expression), None)(())
     return value if target is None else coerce_value(value, node.type, target)
 

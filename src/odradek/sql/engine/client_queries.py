@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import random
-import time
 from collections.abc import Callable
 from contextlib import nullcontext, suppress
 from dataclasses import replace
@@ -138,7 +137,13 @@ class ClientQueries:
         return source
 
     async def select(
-        self, query: Query, text: str, settings: SqlSettings, permissions: Permissions, on_progress: Callable[[str], None] | None
+        self,
+        query: Query,
+        text: str,
+        settings: SqlSettings,
+        permissions: Permissions,
+        on_progress: Callable[[str], None] | None,
+        now_us: int,
     ) -> Rows:
         reads, thread, is_costly = Reads(permissions), permissions.thread, not is_simple(query)
         text = text or await thread.run_if(is_costly, partial(format_query, query))
@@ -162,7 +167,7 @@ class ClientQueries:
             raise SqlError("Pull queries don't support negative integers in the LIMIT clause.")
         source = await self._pull_source(query, settings, reads, is_costly=is_costly)
         if source is not None and is_costly and settings.dialect.is_standard:
-            query = await thread.run(with_fixed_clock, query, time.time_ns() // 1000)
+            query = await thread.run(with_fixed_clock, query, now_us)
         if source is not None and query.limit is not None and not settings[PULL_LIMITS]:
             raise SqlError("LIMIT clause in pull queries is currently disabled.", hint=f"Set {PULL_LIMITS.name}=true.")
         query_id = f"query_{random.getrandbits(_ID_BITS)}"
@@ -194,7 +199,7 @@ class ClientQueries:
         with self.open.slot(ADHOC_MAX, reads, text) as keep:
             snapshots = ViewSnapshots()
             context = self._adhoc_context(settings, reads, on_progress, self._tables.within(snapshots))
-            rows = await run_query(query, replace(context, rejects_faults=check.rejects_faults))
+            rows = await run_query(query, replace(context, rejects_faults=check.rejects_faults, now_us=now_us))
             rows.on_close.append(snapshots.close)
             rows.query_id = query_id
             await keep(rows).settle()

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import re
+import time
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import nullcontext, suppress
 from dataclasses import dataclass, replace
@@ -14,6 +15,7 @@ from odradek.security.acl import AclOperation
 from odradek.sql.answers import Entity, answer_of
 from odradek.sql.binder.names import matching
 from odradek.sql.catalog.catalog import Catalog
+from odradek.sql.catalog.databases import DatabaseSource
 from odradek.sql.catalog.model import Source
 from odradek.sql.engine.assertions import assert_schema, assert_topic
 from odradek.sql.engine.bound_lookups import BoundLookup
@@ -127,6 +129,8 @@ class EngineSession:
         self.variables: dict[str, str] = {}
         self.properties: dict[str, str] = {}
         self.on_progress: Callable[[str], None] | None = None
+        # The result of `now()` in a query that ends.
+        self.now_us: Callable[[], int] = lambda: time.time_ns() // 1000
         self.interruptible: Interruptible = nullcontext
         self._parts = parts
         self._services = parts.services
@@ -169,6 +173,14 @@ class EngineSession:
             names = filter(self.permissions.sees_topic, await self._services.cluster.topic_names())
             deleted = self.permissions.draft.deleted_topics if self.permissions.draft else ()
             return [name for name in names if name not in deleted and not self.settings.matches(HIDDEN_TOPICS, name)]
+
+    async def source_time_zone(self, source: DatabaseSource) -> str | None:
+        """The time zone of a source's database, or None if its connector has not reported one."""
+        catalog = self._parts.catalogs.of(source)
+        if catalog.time_zone is None:
+            with as_sql_errors():
+                await catalog.catch_up()
+        return catalog.time_zone
 
     async def columns_of(self, statement: s.Statement) -> tuple[Column, ...] | None:
         if isinstance(statement, s.QueryStatement):
@@ -259,7 +271,9 @@ class EngineSession:
                 await self._refresh(s.RefreshView(name))
             if backfilling:
                 await self._parts.clients.databases.prepare(statement.query, self.permissions, settings)
-        rows = await self._parts.clients.select(self._query(statement), statement.text, settings, self.permissions, self.on_progress)
+        rows = await self._parts.clients.select(
+            self._query(statement), statement.text, settings, self.permissions, self.on_progress, self.now_us()
+        )
         rows.dialect = settings.dialect
         if settings[TIME_ZONE] != settings.dialect.zone_name:
             rows.warnings.append(f"{TIME_ZONE.name} has no effect, because ksqlDB's dialect uses UTC. Set {DIALECT.name} to standard.")

@@ -20,7 +20,15 @@ from odradek.config.setting import Setting
 from odradek.config.settings import Settings
 from odradek.config.validators import OneOfAnyCase
 from odradek.config.value_text import given_text
-from odradek.sql.dialect import COLLATIONS_SETTING, DIALECT_SETTING, TIME_ZONE_SETTING, Dialect, zone_named
+from odradek.sql.dialect import (
+    COLLATIONS_SETTING,
+    DATE_ORDER_SETTING,
+    DEFAULT_DATE_ORDER,
+    DIALECT_SETTING,
+    TIME_ZONE_SETTING,
+    Dialect,
+    zone_named,
+)
 from odradek.sql.errors import SqlError
 from odradek.sql.faults import ALLOW_INCOMPLETE_SETTING, ALLOW_SHRINK_SETTING
 from odradek.streams.settings import StreamsSettings
@@ -127,6 +135,12 @@ DIALECT = string(
     validator=OneOfAnyCase(("ksqldb", "standard")),
 )
 TIME_ZONE = string(TIME_ZONE_SETTING, "UTC", "The time zone of the standard dialect.")
+DATE_ORDER = string(
+    DATE_ORDER_SETTING,
+    DEFAULT_DATE_ORDER,
+    "How the standard dialect reads `03/04/2026`: `MDY`, `DMY`, or with `YMD` as an error.",
+    validator=OneOfAnyCase(("MDY", "DMY", "YMD")),
+)
 COLLATIONS = boolean(COLLATIONS_SETTING, True, "With `false`, the text of captured tables compares by code point, whatever its collation.")
 ALLOW_SHRINK = boolean(
     ALLOW_SHRINK_SETTING, False, "Whether dbt may rebuild a `table` model after its sources have deleted records that it has counted."
@@ -135,6 +149,7 @@ ALLOW_SHRINK = boolean(
 PLANNING: Final[tuple[Setting[object], ...]] = (
     DIALECT,
     TIME_ZONE,
+    DATE_ORDER,
     ARITHMETIC,
     COLLATIONS,
     ALLOW_SHRINK,
@@ -239,7 +254,7 @@ class SqlSettings:
                     raise SettingError(f"there is no setting {name!r}" + (f"; did you mean {meant}?" if meant in SQL_SETTINGS else ""))
                 self.streams[name] = text
         self._check()
-        self.dialect = Dialect(True, self[TIME_ZONE]) if self[DIALECT].lower() == "standard" else Dialect()
+        self.dialect = Dialect(True, self[TIME_ZONE], self[DATE_ORDER].upper()) if self[DIALECT].lower() == "standard" else Dialect()
 
     def _check(self) -> None:
         self.streams["auto.offset.reset"] = self.streams["auto.offset.reset"].lower()
@@ -279,7 +294,7 @@ class SqlSettings:
     def planning(self) -> dict[str, str]:
         """The settings that influence a plan. Commands in ksqlDB's dialect stay equal to those of earlier releases."""
         recorded = [one for one in (SERVICE_ID, *PLANNING) if self.dialect.is_standard or one not in (DIALECT, TIME_ZONE)]
-        recorded = [one for one in recorded if one not in (COLLATIONS, ALLOW_SHRINK) or self[one] != one.default]
+        recorded = [one for one in recorded if one not in (COLLATIONS, ALLOW_SHRINK, DATE_ORDER) or self[one] != one.default]
         return {one.name: given_text(one.name, value) for one in recorded if (value := self[one]) is not None}
 
     @property

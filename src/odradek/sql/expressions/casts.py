@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from datetime import UTC
 from decimal import ROUND_HALF_UP, Context, Decimal
 from functools import partial
 from typing import Any, Final
@@ -11,6 +10,7 @@ from typing import Any, Final
 from odradek.base.java.calendar import (
     DAY_MS,
 )
+from odradek.sql.dialect import KSQLDB
 from odradek.sql.errors import SqlError
 from odradek.sql.expressions.standard_casts import conversion
 from odradek.sql.expressions.typed import Constant, Operation, Typed, folded
@@ -111,7 +111,7 @@ def _caster(source: SqlType, target: SqlType, wraps: bool) -> Callable[[Any], An
     if source == target:
         return _same
     if is_standard_only(source) or is_standard_only(target):
-        return conversion(source, target, UTC, FIRST_REVISION)
+        return conversion(source, target, KSQLDB, FIRST_REVISION)
     if target == STRING:
         return None if source == BYTES else text_converter(source)
     if isinstance(target, DecimalType):

@@ -75,7 +75,7 @@ def check_predicate(expression: ast.Expression, scope: Scope, clause: str = "WHE
     with _prefixed(scope, f"Error in {clause} expression: ", "Invalid Predicate: "):
         node = Checker(scope).check(expression)
     if scope.functions.dialect.is_standard and known_type(node) is None:
-        node = convert(node, BOOLEAN, scope.functions.dialect.zone)
+        node = convert(node, BOOLEAN, scope.functions.dialect)
     if node.type not in (BOOLEAN, None):
         raise SqlError(
             f"Type error in {clause} expression: Should evaluate to boolean but is {text_of(expression)} ({node.type}) instead.",

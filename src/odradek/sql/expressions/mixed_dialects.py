@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from datetime import UTC
 from typing import Final
 
+from odradek.sql.dialect import KSQLDB
 from odradek.sql.errors import SqlError
 from odradek.sql.expressions.standard_casts import convert
 from odradek.sql.expressions.typed import Typed, call
@@ -27,5 +27,5 @@ def as_older_type(name: str, node: Typed, *, is_user_function: bool) -> Typed:
     if is_time and (is_user_function or name in _READING_MILLISECONDS):
         return call(t.TIME if node.type == t.TIME_US else t.TIMESTAMP, lambda micros: micros // 1000, node)
     if node.type in (t.NUMERIC, t.JSON, t.JSONB) and name not in _COMPARING:
-        return convert(node, t.DOUBLE if node.type == t.NUMERIC else t.STRING, UTC)
+        return convert(node, t.DOUBLE if node.type == t.NUMERIC else t.STRING, KSQLDB)
     raise SqlError(f"{name} does not accept the type {node.type}.", hint="Cast the argument, or use a function of the standard dialect.")

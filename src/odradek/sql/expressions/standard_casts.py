@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
-from datetime import tzinfo
 from decimal import Decimal
 from functools import partial
 from typing import Any, Final
 
+from odradek.sql.dialect import Dialect
 from odradek.sql.errors import SqlError
 from odradek.sql.expressions.typed import Constant, Operation, Typed, applied
 from odradek.sql.functions.standard import decimals, documents, intervals, text_forms, timestamps
@@ -85,7 +85,7 @@ def type_for_all(nodes: Iterable[Typed], construct: str) -> SqlType:
     return t.STRING if result is None else postgres_type(result) if has_literal else result
 
 
-def convert(node: Typed, target: SqlType, zone: tzinfo, revision: int = LATEST_REVISION) -> Typed:
+def convert(node: Typed, target: SqlType, dialect: Dialect, revision: int = LATEST_REVISION) -> Typed:
     """Apply an explicit cast. Raises SqlError if there is none, or if a constant does not fit."""
     if isinstance(node, Constant) and isinstance(node.value, ObservedText):
         node.value.inferred = node.value.inferred or target
@@ -95,26 +95,26 @@ def convert(node: Typed, target: SqlType, zone: tzinfo, revision: int = LATEST_R
         if isinstance(node, Constant):
             return Constant(target, node.value)
         return node if node.type else Operation(target, "{0}", (node,))
-    if (function := conversion(node.type, target, zone, revision)) is None:
+    if (function := conversion(node.type, target, dialect, revision)) is None:
         raise SqlError(f"Cannot cast type {type_name(node.type)} to {type_name(target)}.")
     return applied("CAST", target, function, node)
 
 
-def as_numeric(node: Typed, zone: tzinfo) -> Typed:
+def as_numeric(node: Typed, dialect: Dialect) -> Typed:
     """Convert to `numeric`, and keep a known scale in the type, because DuckDB can compute with such values."""
     if isinstance(node, Constant) and node.is_literal and node.type == t.INTEGER:
         return Constant(t.decimal_type_of(Decimal(node.value)), Decimal(node.value))
-    return convert(node, exact_type(node.type) or t.NUMERIC, zone)
+    return convert(node, exact_type(node.type) or t.NUMERIC, dialect)
 
 
-def assign(node: Typed, target: SqlType, zone: tzinfo) -> Typed:
+def assign(node: Typed, target: SqlType, dialect: Dialect) -> Typed:
     """Convert a value for a column. Unlike a cast, this parses only literals."""
     source, wanted = known_type(node), target
     if isinstance(source, ArrayType) and isinstance(wanted, ArrayType):
         source, wanted = source.item, wanted.item
     if (source in (t.STRING, t.BOOLEAN) and wanted not in (source, t.STRING)) or (wanted == t.BOOLEAN and source not in (wanted, None)):
         raise SqlError(f"The column is of type {type_name(target)}, but the value is of type {type_name(node.type)}.", hint="Add a cast.")
-    return convert(node, target, zone)
+    return convert(node, target, dialect)
 
 
 def _json_scalar(kind: type, text: str) -> Any:
@@ -154,41 +154,45 @@ _INDIRECT: Final[dict[tuple[SqlType, SqlType], SqlType]] = {
 }
 
 
-def conversion(source: SqlType, target: SqlType, zone: tzinfo, revision: int) -> Callable[[Any], Any] | None:
+def conversion(source: SqlType, target: SqlType, dialect: Dialect, revision: int) -> Callable[[Any], Any] | None:
     """Return the cast of a value other than NULL, or None if there is no such cast."""
     source = t.NUMERIC if isinstance(source, DecimalType) else source
     if source == target:
         return lambda value: value
     if (source, target) == (t.JSON, t.JSONB):
-        return text_forms.parser(target, zone, revision)
+        return text_forms.parser(target, dialect.zone, revision, dialect.date_order)
     if (source, target) in _DIRECT:
         return _DIRECT[source, target]
     if t.STRING in (source, target):
-        return text_forms.parser(target, zone, revision) if source == t.STRING else text_forms.formatter(source, zone)
+        return (
+            text_forms.parser(target, dialect.zone, revision, dialect.date_order)
+            if source == t.STRING
+            else text_forms.formatter(source, dialect.zone)
+        )
     if {source, target} == {t.TIMESTAMP_US, t.TIMESTAMP_TZ}:
-        return partial(timestamps.to_instant if target == t.TIMESTAMP_TZ else timestamps.to_local, zone=zone)
+        return partial(timestamps.to_instant if target == t.TIMESTAMP_TZ else timestamps.to_local, zone=dialect.zone)
     if source == t.NUMERIC and isinstance(target, DecimalType):
         return partial(decimals.fitted, precision=target.precision, scale=target.scale)
     if is_document(source) and target == t.JSON:
-        return text_forms.json_formatter(source, zone)
+        return text_forms.json_formatter(source, dialect.zone)
     if source.base == target.base:
-        return _container_conversion(source, target, zone, revision)
+        return _container_conversion(source, target, dialect, revision)
     between = _INDIRECT.get((source, target)) or _IN_MICROSECONDS.get(source) or postgres_type(target)
     if is_document(source) and target == t.JSONB:
         # The strings of a record can contain NUL, which must not make its other fields unreadable.
         between, revision = t.JSON, FIRST_REVISION
     if between == target:
         return None
-    first = conversion(source, between, zone, revision)
-    second = None if first is None else conversion(between, target, zone, revision)
+    first = conversion(source, between, dialect, revision)
+    second = None if first is None else conversion(between, target, dialect, revision)
     if first is None or second is None:
         return None
     return lambda value: second(first(value))
 
 
-def _container_conversion(source: SqlType, target: SqlType, zone: tzinfo, revision: int) -> Callable[[Any], Any] | None:
+def _container_conversion(source: SqlType, target: SqlType, dialect: Dialect, revision: int) -> Callable[[Any], Any] | None:
     def part(old: SqlType, new: SqlType) -> Callable[[Any], Any]:
-        if (function := conversion(old, new, zone, revision)) is None:
+        if (function := conversion(old, new, dialect, revision)) is None:
             raise SqlError(f"Cannot cast type {type_name(old)} to {type_name(new)}.")
         return lambda value: None if value is None else function(value)
 

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from datetime import tzinfo
 from functools import partial, reduce
 from typing import Final, NamedTuple
 
+from odradek.sql.dialect import Dialect
 from odradek.sql.errors import SqlError
 from odradek.sql.expressions.overloads import Resolved, expanded, substituted
 from odradek.sql.expressions.standard_casts import as_numeric, category, convert, is_implicit, known_type, postgres_type, shared_type
@@ -34,7 +34,7 @@ class _Candidate(NamedTuple):
     result: SqlType | None
 
 
-def resolve(function: Function, operands: Sequence[Typed], zone: tzinfo, revision: int) -> Resolved:
+def resolve(function: Function, operands: Sequence[Typed], dialect: Dialect, revision: int) -> Resolved:
     given = list(map(known_type, operands))
     candidates = [found for one in function.signatures if (found := _candidate(one, given))]
     if len(candidates) > 1:
@@ -45,7 +45,8 @@ def resolve(function: Function, operands: Sequence[Typed], zone: tzinfo, revisio
         raise NoOverload(f"{kind} {function.name.lower()}({types}) {problem}.", hint="You might need to add explicit type casts.")
     signature, parameters, targets, result = candidates[0]
     arguments = [
-        as_numeric(one, zone) if to == NUMERIC else convert(one, to, zone, revision) for one, to in zip(operands, targets, strict=True)
+        as_numeric(one, dialect) if to == NUMERIC else convert(one, to, dialect, revision)
+        for one, to in zip(operands, targets, strict=True)
     ]
     if signature.result_type is not None:
         result = signature.result_type(targets)

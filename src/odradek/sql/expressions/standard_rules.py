@@ -54,7 +54,7 @@ class StandardRules:
     def __init__(self, functions: Functions, check: Callable[[ast.Expression], Typed]) -> None:
         self._functions = functions
         self._check = check
-        self._zone = functions.dialect.zone
+        self._dialect = functions.dialect
 
     def apply(self, expression: ast.Expression) -> Typed | None:
         """Return None if the dialects share the rule."""
@@ -105,7 +105,7 @@ class StandardRules:
             return self._overload(function, [self._as_time(one, self._check(one)) for one in arguments])
 
     def _overload(self, function: Function, operands: Sequence[Typed]) -> Resolved:
-        return standard_overloads.resolve(function, operands, self._zone, self._functions.revision)
+        return standard_overloads.resolve(function, operands, self._dialect, self._functions.revision)
 
     def _as_time(self, expression: ast.Expression, node: Typed) -> Typed:
         return self._apply("FROM_UNIXTIME", node) if _is_epoch(expression, node) else node
@@ -173,7 +173,7 @@ class StandardRules:
     # Conversions
 
     def _convert(self, node: Typed, target: SqlType) -> Typed:
-        return convert(node, target, self._zone, self._functions.revision)
+        return convert(node, target, self._dialect, self._functions.revision)
 
     def _cast(self, operand: ast.Expression, target: SqlType) -> Typed:
         if isinstance(operand, ast.ArrayConstructor) and isinstance(target, ArrayType):
@@ -282,7 +282,7 @@ class StandardRules:
         target, result = postgres_type(self.compared_type(left, right)), value
         # PostgreSQL converts the first argument unless it has an operator for both types, as it does for integers and for times.
         if known_type(value) is None or target in (t.NUMERIC, t.DOUBLE):
-            result = as_numeric(value, self._zone) if target == t.NUMERIC else self._convert(value, target)
+            result = as_numeric(value, self._dialect) if target == t.NUMERIC else self._convert(value, target)
         return typed.Choice(result.type, ((self._compare("=", left, value, right), Constant(result.type, None)),), result)
 
     def _quantified(self, sign: str, operand: Typed, array: Typed, *, decisive: bool) -> Typed:

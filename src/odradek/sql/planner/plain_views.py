@@ -30,7 +30,7 @@ def create_plain_view(statement: CreatePlainView, catalog: Catalog, facts: Facts
         return result_columns(sources.expand(query), sources.find, facts.functions)
 
     if _COLUMNS not in facts.recorded:
-        texts = facts.recorded[_TEXTS] = texts_with_offsets(statement.query, check, facts.dialect.zone)
+        texts = facts.recorded[_TEXTS] = texts_with_offsets(statement.query, check, facts.dialect)
         facts.recorded[_COLUMNS] = [[one.name, str(one.type), one.label] for one in check(with_texts(statement.query, texts))]
     query = sources.pin(with_texts(statement.query, facts.recorded.get(_TEXTS, {})))
     columns = tuple(Column(column, parse_type(text), label=label) for column, text, label in facts.recorded[_COLUMNS])

@@ -1,32 +1,42 @@
-"""Fixes the `timestamptz` literals of a plain view at its creation, as PostgreSQL does. The rest runs in the reader's time zone."""
+"""Fixes the date and time literals of a plain view at its creation, as PostgreSQL does. The rest runs in the reader's time zone."""
 
 from __future__ import annotations
 
+import re
 from collections import Counter
 from collections.abc import Callable, Mapping
 from dataclasses import fields, replace
-from datetime import tzinfo
-from typing import Any
+from typing import Any, Final
 
+from odradek.sql.dialect import Dialect
 from odradek.sql.expressions.standard_casts import ObservedText
 from odradek.sql.functions.standard import text_forms
 from odradek.sql.syntax.expressions import Literal, Node
 from odradek.sql.syntax.queries import Query
-from odradek.sql.types.sql_types import STRING, TIMESTAMP_TZ, nested_types
+from odradek.sql.types.sql_types import STRING, TIMESTAMP_TZ, SqlType, nested_types
+
+_YEAR_LAST: Final = re.compile(r"\d[-/]\d\d?[-/]\d{4}")
 
 
-def texts_with_offsets(query: Query, check: Callable[[Query], object], zone: tzinfo) -> dict[str, str]:
-    """Return new texts for the string literals that `check` reads as instants, for `with_texts`."""
+def texts_with_offsets(query: Query, check: Callable[[Query], object], dialect: Dialect) -> dict[str, str]:
+    """Return new texts for the string literals that `check` reads with the session's settings, for `with_texts`."""
     observed: dict[str, tuple[ObservedText, Node]] = {}
     check(_map_texts(query, lambda key, text, parent: observed.setdefault(key, (ObservedText(text), parent))[0]))
     # The binder checks only one of several equal expressions, such as those in SELECT and GROUP BY.
-    checked = [(text, parent) for text, parent in observed.values() if text.inferred and TIMESTAMP_TZ in nested_types(text.inferred)]
+    checked = [(text, parent) for text, parent in observed.values() if text.inferred and _depends_on_session(text, text.inferred)]
     texts = {}
     for key, (text, parent) in observed.items():
         sql_type = text.inferred or next((other.inferred for other, around in checked if (other, around) == (text, parent)), None)
-        if sql_type and TIMESTAMP_TZ in nested_types(sql_type):
-            texts[key] = text_forms.formatter(sql_type, zone)(text_forms.parser(sql_type, zone)(text))
+        if sql_type and _depends_on_session(text, sql_type):
+            value = text_forms.parser(sql_type, dialect.zone, date_order=dialect.date_order)(text)
+            texts[key] = text_forms.formatter(sql_type, dialect.zone)(value)
     return texts
+
+
+def _depends_on_session(text: str, sql_type: SqlType) -> bool:
+    types = list(nested_types(sql_type))
+    has_date = any(nested.base in text_forms.TYPES_WITH_DATE for nested in types)
+    return TIMESTAMP_TZ in types or (has_date and _YEAR_LAST.search(text) is not None)
 
 
 def with_texts(query: Query, texts: Mapping[str, str]) -> Query:

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import re
+import time
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import AsyncExitStack, suppress
 from dataclasses import replace
 from functools import partial
 from typing import Final, TypeVar, final
 
+from odradek.sql.catalog.databases import DatabaseSource
 from odradek.sql.engine.bound_lookups import BoundLookup
 from odradek.sql.engine.session import EngineSession
 from odradek.sql.engine.transaction import UncommittedRows
@@ -50,18 +52,20 @@ from odradek.sql.postgres.parameter_values import (
 )
 from odradek.sql.postgres.portal import Portal, Prepared
 from odradek.sql.postgres.result_values import postgres_type
-from odradek.sql.postgres.settings import REPORTED, Settings, searched_schemas
+from odradek.sql.postgres.search_path import SearchPath, source_named
+from odradek.sql.postgres.settings import REPORTED, STANDARD_DATABASE, Settings
 from odradek.sql.postgres.tables import PlainTables
 from odradek.sql.postgres.temporary_views import TemporaryViews
 from odradek.sql.postgres.transactions import Transactions
 from odradek.sql.results import Answer, Rows
 from odradek.sql.syntax import statements
 from odradek.sql.syntax.expressions import Expression, FunctionCall, Literal
-from odradek.sql.syntax.parameters import bind, nodes_of, with_fixed_calls
+from odradek.sql.syntax.parameters import StatementT, bind, nodes_of, with_fixed_calls, with_fixed_clock
 from odradek.sql.syntax.parser import StatementText, split_statements
-from odradek.sql.syntax.queries import CommonTable, SourceRef
+from odradek.sql.syntax.queries import SourceRef
+from odradek.sql.syntax.tokens import scan
 from odradek.sql.types.schema import Column
-from odradek.sql.types.sql_types import BIGINT, INTEGER, STRING, SqlType, unfolded
+from odradek.sql.types.sql_types import BIGINT, INTEGER, STRING, TIMESTAMP_TZ, SqlType
 
 T = TypeVar("T")
 
@@ -106,6 +110,22 @@ class Backend:
         self._tables = PlainTables(session, self.transactions, self._definitions, self.warn)
         self._temporary = TemporaryViews(session)
         self._reported: dict[str, str] = {}
+        # The source that the connection's database names.
+        self._home: DatabaseSource | None = None
+        session.now_us = self.transactions.start_us
+
+    async def apply_startup(self, parameters: dict[str, str]) -> None:
+        """Apply the startup message. Its parameters take precedence over what the database's name implies."""
+        is_standard = self._identity.database.lower() == STANDARD_DATABASE
+        self._home = None if is_standard else source_named(self._session, self._identity.database)
+        if self._home is None:
+            self.settings.start(parameters, is_standard=is_standard)
+        else:
+            self.settings.start_in_source(parameters, await self._session.source_time_zone(self._home))
+
+    @property
+    def _search_path(self) -> SearchPath:
+        return SearchPath(self._session, self.settings.get("search_path"), self._identity.user, self._home)
 
     @property
     def session(self) -> EngineSession:
@@ -244,15 +264,17 @@ class Backend:
         for number, start, end in reversed(commands.count_parameters(text)):
             count = 0 if values is None else _count(values[number - 1] if 1 <= number <= len(values) else None, number)
             text = f"{text[:start]} {count:<{max(0, end - start - 1)}}{text[end:]}"
-        statement = self._session.parse(command.text._replace(text=text))
-        self._check_search_path(statement, command)
+        piece = command.text._replace(text=text)
+        statement = self._search_path.resolve(self._session.parse(piece), piece, command.qualified, self._temporary.views)
         statement = self._temporary.expanded(statement)
         if values is None:
             return statement
         if not self.settings.dialect.is_standard:
             return bind(statement, widened(statement, values, oids))
-        if isinstance(statement, statements.QueryStatement):
-            fixed = with_fixed_calls(statement, self._session_value)
+        if isinstance(statement, statements.InsertValues):
+            statement = with_fixed_clock(_with_statement_time(statement, piece), self.transactions.start_us())
+        elif isinstance(statement, statements.QueryStatement):
+            fixed = with_fixed_calls(statement if statement.query.emit else _with_statement_time(statement, piece), self._session_value)
             statement = statement if fixed is statement else replace(fixed, text="")
         return bind(statement, values)
 
@@ -261,19 +283,10 @@ class Backend:
             case FunctionCall("CURRENT_SETTING", (Literal(str(name)),)):
                 return self.settings.get(name), STRING
             case FunctionCall(name, ()):
-                results = self._identity.function_results(searched_schemas(self.settings.get("search_path")))
+                results = self._identity.function_results(self._search_path.schemas)
                 if (key := name.lower()) in results:
                     return results[key], INTEGER if isinstance(results[key], int) else STRING
         return None
-
-    def _check_search_path(self, statement: statements.Statement, command: EngineCommand) -> None:
-        if "public" in searched_schemas(self.settings.get("search_path")):
-            return
-        nodes = list(nodes_of(statement))
-        known = {*command.qualified, *self._temporary.views, *(one.name.upper() for one in nodes if isinstance(one, CommonTable))}
-        nodes = [node for node in nodes if not (isinstance(node, SourceRef) and node.schema)]
-        for name in (one.name for one in nodes if isinstance(one, SourceRef | statements.InsertValues) and one.name.upper() not in known):
-            raise PostgresError(messages.UNKNOWN_TABLE, f'relation "{unfolded(name)}" does not exist', hint="The search_path lacks public.")
 
     def _text_of(self, command: EngineCommand) -> StatementText:
         return command.text if self.settings.dialect.is_standard else command.ksqldb_text
@@ -316,7 +329,8 @@ class Backend:
         return await self._session.columns_of(statement)
 
     async def _query_catalog(self, query: CatalogQuery, values: Sequence[Expression]) -> tuple[Answer, list[SetSetting]]:
-        return await query_catalog(query.text, values, self._session, self._identity, self.settings.values, self._temporary.views)
+        schemas = self._search_path.schemas
+        return await query_catalog(query.text, values, self._session, self._identity, self.settings.values, schemas, self._temporary.views)
 
     async def columns(self, portal: Portal) -> Sequence[Column] | None:
         """Return the columns of a portal. This starts it if it only reads, so that the columns are those of the actual result."""
@@ -408,14 +422,18 @@ class Backend:
 
     async def _run_in_engine(self, command: EngineCommand, portal: Portal) -> Rows | Answer:
         transactions = self.transactions
+        transactions.start_us()
         if command.first_word in _DEFINITION_WORDS:
-            if answer := await self._temporary.run(self._text_of(command)):
+            piece = self._text_of(command)
+            resolve = partial(self._search_path.resolve, piece=piece, qualified=command.qualified, temporary=self._temporary.views)
+            if answer := await self._temporary.run(piece, resolve):
                 return answer
             transactions.check_writable()
-            if not command.qualified and "public" not in searched_schemas(self.settings.get("search_path")):
-                raise PostgresError(messages.INVALID_STATEMENT, "no schema has been selected", hint="The search_path lacks public.")
-            if answer := await self._after_own_writes(partial(self._tables.run, self._text_of(command))):
+            await self._check_targets(command)
+            if answer := await self._after_own_writes(partial(self._tables.run, piece)):
                 return answer
+        elif command.first_word in ("INSERT", "ALTER"):
+            await self._check_targets(command)
         if command.first_word not in ("INSERT", *_QUERY_WORDS) and not transactions.is_in_block:
             await transactions.write_rows()
         statement = await self._parsed(command, portal.values, portal.prepared.oids)
@@ -437,6 +455,9 @@ class Backend:
         ):
             portal.finish = partial(self._await_backfills, [statement.name])
         return answer
+
+    async def _check_targets(self, command: EngineCommand) -> None:
+        await self.thread.parse(command.text.text, self._search_path.check_targets, self._text_of(command), command.qualified)
 
     async def _await_backfills(self, views: Sequence[str]) -> None:
         for view in views:
@@ -494,6 +515,7 @@ class Backend:
 
     async def copy_loader(self, command: CopyIn) -> CopyLoader:
         self.transactions.check_writable()
+        await self._check_targets(command.statement)
         await self._definitions.before_insert(command.name)
         source = await self._session.insert_target(command.name)
         check_insertable(source)
@@ -535,6 +557,15 @@ class Backend:
             self.portal(command.name)
             await self.close_portal(command.name)
         return Answer(tag=command.tag)
+
+
+def _with_statement_time(statement: StatementT, piece: StatementText) -> StatementT:
+    """Fix `statement_timestamp()`. The parser reads it as `now()`, which is the start of the transaction."""
+    if "statement_timestamp" not in piece.text.lower():
+        return statement
+    positions = {token.position for token in scan(piece.text, piece.line, piece.column) if token.key == "STATEMENT_TIMESTAMP"}
+    now = (time.time_ns() // 1000, TIMESTAMP_TZ)
+    return with_fixed_calls(statement, lambda call: now if call.name == "NOW" and call.position in positions else None)
 
 
 def _size(prepared: Prepared) -> int:

@@ -54,6 +54,7 @@ async def query_catalog(
     session: EngineSession,
     identity: Identity,
     settings: Mapping[str, str],
+    schemas: Sequence[str],
     temporary: Mapping[str, TemporaryView],
 ) -> tuple[Answer, list[SetSetting]]:
     """Return the result, and the settings that `set_config` assigns. Raises PostgresError."""
@@ -71,7 +72,7 @@ async def query_catalog(
         relations = await list_relations(session, temporary, words, required_relations(tree), warnings) if needs_relations else []
         tables = catalog_rows(relations, identity.user, identity.database, settings, source_schemas(session.catalog))
         columns, rows = await loop.run_in_executor(
-            _THREADS, _run, tree, tables, CatalogFunctions(tables, relations, identity), is_abandoned.is_set
+            _THREADS, _run, tree, tables, CatalogFunctions(tables, relations, identity, schemas), is_abandoned.is_set
         )
     except (JobFailed, SqlglotError, RecursionError, ValueError) as error:
         raise unsupported(str(error).partition("\n")[0]) from None

@@ -15,7 +15,7 @@ from odradek.sql.duck.storage import rows_of, storage_of
 from odradek.sql.postgres.catalog_parsing import unsupported
 from odradek.sql.postgres.catalog_tables import SYSTEM_RELATIONS, TEMPORARY_SCHEMA_OID, TYPES, Relation, quoted
 from odradek.sql.postgres.commands import name_of
-from odradek.sql.postgres.settings import SERVER_VERSION, searched_schemas
+from odradek.sql.postgres.settings import SERVER_VERSION
 from odradek.sql.syntax.formatting import string_literal
 from odradek.sql.syntax.tokens import RESERVED, scan
 from odradek.sql.types.sql_types import BIGINT, BOOLEAN, STRING, ArrayType, Row, SqlType
@@ -57,9 +57,10 @@ class Identity:
 
 @final
 class CatalogFunctions:
-    def __init__(self, rows: Mapping[str, Sequence[Row]], relations: Sequence[Relation], identity: Identity) -> None:
+    def __init__(
+        self, rows: Mapping[str, Sequence[Row]], relations: Sequence[Relation], identity: Identity, schemas: Sequence[str]
+    ) -> None:
         settings = {row[0]: row[1] for row in rows["pg_settings"]}
-        schemas = searched_schemas(settings["search_path"])
         self.callbacks: list[Callback] = []
         self._constants: dict[str, object] = {
             **dict.fromkeys(_ALWAYS_TRUE, True),
@@ -75,8 +76,7 @@ class CatalogFunctions:
         views = {key: one.definition for one in relations for key in (one.name, str(one.oid))}
         self._indexes = {str(index.oid): index for one in relations for index in one.indexes}
         self._index_statements = {str(index[0]): row[3] for index, row in zip(rows["pg_index"], rows["pg_indexes"], strict=True)}
-        # The search path never has the schema of a database source.
-        qualified = {relation.oid: relation.path for relation in relations if relation.path != relation.name}
+        qualified = _outside_search_path(relations, schemas)
         qualified |= {index.oid: f"{one.schema}.{index.name}" for one in relations if one.oid in qualified for index in one.indexes}
         if not qualified:
             self._constants["pg_table_is_visible"] = True
@@ -85,7 +85,7 @@ class CatalogFunctions:
             "current_setting": (STRING, lambda name, *_: settings.get(name.lower())),
             "current_schemas": (
                 ArrayType(STRING),
-                lambda with_implicit: ["pg_catalog"] * (with_implicit == "true" and "pg_catalog" not in schemas) + schemas,
+                lambda with_implicit: ["pg_catalog"] * (with_implicit == "true" and "pg_catalog" not in schemas) + list(schemas),
             ),
             "format": (STRING, _format),
             "format_type": (STRING, _format_type),
@@ -98,7 +98,8 @@ class CatalogFunctions:
             "quote_ident": (STRING, quoted),
             "parse_ident": (ArrayType(STRING), lambda text: [name_of(one) for one in scan(text) if one.kind in ("word", "quoted")]),
         }
-        self._add_alias_type("regclass", SYSTEM_RELATIONS | {row[0]: row[1] for row in rows["pg_class"]} | qualified, {})
+        full_names = {f"{relation.schema}.{relation.name}": relation.oid for relation in relations}
+        self._add_alias_type("regclass", SYSTEM_RELATIONS | {row[0]: row[1] for row in rows["pg_class"]} | qualified, full_names)
         self._add_alias_type("regtype", _TYPE_NAMES, {one.name: one.oid for one in TYPES})
         self._add_alias_type("regnamespace", {row[0]: row[1] for row in rows["pg_namespace"]}, {})
 
@@ -115,7 +116,8 @@ class CatalogFunctions:
         oids = {name: oid for oid, name in names.items()} | aliases
 
         def to_oid(text: str) -> int | None:
-            return int(text) if text.isdigit() else oids.get(text.replace('"', "").removeprefix("pg_catalog.").removeprefix("public."))
+            name = text.replace('"', "").removeprefix("pg_catalog.")
+            return int(text) if text.isdigit() else oids.get(name) or oids.get(name.removeprefix("public."))
 
         self._computed |= {f"to_{kind}": (BIGINT, to_oid), f"{kind}_name": (STRING, lambda oid: names.get(to_oid(oid) or 0))}
 
@@ -140,6 +142,14 @@ class CatalogFunctions:
             Callback(f"python{len(self.callbacks)}", ["VARCHAR"] * len(arguments), storage_of(result).name, False, evaluate)
         )
         return exp.Anonymous(this=self.callbacks[-1].name, expressions=[exp.cast(one, "TEXT", copy=False) for one in arguments])
+
+
+def _outside_search_path(relations: Sequence[Relation], schemas: Sequence[str]) -> dict[int, str]:
+    """The full names, by OID, of the relations that their names alone do not mean."""
+    visible: dict[str, int] = {}
+    for schema in ("pg_temp", *schemas):
+        visible = {relation.name: relation.oid for relation in relations if relation.schema == schema} | visible
+    return {relation.oid: f"{relation.schema}.{relation.name}" for relation in relations if visible.get(relation.name) != relation.oid}
 
 
 def _format(template: str, *values: str | None) -> str:

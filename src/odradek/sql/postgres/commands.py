@@ -6,7 +6,8 @@ Statements about transactions, settings, cursors and COPY exist only in this fro
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+from collections import Counter
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
 from itertools import pairwise
@@ -63,12 +64,16 @@ _ESCAPE: Final = re.compile(r"\\(u[0-9a-fA-F]{4}|U[0-9a-fA-F]{8}|x[0-9a-fA-F]{1,
 _ESCAPED: Final = {"b": "\b", "f": "\f", "n": "\n", "r": "\r", "t": "\t"}
 
 
+# A name in upper case, and the number of times that a statement has it before. Unlike a position, it survives rewrites of the text.
+Occurrence: TypeAlias = tuple[str, int]
+
+
 @dataclass(frozen=True)
 class EngineCommand:
     """`text` has no database or schema in its names. `qualified` has the names that had one."""
 
     text: StatementText
-    qualified: frozenset[str]
+    qualified: frozenset[Occurrence]
 
     @cached_property
     def ksqldb_text(self) -> StatementText:
@@ -146,6 +151,7 @@ class CopyIn:
     name: str
     columns: tuple[str, ...]
     options: CopyOptions
+    statement: EngineCommand
 
 
 Command: TypeAlias = (
@@ -229,6 +235,15 @@ def stored_name(token: Token) -> str:
     return name.upper() if name == name.lower() and not token.text.startswith("`") else name
 
 
+def name_occurrences(tokens: Sequence[Token]) -> Iterator[tuple[Token, Occurrence]]:
+    counts: Counter[str] = Counter()
+    for token in tokens:
+        if token.kind in ("word", "quoted"):
+            name = name_of(token).upper()
+            yield token, (name, counts[name])
+            counts[name] += 1
+
+
 def _query(piece: StatementText, tokens: Sequence[Token], database: str) -> EngineCommand | CatalogQuery:
     if tokens and tokens[0].key in ("SELECT", "WITH", "(") and _reads_catalog(tokens):
         return CatalogQuery(piece.text, None if _needs_catalog(tokens) else _unqualified(piece, database))
@@ -245,7 +260,7 @@ def _unqualified(piece: StatementText, database: str) -> EngineCommand:
     common_tables = {
         name_of(name).upper() for before, name, after in triples if before.key in ("WITH", "RECURSIVE", ",") and after.key in ("AS", "(")
     }
-    characters, qualified = list(piece.text), set()
+    characters, qualified_names, removed = list(piece.text), set(), set()
     for index, token in enumerate(tokens[:-3]):
         if token.kind in ("word", "quoted") and name_of(token) == "public" and tokens[index + 1].key == ".":
             first, name = tokens[index - 2] if tokens[index - 1].key == "." else token, tokens[index + 2]
@@ -256,7 +271,11 @@ def _unqualified(piece: StatementText, database: str) -> EngineCommand:
             before = tokens[index - (1 if first is token else 3)]
             if name_of(name).upper() in common_tables and before.key in ("FROM", "JOIN", ",", "(") and tokens[index + 3].key != ".":
                 characters[first.start] = "public." if first is token else "standard.public."
-            qualified.add(name_of(name).upper())
+            else:
+                removed |= {first, token}
+            qualified_names.add(name)
+    remaining = [token for token in tokens if token not in removed]
+    qualified = (occurrence for token, occurrence in name_occurrences(remaining) if token in qualified_names)
     return EngineCommand(piece._replace(text="".join(characters)), frozenset(qualified))
 
 
@@ -410,13 +429,17 @@ def _copy(piece: StatementText, tokens: Sequence[Token], database: str) -> CopyO
         return CopyOut(_part(piece, tokens[2 : end - 1], database), options)
     target = _unqualified(piece, database)
     cursor = Cursor(tokenize(target.text)[1:], {})
-    table, columns = cursor.take(), cursor.enclosed(cursor.take) if cursor.at("(") else ()
+    table = cursor.take()
+    if keys[end] == "TO" and cursor.accept("."):
+        table = cursor.take()
+    columns = cursor.enclosed(cursor.take) if cursor.at("(") else ()
     if cursor.peek().start != tokens[end].start or any(one.kind not in ("word", "quoted") for one in (table, *columns)):
         raise PostgresError(SYNTAX_ERROR, "expected COPY table [(columns)] or COPY (query)")
     if keys[end] == "FROM":
-        return CopyIn(stored_name(table), tuple(map(stored_name, columns)), options)
-    query = f"SELECT {', '.join(one.text for one in columns) or '*'} FROM {table.text}"
-    return CopyOut(EngineCommand(StatementText(query), target.qualified), options)
+        return CopyIn(stored_name(table), tuple(map(stored_name, columns)), options, target)
+    written_name = piece.text[tokens[1].start : table.start + len(table.text)]
+    query = f"SELECT {', '.join(one.text for one in columns) or '*'} FROM {written_name}"
+    return CopyOut(_unqualified(StatementText(query), database), options)
 
 
 def parameter_count(text: str) -> int:

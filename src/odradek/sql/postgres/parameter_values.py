@@ -83,7 +83,7 @@ def standard_parameter(data: bytes | None, oid: int, dialect: Dialect, *, is_bin
             return ast.Literal(text, sql_types.STRING)
         if isinstance(sql_type, ArrayType) or sql_type == sql_types.STRING:
             return ast.Cast(ast.Literal(text, sql_types.STRING), sql_type)
-        return ast.Literal(text_forms.parser(sql_type, dialect.zone)(text), sql_type)
+        return ast.Literal(text_forms.parser(sql_type, dialect.zone, date_order=dialect.date_order)(text), sql_type)
     except INVALID_VALUE_ERRORS as error:
         raise PostgresError(INVALID_TEXT, f"parameter ${number} is not a valid {text_forms.type_name(sql_type)} value: {error}") from None
 
@@ -109,7 +109,7 @@ def column_decoder(sql_type: SqlType, dialect: Dialect, *, is_binary: bool, is_r
     if text_forms.is_document(sql_type):
         from_json = json_values.value_from_json(sql_type)
         return lambda data: from_json(json.loads(data, parse_float=Decimal))
-    parse, oid = text_forms.parser(sql_type, dialect.zone), postgres_type(sql_type).oid
+    parse, oid = text_forms.parser(sql_type, dialect.zone, date_order=dialect.date_order), postgres_type(sql_type).oid
     if is_binary:
         # The text form applies the column's scale and range.
         as_text = text_forms.formatter(_standard_type(oid), datetime.UTC)

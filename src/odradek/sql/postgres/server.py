@@ -171,7 +171,7 @@ class _Server:
         backend = Backend(self._new_session(caller), identity, channel.send)
         channel.send(messages.authentication(0))
         try:
-            backend.settings.start(identity.database, _options(parameters.pop("options", "")) | parameters)
+            await backend.apply_startup(_options(parameters.pop("options", "")) | parameters)
         except SqlError as error:
             raise PostgresError(messages.INVALID_VALUE, error.message, hint=error.hint) from None
         if len(self._connections) >= self._connections_max:

@@ -9,9 +9,9 @@ import re
 from collections.abc import Callable
 from typing import Final, NamedTuple, final
 
-from odradek.sql.dialect import DIALECT_SETTING, TIME_ZONE_SETTING, Dialect, zone_named
+from odradek.sql.dialect import DATE_ORDER_SETTING, DIALECT_SETTING, TIME_ZONE_SETTING, Dialect, zone_named
 from odradek.sql.engine.session import EngineSession
-from odradek.sql.engine.settings import TIME_ZONE
+from odradek.sql.engine.settings import DATE_ORDER, TIME_ZONE
 from odradek.sql.functions.standard import intervals, timestamps
 from odradek.sql.postgres.messages import INVALID_VALUE, UNKNOWN_OBJECT, PostgresError
 
@@ -53,12 +53,12 @@ _DEFAULTS: Final = {
 }
 _DURATION: Final = re.compile(r"([0-9]{1,9}) ?(ms|s|min|h|)")
 _UNIT_S: Final = {"": 0.001, "ms": 0.001, "s": 1, "min": 60, "h": 3600}
-# The values that each setting accepts. The others accept only their default. No statement takes a lock, and dates start with the year.
+# The values that each setting accepts. The others accept only their default. No statement takes a lock.
 _ACCEPTED: Final = {
     **dict.fromkeys(("application_name", "timezone", "intervalstyle", "lock_timeout", "search_path"), ".{0,255}"),
     "client_encoding": "utf-?8|unicode|sql_ascii",
     "client_min_messages": "debug[1-5]?|log|notice|warning|error",
-    "datestyle": "iso(, *[dmy]{3})?",
+    "datestyle": "iso(, *(mdy|dmy|ymd))?|mdy|dmy|ymd",
     "default_transaction_isolation": "read (un)?committed|repeatable read",
     "default_transaction_read_only": "on|off",
     "extra_float_digits": "[1-3]",
@@ -66,6 +66,7 @@ _ACCEPTED: Final = {
 }
 # These last for one transaction, and start with the value of the setting that has the prefix `default_`.
 _MODES: Final = ("transaction_isolation", "transaction_read_only")
+_POSTGRES_NAMES: Final = {TIME_ZONE_SETTING: "timezone", DATE_ORDER_SETTING: "datestyle"}
 _SWITCHES: Final = {"true": "on", "yes": "on", "1": "on", "false": "off", "no": "off", "0": "off"}
 
 
@@ -75,10 +76,6 @@ class SavedSettings(NamedTuple):
     overridden: dict[str, str | None]
 
 
-def searched_schemas(search_path: str) -> list[str]:
-    return [name for one in search_path.split(",") if (name := one.strip(' "').lower()) in ("public", "pg_catalog")]
-
-
 @final
 class Settings:
     """The methods raise PostgresError and SqlError."""
@@ -86,18 +83,31 @@ class Settings:
     def __init__(self, session: EngineSession, warn: Callable[[str], None]) -> None:
         self._session = session
         self._warn = warn
-        self._values = _DEFAULTS | {"timezone": session.settings[TIME_ZONE]}
+        self._values = _DEFAULTS | {"timezone": session.settings[TIME_ZONE], "datestyle": f"ISO, {session.settings[DATE_ORDER].upper()}"}
         # The values that SET LOCAL has replaced until the end of the transaction.
         self._overridden: dict[str, str | None] = {}
         self._initial = self.saved()
 
-    def start(self, database: str, parameters: dict[str, str]) -> None:
+    def start(self, parameters: dict[str, str], *, is_standard: bool) -> None:
         """Apply the startup message. RESET returns to its values."""
-        if database.lower() == STANDARD_DATABASE and not self.dialect.is_standard:
+        if is_standard and not self.dialect.is_standard:
             self.set(DIALECT_SETTING, "standard")
         for name in sorted(parameters, key=lambda name: name != DIALECT_SETTING):
             self.set(name, parameters[name])
         self._initial = self.saved()
+
+    def start_in_source(self, parameters: dict[str, str], zone: str | None) -> None:
+        """Like `start`, with the standard dialect and the time zone of a source's database as defaults."""
+        self.start(parameters, is_standard=True)
+        if not self.dialect.is_standard or any(name.lower() in ("timezone", TIME_ZONE_SETTING) for name in parameters):
+            return
+        # MySQL's offsets are east of Greenwich, unlike those in PostgreSQL's names.
+        is_offset = zone is not None and re.fullmatch(r"[+-]\d\d:\d\d", zone)
+        try:
+            self.start({"timezone": f"interval {zone}" if is_offset else zone or ""}, is_standard=True)
+        except PostgresError:
+            problem = f'the time zone "{zone}" of this source is ambiguous' if zone else "this source has not reported its time zone yet"
+            raise PostgresError(INVALID_VALUE, problem, hint="Choose one, as in options='-c TimeZone=Europe/Berlin'.") from None
 
     @property
     def dialect(self) -> Dialect:
@@ -120,7 +130,7 @@ class Settings:
 
     def set(self, name: str, value: str | None, *, is_local: bool = False) -> None:
         """None restores the initial value."""
-        name = "timezone" if name == TIME_ZONE_SETTING else name if "." in name else name.lower()
+        name = _POSTGRES_NAMES.get(name, name if "." in name else name.lower())
         if "." not in name:
             self.get(name)
         before = self.saved()
@@ -146,7 +156,7 @@ class Settings:
             hint = f'The default is "{_DEFAULTS[rule]}".'
             raise PostgresError(INVALID_VALUE, f'this server does not support "{value[:80]}" for the parameter "{name}"', hint=hint)
         if name == "datestyle":
-            return f"ISO, {(value if ',' in value else self._values[name])[-3:].upper()}"
+            return f"ISO, {(self._values[name] if value.lower() == 'iso' else value)[-3:].upper()}"
         return "UTF8" if name == "client_encoding" else value if name in ("application_name", "timezone", "search_path") else value.lower()
 
     def _assign(self, name: str, value: str | None) -> None:
@@ -158,6 +168,10 @@ class Settings:
             self._values[name] = value
         if name in ("timezone", DIALECT_SETTING):
             self._apply_zone()
+        date_order = self._values["datestyle"].removeprefix("ISO, ")
+        # ksqlDB's dialect reads only dates that start with the year.
+        if self.dialect.is_standard and date_order != self.dialect.date_order:
+            self._session.set_property(DATE_ORDER_SETTING, date_order)
         if name in ("intervalstyle", DIALECT_SETTING) and self._values["intervalstyle"] != "postgres":
             message = 'intervals are always written in the IntervalStyle "postgres"'
             if self.dialect.is_standard:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import replace
 from typing import NamedTuple, final
 
@@ -32,13 +33,15 @@ class TemporaryViews:
         self.views: dict[str, TemporaryView] = {}
         self._session = session
 
-    async def run(self, piece: StatementText) -> Answer | None:
-        """Return None unless the statement creates or drops a temporary view."""
+    async def run(self, piece: StatementText, resolve: Callable[[Statement], Statement]) -> Answer | None:
+        """Return None unless the statement creates or drops a temporary view. `resolve` applies the search path."""
         cursor = Cursor(await self._session.permissions.thread.parse(piece.text, tokenize, piece), {})
         if cursor.accept("CREATE", "TEMP", "VIEW") or cursor.accept("CREATE", "TEMPORARY", "VIEW"):
             name = stored_name(cursor.take())
             cursor.expect("AS")
-            await self._create(name, StatementText(piece.text[cursor.peek().start :], cursor.position.line, cursor.position.column))
+            await self._create(
+                name, StatementText(piece.text[cursor.peek().start :], cursor.position.line, cursor.position.column), resolve
+            )
             return Answer(tag="CREATE VIEW")
         is_drop = cursor.accept("DROP", "VIEW", "IF", "EXISTS") or cursor.accept("DROP", "VIEW")
         if not is_drop or (name := stored_name(cursor.take())) not in self.views:
@@ -48,13 +51,13 @@ class TemporaryViews:
         del self.views[name]
         return Answer(tag="DROP VIEW")
 
-    async def _create(self, name: str, piece: StatementText) -> None:
+    async def _create(self, name: str, piece: StatementText, resolve: Callable[[Statement], Statement]) -> None:
         catalog = self._session.catalog
         if name in self.views or catalog.noun(name) or name.upper() in map(str.upper, await self._session.topics()):
             raise PostgresError(DUPLICATE_TABLE, f'relation "{unfolded(name)}" already exists')
         if len(piece.text) + sum(len(one.text) for one in self.views.values()) > MAX_STATEMENT_CHARACTERS:
             raise PostgresError(LIMIT_EXCEEDED, f"the temporary views of a connection may have {MAX_STATEMENT_CHARACTERS:,} characters")
-        statement = await self._session.parsed(piece)
+        statement = await self._session.permissions.thread.parse(piece.text, resolve, await self._session.parsed(piece))
         if not isinstance(statement, QueryStatement) or statement.query.emit:
             raise PostgresError(NOT_SUPPORTED, "a temporary view needs a SELECT without EMIT")
         columns = await self._session.columns_of(self.expanded(statement))

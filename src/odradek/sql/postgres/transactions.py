@@ -7,6 +7,7 @@ starts only with a DROP TABLE that would delete rows. A rollback reports the cha
 from __future__ import annotations
 
 import asyncio
+import time
 from collections.abc import Awaitable, Callable
 from typing import Final, NamedTuple, final
 
@@ -45,6 +46,13 @@ class Transactions:
         # The changes that cannot be undone: their number, and the latest ones.
         self._change_count = 0
         self._changes: list[str] = []
+        self._start_us: int | None = None
+
+    def start_us(self) -> int:
+        """The time of BEGIN, or of the first call in an implicit transaction."""
+        if self._start_us is None:
+            self._start_us = time.time_ns() // 1000
+        return self._start_us
 
     @property
     def is_in_block(self) -> bool:
@@ -135,6 +143,7 @@ class Transactions:
                 self._end()
             return "ROLLBACK"
         elif command.tag == "BEGIN" and not self._marks:
+            self.start_us()
             self._marks.append(self._mark(None))
         for name, value in command.modes:
             self._settings.set(name, value)
@@ -185,6 +194,7 @@ class Transactions:
     def _end(self) -> None:
         self.rows.discard()
         self.rows.forget_reads()
+        self._start_us = None
         self._settings.end_transaction()
         self._committed_settings = self._settings.saved()
         self._marks, self._failure, self._change_count, self._changes = [], None, 0, []

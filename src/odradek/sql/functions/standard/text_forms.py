@@ -10,6 +10,7 @@ from decimal import Decimal
 from functools import partial
 from typing import Any, Final
 
+from odradek.sql.dialect import DEFAULT_DATE_ORDER
 from odradek.sql.functions.limits import checked
 from odradek.sql.functions.standard import decimals, documents, intervals, timestamps
 from odradek.sql.functions.standard.revisions import FIRST_REVISION, LATEST_REVISION
@@ -129,20 +130,18 @@ _PARSERS: Final[dict[str, Callable[[str], Any]]] = {
     "JSON": documents.validated,
     "JSONB": documents.normalized,
 }
-# After the first revision, text passes through these before it is parsed.
-_PREPARATIONS: Final[dict[str, Callable[[str], str]]] = {
-    **dict.fromkeys(("DATE", "TIMESTAMP", "TIMESTAMP_US", "TIMESTAMP_TZ"), with_iso_date),
-    "JSONB": documents.with_valid_escapes,
-}
+TYPES_WITH_DATE: Final = ("DATE", "TIMESTAMP", "TIMESTAMP_US", "TIMESTAMP_TZ")
 
 
-def parser(sql_type: SqlType, zone: tzinfo, revision: int = LATEST_REVISION) -> Callable[[str], Any]:
+def parser(sql_type: SqlType, zone: tzinfo, revision: int = LATEST_REVISION, date_order: str = DEFAULT_DATE_ORDER) -> Callable[[str], Any]:
     """The function raises ValueError or ArithmeticError."""
-    if revision > FIRST_REVISION and sql_type.base in _PREPARATIONS:
-        prepare, parse = _PREPARATIONS[sql_type.base], parser(sql_type, zone, FIRST_REVISION)
-        return lambda text: parse(prepare(text))
+    if revision > FIRST_REVISION and sql_type.base in (*TYPES_WITH_DATE, "JSONB"):
+        parse = parser(sql_type, zone, FIRST_REVISION)
+        if sql_type.base == "JSONB":
+            return lambda text: parse(documents.with_valid_escapes(text))
+        return lambda text: parse(with_iso_date(text, date_order))
     if isinstance(sql_type, ArrayType):
-        item = parser(sql_type.item, zone, revision)
+        item = parser(sql_type.item, zone, revision, date_order)
         return lambda text: [None if one is None else item(one) for one in _array_items(text)]
     if isinstance(sql_type, DecimalType):
         return lambda text: decimals.fitted(decimals.checked(_number(text)), sql_type.precision, sql_type.scale)

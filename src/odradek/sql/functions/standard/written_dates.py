@@ -1,4 +1,4 @@
-"""Dates that name the month or end with the year. Three numbers are month, day and year, as in PostgreSQL's default style."""
+"""Dates that name the month or end with the year. The date order says whether three numbers start with the month or the day."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ _FORMS: Final = [
 ]
 
 
-def with_iso_date(text: str) -> str:
+def with_iso_date(text: str, date_order: str) -> str:
     """Rewrite the date at the start of the text. Return other text as it is."""
     if text[4:5] == "-" and text[7:8] == "-":
         return text
@@ -33,6 +33,10 @@ def with_iso_date(text: str) -> str:
         found = form.fullmatch(text.strip(" "))
         if found is not None:
             fields = found.groupdict("")
+            if fields["month"].isdigit() and date_order == "YMD":
+                raise ValueError(f'date/time field value out of range: "{text[:100]}". The DateStyle expects the year first')
+            if fields["month"].isdigit() and date_order == "DMY":
+                fields["day"], fields["month"] = fields["month"], fields["day"]
             month = _MONTH_NUMBERS.get(fields["month"].lower(), fields["month"])
             return f"{fields['year']}-{month}-{fields['day']}{fields.get('clock', '')}{fields['rest']}"
     return text

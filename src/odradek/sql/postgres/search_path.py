@@ -1,0 +1,179 @@
+"""Resolves table names through the `search_path`, in which each database source is a schema.
+
+If the connection's database is a source, a schema's name first means that schema of the source, so `public.orders` and `sales.items` read
+what they read in the database itself. Names are qualified before the engine sees them, so a stored view does not depend on a session.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Iterator, Sequence
+from dataclasses import replace
+from functools import cached_property
+from itertools import pairwise
+from typing import Final, final
+
+from odradek.sql.catalog.databases import DatabaseSource
+from odradek.sql.catalog.references import map_references
+from odradek.sql.engine.session import EngineSession
+from odradek.sql.errors import Position
+from odradek.sql.postgres import messages
+from odradek.sql.postgres.commands import Occurrence, name_occurrences, stored_name
+from odradek.sql.postgres.messages import PostgresError
+from odradek.sql.syntax import statements
+from odradek.sql.syntax.queries import SourceRef
+from odradek.sql.syntax.tokens import StatementText, Token, scan
+from odradek.sql.types.sql_types import backquoted, unfolded
+
+PUBLIC: Final = "public"
+_OWN_SCHEMAS: Final = (PUBLIC, "pg_catalog")
+_WITH_QUERY: Final = (statements.CreateView, statements.CreatePlainView, statements.CreateAsSelect, statements.InsertSelect)
+_BEFORE_TARGET: Final = ("TABLE", "STREAM", "VIEW", "INTO", "TRUNCATE", "COPY", "EXISTS", "ON", ",")
+_AFTER_TARGETS: Final = ("(", "AS", "SELECT", "VALUES", "WITH", "FROM", "SOURCE", "CONNECTOR", "TYPE")
+
+
+def source_named(session: EngineSession, name: str) -> DatabaseSource | None:
+    """Find a source of which the user may see at least one table."""
+    databases = session.lookups.state.catalog.databases
+    source = databases.get(name) or databases.get(name.upper())
+    if source is None or source.name in session.catalog.databases:
+        return source
+    is_visible = any(table.upstream and table.upstream.database == source.name for table in session.catalog.sources.values())
+    return source if is_visible else None
+
+
+@final
+class SearchPath:
+    """The path of one statement. `home` is the source that the connection's database names. The methods raise PostgresError."""
+
+    def __init__(self, session: EngineSession, setting: str, user: str, home: DatabaseSource | None) -> None:
+        self._session = session
+        self._home = home
+        names = [name.strip(" \"'") for name in setting.split(",")]
+        self._names = [(user if name == "$user" else name).lower() for name in names]
+
+    @property
+    def is_default(self) -> bool:
+        """Whether every name without a schema is in `public`."""
+        return self._home is None and self._table_schemas == [PUBLIC]
+
+    @cached_property
+    def schemas(self) -> list[str]:
+        """The existing schemas, in the order of the search."""
+        return list(dict.fromkeys(schema for name in self._names for schema in self._meanings(name)))
+
+    @property
+    def _table_schemas(self) -> list[str]:
+        return [schema for schema in self.schemas if schema != "pg_catalog"]
+
+    @cached_property
+    def _source_tables(self) -> dict[str, set[str]]:
+        """The tables of each schema. Those that cannot be read count too, so that their names never mean another table."""
+        found: dict[str, set[str]] = {}
+        for name, source in self._session.lookups.state.catalog.databases.items():
+            if source_named(self._session, name) is None:
+                continue
+            found.setdefault(unfolded(name), set())
+            for table in source.tables.values():
+                schema, _, table_name = source.table_name(table.schema, table.table).partition(".")
+                found.setdefault(unfolded(schema), set()).add(table_name.upper())
+        return found
+
+    def _meanings(self, name: str) -> list[str]:
+        """The schemas that a lower-case name can mean."""
+        wanted = [name]
+        if self._home is not None:
+            is_default = name in (PUBLIC, self._home.url.default_schema.lower())
+            wanted.insert(0, self._home.name.lower() if is_default else f"{self._home.name.lower()}_{name}")
+        found = []
+        for meaning in wanted:
+            found += [meaning] if meaning in _OWN_SCHEMAS else [schema for schema in self._source_tables if schema.lower() == meaning]
+        return found
+
+    def _schema_of(self, name: str, searched: Sequence[str]) -> str:
+        for schema in searched:
+            if schema == PUBLIC and self._session.catalog.noun(name) is not None:
+                return schema
+            if name.upper() in self._source_tables.get(schema, ()):
+                return schema
+        if not searched:
+            hint = "The search_path lacks public."
+            raise PostgresError(messages.UNKNOWN_TABLE, f'relation "{unfolded(name)}" does not exist', hint=hint)
+        # The engine may still find an undeclared topic, or a table that the source has just added.
+        return PUBLIC if PUBLIC in searched else searched[0]
+
+    def resolve(
+        self, statement: statements.Statement, piece: StatementText, qualified: Collection[Occurrence], temporary: Collection[str]
+    ) -> statements.Statement:
+        """Qualify the tables of sources that a statement reads. `qualified` has the names that followed `public.` in `piece`."""
+        inner = statement.statement if isinstance(statement, statements.Explain) else statement
+        if self.is_default or not isinstance(inner, (statements.QueryStatement, *_WITH_QUERY)):
+            return statement
+        tokens = _tokens(piece)
+        in_public = {token.position for token, occurrence in name_occurrences(tokens) if occurrence in qualified}
+        new_schemas: dict[Position | None, str] = {}
+
+        def qualify(reference: SourceRef) -> SourceRef:
+            if reference.schema:
+                searched = self._meanings(reference.schema.lower()) or [PUBLIC]
+            elif reference.schema == "" or reference.position in in_public:
+                searched = self._meanings(PUBLIC)
+            else:
+                searched = [PUBLIC] if reference.name in temporary else self._table_schemas
+            schema = self._schema_of(reference.name, searched)
+            if schema in _OWN_SCHEMAS:
+                return reference
+            stored_schema = new_schemas[reference.position] = schema.upper() if schema == schema.lower() else schema
+            return replace(reference, schema=stored_schema)
+
+        query = map_references(inner.query, qualify)
+        if not new_schemas:
+            return statement
+        if isinstance(statement, statements.QueryStatement):
+            # Unlike a new text, this keeps the positions of errors.
+            return replace(statement, query=query, text="")
+        return self._session.parse(piece._replace(text=_with_schemas(piece.text, tokens, new_schemas)))
+
+    def check_targets(self, piece: StatementText, qualified: Collection[Occurrence]) -> None:
+        """Reject a change of a name that means a source's table. It would otherwise affect an object of that name in `public`."""
+        if self.is_default:
+            return
+        tokens = _tokens(piece)
+        occurrences = dict(name_occurrences(tokens))
+        for token in _targets(tokens):
+            searched = self._meanings(PUBLIC) if occurrences[token] in qualified else self._table_schemas
+            name = stored_name(token)
+            if tokens[0].key == "CREATE" and PUBLIC not in searched:
+                raise PostgresError(messages.INVALID_STATEMENT, "no schema has been selected", hint="The search_path lacks public.")
+            is_new_and_first = tokens[0].key == "CREATE" and searched[0] == PUBLIC
+            if not is_new_and_first and (schema := self._schema_of(name, searched)) != PUBLIC:
+                message = f'"{unfolded(name)}" means {schema}.{unfolded(name)} in this session, and a source is read-only'
+                hint = "Change it in its database. For an object of this server, connect to the database standard and write public.NAME."
+                raise PostgresError(messages.NOT_SUPPORTED, message, hint=hint)
+
+
+def _tokens(piece: StatementText) -> list[Token]:
+    return [token for token in scan(piece.text, piece.line, piece.column) if token.kind != "comment"]
+
+
+def _targets(tokens: Sequence[Token]) -> Iterator[Token]:
+    """The relations without a schema that a statement creates, changes or drops."""
+    for (before, token), after in zip(pairwise(tokens), tokens[2:], strict=False):
+        if before.key in _AFTER_TARGETS:
+            return
+        is_name = token.kind in ("word", "quoted") and token.key not in ("IF", "TABLE")
+        if before.key in _BEFORE_TARGET and is_name and after.key != ".":
+            yield token
+
+
+def _with_schemas(text: str, tokens: Sequence[Token], schemas: dict[Position | None, str]) -> str:
+    """Give the names that start at these positions their schemas, in place of any that they have."""
+    pieces: list[str] = []
+    copied = 0
+    for index, token in enumerate(tokens):
+        if token.position in schemas:
+            name_index = index
+            while tokens[name_index + 1].key == ".":
+                name_index += 2
+            pieces += [text[copied : token.start], backquoted(schemas[token.position]), "."]
+            copied = tokens[name_index].start
+    return "".join([*pieces, text[copied:]])
