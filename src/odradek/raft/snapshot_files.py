@@ -61,8 +61,13 @@ def partial_name(snapshot_id: SnapshotId) -> str:
 
 def list_snapshots(filesystem: FileSystem, directory: str) -> list[SnapshotId]:
     """Return the complete snapshots of a metadata log, oldest first."""
-    matches = (_NAME.fullmatch(name) for name in filesystem.list_names(directory))
-    return sorted(SnapshotId(int(match[1]), int(match[2])) for match in matches if match is not None)
+    return sorted(filter(None, map(snapshot_id_of, filesystem.list_names(directory))))
+
+
+def snapshot_id_of(name: str) -> SnapshotId | None:
+    """Parse the file name of a complete snapshot."""
+    match = _NAME.fullmatch(name)
+    return None if match is None else SnapshotId(int(match[1]), int(match[2]))
 
 
 def encode_snapshot(

@@ -4,6 +4,9 @@ Raft assumes that every leader has all committed records. That is false if the c
 cluster id, or if they were restored twice within `raft.restores.HISTORY_GAP_MIN` seconds. A node that followed such a leader would lose its
 metadata log, which may be the last copy, and would then set aside or delete its partitions.
 
+The guard also stops a node whose cluster has elected a leader in a later history. After `odradek cluster rebuild`, the old voters can still
+be a majority of their own quorum, and would otherwise run as a second cluster.
+
 The high watermark is not stored, so after a restart the guard derives from the log itself which records were committed.
 """
 
@@ -21,9 +24,10 @@ from odradek.metadata.restore_generation import generation_in
 from odradek.protocol.internal_records.metadata import BrokerRegistrationChangeRecord
 from odradek.raft.events import ResponseReceived
 from odradek.raft.log_outline import OffsetAndEpoch
-from odradek.raft.messages import FetchRequest, FetchResponse
+from odradek.raft.messages import NO_LEADER, FetchRequest, FetchResponse, VersionsResponse
 from odradek.raft.metadata_log import MetadataLog
 from odradek.raft.node import RaftNode
+from odradek.raft.restore_file import SUPERSEDED_FILE, note_leader_epoch, superseding_epoch
 from odradek.raft.restores import RESTORED_EPOCH_MIN, is_later_history
 from odradek.raft.snapshot_files import Snapshot
 
@@ -48,10 +52,18 @@ class HistoryGuard:
     def check_start(self) -> None:
         if self._log.filesystem.exists(self._marker_path):
             self._reject_lost_metadata("an earlier run detected this")
+        if self._node.has_missed_restore(superseding_epoch(self._log.filesystem, self._log.directory)):
+            self._reject_superseded()
 
     def check_response(self, outcome: ResponseReceived) -> None:
         """Call this before the replica handles the response."""
         request, response, node = outcome.request, outcome.response, self._node
+        if isinstance(response, VersionsResponse):
+            return
+        if response.leader.leader_id != NO_LEADER and node.has_missed_restore(response.leader.epoch):
+            # The record keeps the old voters from forming a quorum later, while the new leader is unreachable.
+            note_leader_epoch(self._log.filesystem, self._log.directory, response.leader.epoch)
+            self._reject_superseded()
         if not isinstance(request, FetchRequest) or not isinstance(response, FetchResponse):
             return
         if node.pending_restore is not None or request.epoch != node.epoch or request.log_end != node.log.end:
@@ -123,6 +135,13 @@ class HistoryGuard:
         for batch in self._log.read(offset):
             generation = max(generation, generation_in(batch.values))
         return generation
+
+    def _reject_superseded(self) -> NoReturn:
+        raise StartRefused(
+            "this node missed the restore of its cluster, or its rebuild: the quorum has a leader in a new history. This node's logs are "
+            "unchanged. Replace its disks, or run `odradek storage restore` or `odradek cluster rebuild --snapshot` here too. "
+            f"If the new history was a mistake, stop its nodes and delete {self._log.directory}/{SUPERSEDED_FILE}"
+        )
 
     def _stop_for_lost_metadata(self, evidence: str) -> NoReturn:
         self._log.filesystem.replace(self._marker_path, f"{evidence}\n".encode(), sync=True)

@@ -1,7 +1,7 @@
 """Reports the controllers that are on the other side of a restore (`raft.restores`), and stops this node if they are a majority.
 
-A minority stops no other node, whether it missed the restore or was the only one to be restored. Only responses count, so a request
-cannot stop a node.
+A minority stops no other node here, whether it missed the restore or was the only one to be restored; `history_guard` handles one that has
+a leader. Only responses count, so a request cannot stop a node.
 """
 
 from __future__ import annotations

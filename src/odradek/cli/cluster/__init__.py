@@ -1,11 +1,11 @@
-"""`odradek cluster`: shows a cluster's health and rebalances it."""
+"""`odradek cluster`: shows a cluster's health, and rebalances or rebuilds it."""
 
 from typing import Final
 
 from odradek.cli.entry import Entry
 
 COMMAND: Final = Entry(
-    "show cluster health, and balance the cluster",
+    "show cluster health, and balance or rebuild the cluster",
     verbs={
         "status": Entry(
             "show nodes, the quorum leader and under-replicated partitions",
@@ -16,6 +16,11 @@ COMMAND: Final = Entry(
             "spread data, traffic and leaders evenly over all brokers, including new ones",
             "odradek.cli.cluster.balance",
             examples=("odradek cluster balance --dry-run", "odradek cluster balance --throttle 50MB --yes"),
+        ),
+        "rebuild": Entry(
+            "rebuild a cluster from a stopped survivor, after most voters were lost",
+            "odradek.cli.cluster.rebuild",
+            examples=("odradek cluster rebuild --data data --dry-run", "odradek cluster rebuild -c server.properties --keep 4 5"),
         ),
         "moves": Entry(
             "list and cancel the reassignments in progress",

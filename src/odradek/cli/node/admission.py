@@ -17,7 +17,7 @@ from pathlib import Path
 from odradek.broker.authentication.own_clients import own_client_settings
 from odradek.broker.quorum.machine_name import registered_endpoints
 from odradek.cli.node.cluster_search import ClusterUnreachable, FoundCluster, find_cluster
-from odradek.cli.node.founding import await_cluster, is_any_listening
+from odradek.cli.node.founding import await_cluster, listening_nodes
 from odradek.cli.node.joining import abandon, check_no_sole_replicas, is_same_address, join, member_properties, prepare
 from odradek.cli.node.member_file import KnownCluster, member_file_of
 from odradek.cli.node.membership import Membership, check_reachable, directory_of, stored_membership
@@ -88,7 +88,8 @@ def _empty_member(directory: Path, data: Path, cluster_id: str, failure: Command
     return CommandFailed(
         f"{directory} is empty, but this machine belongs to cluster {cluster_id}",
         why=failure.what,
-        help_line=f"mount the data disk, or start the other machines. To leave that cluster, delete {member_file_of(data)}",
+        help_line=f"mount the data disk, or start the other machines; if most are lost, run `odradek cluster rebuild` on a survivor. "
+        f"To leave that cluster, delete {member_file_of(data)}",
     )
 
 
@@ -109,7 +110,7 @@ def _may_create_secret(options: argparse.Namespace, planned: Mapping[str, str]) 
     if options.secret is not None and options.secret.exists():
         return False
     first, *others = options.join
-    return _own_entry(options.join, load_broker_settings(planned)) == first and not asyncio.run(is_any_listening(others))
+    return _own_entry(options.join, load_broker_settings(planned)) == first and not asyncio.run(listening_nodes(others))
 
 
 def _own_entry(listed: Sequence[Address], settings: Settings) -> Address | None:

@@ -33,6 +33,8 @@ CLUSTER_PROPERTIES: Final = "cluster.properties"
 _CLUSTER_ID: Final = "cluster.id"
 # The temporary file that an interrupted write leaves.
 _UNFINISHED: Final = "cluster.properties.new"
+# `cluster rebuild` leaves this file until the lost nodes have been formatted again.
+_REBUILT: Final = "rebuilt"
 _NODES: Final = "nodes"
 _CONTROLLERS: Final = "initial.controllers"
 
@@ -139,11 +141,11 @@ def format_nodes(folder: Path, settings_by_node: Mapping[int, Settings], only: C
     has_run = any(Path(metadata_log_directory(str(folder / node_directory(node_id))), QUORUM_STATE).exists() for node_id in node_ids)
     former_ids = node_ids if cluster is None else node_ids[: cluster.nodes_count]
     lost = [node_id for node_id in missing if node_id in former_ids] if has_run else []
-    if len(lost) * 2 >= len(former_ids):
+    if len(lost) * 2 >= len(former_ids) and not (folder / _REBUILT).exists():
         raise CommandFailed(
             f"{folder} lacks the data of {len(lost)} of {len(former_ids)} nodes: {', '.join(map(node_directory, lost))}",
             why="the remaining nodes are not a majority, and data held only by the missing nodes is lost",
-            help_line="restore the directories, or start a new cluster in another directory with --data",
+            help_line="restore the directories, run `odradek cluster rebuild`, or start a new cluster in another directory with --data",
         )
     if cluster is None:
         cluster = _new_cluster(settings_by_node)
@@ -155,7 +157,14 @@ def format_nodes(folder: Path, settings_by_node: Mapping[int, Settings], only: C
     if cluster.nodes_count != len(node_ids):
         # This is written last, so that after an interruption the new nodes are not mistaken for existing nodes that lost their data.
         _write(folder, ClusterDescription(cluster.cluster_id, len(node_ids), cluster.controllers))
+    (folder / _REBUILT).unlink(missing_ok=True)
     return [node_id for node_id in lost if node_id in wanted]
+
+
+def allow_lost_majority(folder: Path) -> None:
+    """If `folder` has a local cluster, let its next start format any number of lost nodes."""
+    if (folder / CLUSTER_PROPERTIES).exists():
+        (folder / _REBUILT).touch()
 
 
 def _format_request(cluster: ClusterDescription, settings: Settings, *, is_new: bool) -> FormatRequest:

@@ -11,8 +11,8 @@ from __future__ import annotations
 import asyncio
 import hashlib
 import logging
-from collections.abc import AsyncIterator, Mapping, Sequence
-from contextlib import asynccontextmanager, closing, nullcontext
+from collections.abc import AsyncIterator, Collection, Mapping, Sequence
+from contextlib import asynccontextmanager, closing, nullcontext, suppress
 from typing import Final
 
 from odradek.broker.loopback import hosts_to_bind
@@ -26,6 +26,7 @@ log = logging.getLogger("odradek.cli")
 PROBE_TIMEOUT_S: Final = 3.0
 CHECK_INTERVAL_S: Final = 0.5
 LOG_INTERVAL_S: Final = 30.0
+_CONFIRMATION_START: Final = b"odradek: new machine of "
 
 
 async def await_cluster(listed: Sequence[Address], own: Address, login: Mapping[str, str]) -> FoundCluster | None:
@@ -45,7 +46,7 @@ async def await_cluster(listed: Sequence[Address], own: Address, login: Mapping[
                 return await find_cluster(others, login)
             except ClusterUnreachable as failure:
                 reason = failure.what
-            lines = await asyncio.gather(*map(_line_from, others))
+            lines = await asyncio.gather(*(_line_from(Address(host, controller_port(port))) for host, port in others))
             missing = [address for address, line in zip(others, lines, strict=True) if line != confirmation]
             if is_first and not missing:
                 return None
@@ -56,24 +57,16 @@ async def await_cluster(listed: Sequence[Address], own: Address, login: Mapping[
             await asyncio.sleep(CHECK_INTERVAL_S)
 
 
-async def is_any_listening(addresses: Sequence[Address]) -> bool:
-    """Whether one of these client ports accepts connections. This needs no credentials."""
-
-    async def is_listening(address: Address) -> bool:
-        try:
-            _, writer = await asyncio.wait_for(asyncio.open_connection(*address), PROBE_TIMEOUT_S)
-        except OSError:
-            return False
-        writer.close()
-        return True
-
-    return any(await asyncio.gather(*map(is_listening, addresses)))
+async def listening_nodes(addresses: Collection[Address]) -> list[Address]:
+    """The addresses at which something other than a waiting new machine accepts connections. This needs no credentials."""
+    lines = await asyncio.gather(*map(_line_from, addresses))
+    return [one for one, line in zip(addresses, lines, strict=True) if line is not None and not line.startswith(_CONFIRMATION_START)]
 
 
 def _confirmation(listed: Sequence[Address]) -> bytes:
     """The line depends on the list and its order, so machines that disagree about the first one create nothing."""
     digest = hashlib.sha256(",".join(map(str, listed)).lower().encode()).hexdigest()
-    return f"odradek: new machine of {digest}\n".encode()
+    return _CONFIRMATION_START + f"{digest}\n".encode()
 
 
 @asynccontextmanager
@@ -92,11 +85,15 @@ async def _confirming(own: Address, confirmation: bytes) -> AsyncIterator[None]:
 
 
 async def _line_from(address: Address) -> bytes | None:
-    try:
+    """The line that a server sends first, which is empty for a node. None means that nothing accepts connections."""
+    line = None
+    # ValueError is for a line that exceeds the reader's limit.
+    with suppress(OSError, ValueError):
         async with asyncio.timeout(PROBE_TIMEOUT_S):
-            reader, writer = await asyncio.open_connection(address.host, controller_port(address.port))
+            reader, writer = await asyncio.open_connection(*address)
+            line = b""
             with closing(writer):
-                return await reader.readline()
-    except (OSError, ValueError):
-        # ValueError is for a line that exceeds the reader's limit.
-        return None
+                # A node then closes the connection instead of waiting for a request.
+                writer.write_eof()
+                line = await reader.readline()
+    return line

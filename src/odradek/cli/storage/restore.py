@@ -70,7 +70,7 @@ def run(options: argparse.Namespace) -> int:
             abandon_history(filesystem, str(directory))
             mark_restored(filesystem, str(directory), generation)
             for path in filter(Path.exists, (directory / RESTORE_MARKER, directory / ABANDONED_EPOCH_FILE)):
-                _copy_owner(directory, path)
+                copy_owner(directory, path)
     print(f"restored {', '.join(str(one.target) for one in plan)}; leader epochs and schema ids continue at {generation}")
     print("Restore every node of the cluster before you start any of them.")
     return ExitCode.DONE
@@ -123,7 +123,7 @@ def _replace(restore: DirectoryRestore) -> None:
             else:
                 shutil.copy2(source, target, follow_symlinks=False)
                 _sync(target)
-            _copy_owner(source, target)
+            copy_owner(source, target)
             done += source.lstat().st_size
             rate = max(done / max(time.monotonic() - started_s, 0.001), 1)
             left = duration_text(int(1_000 * max(total - done, 0) / rate))
@@ -147,7 +147,7 @@ def _sync(path: Path) -> None:
             os.close(descriptor)
 
 
-def _copy_owner(source: Path, target: Path) -> None:
+def copy_owner(source: Path, target: Path) -> None:
     """As `cp -a` does, so that root can restore the files of the service's user."""
     if os.geteuid() == 0:
         status = source.lstat()

@@ -1,0 +1,70 @@
+"""`odradek cluster rebuild` on real nodes: the survivor serves its records, old members stop, and replacements get their replicas."""
+
+import re
+import shutil
+from contextlib import closing
+
+import pytest
+
+from odradek.base.restored_history import is_restored_between
+from tests.support.odradek_node import free_port
+from tests.support.polling import wait_until
+from tests.support.shell_line import run_line
+from tests.system.integration.cluster.machines import Machines
+
+QUICK_RECOVERY = ("--set", "odradek.unclean.recovery.timeout.ms=1000")
+
+
+def rebuild(data, options="--yes"):
+    return run_line(f"odradek cluster rebuild --data {data} {options}")
+
+
+def files_in(directory):
+    return {path: (path.stat().st_size, path.stat().st_mtime_ns) for path in directory.rglob("*")}
+
+
+@pytest.mark.timeout(300)
+def test_one_of_three_machines_rebuilds_the_cluster(tmp_path):
+    with closing(Machines(tmp_path, [f"127.0.0.1:{free_port()}" for _ in range(3)], *QUICK_RECOVERY)) as machines:
+        machines.serve(0, 1, 2)
+        cluster_id = machines.await_health()["cluster_id"]
+        machines.run("topic create orders")
+        machines.run("produce orders", b"before\n")
+        survivor = machines.data(2)
+        assert "a node is running" in rebuild(survivor).err
+        machines.kill(2)
+        assert "still accepts connections" in rebuild(survivor).err
+        machines.run("produce orders", b"lost\n")
+        machines.kill(0, 1)
+
+        before = files_in(survivor)
+        assert "partitions in sync: " in rebuild(survivor, "--dry-run").out
+        assert "needs confirmation" in rebuild(survivor, "").err
+        assert "needs no rebuild" in rebuild(survivor, "--keep 1 --yes").err
+        assert files_in(survivor) == before
+        snapshot = re.search("wrote (.*)", rebuild(survivor).out)[1]
+        assert "needs no rebuild" in rebuild(survivor).err
+        machines.serve(2)
+        wait_until(lambda: machines.status()["partitions_without_leader"] == 0)
+
+        # The old majority returns, and tries again while the survivor is down.
+        for _ in range(2):
+            machines.start(0, joins=False)
+            machines.start(1)
+            for index in (0, 1):
+                assert "missed the restore of its cluster, or its rebuild" in machines.outcome(index)
+            machines.stop(2)
+
+        machines.serve(2)
+        shutil.rmtree(machines.data(0).parent)
+        assert rebuild(machines.data(1), f"--snapshot {snapshot} --yes").code == 0
+        machines.serve(0, 1)
+        assert machines.await_health()["cluster_id"] == cluster_id
+        machines.run("produce orders", b"after\n")
+        assert machines.run("consume orders -n 2") == "before\nafter\n"
+        assert len({(machines.data(index) / "orders-0" / f"{0:020}.log").read_bytes() for index in range(3)}) == 1
+
+        machines.stop(1)
+        assert "is not from a rebuild that node" in rebuild(machines.data(1), f"--snapshot {snapshot} --yes").err
+        _, _, first, *_, last = (machines.data(1) / "orders-0" / "leader-epoch-checkpoint").read_text().splitlines()
+        assert is_restored_between(int(first.split()[0]), int(last.split()[0]))
