@@ -115,7 +115,7 @@ def _plan(options: argparse.Namespace, survivors: Sequence[Survivor], settings: 
     if latest.damage is not None:
         print(f"warning: the metadata log is damaged after offset {latest.image.offset}: {latest.damage}")
     if voter_ids and voter.key.node_id not in voter_ids:
-        print(f"warning: node {voter.key.node_id} was not a voter, so old voters notice the rebuild only if they start with --join")
+        print(f"warning: node {voter.key.node_id} was not a voter, so old voters notice the rebuild only when `odradek up` starts them")
     quorum_epoch = max(one.stored.quorum_epoch for one in survivors)
     return rebuilt_image(latest.image, surviving_ids, quorum_epoch, now_ms), VoterSet.of([voter])
 
@@ -130,7 +130,8 @@ def loss_lines(image: MetadataImage, surviving_ids: Collection[int]) -> Iterator
         survivals = {index: survival_of(partition, surviving_ids) for index, partition in topic.partitions.items()}
         counts.update(survivals.values())
         for kind in (Survival.BEHIND, Survival.LOST):
-            if indexes := [index for index, survival in survivals.items() if survival is kind]:
+            indexes = [index for index, survival in survivals.items() if survival is kind]
+            if indexes:
                 rows.append({"topic": name, "state": kind.value, "partitions": _listed(indexes)})
     yield f"partitions in sync: {counts[Survival.IN_SYNC]} (can lack the last acks=1 records, and unflushed ones after a power loss)"
     yield f"partitions behind: {counts[Survival.BEHIND]} (can lack acknowledged records)"

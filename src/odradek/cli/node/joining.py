@@ -26,8 +26,6 @@ from odradek.client.connection.core.address import Address
 from odradek.client.errors import ClientError, OperationTimedOut
 from odradek.config.settings import Settings
 from odradek.net.loopback import is_loopback
-from odradek.raft.metadata_log import metadata_log_directory
-from odradek.raft.restore_file import note_leader_epoch
 from odradek.storage.directories.meta_properties import read_meta_properties
 from odradek.storage.files.filesystem import RealFileSystem
 from odradek.supervisor.node_defaults import replication_properties
@@ -49,7 +47,6 @@ class Invitation:
     controllers: tuple[Address, ...]
     is_claimed: bool = False
     is_replacement: bool = False
-    leader_epoch: int = 0
 
 
 def ask_cluster(addresses: Sequence[Address], login: Mapping[str, str], own: Address | None = None) -> Invitation:
@@ -63,11 +60,10 @@ def ask_cluster(addresses: Sequence[Address], login: Mapping[str, str], own: Add
     async def ask(admin: AdminClient) -> Invitation:
         listing = await admin.describe_cluster()
         try:
-            quorum = await admin.describe_quorum()
+            return invitation(listing, await admin.describe_quorum(), own)
         except OperationTimedOut as error:
             help_line = "start a majority of its voters. If they are lost, run `odradek cluster rebuild` on a survivor"
             raise ClusterUnreachable(addresses, "it has no active controller", help_line) from error
-        return replace(invitation(listing, quorum, own), leader_epoch=quorum.leader_epoch)
 
     found = _on_cluster(addresses, login, ask)
     if all(is_loopback(one.host) for one in found.controllers) and not all(is_loopback(one.host) for one in addresses):
@@ -121,8 +117,6 @@ def join(
             f"{directory} has the data of node {meta.node_id} of another cluster, {meta.cluster_id}",
             help_line="join with an empty directory: --data DIR",
         )
-    # After a rebuild, none of the voters that this node knows may be left to report it.
-    note_leader_epoch(RealFileSystem(), metadata_log_directory(str(directory)), found.leader_epoch)
     return replace(found, node_id=meta.node_id, is_replacement=False)
 
 

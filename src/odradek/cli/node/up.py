@@ -19,7 +19,7 @@ from odradek.cli.node.cluster_folder import refuse_cluster
 from odradek.cli.node.companion_choice import add_companion_arguments, check_companions, chosen_ports
 from odradek.cli.node.exposure import exposure_notice, loopback_name_notice, make_new_files_private
 from odradek.cli.node.local_cluster import NODES_MAX, automatic_replication
-from odradek.cli.node.member_file import member_file_of
+from odradek.cli.node.member_file import read_member_file
 from odradek.cli.node.membership import choose_host, cluster_addresses, membership_of, start_member_tasks
 from odradek.cli.node.properties import port_number, read_properties_file, up_properties
 from odradek.cli.node.run import (
@@ -110,8 +110,13 @@ def run(options: argparse.Namespace) -> int:
         membership.remember()
     if membership.prepare is not None:
         membership.prepare(settings)
+    known = read_member_file(membership.directory)
+    if known is not None:
+        from odradek.cli.node.peer_history import check_peer_history
+
+        check_peer_history(known, options.join or (), [settings])
     # The first node of a cluster has no stored settings, but it too must get its vote back when it returns with an earlier disk.
-    is_first_node = member_file_of(membership.directory).exists() and NODE_ID.name not in {**file.properties, **assignments}
+    is_first_node = known is not None and NODE_ID.name not in {**file.properties, **assignments}
     member_tasks = partial(start_member_tasks, membership.directory, settings, seeks_vote=bool(membership.properties) or is_first_node)
     if chosen_ports(options) or options.apply:
         from odradek.cli.node.up_companions import run_with_companions

@@ -68,3 +68,20 @@ def test_one_of_three_machines_rebuilds_the_cluster(tmp_path):
         assert "is not from a rebuild that node" in rebuild(machines.data(1), f"--snapshot {snapshot} --yes").err
         _, _, first, *_, last = (machines.data(1) / "orders-0" / "leader-epoch-checkpoint").read_text().splitlines()
         assert is_restored_between(int(first.split()[0]), int(last.split()[0]))
+
+
+@pytest.mark.timeout(300)
+def test_only_voter_cannot_return_after_its_observer_was_rebuilt(tmp_path, monkeypatch):
+    with closing(Machines(tmp_path, [f"127.0.0.1:{free_port()}" for _ in range(2)])) as machines:
+        machines.serve(0, 1)
+        machines.stop(1)
+        machines.stop(0)
+        assert "node 2 was not a voter" in rebuild(machines.data(1)).out
+        machines.serve(1)
+
+        monkeypatch.setattr("odradek.cli.node.peer_history.CHECK_TIMEOUT_S", 60)
+        monkeypatch.setattr("odradek.cli.node.up.run_node", lambda *_, **__: 0)
+        assert run_line(f"odradek up --data {machines.data(0)} --port 0").code == 0
+        machines.stop(1)
+        machines.start(0, joins=False)
+        assert "or its rebuild" in machines.outcome(0)
