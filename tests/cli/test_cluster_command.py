@@ -35,6 +35,8 @@ def verbs_of(name: str, entry: Entry) -> dict[str, Entry]:
 
 NOUNS = ("broker", "cluster", "group", "quorum", "topic", "transaction")
 VERBS = {name: entry for noun in NOUNS for name, entry in verbs_of(noun, COMMANDS[noun]).items()}
+# This command works on the files of a stopped node.
+del VERBS["cluster rebuild"]
 
 
 @pytest.fixture
