@@ -3,7 +3,9 @@
 The topic `PREFIX.catalog` is compacted and has one partition. It has a JSON record for each table, and one for the source, which follows
 the tables of the first listing. A table's topic exists before its record does. The record leaves the state READY before the topic gets an
 event that could make it differ from the table. So a read is right if the record is READY and equal before and after it, and the read
-includes the `ready_offsets` of the topic with the `topic_id`.
+includes the `ready_offsets` of the topic with the `topic_id`. One more record has the source's progress, and is replaced every few seconds.
+
+`source_state` decides what a source writes, and `readability` what a reader does with it.
 """
 
 from __future__ import annotations
@@ -16,6 +18,7 @@ import msgspec
 # The only field of the record key of a table without a primary key. It is a string that tells equal rows apart, and is not in the row.
 ROW_KEY: Final = "__row"
 SOURCE_KEY: Final = b"source"
+PROGRESS_KEY: Final = b"progress"
 _TABLE_KEY_PREFIX: Final = b"table "
 
 
@@ -29,6 +32,13 @@ class TableStatus(StrEnum):
     BLOCKED = "blocked"
     # The table was dropped or renamed, or is no longer captured. Its topic keeps its rows.
     DROPPED = "dropped"
+
+
+class SourcePhase(StrEnum):
+    STARTING = "starting"
+    SNAPSHOTTING = "snapshotting"
+    STREAMING = "streaming"
+    FAILED = "failed"
 
 
 class CatalogColumn(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -67,6 +77,10 @@ class CatalogTable(msgspec.Struct, frozen=True, omit_defaults=True):
     estimated_rows: int | None = None
     # In hexadecimal. The source notices a recreated topic only at its next check, so a reader compares this.
     topic_id: str = ""
+    # For a blocked table: whether its repair is retried, so that its topic can get a repair's events at any time.
+    is_retried: bool = False
+    # Why the running snapshot will not be enough, so that the table has to be read again.
+    setback: str = ""
 
     @property
     def collection(self) -> str:
@@ -90,6 +104,19 @@ class CatalogSource(msgspec.Struct, frozen=True):
     time_zone: str = ""
 
 
+class CatalogProgress(msgspec.Struct, frozen=True, omit_defaults=True):
+    """The times are those of the Connect worker's clock. Release 0.4 did not write this record."""
+
+    phase: SourcePhase
+    # When the task last heard from its database. A task that is stopped, killed or disconnected writes nothing.
+    polled_ms: int
+    # The topics of the ready tables have every commit before `position`, which was the end of the database's log at `complete_ms`.
+    position: str = ""
+    complete_ms: int | None = None
+    # What keeps the source from making lasting progress, with the remedy.
+    setback: str = ""
+
+
 @final
 class Catalog:
     """The result of applying the records of a catalog topic in order."""
@@ -97,6 +124,7 @@ class Catalog:
     def __init__(self) -> None:
         # None until the list of tables is complete for the first time.
         self.source: CatalogSource | None = None
+        self.progress: CatalogProgress | None = None
         # By `collection`.
         self.tables: dict[str, CatalogTable] = {}
 
@@ -104,6 +132,8 @@ class Catalog:
         """Other keys are skipped, because a later release may add them. Raises ValueError for an invalid value."""
         if key == SOURCE_KEY:
             self.source = None if value is None else msgspec.json.decode(value, type=CatalogSource)
+        elif key == PROGRESS_KEY:
+            self.progress = None if value is None else msgspec.json.decode(value, type=CatalogProgress)
         elif key is not None and key.startswith(_TABLE_KEY_PREFIX):
             collection = key.removeprefix(_TABLE_KEY_PREFIX).decode()
             if value is None:
@@ -112,9 +142,15 @@ class Catalog:
                 self.tables[collection] = msgspec.json.decode(value, type=CatalogTable)
 
 
-def catalog_record(entry: CatalogTable | CatalogSource) -> tuple[bytes, bytes]:
+def catalog_record(entry: CatalogTable | CatalogSource | CatalogProgress) -> tuple[bytes, bytes]:
     """The key and the value."""
-    key = SOURCE_KEY if isinstance(entry, CatalogSource) else _TABLE_KEY_PREFIX + entry.collection.encode()
+    match entry:
+        case CatalogSource():
+            key = SOURCE_KEY
+        case CatalogProgress():
+            key = PROGRESS_KEY
+        case CatalogTable():
+            key = _TABLE_KEY_PREFIX + entry.collection.encode()
     return key, msgspec.json.encode(entry)
 
 

@@ -22,7 +22,7 @@ class TableCompleteness:
     """Each round calls `start_round`, then `on_read` for each fetch, `changed_properties` before each commit, and `end_round`."""
 
     def __init__(self, admin: AdminClient, topic: str, now_ms: Callable[[], int]) -> None:
-        self._name, self._topic, self._now_ms = topic, TableTopic(admin, topic), now_ms
+        self._name, self._topic, self._now_ms = topic, TableTopic(admin, topic, follows_progress=True), now_ms
         self._progress: dict[TopicPartition, ReadProgress] = {}
         self._causes: set[Cause] = set()
         self._round_ms = 0

@@ -113,8 +113,8 @@ def _topics(entity: Entity) -> _Table:
 
 def _views(entity: Entity) -> _Table:
     views = [*entity["views"], *({"name": name, "state": "NOT MATERIALIZED"} for name in entity.get("plainViews", ()))]
-    fields = ("name", "topic", "state", "lag", "backfillPercent")
-    return "NAME TOPIC STATE LAG BACKFILL_PERCENT", (list(map(one.get, fields)) for one in views)
+    fields = ("name", "topic", "state", "lag", "backfillPercent", "stalenessSeconds")
+    return "NAME TOPIC STATE LAG BACKFILL_PERCENT STALENESS_SECONDS", (list(map(one.get, fields)) for one in views)
 
 
 def _database_source(entity: Entity) -> _Table:
@@ -123,11 +123,21 @@ def _database_source(entity: Entity) -> _Table:
     details = [source["url"], f"connector {source['connector']}"]
     if source["retainedWalBytes"] is not None:
         details.append(f"{source['retainedWalBytes']:,} bytes of WAL retained")
-    rows = [(source["name"], source["state"], source["snapshotPercent"], ", ".join(details), source["problem"])]
-    rows += [
-        (table["name"], table["state"], table["snapshotPercent"], f"topic {table['topic']}", table["problem"]) for table in source["tables"]
+    rows = [
+        (source["name"], source["state"], source["snapshotPercent"], ", ".join(details), source["problem"], source.get("stalenessSeconds"))
     ]
-    return "NAME STATE SNAPSHOT_PERCENT DETAILS PROBLEM", rows
+    rows += [
+        (
+            table["name"],
+            table["state"],
+            table["snapshotPercent"],
+            f"topic {table['topic']}",
+            table["problem"],
+            table.get("stalenessSeconds"),
+        )
+        for table in source["tables"]
+    ]
+    return "NAME STATE SNAPSHOT_PERCENT DETAILS PROBLEM STALENESS_SECONDS", rows
 
 
 _SOURCES: Final = ("NAME TOPIC KEY_FORMAT VALUE_FORMAT WINDOWED", "name", "topic", "keyFormat", "valueFormat", "isWindowed")
@@ -137,8 +147,8 @@ _TABLES: Final[dict[str, Callable[[Entity], _Table]]] = {
     "views": _views,
     "database_sources": _listed(
         "sources",
-        "NAME URL STATE TABLES SNAPSHOT_PERCENT RETAINED_WAL_BYTES PROBLEM",
-        *("name", "url", "state", "tableCount", "snapshotPercent", "retainedWalBytes", "problem"),
+        "NAME URL STATE TABLES SNAPSHOT_PERCENT RETAINED_WAL_BYTES PROBLEM STALENESS_SECONDS",
+        *("name", "url", "state", "tableCount", "snapshotPercent", "retainedWalBytes", "problem", "stalenessSeconds"),
     ),
     "database_source": _database_source,
     "plain_view": lambda entity: ("FIELD TYPE", [*_fields(entity["fields"]), ("(query)", entity["definition"])]),

@@ -1,13 +1,24 @@
 """What a source reports about itself in its catalog topic, with real databases."""
 
+import asyncio
+import threading
+
 import pytest
 
+from odradek.client import Admin
+from odradek.client.admin.admin_client import wall_clock_ms
+from odradek.client.history.source_groups.heartbeats import heartbeat_group, read_heartbeats
+from odradek.client.history.source_watch import SourceWatch
+from odradek.connect.connectors.mysql_changes.source import MySqlChanges
+from odradek.connect.connectors.postgres_changes.source import PostgresChanges
+from odradek.connect.repair import progress
 from tests.connect.catalog.test_table_catalog import registry as registry
 from tests.connect.catalog.test_table_catalog import shop as shop
 from tests.connect.catalog.test_table_catalog import worker as worker
-from tests.connect.connectors.test_cdc_recovery import both
+from tests.connect.connectors.test_cdc_recovery import both, only_postgres
 from tests.connect.connectors.test_cdc_recovery import server as server
 from tests.connect.connectors.test_cdc_recovery import servers as servers
+from tests.support.polling import wait_until
 
 pytestmark = [pytest.mark.timeout(240)]
 
@@ -21,3 +32,93 @@ def test_the_identity_has_the_time_zone_of_the_database(shop):
         ((expected,),) = shop.sql("SELECT IF(@@time_zone = 'SYSTEM', @@system_time_zone, @@time_zone)")
     shop.start()
     assert shop.catalog().source.time_zone == expected
+
+
+def source_class(shop):
+    return PostgresChanges if shop.is_postgres else MySqlChanges
+
+
+def administer(shop, call):
+    async def run():
+        async with Admin(shop.bootstrap) as admin:
+            return await call(admin)
+
+    return asyncio.run(run())
+
+
+@both
+def test_progress_advances_while_idle_and_stops_while_polls_return_nothing_new(shop, monkeypatch):
+    monkeypatch.setattr(progress, "CATALOG_SAMPLE_INTERVAL_S", 0.2)
+    shop.sql("CREATE TABLE t (id int PRIMARY KEY)")
+    shop.start()
+    table, settled_ms = shop.settled()["t"], wall_clock_ms()
+    wait_until(lambda: shop.catalog().progress.complete_ms > settled_ms)
+    is_held = threading.Event()
+
+    async def poll_nothing(source):
+        is_held.set()
+        return []
+
+    def heartbeat():
+        return administer(shop, lambda admin: read_heartbeats(admin, heartbeat_group(table.topic)))[table.topic]
+
+    with monkeypatch.context() as patch:
+        patch.setattr(source_class(shop), "poll", poll_nothing)
+        wait_until(is_held.is_set)
+        shop.sql("INSERT INTO t VALUES (1)")
+        committed_ms = wall_clock_ms()
+        wait_until(lambda: min(shop.catalog().progress.polled_ms, heartbeat().polled_ms) > committed_ms + 500)
+        assert max(shop.catalog().progress.complete_ms, heartbeat().complete_ms) <= committed_ms
+
+    wait_until(lambda: shop.catalog().progress.complete_ms > committed_ms)
+    assert len(shop.records(table.topic)) == 1
+
+
+@both
+def test_a_snapshot_reports_a_lost_position_before_it_ends(shop, monkeypatch):
+    monkeypatch.setattr(progress, "SNAPSHOT_CHECK_INTERVAL_S", 0.0)
+    permits, poll = threading.Semaphore(1), source_class(shop).poll
+
+    async def poll_when_permitted(source):
+        return await poll(source) if permits.acquire(blocking=False) else []
+
+    def purge_binlogs():
+        shop.sql(f"PURGE BINARY LOGS TO '{shop.sql('SHOW BINARY LOGS')[-1][0]}'")
+        return len(shop.sql("SHOW BINARY LOGS")) == 1
+
+    monkeypatch.setattr(source_class(shop), "poll", poll_when_permitted)
+    shop.sql("CREATE TABLE t (id int PRIMARY KEY)", "INSERT INTO t VALUES (1), (2), (3), (4), (5)")
+    shop.start(max_batch_size="1", snapshot_fetch_size="1")
+    wait_until(lambda: shop.records(f"{shop.name}.{shop.schema}.t"))
+    assert shop.catalog().progress.setback == ""
+    if shop.is_postgres:
+        shop.sql(f"SELECT pg_drop_replication_slot('{shop.config()['slot.name']}')")
+    else:
+        shop.sql("FLUSH BINARY LOGS")
+        wait_until(purge_binlogs)
+    permits.release()
+
+    wait_until(lambda: "during the snapshot" in shop.catalog().progress.setback)
+    wait_until(lambda: "during the snapshot" in str(shop.worker(f"GET /connectors/{shop.name}/status")))
+    monkeypatch.setattr(source_class(shop), "poll", poll)
+    shop.assert_equal("t")
+    wait_until(lambda: not shop.catalog().progress.setback)
+
+
+@only_postgres
+def test_a_sink_or_an_iceberg_table_learns_of_a_drop_and_a_failure_from_the_catalog(shop, monkeypatch):
+    def warning(table):
+        return administer(shop, lambda admin: SourceWatch(admin, f"{shop.name}.public.{table}", follows_progress=True).warning())
+
+    async def fail(source):
+        raise RuntimeError("planted")
+
+    shop.sql("CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE gone (id int PRIMARY KEY)")
+    shop.start()
+    shop.sql("DROP TABLE gone")
+    shop.settled()
+    wait_until(lambda: "it was dropped or renamed" in warning("gone"))
+    assert warning("t") == ""
+
+    monkeypatch.setattr(PostgresChanges, "poll", fail)
+    wait_until(lambda: f"may be stale: the connector {shop.name} has failed" in warning("t"))

@@ -10,13 +10,14 @@ import pytest
 import sqlalchemy
 
 import odradek.sql
+from odradek.changes.readability import Reader, TableReport, decide
 from odradek.client import Admin
 from odradek.client.history.source_groups.heartbeats import Heartbeat, write_heartbeat
 from odradek.client.history.source_groups.status import failure_reason, write_reason
 from odradek.sql.errors import SqlError
 from odradek.sql.faults import INCOMPLETE
 from odradek.sql.sources import source_health
-from odradek.sql.sources.source_health import Origin, liveness_finding
+from odradek.sql.sources.source_health import Origin, finding_of
 from tests.sql.standard.conftest import oracle as oracle
 from tests.support.sql_server import sql_server
 
@@ -205,7 +206,8 @@ def test_silent_source_warns_and_fails_only_after_a_limit(kafka, server, sql, mo
     ],
 )
 def test_liveness(limit_ms, heartbeat, expected):
-    finding = liveness_finding(Origin("app.orders", True, limit_ms), heartbeat, NOW_MS)
+    verdicts = decide(TableReport("app.orders"), heartbeat and heartbeat.report(), Reader(limit_ms), NOW_MS)
+    finding = next(map(finding_of, verdicts), None)
     assert (finding and ("error" if finding.sqlstate else "warning")) == expected
 
 

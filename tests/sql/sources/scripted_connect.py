@@ -30,6 +30,8 @@ class ScriptedConnect:
         self._bootstrap, self._producer = bootstrap, producer
         self.tables, self.connectors, self.failures, self.problems = {}, {}, {}, []
         self.task = {"id": 0, "state": "RUNNING"}
+        # Whether it reports as release 0.4 does, which has no progress records.
+        self.has_heartbeats = True
         self._topics = set()
 
     def publish(self, prefix, *entries):
@@ -44,7 +46,8 @@ class ScriptedConnect:
     async def _create(self, topics):
         async with Admin(self._bootstrap) as admin:
             (await admin.create_topics({topic: NewTopic(1, 1, {"cleanup.policy": "compact"}) for topic in topics})).all()
-            await write_heartbeat(admin, topics, Heartbeat("scripted", FAR_FUTURE_MS))
+            if self.has_heartbeats:
+                await write_heartbeat(admin, topics, Heartbeat("scripted", FAR_FUTURE_MS))
 
     def respond(self, method, path, query, body):
         if method in self.failures and "force=true" not in query:

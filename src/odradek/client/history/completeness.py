@@ -2,52 +2,41 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Collection
 from contextlib import aclosing
 from typing import Final, final
 
-from odradek.base.error_codes import ErrorCode
 from odradek.base.identifiers import EARLIEST_TIMESTAMP, TopicPartition
 from odradek.client.admin.admin_client import AdminClient
 from odradek.client.consumer.core.fetch_calls import IsolationLevel
 from odradek.client.consumer.core.reading_plan import OffsetRange, ReadingPlan
 from odradek.client.consumer.partition_reader import PartitionReader
-from odradek.client.errors import BrokerError, ClientError
+from odradek.client.errors import ClientError
 from odradek.client.history.core.completeness import SETTING_NAMES, Retention
-from odradek.client.history.source_groups.status import read_reasons, reason_warning
+from odradek.client.history.source_watch import SourceWatch
 from odradek.records.batch import iterate_batches
 
 _TIMEOUT_S: Final = 30.0
-_STATUS_TIMEOUT_S: Final = 5.0
 
 
 @final
 class TableTopic:
     """The methods raise ClientError if the cluster is unavailable."""
 
-    def __init__(self, admin: AdminClient, name: str) -> None:
+    def __init__(self, admin: AdminClient, name: str, *, follows_progress: bool = False) -> None:
+        """With `follows_progress`, the source's warning also covers snapshots, short repairs and staleness."""
         self.retention = Retention()
         self._admin, self._name = admin, name
-        self._may_describe = self._may_read_status = True
+        self._may_describe = True
+        self._source = SourceWatch(admin, name, follows_progress=follows_progress)
         # Set while the topic's source reports that it differs from its table.
         self.source_warning = ""
 
     async def refresh(self) -> None:
         """Update `retention` and `source_warning`. A reader needs no permission for either, and a denied request is not repeated."""
         await self._refresh_retention()
-        if self._may_read_status and (self.source_warning or not self.retention.deletes_rows):
-            await self._refresh_source_warning()
-
-    async def _refresh_source_warning(self) -> None:
-        """An unavailable coordinator must not stop a reader, so the last warning stays."""
-        try:
-            async with asyncio.timeout(_STATUS_TIMEOUT_S):
-                reason = (await read_reasons(self._admin, [self._name])).get(self._name, "")
-        except (ClientError, TimeoutError) as error:
-            self._may_read_status = not (isinstance(error, BrokerError) and error.code == ErrorCode.GROUP_AUTHORIZATION_FAILED)
-            return
-        self.source_warning = reason and reason_warning(self._name, reason)
+        if self.source_warning or not self.retention.deletes_rows:
+            self.source_warning = await self._source.warning()
 
     def warnings(self, log_start: int = 0) -> list[str]:
         """Why a reader that starts at `log_start` may not get the whole table."""

@@ -36,7 +36,10 @@ def stored_warnings(topics: Iterable[str], findings: Mapping[str, int]) -> list[
 class TableWatch:
     """`run` is a background task. The methods ignore other topics than the added ones. `on_warning` gets each warning once."""
 
-    def __init__(self, admin: AdminClient, now_ms: Callable[[], int], on_warning: Callable[[str], None]) -> None:
+    def __init__(
+        self, admin: AdminClient, now_ms: Callable[[], int], on_warning: Callable[[str], None], *, follows_progress: bool = False
+    ) -> None:
+        self._follows_progress = follows_progress
         self._admin, self._now_ms, self._on_warning = admin, now_ms, on_warning
         self._topics: dict[str, TableTopic] = {}
         self._progress: dict[TopicPartition, ReadProgress] = {}
@@ -45,7 +48,7 @@ class TableWatch:
         self._announced: set[str] = set()
 
     async def add_topics(self, names: Iterable[str]) -> None:
-        added = {name: TableTopic(self._admin, name) for name in names if name not in self._topics}
+        added = {name: TableTopic(self._admin, name, follows_progress=self._follows_progress) for name in names if name not in self._topics}
         self._topics |= added
         with suppress(TimeoutError):
             async with asyncio.timeout(_LOOKUP_S_MAX):

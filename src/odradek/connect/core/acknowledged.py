@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import Any, Protocol, final
 
@@ -67,6 +67,16 @@ class Acknowledged:
         """A delivery that holds back the offset of its partition."""
         self.settle()
         return next((waiting[0].sent for waiting in self._waiting.values() if waiting), None)
+
+    def receipt(self) -> Callable[[], bool]:
+        """Return a function that reports whether all records so far have been acknowledged."""
+        newest = [(waiting, waiting[-1]) for waiting in self._waiting.values() if waiting]
+
+        def is_delivered() -> bool:
+            self.settle()
+            return not any(record is last for waiting, last in newest for record in waiting)
+
+        return is_delivered
 
     def moved(self) -> Moved:
         """Return the latest acknowledged offset of each partition that has advanced since it was last stored."""

@@ -11,6 +11,7 @@ from typing import Final, NamedTuple, final
 from msgspec.structs import replace
 
 from odradek.changes.catalog import Catalog, CatalogColumn, CatalogSource, CatalogTable, TableStatus, catalog_record, catalog_topic
+from odradek.changes.source_state import CATCHING_UP, TableFacts
 from odradek.connect.connectors.cdc.capture import Details, Shape
 from odradek.connect.connectors.cdc.envelope import ChangeEvents
 from odradek.connect.connectors.cdc.incremental import UnreadableTable
@@ -19,15 +20,16 @@ from odradek.connect.converters.avro_schemas import avro_of
 from odradek.connect.data.errors import DataError
 from odradek.connect.error_redaction import error_redactor
 from odradek.connect.plugin.errors import ConnectError, RetriableError
-from odradek.connect.repair.heartbeats import Heartbeats
 from odradek.connect.repair.job import Parts
+from odradek.connect.repair.progress import Progress
 from odradek.connect.repair.state import OWN_TOPIC, partition_of
 from odradek.connect.repair.topics import next_records
 from odradek.connect.tasks.host import TaskPlan
 from odradek.security.acl import AclOperation
 
 PROGRESS_INTERVAL_S: Final = 1.0
-_CATCHING_UP: Final = "the source is catching up with the database"
+# Compaction skips the active segment, and each new reader has to read all progress records in it.
+SEGMENT_MS: Final = 1_800_000
 
 
 class _Description(NamedTuple):
@@ -39,18 +41,17 @@ class _Description(NamedTuple):
 
 @final
 class CatalogTopic:
-    """No table is ready unless the owner sets `is_settled`. `snapshot_rows` has the progress of the initial snapshot, by topic."""
+    """`snapshot_rows` has the progress of the initial snapshot, by topic."""
 
-    def __init__(self, plan: TaskPlan, parts: Parts, heartbeats: Heartbeats) -> None:
+    def __init__(self, plan: TaskPlan, parts: Parts, progress: Progress) -> None:
         self._parts, self._watch, self._capture = parts, parts.watch, parts.capture
-        self._heartbeats = heartbeats
+        self._progress, self._state = progress, progress.state
         settings = parts.capture.settings
         self._topic = catalog_topic(settings.topic_prefix)
         self._source = CatalogSource(plan.id.connector, settings.database_kind, transaction_topic(settings))
         self._redacted = error_redactor(plan.connector, plan.config, plan.providers)
         self._published = Catalog()
         self._descriptions: dict[str, _Description] = {}
-        self.is_settled = False
         self.snapshot_rows: dict[str, int] = {}
         # The revision of the watch and `is_settled` that the topic shows. None while a record is held back.
         self._shown: tuple[int, bool] | None = None
@@ -63,6 +64,7 @@ class CatalogTopic:
         topics = self._parts.topics
         topic = await topics.create(self._topic, is_compacted=True, partitions=1)
         await self._parts.host.authorize(AclOperation.READ, self._topic)
+        await topics.limit_segments(self._topic, SEGMENT_MS)
         ends = await topics.ends(topic)
         async with topics.reader(dict.fromkeys(ends, 0)) as consumer:
             while records := await next_records(consumer, ends):
@@ -74,12 +76,13 @@ class CatalogTopic:
             self._source = replace(self._source, time_zone=self._published.source.time_zone)
         if not self._capture.starts_with_snapshot:
             self.snapshot_rows = {table.topic: table.rows for table in self._published.tables.values()}
+        await self._progress.use_catalog(self._published.progress)
         await self.publish(may_become_ready=False)
 
     async def publish(self, *, may_become_ready: bool) -> bool:
         """Returns whether the topic is up to date, apart from progress. With `may_become_ready`, it can make the watch check the tables."""
         is_progress_due = time.monotonic() >= self._progress_due_s
-        if self._shown == (self._watch.revision, self.is_settled) and not (is_progress_due and self._capture.is_snapshotting):
+        if self._shown == (self._watch.revision, self._state.is_settled) and not (is_progress_due and self._capture.is_snapshotting):
             return True
         await self._read_time_zone()
         tables = await self._tables()
@@ -91,7 +94,7 @@ class CatalogTopic:
         changed = [table for table in tables if table not in held and self._differs(table, with_progress=is_progress_due)]
         await self._write(await self._with_ready_offsets(changed))
         is_complete = not held and not self._undescribed()
-        self._shown = (self._watch.revision, self.is_settled) if is_complete else None
+        self._shown = (self._watch.revision, self._state.is_settled) if is_complete else None
         if is_progress_due:
             self._progress_due_s = time.monotonic() + PROGRESS_INTERVAL_S
         return is_complete
@@ -119,8 +122,8 @@ class CatalogTopic:
         if not ready:
             return list(tables)
         await self._parts.output.flush()
-        # Without a heartbeat, a reader could not notice that the source has stopped.
-        await self._heartbeats.write_if_due(await self._parts.topics.admin())
+        # Without a heartbeat, a reader of release 0.4 could not notice that the source has stopped.
+        await self._progress.heartbeats.write_if_due(await self._parts.topics.admin())
         ends = await self._parts.topics.ends(*ready.values())
         offsets = {name: tuple(ends[partition] for partition in topic.partitions) for name, topic in ready.items()}
         return [replace(table, ready_offsets=offsets.get(table.collection, table.ready_offsets)) for table in tables]
@@ -154,30 +157,32 @@ class CatalogTopic:
             elif name in self._descriptions and name in watch.topic_infos:
                 tables.append(self._with_status(self._descriptions[name], published))
             elif published is not None:
-                tables.append(replace(published, status=TableStatus.CATCHING_UP, problem=_CATCHING_UP))
+                tables.append(replace(published, status=TableStatus.CATCHING_UP, problem=CATCHING_UP))
         return tables
 
     def _with_status(self, description: _Description, published: CatalogTable | None) -> CatalogTable:
         table = description.table
         shape, state = self._watch.shapes[table.collection], self._watch.states[table.collection]
-        is_new = published is None or published.status in (TableStatus.SNAPSHOTTING, TableStatus.DROPPED)
         rows = state.rows if state.is_pending else self.snapshot_rows.get(table.topic, 0)
-        if problem := shape.problem or self._redacted(table.problem or state.problem):
-            status = TableStatus.BLOCKED
-        elif self.is_settled and not state.is_pending and description.version == _version(shape):
-            status = TableStatus.READY
-        elif is_new:
-            status, problem = TableStatus.SNAPSHOTTING, "its first snapshot is not complete"
-        elif state.is_pending:
-            status, problem = TableStatus.REPAIRING, f"it is being read again, because {state.reason}"
-        else:
-            status, problem = TableStatus.CATCHING_UP, _CATCHING_UP
+        facts = TableFacts(
+            previous=None if published is None else published.status,
+            obstacle=shape.problem or self._redacted(table.problem or state.problem),
+            repair_reason=self._redacted(state.reason) if state.is_pending else None,
+            is_described=description.version == _version(shape),
+        )
+        status, problem = self._state.table_status(facts)
+        setback = ""
+        # A snapshot always leaves a table without a key to a repair.
+        if self._capture.is_snapshotting and facts.repair_reason and not (facts.obstacle or shape.has_row_keys):
+            setback = f"it will be read again after the snapshot, because {facts.repair_reason}"
         return replace(
             table,
             status=status,
             problem=problem,
             ready_offsets=published.ready_offsets if published else (),
             rows=rows,
+            is_retried=status is TableStatus.BLOCKED and state.is_pending and not shape.problem,
+            setback=setback,
             estimated_rows=_details(shape).estimated_rows,
             topic_id=self._watch.topic_infos[table.collection].topic_id.hex(),
         )

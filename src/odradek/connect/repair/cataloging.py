@@ -10,32 +10,32 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import NamedTuple, final
 
+from odradek.changes.source_state import Mark
 from odradek.client.errors import ClientError
-from odradek.connect.connectors.cdc.capture import LogPosition
 from odradek.connect.data.record import ConnectRecord
 from odradek.connect.plugin.errors import RetriableError
 from odradek.connect.repair.barriers import Barriers
 from odradek.connect.repair.catalog_topic import CatalogTopic
-from odradek.connect.repair.heartbeats import Heartbeats
 from odradek.connect.repair.job import Parts
+from odradek.connect.repair.progress import Progress
 from odradek.connect.tasks.host import TaskPlan
 
 
 class _Goal(NamedTuple):
-    """The end of the log after the request with this offset. It is valid only in one connection."""
+    """The end of the log after the request with this offset."""
 
     request: int
-    connection_count: int
-    position: LogPosition
+    mark: Mark
 
 
 @final
 class Cataloging:
     """Its methods need the turn. After each, the caller must cancel outdated jobs."""
 
-    def __init__(self, plan: TaskPlan, parts: Parts, heartbeats: Heartbeats) -> None:
+    def __init__(self, plan: TaskPlan, parts: Parts, progress: Progress) -> None:
         self._parts, self._capture = parts, parts.capture
-        self._catalog, self._barriers = CatalogTopic(plan, parts, heartbeats), Barriers(parts)
+        self._catalog, self._barriers = CatalogTopic(plan, parts, progress), Barriers(parts)
+        self._progress, self._state = progress, progress.state
         self._goal: _Goal | None = None
 
     async def start(self) -> None:
@@ -49,7 +49,7 @@ class Cataloging:
     async def before_send(self, records: Sequence[ConnectRecord]) -> None:
         # Without a check, the records may follow a migration.
         if self._capture.is_snapshotting or (records and self._parts.watch.problem):
-            self._catalog.is_settled = False
+            self._state.on_unsettled()
             self._goal = self._capture.barrier = None
         if self._capture.is_snapshotting:
             rows = self._catalog.snapshot_rows
@@ -63,7 +63,9 @@ class Cataloging:
         with suppress(RetriableError, ClientError):
             reached = await self._reached_goal()
             if reached is not None:
-                self._catalog.is_settled = True
+                await self._parts.output.flush()
+                self._state.on_caught_up(self._capture.position_text(reached.mark.position), reached.mark.time_ms)
+                await self._progress.publish()
             if await self._catalog.publish(may_become_ready=True) and reached is not None:
                 await self._parts.output.flush()
                 await self._barriers.respond(reached.request)
@@ -71,15 +73,15 @@ class Cataloging:
 
     async def _reached_goal(self) -> _Goal | None:
         capture = self._capture
-        is_wanted = self._barriers.is_waiting or not self._catalog.is_settled
+        is_wanted = self._barriers.is_waiting or not self._state.is_settled
         if not is_wanted or capture.is_snapshotting or not capture.connection_count:
             return None
-        if self._goal is None or self._goal.connection_count != capture.connection_count:
+        if self._goal is None or self._goal.mark.connection != capture.connection_count:
             self._goal = capture.barrier = None
             request = self._barriers.newest
-            self._goal = await capture.in_thread(lambda: _Goal(request, capture.connection_count, capture.commit_end()))
-            capture.barrier = self._goal.position
-        if not capture.has_passed(self._goal.position):
+            self._goal = _Goal(request, await self._progress.sample(capture.commit_end))
+            capture.barrier = self._goal.mark.position
+        if not capture.has_passed(self._goal.mark.position):
             return None
         reached = self._goal
         self._goal = capture.barrier = None

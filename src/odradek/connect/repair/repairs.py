@@ -23,9 +23,9 @@ from odradek.connect.plugin.connector import RETAINED
 from odradek.connect.plugin.errors import ConnectError, RetriableError, ToleranceExceeded
 from odradek.connect.repair.cataloging import Cataloging
 from odradek.connect.repair.drift import Drift
-from odradek.connect.repair.heartbeats import Heartbeats
 from odradek.connect.repair.job import Parts, TableJob
 from odradek.connect.repair.keyless_job import KeylessJob
+from odradek.connect.repair.progress import Progress
 from odradek.connect.repair.reader_warnings import ReaderWarnings
 from odradek.connect.repair.requirements import comparison_problems, record_format, repair_problems, unwraps
 from odradek.connect.repair.row_keys import RowKeys
@@ -79,7 +79,7 @@ class Repairs:
         host: Host,
         output: Output,
         offsets: Sequence[tuple[Fields, Fields]],
-        heartbeats: Heartbeats,
+        progress: Progress,
     ) -> None:
         self._plan, self._capture, self._host, self._output = plan, capture, host, output
         self._turns, topics = Turns(capture), Topics(plan.client, creation, host)
@@ -93,7 +93,8 @@ class Repairs:
         self._truncates = SkippedTruncates(self._parts)
         self._drift = Drift(self._parts, offsets)
         self._unsettled = UnsettledTopics(plan, self._parts) if capture.settings.provide_transaction_metadata else None
-        self._cataloging = Cataloging(plan, self._parts, heartbeats) if capture.settings.table_catalog else None
+        self._cataloging = Cataloging(plan, self._parts, progress) if capture.settings.table_catalog else None
+        self._progress = progress
         self._row_keys = RowKeys()
         self._size_limits = SizeLimits(plan.client)
         # The warnings of an earlier configuration with the setting must end.
@@ -170,6 +171,7 @@ class Repairs:
         failures, self._capture.failures = self._capture.failures, {}
         for name, problem in failures.items():
             await self._suspend(name, problem)
+        await self._progress.before_send(records)
         if self._cataloging:
             await self._complete_row_keys(records)
             self._retry_changed_tables(records)
@@ -250,11 +252,15 @@ class Repairs:
         if self._cataloging:
             # The row may be gone already. Readers get the problem only if the repair finds it too.
             await self._watch.update(name, problem="")
+            if self._capture.is_snapshotting:
+                # That repair may be hours away.
+                await self._watch.update(name, reason=f"a row could not be published: {problem}")
             del self._retry_s[name]
         if self._unsettled:
             await self._unsettled.publish()
 
     async def after_send(self, *, is_idle: bool) -> bool:
+        await self._progress.after_send(is_idle=is_idle)
         if self._job is not None:
             await self._turns.offer(_IDLE_S if is_idle else 0.0)
         was_active = self._job is not None
@@ -401,7 +407,7 @@ class Repairs:
                 lines.append(f"{name} was dropped, renamed or excluded, but its topic keeps its rows: {acknowledge}")
             else:
                 lines.append(f"the topic of {name} may differ from it, because the table was migrated or replaced: {remedy}")
-        lines.append(self._drift.problem)
+        lines += [self._drift.problem, self._progress.state.progress.setback]
         if (
             notice := "\n".join(filter(None, [*self._capture.warnings, self._watch.problem, *lines, self._warnings.problem]))
         ) != self._notice:

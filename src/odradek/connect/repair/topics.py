@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import logging
 import sys
 import time
 from collections.abc import AsyncIterator, Collection, Mapping
@@ -21,10 +22,13 @@ from odradek.connect.tasks.host import Host
 from odradek.connect.tasks.topic_creation import CLEANUP_POLICY, COMPACT, TopicCreation
 from odradek.security.acl import AclOperation
 
+log = logging.getLogger("odradek.connect")
+
 TIMEOUT_S: Final = 30.0
 RECORDS_MAX: Final = 2_000
 _RETRY_S: Final = 0.05
 _MESSAGE_BYTES_MAX: Final = "max.message.bytes"
+_SEGMENT_MS: Final = "segment.ms"
 _READING: Final = {
     "auto.offset.reset": "earliest", "enable.auto.commit": "false", "isolation.level": "read_committed",
     "fetch.max.bytes": str(4 << 20), "fetch.min.bytes": "1", "allow.auto.create.topics": "false",
@@ -95,13 +99,29 @@ class Topics:
 
     async def compact(self, name: str) -> str:
         """Replace retention with compaction. Returns why that is not possible, if so."""
+        problem = await self._alter(name, {CLEANUP_POLICY: COMPACT})
+        return problem and f"the topic needs {CLEANUP_POLICY}={COMPACT}, but {problem}"
+
+    async def limit_segments(self, name: str, segment_ms: int) -> None:
+        """Lower `segment.ms` if that is permitted."""
+        admin = await self.admin()
+        current = (await admin.topic_settings([name], [_SEGMENT_MS])).single().get(_SEGMENT_MS)
+        if current is None or not current.value or int(current.value) <= segment_ms:
+            return
+        problem = await self._alter(name, {_SEGMENT_MS: str(segment_ms)})
+        if problem:
+            log.info(
+                "a catalog topic is compacted rarely, because its segment.ms cannot be lowered", extra={"topic": name, "reason": problem}
+            )
+
+    async def _alter(self, name: str, settings: Mapping[str, str]) -> str:
         problem = await self._host.topic_problem(AclOperation.ALTER_CONFIGS, name)
         try:
             if not problem:
-                (await (await self.admin()).alter_topic_settings([name], {CLEANUP_POLICY: COMPACT})).all()
+                (await (await self.admin()).alter_topic_settings([name], settings)).all()
         except BrokerError as error:
             problem = str(error)
-        return problem and f"the topic needs {CLEANUP_POLICY}={COMPACT}, but {problem}"
+        return problem
 
     async def describe_tables(self, tables: Mapping[str, SourceTable | None]) -> None:
         """Publish the descriptions for those topics that the connector may write to."""

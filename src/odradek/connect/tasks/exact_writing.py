@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from typing import Final, final
 
@@ -56,6 +56,7 @@ class ExactWriting:
         self._read: dict[bytes, tuple[Fields, Fields]] = {}
         self._is_open = False
         self._since_s = 0.0
+        self._commit_count = 0
 
     async def begin(self) -> Places | None:
         while not self._signals.stop.is_set():
@@ -103,6 +104,10 @@ class ExactWriting:
     def is_stored(self) -> bool:
         return not self._is_open
 
+    def receipt(self) -> Callable[[], bool]:
+        needed = self._commit_count + 1 if self._is_open else self._commit_count
+        return lambda: self._commit_count >= needed
+
     def _open(self) -> None:
         if not self._is_open:
             self.producer.begin_transaction()
@@ -123,6 +128,7 @@ class ExactWriting:
             key, value = self._offsets.record(self._plan.id.connector, partition, offset)
             await sent_to(self.producer, Outgoing(self._plan.worker.offset_storage_topic, key, value, None, None, ()))
         await self.producer.commit_transaction()
+        self._commit_count += 1
         self._is_open = False
         self._read.clear()
         return read

@@ -80,7 +80,7 @@ async def watching(task: str, admin_settings: Mapping[str, str], history: Consum
         log.warning("the topic of a sink's table may be incomplete", extra={"task": task, "reason": reason})
 
     async with Admin(settings=admin_settings) as admin:
-        watch = TableWatch(admin, wall_clock_ms, warn)
+        watch = TableWatch(admin, wall_clock_ms, warn, follows_progress=True)
         running = asyncio.create_task(watch.run(), name=f"completeness of {task}")
         try:
             yield SinkCompleteness(watch, history)

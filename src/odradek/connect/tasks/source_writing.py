@@ -8,7 +8,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections import deque
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 from itertools import zip_longest
@@ -104,6 +104,10 @@ class SourceWriting(Protocol):
 
     def is_stored(self) -> bool:
         """Whether all records and offsets are in Kafka."""
+        ...
+
+    def receipt(self) -> Callable[[], bool]:
+        """Return a function that reports whether the records so far are visible to `read_committed` consumers."""
         ...
 
     async def end(self) -> None: ...
@@ -224,6 +228,9 @@ class RepeatingWriting:
 
     def is_stored(self) -> bool:
         return self.pending() is None and not self._acknowledged.moved()
+
+    def receipt(self) -> Callable[[], bool]:
+        return self._acknowledged.receipt()
 
     def _on_sent(self, sent: Delivery) -> None:
         if sent.error is not None:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import logging
 import random
 from collections.abc import Awaitable, Callable
@@ -22,7 +21,7 @@ from odradek.connect.data.losses import counting_losses
 from odradek.connect.error_redaction import error_redactor
 from odradek.connect.plugin.connector import SinkConnector, SourceConnector
 from odradek.connect.plugin.settings import settings_from
-from odradek.connect.repair.heartbeats import Heartbeats
+from odradek.connect.repair.progress import Progress
 from odradek.connect.repair.reader_warnings import ReaderWarnings
 from odradek.connect.store.own_offsets import OwnOffsets
 from odradek.connect.tasks.conversion import intake_of, outlet_of
@@ -97,28 +96,29 @@ async def _run_source(plan: TaskPlan, connector: type[SourceConnector[Any]], hos
     writing = ExactWriting(plan, settings, host, signals) if plan.worker.is_exactly_once else RepeatingWriting(plan, errors, host)
     outlet = outlet_of(plan.config, plan.defaults)
     source = SourceTask(plan, outlet, errors, creation, writing, host, signals)
-    background: list[asyncio.Task[None]] = []
+    progress: Progress | None = None
+    has_failed = False
 
     def companion_of(opened: SourceConnector[Any], offsets: Places) -> Companion | None:
+        nonlocal progress
         if not isinstance(opened, CdcSource):
             return None
         from odradek.connect.repair.repairs import Repairs
 
-        heartbeats = Heartbeats(plan, host, source, opened.capture)
-        background.append(asyncio.create_task(heartbeats.run()))
-        return Repairs(plan, opened.capture, outlet, creation, host, source, offsets, heartbeats)
+        progress = Progress(plan, host, source, writing, opened.capture)
+        return Repairs(plan, opened.capture, outlet, creation, host, source, offsets, progress)
 
     instance = connector(settings_from(connector.settings_class, plan.config), source)
     try:
         await source.run(instance, companion_of)
     except Exception:
-        if isinstance(instance, CdcSource) and instance.settings.topic_repair and not signals.stop.is_set():
+        has_failed = not signals.stop.is_set()
+        if isinstance(instance, CdcSource) and instance.settings.topic_repair and has_failed:
             await ReaderWarnings(plan, host).on_failed([*plan.offsets, *source.stored.values()])
         raise
     finally:
-        for task in background:
-            task.cancel()
-        await asyncio.gather(*background, return_exceptions=True)
+        if progress is not None:
+            await progress.close(has_failed=has_failed)
         if own_host is not None:
             await own_host.leave(list(source.stored.values()))
 

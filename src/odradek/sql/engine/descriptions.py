@@ -27,6 +27,7 @@ from odradek.sql.errors import SqlError, nearest
 from odradek.sql.json_values import field_json, type_json
 from odradek.sql.planner.commands import plan_command
 from odradek.sql.planner.view_query import ViewQueryPlan
+from odradek.sql.sources.freshness import view_staleness_s
 from odradek.sql.syntax.formatting import format_statement
 from odradek.sql.syntax.statements import CreateAsSelect, CreateView, Describe, Explain, InsertSelect, QueryStatement, Show
 from odradek.streams.assignment.task_id import HostInfo
@@ -330,6 +331,7 @@ class Descriptions:
             "state": state,
             "lag": lag if all(map(self._permissions.sees_topic, plan.topics)) else None,
             "backfillPercent": percent,
+            "stalenessSeconds": view_staleness_s(progress),
         }
 
     async def _record_counts(self, query_id: str, running: Running) -> Entity:

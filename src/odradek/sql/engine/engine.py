@@ -72,9 +72,9 @@ class Engine:
         if peers is not None and services.access.needs_login:
             peers = replace(peers, keys=PeerKeys(services.cluster, peers.endpoint))
         self._runs_all = runs_all or peers is not None
-        self.queries: PersistentQueries = PersistentQueries(services, peers, runs_all=self._runs_all)
-        self.tables = Tables(services, self.queries, peers)
         self.catalogs = SourceCatalogs(services)
+        self.queries: PersistentQueries = PersistentQueries(services, self.catalogs, peers, runs_all=self._runs_all)
+        self.tables = Tables(services, self.queries, peers)
         self.client_queries = ClientQueries(services, self.queries, self.tables, self.catalogs)
         self.parts = Parts(services, Writer(services), self.queries, self.client_queries, peers, self.catalogs)
         self.cluster_id = ""
@@ -106,9 +106,9 @@ class Engine:
                 raise StartRefused(f"this service was terminated; delete {services.commands.topic}, or use another ksql.service.id")
             if self._runs_all:
                 await services.plans.save()
+            stack.push_async_callback(self.catalogs.close)
             stack.push_async_callback(self.queries.close)
             await self.queries.start()
-            stack.push_async_callback(self.catalogs.close)
             self.catalogs.start(follows_all=self._runs_all)
             if is_server and not self.is_headless and not services.state.command_count:
                 await self._create_log_stream()

@@ -24,6 +24,8 @@ from odradek.sql.engine.state import Deployment
 from odradek.sql.engine.visible_commits import await_visible_commits
 from odradek.sql.errors import SqlError
 from odradek.sql.planner.preloading import awaited_tables
+from odradek.sql.sources.freshness import Freshness
+from odradek.sql.sources.source_catalogs import SourceCatalogs
 from odradek.streams.runtime.state_directory import application_directory
 from odradek.streams.runtime.status import State as InstanceState
 from odradek.streams.runtime.worker import Worker
@@ -51,9 +53,11 @@ _PRELOAD_ROUND_S: Final = 30.0
 class PersistentQueries:
     """A server runs all queries. An embedded engine, which has no `peers`, runs those that `demand` names unless `runs_all` is set."""
 
-    def __init__(self, services: Services, peers: Peers | None, *, runs_all: bool) -> None:
+    def __init__(self, services: Services, catalogs: SourceCatalogs, peers: Peers | None, *, runs_all: bool) -> None:
         self.runners: dict[str, QueryRunner] = {}
+        self.freshness = Freshness(services, catalogs, self.runners)
         self._services = services
+        self.catalogs = catalogs
         self._peers = peers
         self._endpoint = None if peers is None else peers.endpoint
         self._runs_all = runs_all
@@ -112,7 +116,10 @@ class PersistentQueries:
                 runner.follow_rename(new)
         for name, deployment in wanted.items():
             if name not in self.runners:
-                runner = self.runners[name] = QueryRunner(self._services, deployment, self._endpoint, partial(self._is_paused, name))
+                runner = QueryRunner(self._services, self.catalogs, deployment, self._endpoint, partial(self._is_paused, name))
+                self.runners[name] = runner
+                if runner.view is not None:
+                    runner.view.inputs_complete_ms = partial(self.freshness.of_inputs, runner)
                 if runner.view is not None and deployment.phase == "LIVE" and name in starts_s:
                     runner.view.note_complete(starts_s[name])
                 self._spawn(deployment.application_id, self._run(runner))
@@ -190,7 +197,7 @@ class PersistentQueries:
             if not any(one and one.view and one.view.is_backfilling for one in feeders):
                 with suppress(OdradekError, TimeoutError):
                     await view.catch_up(lambda: asyncio.sleep(_VIEW_POLL_S if runner.is_active else _VIEW_CHECK_S, True))
-            await asyncio.sleep(_VIEW_POLL_S if view.is_backfilling else _VIEW_CHECK_S)
+            await self.freshness.await_next_check(view, _VIEW_POLL_S if view.is_backfilling else _VIEW_CHECK_S)
 
     def _is_paused(self, query_id: str) -> bool:
         deployment = self._services.state.deployments.get(query_id)

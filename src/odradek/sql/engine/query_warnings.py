@@ -4,20 +4,25 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Collection, Sequence
+from contextlib import suppress
 from typing import Final, final
 
+from odradek.changes.readability import Action, Verdict, action_of
+from odradek.client import ClientError
 from odradek.sql.engine.persistent import PersistentQueries
 from odradek.sql.engine.processing_log import is_failed_expression, is_failure
 from odradek.sql.engine.services import Services
 from odradek.sql.engine.state import Deployment
 from odradek.sql.engine.visibility import reads_all, sees_query
 from odradek.sql.faults import INCOMPLETE, Finding
-from odradek.sql.sources.source_health import Origin, SourceHealth
+from odradek.sql.sources.source_health import Origin, SourceHealth, finding_of
 from odradek.sql.sqlstates import sqlstate_of_text
 from odradek.web.access.caller import Caller
 
 # Warnings that need a request or a snapshot of the tasks can be this old, so that they cost a lookup by key nothing.
 _AGE_S_MAX: Final = 1.0
+# How long a read waits for a view that is over its staleness limit.
+_STALE_WAIT_S: Final = 10.0
 _HIDDEN: Final = "The result may be incomplete or outdated: a query that feeds it {}. Its owner sees the reason in SHOW QUERIES."
 _HIDDEN_SOURCE: Final = "The result may be incomplete or outdated: a topic that feeds it is behind its database. Ask the owner of the view."
 _PAUSED: Final = "the view is paused, so its rows may be outdated."
@@ -33,7 +38,7 @@ class QueryWarnings:
         self._feeders: dict[str, list[str]] = {}
         self._origins: dict[str, list[Origin]] = {}
         self._due_s: dict[str, float] = {}
-        self._health = SourceHealth(services.cluster)
+        self._health = SourceHealth(services.cluster, queries.catalogs)
 
     async def refresh(self, sources: Sequence[str], *, force: bool = False) -> None:
         """Call this before `of_sources` and `faults`."""
@@ -42,9 +47,35 @@ class QueryWarnings:
                 self._due_s[query_id] = self._now_s() + _AGE_S_MAX
                 await self.of_query(query_id)
 
+    async def await_stale_views(self, sources: Sequence[str]) -> None:
+        """Check a view that seems too stale again. Its last check may only be old, as after an outage of its source."""
+        if not self._services.state.catalog.databases:
+            return
+        await self._health.refresh([origin for origin in self._origins_of(sources) if origin.upstream is not None])
+        if action_of(self._view_verdicts(sources)) is Action.WAIT:
+            with suppress(ClientError, TimeoutError):
+                async with asyncio.timeout(_STALE_WAIT_S):
+                    await self._queries.catch_up(sources)
+
+    def _view_verdicts(self, sources: Sequence[str]) -> list[Verdict]:
+        verdicts: list[Verdict] = []
+        if not self._services.state.catalog.databases:
+            return verdicts
+        for runner in map(self._queries.runners.get, self._feeding(sources)):
+            if runner is None or runner.view is None:
+                continue
+            view = runner.view
+            name = f"The view {view.name}" if view.name in sources else "A view that feeds the result"
+            for origin in self._origins_of((view.name,)):
+                complete_ms = None if origin.upstream is None else view.has_commits_until_ms(origin.upstream.database)
+                if complete_ms is not None:
+                    verdicts += self._health.view_verdicts(origin, name, complete_ms)
+        return verdicts
+
     def evidence(self, source: str) -> list[object] | None:
         """What the findings about a source derive from, other than the catalog. None if a read has to wait for some of it."""
         found: list[object] = [self._health.findings(origin) for origin in self._origins_of((source,))]
+        found += self._view_verdicts((source,))
         for query_id in self._feeding((source,)):
             runner, due_s = self._queries.runners.get(query_id), self._due_s.get(query_id, 0)
             if runner is None or runner.running is None or runner.has_failed or runner.denial or runner.warnings or self._now_s() >= due_s:
@@ -77,6 +108,7 @@ class QueryWarnings:
             for finding in self._health.findings(origin):
                 is_hidden = caller.has_acls and not reads_all(caller, [origin.topic])
                 found.append(finding._replace(text=_HIDDEN_SOURCE) if is_hidden else finding)
+        found += map(finding_of, self._view_verdicts(sources))
         return list(dict.fromkeys(found))
 
     async def captured_without_barrier(self, sources: Sequence[str], topics: Collection[str]) -> list[str]:
@@ -102,9 +134,6 @@ class QueryWarnings:
             if (runner := self._queries.runners.get(query_id)) is None:
                 continue
             faults = await runner.faults()
-            if runner.view is not None and (limit_ms := self.staleness_limit_ms([runner.view.name])) and runner.view.is_behind(limit_ms):
-                text = f"the view is paused or behind for longer than its source's limit of {limit_ms / 1_000:g} s. Resume or refresh it."
-                faults.append(Finding(text, INCOMPLETE))
             # A view counts its failures, so that they can end. Any other query has lost those rows for good.
             if faults or runner.view is None:
                 for example in filter(is_failure, self._services.processing_log.examples(query_id)):

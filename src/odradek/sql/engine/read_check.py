@@ -45,6 +45,8 @@ class ReadCheck:
         self._found += findings
 
     async def before_read(self) -> None:
+        if self.rejects_faults:
+            await self._warnings.await_stale_views(self._sources)
         await self._warnings.refresh(self._sources, force=self._needs_latest)
         if self.rejects_faults:
             reject_faults([*await self._current(), *self._found])

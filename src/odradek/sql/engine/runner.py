@@ -42,6 +42,7 @@ from odradek.sql.planner.processing_log import ProcessingFailure
 from odradek.sql.planner.realignment import Realignment
 from odradek.sql.planner.topology import RunnableQuery, build
 from odradek.sql.planner.view_query import ViewQueryPlan, view_plan_of
+from odradek.sql.sources.source_catalogs import SourceCatalogs
 from odradek.sql.sources.view_fences import ViewFences
 from odradek.sql.views.key_change import KeyChanged, last_use_of_key_ms
 from odradek.sql.views.problems import total_counts
@@ -130,7 +131,9 @@ def build_query(
 class QueryRunner:
     """Without an `endpoint`, the engine is embedded, and runs the query only while no server does."""
 
-    def __init__(self, services: Services, deployment: Deployment, endpoint: HostInfo | None, is_paused: Callable[[], bool]) -> None:
+    def __init__(
+        self, services: Services, catalogs: SourceCatalogs, deployment: Deployment, endpoint: HostInfo | None, is_paused: Callable[[], bool]
+    ) -> None:
         self.deployment = deployment
         self.has_thread = needs_thread(deployment)
         self.running: Running | None = None
@@ -152,6 +155,7 @@ class QueryRunner:
         plan = deployment.query.plan
         self.view = ViewProgress(services.cluster, deployment.application_id, plan) if isinstance(plan, ViewQueryPlan) else None
         self._services = services
+        self._catalogs = catalogs
         self._endpoint = endpoint
         self._is_paused = is_paused
         self._stopping = asyncio.Event()
@@ -362,7 +366,7 @@ class QueryRunner:
             query.view.key_uses_ms.update(self._key_uses_ms)
         fences = None
         if isinstance(query, RunnableView) and (transactions := query.view.plan.transactions):
-            fences = ViewFences(services.cluster, deployment.application_id, transactions)
+            fences = ViewFences(services.cluster, self._catalogs, deployment.application_id, transactions)
             query.view.fences.request = fences.request
         await instance.start()
         self.running = Running(query, instance, Router(instance), codec)

@@ -46,6 +46,9 @@ class ViewProgress:
         self._now_s = asyncio.get_running_loop().time
         # The view has processed the records that existed at this time.
         self._complete_s: float | None = None
+        # By database source, the time up to which the view has its commits, and a function that returns the same for the view's inputs.
+        self.complete_ms: dict[str, int] = {}
+        self.inputs_complete_ms: Callable[[], dict[str, int]] = dict
         self.problems: list[str] = []
         self.has_failed_expressions = False
         self._replaced: list[str] = []
@@ -58,7 +61,7 @@ class ViewProgress:
 
     async def catch_up(self, pause: Callable[[], Awaitable[bool]]) -> bool:
         """Wait for the records that exist now. `pause` runs between two polls. If it returns False, so does this method."""
-        complete_s = self._now_s()
+        complete_s, complete_ms = self._now_s(), self.inputs_complete_ms()
         uses_clock, started_ms = self._plan.view.uses_clock, time.time_ns() // 1_000_000
         awaited = sources = await self._ends(*self._plan.topics)
         if not await self._committed(sources, pause):
@@ -73,18 +76,23 @@ class ViewProgress:
             if not await self._committed(changes, pause):
                 return False
             old_sources, old_changes, checked_s = sources, changes, self._now_s()
+            checked_ms = self.inputs_complete_ms()
             sources, changes = await self._ends(*self._plan.topics), await self._ends(self._changes)
             if sources == awaited:
                 # No record has arrived during the wait, so its length does not leave the view behind.
-                complete_s = checked_s
+                complete_s, complete_ms = checked_s, checked_ms
             if changes == old_changes or (rounds >= depth and (uses_clock or sources != old_sources)):
                 break
+        if self._complete_s is None or complete_s >= self._complete_s:
+            self.complete_ms |= complete_ms
         self.note_complete(complete_s)
         return True
 
-    def is_behind(self, limit_ms: int) -> bool:
-        """Whether the view may lack records that are older than the limit. It is not checked often enough for a short one."""
-        return self._complete_s is not None and self._now_s() - self._complete_s > max(limit_ms / 1_000, _BEHIND_S)
+    def has_commits_until_ms(self, database: str) -> int | None:
+        """None during the backfill. Until a check has known the source's progress, this has only the view's own delay."""
+        if database in self.complete_ms or self._complete_s is None:
+            return self.complete_ms.get(database)
+        return time.time_ns() // 1_000_000 - round(1_000 * (self._now_s() - self._complete_s))
 
     def note_complete(self, time_s: float) -> None:
         self._complete_s = max(time_s, self._complete_s or time_s)

@@ -320,7 +320,8 @@ class Application:
         await exchange.respond({"isHealthy": is_healthy, "details": details, "serverState": state}, 200 if is_healthy else 503)
 
     async def _metrics(self, exchange: Exchange) -> None:
-        await exchange.respond(b"".join([part async for part in exposition([at_hand(self._engine.health.families)])]), 200, CONTENT_TYPE)
+        sources = [at_hand(self._engine.health.families), at_hand(self._engine.queries.freshness.families)]
+        await exchange.respond(b"".join([part async for part in exposition(sources)]), 200, CONTENT_TYPE)
 
     async def _status(self, exchange: Exchange) -> object:
         caller, recent = exchange.caller, self._engine.services.statuses

@@ -14,6 +14,8 @@ from itertools import zip_longest
 from typing import Final, NamedTuple, TypeAlias, final
 
 from odradek.changes.catalog import ROW_KEY, CatalogTable, TableStatus
+from odradek.changes.readability import Action, Reader, Subject, TableReport, Verdict, action_of, decide, table_condition
+from odradek.client.admin.admin_client import wall_clock_ms
 from odradek.sql.binder.names import matching
 from odradek.sql.catalog.databases import DatabaseSource
 from odradek.sql.catalog.model import Source
@@ -88,7 +90,7 @@ class DatabaseReads:
                 await catalog.declare_tables()
             names = self._declared(written, permissions)
             inputs = [table for name in names for table in self.lineage(name).inputs]
-            is_settling = any((described := self.described(table)) and described.is_settling for table in inputs)
+            is_settling = any(action_of(self.verdicts(table)) is Action.WAIT for table in inputs)
             if not is_settling or settings[ALLOW_INCOMPLETE] or self._services.loop.time() > deadline_s:
                 break
             await asyncio.sleep(_POLL_S)
@@ -176,8 +178,12 @@ class DatabaseReads:
         return self._catalogs.of(table.database)
 
     def described(self, table: _Input) -> CatalogTable | None:
-        catalog = self.catalog_of(table)
-        return catalog.published.tables.get(table.collection) if catalog.is_listed else None
+        return self.catalog_of(table).table(table.collection)
+
+    def verdicts(self, table: _Input) -> list[Verdict]:
+        described = self.described(table)
+        report = TableReport(table.table.topic, table_condition(described), _explanation(table, described))
+        return decide(report, self.catalog_of(table).report, Reader(table.database.staleness_limit_ms), wall_clock_ms())
 
     def readiness(self, inputs: Sequence[_Input]) -> _Readiness:
         found: _Readiness = {}
@@ -253,18 +259,14 @@ class TableWatch:
             name, topics, described = table.table.name, [table.table.topic], self._reads.described(table)
             status = f"DESCRIBE SOURCE {table.database.name} shows its state."
             upstream = current[name].upstream if name in current else None
+            # `source_health` reports the staleness.
+            verdicts = [verdict for verdict in self._reads.verdicts(table) if verdict.subject is Subject.TABLE]
             if upstream is not None and upstream.problem:
                 yield topics, f"{name} cannot be read: {upstream.problem}. Replace or drop the views that use it.", False
             elif problem := self._reads.catalog_of(table).problem:
                 yield topics, f"The state of {name} is unknown: {problem}.", False
-            elif described is None:
-                yield topics, f"The state of {name} is unknown, because its source has not listed it. {status}", False
-            elif described.is_settling:
-                percent = snapshot_percent([described])
-                progress = "" if percent is None else f" ({percent}%)"
-                yield topics, f"{name} is not complete yet: {_ACTIVITIES[described.status]}{progress}. {status}", True
-            elif described.status is not TableStatus.READY:
-                yield topics, f"{name} differs from its database: {(described.problem or 'the table was dropped').rstrip('.;')}.", False
+            elif verdicts or described is None:
+                yield from ((topics, verdict.text, verdict.action is Action.WAIT) for verdict in verdicts)
             elif table in recreated:
                 yield topics, f"{name} is not complete: its topic was recreated, and its source has yet to fill it again. {status}", True
             elif described.ready_offsets != self._at_start[name]:
@@ -277,6 +279,21 @@ class TableWatch:
             return False
         used = self._used_columns()
         return used is None or not used.isdisjoint(columns)
+
+
+def _explanation(table: _Input, described: CatalogTable | None) -> str:
+    """Why the table is not ready, if so."""
+    name = table.table.name
+    status = f"DESCRIBE SOURCE {table.database.name} shows its state."
+    if described is None:
+        return f"The state of {name} is unknown, because its source has not listed it. {status}"
+    if described.status is TableStatus.READY:
+        return ""
+    if described.is_settling:
+        percent = snapshot_percent([described])
+        progress = "" if percent is None else f" ({percent}%)"
+        return f"{name} is not complete yet: {_ACTIVITIES[described.status]}{progress}. {status}"
+    return f"{name} differs from its database: {(described.problem or 'the table was dropped').rstrip('.;')}."
 
 
 def _changed_columns(table: _Input, described: CatalogTable) -> set[str]:

@@ -17,6 +17,7 @@ from odradek.sql.engine.permissions import Permissions
 from odradek.sql.engine.settings import SqlSettings
 from odradek.sql.errors import SqlError
 from odradek.sql.planner.database_sources import find_database
+from odradek.sql.sources.freshness import staleness_s
 from odradek.sql.sources.source_catalogs import SourceCatalogs
 from odradek.web.access.caller import principal_of
 
@@ -59,7 +60,7 @@ class DatabaseStatus:
     async def describe(self, name: str) -> Entity:
         database = find_database(name, self._permissions.visible().catalog)
         source = await self._source(database)
-        source["tables"] = [_table(database, table) for table in self._tables(database)]
+        source["tables"] = [_table(database, table, source["stalenessSeconds"]) for table in self._tables(database)]
         warnings = source.pop("warnings")
         return {"@type": "database_source", "source": source, "warnings": warnings}
 
@@ -81,6 +82,11 @@ class DatabaseStatus:
             state = "STARTING"
         elif state == "RUNNING" and any(table.status is TableStatus.SNAPSHOTTING for table in tables):
             state = "SNAPSHOTTING"
+        staleness = staleness_s(self._catalogs.complete_ms(database.name))
+        problem = problem or self._setback(database, tables)
+        limit_s = database.staleness_limit_ms / 1_000
+        if state == "RUNNING" and problem is None and staleness is not None and staleness > limit_s:
+            problem = f"Reads fail, because the source is further behind its database than the limit of {limit_s:g} s."
         unusable = [table.collection for table in tables if table.status is TableStatus.BLOCKED or table.collection in database.problems]
         if unusable and problem is None:
             problem = f"Tables that cannot be read: {len(unusable)}, such as {unusable[0]}. DESCRIBE SOURCE {database.name} has the causes."
@@ -93,10 +99,18 @@ class DatabaseStatus:
             "state": state,
             "tableCount": len(tables),
             "snapshotPercent": snapshot_percent(tables),
+            "stalenessSeconds": staleness,
             "retainedWalBytes": slot.get("wal_bytes"),
             "problem": problem,
             "warnings": [{"message": f"{database.name}: {warning}"} for warning in slot.get("warnings", ())],
         }
+
+    def _setback(self, database: DatabaseSource, tables: Collection[CatalogTable]) -> str | None:
+        catalog = self._catalogs.named(database.name)
+        progress = None if catalog is None else catalog.published.progress
+        if progress is not None and progress.setback:
+            return progress.setback
+        return next((f"{table.collection}: {table.setback}" for table in tables if table.setback), None)
 
     async def _connector(self, database: DatabaseSource) -> tuple[str, str | None, Entity]:
         """The state, the problem and the replication slot."""
@@ -113,7 +127,7 @@ class DatabaseStatus:
         return state, HIDDEN if problem and self._permissions.is_read_only else problem, slot
 
 
-def _table(database: DatabaseSource, table: CatalogTable) -> Entity:
+def _table(database: DatabaseSource, table: CatalogTable, source_staleness_s: float | None) -> Entity:
     problem = database.problems.get(table.collection)
     return {
         "name": database.table_name(table.schema, table.name),
@@ -123,5 +137,6 @@ def _table(database: DatabaseSource, table: CatalogTable) -> Entity:
         "rows": table.rows,
         "estimatedRows": table.estimated_rows,
         "snapshotPercent": snapshot_percent([table]),
-        "problem": problem or (table.problem if table.status is TableStatus.BLOCKED else None),
+        "stalenessSeconds": source_staleness_s if table.status is TableStatus.READY and not problem else None,
+        "problem": problem or table.setback or (table.problem if table.status is TableStatus.BLOCKED else None),
     }

@@ -18,8 +18,11 @@ import msgspec
 
 from odradek.base.backoff import Backoff
 from odradek.base.errors import OdradekError
-from odradek.changes.catalog import Catalog, CatalogTable
+from odradek.changes.catalog import PROGRESS_KEY, Catalog, CatalogTable
+from odradek.changes.readability import SourceReport, source_report
 from odradek.client import ClientError, ConsumerRecord, TopicPartition
+from odradek.client.admin.admin_client import wall_clock_ms
+from odradek.client.history.source_groups.reports import GroupReports
 from odradek.client.services.state_topics import StateTopics
 from odradek.sql.catalog.databases import DatabaseSource, SourceChange
 from odradek.sql.engine.command_log import is_fenced
@@ -36,6 +39,12 @@ _TOPIC_POLLS_S: Final = Backoff(0.1, 5.0)
 _WRITE_DELAY_S: Final = 0.5
 _ATTEMPTS_MAX: Final = 20
 _FENCED_DELAY_S: Final = 0.05
+# A read from local state must not wait long for the brokers.
+LOOKUP_S_MAX: Final = 2.0
+DENIED_RETRY_S: Final = 300.0
+# After this silence, a worker of release 0.4 may have taken over the source, so its heartbeats are looked up at the interval.
+_SILENCE_MS: Final = 5_000
+_HEARTBEAT_POLL_S: Final = 2.0
 _READING: Final[dict[str, object]] = {"isolation.level": "read_committed", "allow.auto.create.topics": "false"}
 
 
@@ -50,6 +59,7 @@ class SourceCatalog:
         self._services = services
         self._name, self._topic = database.name, database.catalog_topic
         self._reader: StateTopics | None = None
+        self._groups = GroupReports(services.cluster.admin, timeout_s=LOOKUP_S_MAX, denied_retry_s=DENIED_RETRY_S)
         self._has_topic = asyncio.Event()
         self._is_open = asyncio.Event()
         self._is_due = asyncio.Event()
@@ -69,6 +79,37 @@ class SourceCatalog:
         """The time zone in which the database's sessions start, once the connector has reported it."""
         source = self.published.source
         return source.time_zone if source is not None and source.time_zone else None
+
+    @property
+    def report(self) -> SourceReport | None:
+        """How far the source has come. It ages while the catalog cannot be read."""
+        of_catalog = source_report(self.published)
+        return self._groups.source_of_earlier_release(self._topic, of_catalog) or of_catalog
+
+    @property
+    def is_of_earlier_release(self) -> bool:
+        """Whether the worker that has run the source last writes no progress records."""
+        return self.published.progress is None or self.report != source_report(self.published)
+
+    def table(self, collection: str) -> CatalogTable | None:
+        return self.published.tables.get(collection) if self.is_listed else None
+
+    async def refresh_report(self) -> None:
+        """The last report stays if the brokers are unavailable."""
+        with suppress(ClientError, TimeoutError):
+            async with asyncio.timeout(LOOKUP_S_MAX):
+                await self.catch_up()
+        await self._read_heartbeats()
+
+    async def _read_heartbeats(self) -> None:
+        progress = self.published.progress
+        if progress is None or wall_clock_ms() - progress.polled_ms > _SILENCE_MS:
+            await self._groups.refresh_source(self._topic)
+
+    async def _keep_reading_heartbeats(self) -> None:
+        while True:
+            await self._read_heartbeats()
+            await asyncio.sleep(_HEARTBEAT_POLL_S)
 
     def wake(self) -> None:
         self._is_due.set()
@@ -119,8 +160,9 @@ class SourceCatalog:
         except (ValueError, msgspec.DecodeError) as error:
             self.problem = f"the record at offset {record.offset} of {self._topic} is invalid: {error}"
             log.warning("a source's catalog has an invalid record", extra={"source": self._name, "reason": self.problem})
-        self._record_count += 1
-        self._is_due.set()
+        if record.key != PROGRESS_KEY:
+            self._record_count += 1
+            self._is_due.set()
 
     def _on_unreadable(self, error: Exception) -> None:
         log.warning("a source's catalog cannot be followed; retrying", extra={"source": self._name, "reason": str(error)})
@@ -148,14 +190,15 @@ class SourceCatalog:
             await reader.catch_up()
             self._reader = reader
             self._is_open.set()
-            declaring = asyncio.create_task(self._keep_declaring())
+            background = [asyncio.create_task(self._keep_declaring()), asyncio.create_task(self._keep_reading_heartbeats())]
             try:
                 await reader.diverged()
             finally:
                 self._is_open.clear()
                 self._reader = None
-                declaring.cancel()
-                await asyncio.wait([declaring])
+                for task in background:
+                    task.cancel()
+                await asyncio.wait(background)
 
     async def _keep_declaring(self) -> None:
         delays_s = _RETRIES_S.delays()
@@ -198,6 +241,24 @@ class SourceCatalogs:
         if database.name not in self._followed:
             self._followed[database.name] = SourceCatalog(self._services, database)
         return self._followed[database.name]
+
+    def named(self, name: str) -> SourceCatalog | None:
+        """None if the source is gone, or is being dropped."""
+        database = self._services.state.catalog.databases.get(name)
+        return None if database is None or database.is_dropping else self.of(database)
+
+    def with_transaction_topic(self, topic: str) -> SourceCatalog | None:
+        databases = self._services.state.catalog.databases.values()
+        return next((self.named(database.name) for database in databases if database.transaction_topic == topic), None)
+
+    def complete_ms(self, name: str) -> int | None:
+        """The time up to which a source's topics have the commits of its database."""
+        catalog = self.named(name)
+        report = None if catalog is None else catalog.report
+        if report is None or report.complete_ms is None:
+            return None
+        # The worker's clock may be ahead.
+        return min(report.complete_ms, wall_clock_ms())
 
     def reconcile(self) -> None:
         """Call this after each command."""

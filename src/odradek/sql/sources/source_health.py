@@ -2,29 +2,19 @@
 
 from __future__ import annotations
 
-import asyncio
-import time
-from collections.abc import Awaitable, Callable, Collection
-from operator import attrgetter
+from collections.abc import Collection
+from functools import cached_property
 from typing import Final, NamedTuple, final
 
-from odradek.base.error_codes import ErrorCode
-from odradek.client import BrokerError, ClientError
-from odradek.client.history.source_groups.heartbeats import Heartbeat, heartbeat_group, read_heartbeats
-from odradek.client.history.source_groups.status import is_only_stopped, read_reasons, reason_warning
-from odradek.sql.catalog.model import Source
+from odradek.changes.readability import Action, Reader, SourceReport, Subject, TableReport, Verdict, action_of, decide, table_condition
+from odradek.client.admin.admin_client import wall_clock_ms
+from odradek.client.history.source_groups.reports import GroupReports
+from odradek.sql.catalog.model import Source, Upstream
 from odradek.sql.engine.cluster import Cluster
 from odradek.sql.faults import INCOMPLETE, Finding
+from odradek.sql.sources.source_catalogs import DENIED_RETRY_S, LOOKUP_S_MAX, SourceCatalogs
 
-# A source without a limit of its own is reported after this silence. It is longer than a restart or a rebalance of its task.
-SILENCE_MS_MAX: Final = 30_000
-# The same for a snapshot. A shorter one would mostly be reported after its end.
-_LONG_SNAPSHOT_MS: Final = 5_000
 _AGE_S_MAX: Final = 1.0
-# A read from local state must not wait long for the brokers, and a denied request must not flood their audit log.
-_LOOKUP_S_MAX: Final = 2.0
-_RETRY_S: Final = 5.0
-_DENIED_RETRY_S: Final = 300.0
 
 
 class Origin(NamedTuple):
@@ -33,98 +23,66 @@ class Origin(NamedTuple):
     topic: str
     is_table: bool = False
     staleness_limit_ms: int | None = None
-    # Whether its source's catalog reports snapshots and repairs. That is exact, whereas heartbeats and reasons are seconds late.
-    has_catalog: bool = False
+    # Set for a table of CREATE SOURCE, which has a catalog.
+    upstream: Upstream | None = None
 
     @classmethod
     def of(cls, source: Source) -> Origin:
-        return cls(source.topic, source.needs_every_key, source.staleness_limit_ms, source.upstream is not None)
+        return cls(source.topic, source.needs_every_key, source.staleness_limit_ms, source.upstream)
 
 
-def liveness_finding(origin: Origin, heartbeat: Heartbeat | None, now_ms: int) -> Finding | None:
-    topic, limit_ms = origin.topic, origin.staleness_limit_ms
-    if heartbeat is None:
-        if limit_ms is None:
-            return None
-        text = (
-            f"The source of the topic {topic} has no heartbeat, so it has not started or stopped long ago. Check its connector. "
-            f"The worker needs Read, and this server Describe, on the group {heartbeat_group(topic)}."
-        )
-        return Finding(text, INCOMPLETE)
-    status = f"Run `odradek connect status {heartbeat.connector}`."
-    if heartbeat.snapshot_since_ms is not None and (limit_ms is not None or now_ms - heartbeat.snapshot_since_ms > _LONG_SNAPSHOT_MS):
-        return Finding(
-            f"The topic {topic} lacks rows until the connector {heartbeat.connector} finishes its snapshot. {status}", INCOMPLETE
-        )
-    silence_ms = now_ms - heartbeat.polled_ms
-    is_over_limit = limit_ms is not None and silence_ms > limit_ms
-    if silence_ms <= SILENCE_MS_MAX and not is_over_limit:
-        return None
-    since = time.strftime("%Y-%m-%d %H:%M:%S UTC", time.gmtime(heartbeat.polled_ms / 1_000))
-    text = f"The topic {topic} may be stale: the connector {heartbeat.connector} has been stopped or disconnected since {since}"
-    if limit_ms is not None and is_over_limit:
-        return Finding(f"{text}, which is longer than the limit of {limit_ms / 1_000:g} s. {status}", INCOMPLETE)
-    return Finding(f"{text}. {status}")
+def finding_of(verdict: Verdict) -> Finding:
+    """For a read that has finished waiting."""
+    return Finding(verdict.text, None if verdict.action is Action.WARN else INCOMPLETE)
 
 
 @final
 class SourceHealth:
-    """While the brokers are unavailable, the last status stays and its heartbeat ages."""
+    def __init__(self, cluster: Cluster, catalogs: SourceCatalogs) -> None:
+        self._cluster, self._catalogs = cluster, catalogs
 
-    def __init__(self, cluster: Cluster) -> None:
-        self._cluster = cluster
-        self._now_s = asyncio.get_running_loop().time
-        # By group, and then by topic.
-        self._heartbeats: dict[str, dict[str, Heartbeat]] = {}
-        self._reasons: dict[str, str] = {}
-        # By the kind of lookup and its topic: when its result is too old, and when it may be repeated after a failure.
-        self._due_s: dict[tuple[str, str], float] = {}
-        self._retry_s: dict[tuple[str, str], float] = {}
+    @cached_property
+    def _groups(self) -> GroupReports:
+        return GroupReports(self._cluster.admin, timeout_s=LOOKUP_S_MAX, denied_retry_s=DENIED_RETRY_S)
 
     async def refresh(self, origins: Collection[Origin], *, force: bool = False) -> None:
         """Call this before `findings`. A fault is always read again, so that a recovery shows immediately."""
+        faulty = {origin.upstream.database for origin in origins if origin.upstream is not None and self._verdicts(origin)}
+        for catalog in filter(None, map(self._catalogs.named, faulty)):
+            await catalog.refresh_report()
         for origin in origins:
-            is_forced = force or any(finding.sqlstate for finding in self.findings(origin))
-            await self._look_up("heartbeat", heartbeat_group(origin.topic), self._read_heartbeats, is_forced)
+            if origin.upstream is not None:
+                continue
+            age_s_max = 0.0 if force or action_of(self._verdicts(origin)) > Action.WARN else _AGE_S_MAX
+            await self._groups.refresh_source(origin.topic, age_s_max)
             if origin.is_table:
-                await self._look_up("reason", origin.topic, self._read_reason, is_forced)
+                await self._groups.refresh_table(origin.topic, age_s_max)
 
     def has_source(self, origin: Origin) -> bool:
         """Whether a CDC source has written a heartbeat for the topic."""
-        return origin.topic in self._heartbeats.get(heartbeat_group(origin.topic), {})
+        return self._groups.source(origin.topic) is not None
 
     def findings(self, origin: Origin) -> list[Finding]:
-        found = []
-        reason = self._reasons.get(origin.topic) if origin.is_table else None
-        if reason and (is_only_stopped(reason) or not origin.has_catalog):
-            found.append(Finding(reason_warning(origin.topic, reason), None if is_only_stopped(reason) else INCOMPLETE))
-        heartbeats = self._heartbeats.get(heartbeat_group(origin.topic), {})
-        heartbeat = heartbeats.get(origin.topic)
-        if origin.has_catalog and heartbeats:
-            # The group has only this source, and a new or returning table has no recent heartbeat of its own yet.
-            latest = max(heartbeats.values(), key=attrgetter("polled_ms"))
-            heartbeat = Heartbeat(latest.connector, latest.polled_ms)
-        if finding := liveness_finding(origin, heartbeat, time.time_ns() // 1_000_000):
-            found.append(finding)
-        return found
+        return list(map(finding_of, self._verdicts(origin)))
 
-    async def _look_up(self, kind: str, name: str, read: Callable[[str], Awaitable[None]], is_forced: bool) -> None:
-        key, now_s = (kind, name), self._now_s()
-        if now_s < self._retry_s.get(key, 0) or (now_s < self._due_s.get(key, 0) and not is_forced):
-            return
-        if key in self._due_s:
-            # Concurrent reads use the previous result.
-            self._due_s[key] = now_s + _AGE_S_MAX
-        try:
-            async with asyncio.timeout(_LOOKUP_S_MAX):
-                await read(name)
-            self._due_s[key] = now_s + _AGE_S_MAX
-        except (ClientError, TimeoutError) as error:
-            is_denied = isinstance(error, BrokerError) and error.code == ErrorCode.GROUP_AUTHORIZATION_FAILED
-            self._retry_s[key] = self._now_s() + (_DENIED_RETRY_S if is_denied else _RETRY_S)
+    def view_verdicts(self, origin: Origin, name: str, complete_ms: int) -> list[Verdict]:
+        """What a view that has the commits up to this time adds to the findings of its table."""
+        reader = Reader(origin.staleness_limit_ms, name=name, complete_ms=complete_ms)
+        return [verdict for verdict in decide(*self._reports(origin), reader, wall_clock_ms()) if verdict.subject is Subject.READER]
 
-    async def _read_heartbeats(self, group: str) -> None:
-        self._heartbeats[group] = await read_heartbeats(self._cluster.admin, group)
+    def _verdicts(self, origin: Origin) -> list[Verdict]:
+        verdicts = decide(*self._reports(origin), Reader(origin.staleness_limit_ms), wall_clock_ms())
+        if origin.upstream is None:
+            return verdicts
+        # `database_reads` reports the table's own state, which it compares before and after a read.
+        return [verdict for verdict in verdicts if verdict.subject is not Subject.TABLE]
 
-    async def _read_reason(self, topic: str) -> None:
-        self._reasons[topic] = (await read_reasons(self._cluster.admin, [topic])).get(topic, "")
+    def _reports(self, origin: Origin) -> tuple[TableReport, SourceReport | None]:
+        topic = origin.topic
+        if origin.upstream is None:
+            table = self._groups.table(topic) if origin.is_table else TableReport(topic)
+            return table, self._groups.source(topic)
+        catalog = self._catalogs.named(origin.upstream.database)
+        if catalog is None:
+            return TableReport(topic), None
+        return TableReport(topic, table_condition(catalog.table(origin.upstream.collection))), catalog.report

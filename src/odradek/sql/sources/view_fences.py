@@ -11,6 +11,7 @@ from odradek.changes.transactions import is_unsettled
 from odradek.client import ClientError, TopicPartition
 from odradek.client.history.source_groups.status import read_reasons
 from odradek.sql.engine.cluster import Cluster
+from odradek.sql.sources.source_catalogs import SourceCatalogs
 from odradek.sql.views.exchange import TOPIC
 from odradek.sql.views.plan import TransactionLog
 from odradek.sql.views.transactions.fence import Fence
@@ -20,8 +21,9 @@ _POLL_S: Final = Backoff(0.05, 1.0)
 
 @final
 class ViewFences:
-    def __init__(self, cluster: Cluster, application_id: str, log: TransactionLog) -> None:
+    def __init__(self, cluster: Cluster, catalogs: SourceCatalogs, application_id: str, log: TransactionLog) -> None:
         self._cluster, self._group, self._log = cluster, application_id, log
+        self._catalogs = catalogs
         self._loop = asyncio.get_running_loop()
         self._requests: asyncio.Queue[Fence] = asyncio.Queue()
 
@@ -42,7 +44,7 @@ class ViewFences:
 
     async def _attempt(self, fence: Fence) -> None:
         log = self._log
-        if is_unsettled((await read_reasons(self._cluster.admin, [log.topic])).get(log.topic, ""), log.collections):
+        if await self._has_unsettled_table():
             fence.obstacle = "the connector to finish a snapshot or a repair"
             return
         fence.obstacle = ""
@@ -52,6 +54,17 @@ class ViewFences:
         ends = await self._read_to_end(sources)
         await self._read_to_end([f"{self._group}-{TOPIC}"])
         fence.ends = ends
+
+    async def _has_unsettled_table(self) -> bool:
+        log = self._log
+        catalog = self._catalogs.with_transaction_topic(log.topic)
+        if catalog is not None:
+            await catalog.catch_up()
+        if catalog is None or catalog.is_of_earlier_release:
+            status = (await read_reasons(self._cluster.admin, [log.topic])).get(log.topic, "")
+            return is_unsettled(status, log.collections)
+        tables = map(catalog.table, log.collections.values())
+        return any(table is None or table.is_settling or table.is_retried for table in tables)
 
     async def _read_to_end(self, topics: Sequence[str]) -> dict[TopicPartition, int]:
         cluster, delay_s = self._cluster, 0.0

@@ -15,6 +15,7 @@ import msgspec
 
 from odradek.base.error_codes import ErrorCode
 from odradek.base.identifiers import TopicPartition
+from odradek.changes.readability import SourceReport
 from odradek.client.admin.admin_client import AdminClient
 from odradek.client.admin.core.group_lag import HEARTBEAT_GROUP_SUFFIX
 from odradek.client.admin.core.offset_calls import CommitOffsets
@@ -31,6 +32,23 @@ class Heartbeat(msgspec.Struct, frozen=True):
     polled_ms: int
     # When the source started the snapshot that it is still reading.
     snapshot_since_ms: int | None = None
+    # As in `CatalogProgress`. Release 0.4 did not measure it.
+    complete_ms: int | None = None
+
+    def report(self) -> SourceReport:
+        complete_ms = self.polled_ms if self.complete_ms is None else self.complete_ms
+        return SourceReport(self.connector, self.polled_ms, complete_ms, snapshot_since_ms=self.snapshot_since_ms)
+
+
+def report_of_earlier_release(of_catalog: SourceReport | None, heartbeats: Collection[Heartbeat]) -> SourceReport | None:
+    """For a source with a catalog: its report if a worker of release 0.4 has run it last, as can happen during a rolling upgrade.
+
+    Any heartbeat of its group counts, because a new or returning table has none yet. The catalog reports snapshots more exactly.
+    """
+    latest = max(heartbeats, key=lambda heartbeat: heartbeat.polled_ms, default=None)
+    if latest is None or latest.complete_ms is not None or (of_catalog is not None and of_catalog.polled_ms >= latest.polled_ms):
+        return None
+    return SourceReport(latest.connector, latest.polled_ms, latest.polled_ms)
 
 
 def heartbeat_group(topic: str) -> str:

@@ -11,6 +11,7 @@ from typing import Final
 
 from odradek.base.error_codes import ErrorCode
 from odradek.base.identifiers import TopicPartition
+from odradek.changes.readability import Condition, TableReport, difference_warning
 from odradek.client.admin.admin_client import AdminClient
 from odradek.client.admin.core.offset_calls import CommitOffsets
 from odradek.client.connection.requester import Deadline
@@ -40,13 +41,12 @@ def missing_table_reason(connector: str) -> str:
     return f"{_FAILURE_PREFIX}{connector} no longer captures that table, which was dropped, renamed or excluded"
 
 
-def is_only_stopped(reason: str) -> bool:
-    """Whether the connector has stopped or skipped a statement. The topic may then still equal its table, so readers only warn."""
-    return reason.startswith(_FAILURE_PREFIX)
-
-
-def reason_warning(topic: str, reason: str) -> str:
-    return f"The topic {topic} may differ from its source table, because {reason}. See the source connector's status."
+def reason_report(topic: str, reason: str) -> TableReport:
+    """In this released format, the first words mark a connector that has only stopped or skipped a statement."""
+    if not reason:
+        return TableReport(topic)
+    condition = Condition.DOUBTFUL if reason.startswith(_FAILURE_PREFIX) else Condition.DIFFERENT
+    return TableReport(topic, condition, difference_warning(topic, reason))
 
 
 async def has_offsets_topic(admin: AdminClient) -> bool:

@@ -1,0 +1,174 @@
+"""Drives a CDC task's `SourceState`: samples the end of the database's log, and reports how far the topics are complete.
+
+The reports have their own clients and store no offsets, so they never make the task wait for its records or commit early. They end with
+its successful polls, so readers also notice a worker that was killed or hangs.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+import time
+from collections import deque
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from typing import Final, final
+
+from odradek.changes.catalog import CatalogProgress, catalog_record, catalog_topic
+from odradek.changes.source_state import MARKS_MAX, Mark, SourceState
+from odradek.client.admin.admin_client import wall_clock_ms
+from odradek.client.errors import ClientError
+from odradek.client.producer.producer import Producer
+from odradek.connect.connectors.cdc.capture import Capture, LogPosition
+from odradek.connect.data.record import ConnectRecord
+from odradek.connect.error_redaction import error_redactor
+from odradek.connect.plugin.errors import ConnectError, RetriableError
+from odradek.connect.repair.heartbeats import Heartbeats
+from odradek.connect.tasks.host import Host, TaskPlan
+from odradek.connect.tasks.source_task import SourceTask
+from odradek.connect.tasks.source_writing import SourceWriting, close_within
+
+log = logging.getLogger("odradek.connect")
+
+# Only the readers of a source with a catalog have a staleness limit, which can be as low as 10 seconds.
+CATALOG_SAMPLE_INTERVAL_S: Final = 2.0
+SAMPLE_INTERVAL_S: Final = 5.0
+SNAPSHOT_CHECK_INTERVAL_S: Final = 5.0
+# A failed query makes the source reconnect, so a lasting error must not be repeated often.
+FAILURE_RETRY_S: Final = 60.0
+_CHECK_S: Final = 0.2
+_WRITE_TIMEOUT_S: Final = 10.0
+_CLOSE_TIMEOUT_MS: Final = 1_000
+_WRITING: Final = {"acks": "all", "linger.ms": "0", "allow.auto.create.topics": "false"}
+
+
+@final
+class Progress:
+    """`before_send`, `after_send` and `sample` need the turn. A failure does not stop the capture, but its readers find it stale."""
+
+    def __init__(self, plan: TaskPlan, host: Host, task: SourceTask, writing: SourceWriting, capture: Capture) -> None:
+        self.state = SourceState(wall_clock_ms())
+        self.heartbeats = Heartbeats(plan, host, task, capture, self.state)
+        self._plan, self._task, self._writing, self._capture = plan, task, writing, capture
+        self._redacted = error_redactor(plan.connector, plan.config, plan.providers)
+        # The marks that the stream has passed, each with a function that reports whether Kafka has the records before it.
+        self._undelivered: deque[tuple[Mark, Callable[[], bool]]] = deque()
+        self._sample_due_s = 0.0
+        self._snapshot_check_due_s = time.monotonic() + SNAPSHOT_CHECK_INTERVAL_S
+        self._producer: Producer | None = None
+        self._written: CatalogProgress | None = None
+        self._publishing = asyncio.Lock()
+        self._has_warned = False
+        self._background = [asyncio.create_task(self.heartbeats.run()), asyncio.create_task(self._keep_publishing())]
+
+    async def use_catalog(self, previous: CatalogProgress | None) -> None:
+        """Call this once the catalog topic exists and the connector may write to it. Raises ClientError."""
+        if previous is not None and previous.complete_ms is not None and not self._capture.starts_with_snapshot:
+            self.state.on_delivered(previous.position, previous.complete_ms)
+        self._producer = Producer(settings=self._plan.client.producer({}) | _WRITING)
+        async with self._publishing:
+            await self._producer.start()
+        await self.publish()
+
+    async def close(self, *, has_failed: bool) -> None:
+        for task in self._background:
+            task.cancel()
+        await asyncio.gather(*self._background, return_exceptions=True)
+        if self._producer is None:
+            return
+        try:
+            if has_failed and self._written is not None:
+                self.state.on_failed()
+                await self._write(self._producer)
+        finally:
+            await close_within(self._producer, _CLOSE_TIMEOUT_MS)
+
+    async def before_send(self, records: Sequence[ConnectRecord]) -> None:
+        """Report that the log has a gap when it happens, rather than at the end of a snapshot that can take hours."""
+        capture = self._capture
+        if not (capture.is_snapshotting and records) or time.monotonic() < self._snapshot_check_due_s:
+            return
+        self._snapshot_check_due_s = time.monotonic() + SNAPSHOT_CHECK_INTERVAL_S
+        offset = records[-1].source_offset or {}
+        try:
+            cause = await capture.in_thread(lambda: capture.snapshot_setback(offset))
+        except (RetriableError, ConnectError):
+            # The polls report an unusable database.
+            self._snapshot_check_due_s = time.monotonic() + FAILURE_RETRY_S
+            return
+        if cause and not self.state.progress.setback:
+            log.warning("a running snapshot has lost its position in the log", extra={"task": str(self._plan.id), "reason": cause})
+        self.state.on_setback(cause and f"the tables will have to be read again, because {cause}")
+
+    async def after_send(self, *, is_idle: bool) -> None:
+        capture = self._capture
+        if capture.is_snapshotting or capture.stream_position() is None:
+            return
+        self._pass_marks()
+        if time.monotonic() >= self._sample_due_s:
+            await self._add_mark(is_idle=is_idle)
+            self._pass_marks()
+
+    async def sample(self, find_end: Callable[[], LogPosition]) -> Mark:
+        """Raises RetriableError and ConnectError."""
+        capture, time_ms = self._capture, wall_clock_ms()
+        return await capture.in_thread(lambda: Mark(capture.connection_count, find_end(), time_ms))
+
+    async def _add_mark(self, *, is_idle: bool) -> None:
+        capture = self._capture
+        interval_s = CATALOG_SAMPLE_INTERVAL_S if capture.settings.table_catalog else SAMPLE_INTERVAL_S
+        self._sample_due_s = time.monotonic() + interval_s
+        # PostgreSQL's log on disk can end within a record, which the server sends only after the next flush.
+        needs_flush = is_idle and self.state.has_marks and capture.settings.topic_repair
+        try:
+            # The polls report an outage.
+            with suppress(RetriableError):
+                self.state.on_sampled(await self.sample(capture.commit_end if needs_flush else capture.durable_end))
+                self.state.on_setback("")
+        except ConnectError as error:
+            self._sample_due_s = time.monotonic() + FAILURE_RETRY_S
+            self.state.on_setback(f"the end of the database's log cannot be queried: {self._redacted(str(error))}")
+
+    def _pass_marks(self) -> None:
+        position = self._capture.stream_position()
+        if position is None or not self.state.has_marks:
+            return
+        mark = self.state.on_streamed(self._capture.connection_count, position)
+        if mark is not None and len(self._undelivered) < MARKS_MAX:
+            self._undelivered.append((mark, self._writing.receipt()))
+
+    async def publish(self) -> None:
+        """On return, the catalog has the recent progress, unless Kafka has failed."""
+        async with self._publishing:
+            self._update_state()
+            if self._producer is not None and self.state.is_due(self._written):
+                await self._write(self._producer)
+
+    def _update_state(self) -> None:
+        if self._task.polled_ms is not None:
+            self.state.on_polled(self._task.polled_ms, is_snapshotting=self._capture.is_snapshotting)
+        while self._undelivered:
+            mark, is_delivered = self._undelivered[0]
+            if not is_delivered():
+                return
+            self._undelivered.popleft()
+            self.state.on_delivered(self._capture.position_text(mark.position), mark.time_ms)
+
+    async def _keep_publishing(self) -> None:
+        while True:
+            await asyncio.sleep(CATALOG_SAMPLE_INTERVAL_S if self._has_warned else _CHECK_S)
+            await self.publish()
+
+    async def _write(self, producer: Producer) -> None:
+        progress = self.state.progress
+        key, value = catalog_record(progress)
+        try:
+            async with asyncio.timeout(_WRITE_TIMEOUT_S):
+                await producer.send(catalog_topic(self._capture.settings.topic_prefix), value, key=key, partition=0)
+        except (ClientError, TimeoutError) as error:
+            if not self._has_warned:
+                reason = str(error) or f"Kafka has not responded within {_WRITE_TIMEOUT_S:g} s"
+                log.warning("a source cannot report its progress", extra={"task": str(self._plan.id), "reason": reason})
+            self._has_warned = True
+        else:
+            self._written, self._has_warned = progress, False

@@ -1,0 +1,91 @@
+"""The pure parts of the protocol between a CDC source and its readers."""
+
+import pytest
+
+from odradek.changes.catalog import Catalog, CatalogProgress, CatalogSource, SourcePhase, TableStatus, catalog_record
+from odradek.changes.readability import Action, Condition, Reader, SourceReport, TableReport, action_of, decide, source_report
+from odradek.changes.source_state import MARKS_MAX, Mark, SourceState, TableFacts
+from odradek.client.history.source_groups.heartbeats import Heartbeat, report_of_earlier_release
+
+NOW_MS = 1_800_000_000_000
+
+
+def source(*, silence_s=0, staleness_s=0, has_failed=False):
+    complete_ms = None if staleness_s is None else NOW_MS - 1_000 * staleness_s
+    return SourceReport("app", NOW_MS - 1_000 * silence_s, complete_ms, has_failed)
+
+
+def view(staleness_s, limit_ms=10_000):
+    return Reader(limit_ms, name="The view V", complete_ms=NOW_MS - 1_000 * staleness_s)
+
+
+@pytest.mark.parametrize(
+    ("condition", "report", "reader", "action", "text"),
+    [
+        (Condition.EQUAL, source(staleness_s=10), Reader(10_000), Action.READ, ""),
+        (Condition.EQUAL, source(staleness_s=11), Reader(10_000), Action.FAIL, "is behind its database"),
+        (Condition.EQUAL, source(staleness_s=None), Reader(10_000), Action.FAIL, "is behind its database"),
+        (Condition.EQUAL, source(staleness_s=11, silence_s=11), Reader(10_000), Action.FAIL, "stopped or disconnected"),
+        (Condition.EQUAL, source(staleness_s=31), Reader(60_000), Action.WARN, "is behind its database"),
+        (Condition.EQUAL, source(has_failed=True), Reader(10_000), Action.WARN, "has failed"),
+        (Condition.EQUAL, None, Reader(10_000), Action.FAIL, "has not reported"),
+        (Condition.EQUAL, None, Reader(), Action.READ, ""),
+        (Condition.EQUAL, source(staleness_s=6), view(10), Action.READ, ""),
+        (Condition.EQUAL, source(staleness_s=6), view(11), Action.WAIT, "The view V is paused or behind"),
+        (Condition.EQUAL, source(), view(31, 60_000), Action.WARN, "The view V is more than 30 s behind"),
+        (Condition.EQUAL, source(staleness_s=11), view(11), Action.FAIL, "is behind its database"),
+        (Condition.SETTLING, source(staleness_s=None), view(99), Action.WAIT, "why"),
+        (Condition.SETTLING, source(silence_s=11, has_failed=True), Reader(10_000), Action.FAIL, "has failed"),
+        (Condition.DOUBTFUL, source(), Reader(), Action.WARN, "why"),
+        (Condition.DIFFERENT, source(), Reader(), Action.FAIL, "why"),
+        (Condition.DIFFERENT, source(), Reader(only_warns=True), Action.WARN, "why"),
+    ],
+)
+def test_decision(condition, report, reader, action, text):
+    verdicts = decide(TableReport("app.public.t", condition, "why"), report, reader, NOW_MS)
+    assert action_of(verdicts) is action
+    assert not verdicts or text in verdicts[-1].text
+
+
+def test_progress_is_that_of_the_newest_mark_that_the_same_connection_has_passed():
+    state = SourceState(NOW_MS)
+    marks = [Mark(1, (position,), NOW_MS + position) for position in (10, 20, 30)]
+    for mark in marks:
+        state.on_sampled(mark)
+    assert [state.on_streamed(1, (9,)), state.on_streamed(1, (25,)), state.on_streamed(2, (99,))] == [None, marks[1], None]
+    assert (state.has_marks, state.progress.complete_ms) == (False, None)
+
+
+def test_a_source_that_is_far_behind_keeps_its_oldest_and_newest_marks():
+    state, last = SourceState(0), 10 * MARKS_MAX
+    for position in range(last + 1):
+        state.on_sampled(Mark(1, (position,), position))
+    assert [state.on_streamed(1, (position,)).time_ms for position in (0, last)] == [0, last]
+
+
+def test_progress_moves_back_only_from_the_future():
+    state = SourceState(NOW_MS)
+    seen = []
+    for time_ms in (NOW_MS + 3_600_000, NOW_MS, NOW_MS - 1):
+        state.on_delivered("0/1", time_ms)
+        seen.append(state.progress.complete_ms)
+    assert seen == [NOW_MS + 3_600_000, NOW_MS, NOW_MS]
+
+
+def test_a_table_is_ready_only_while_its_source_is_settled():
+    state, table = SourceState(NOW_MS), TableFacts(TableStatus.READY)
+    assert state.table_status(table)[0] == "catching_up"
+    state.on_caught_up("0/1", NOW_MS)
+    variants = [table, table._replace(repair_reason="x"), table._replace(obstacle="x"), TableFacts(None, repair_reason="x")]
+    assert [state.table_status(facts)[0] for facts in variants] == ["ready", "repairing", "blocked", "snapshotting"]
+    state.on_unsettled()
+    assert state.table_status(table)[0] == "catching_up"
+
+
+def test_only_a_later_heartbeat_of_release_0_4_overrides_the_catalog():
+    catalog = Catalog()
+    for entry in (CatalogSource("app", "mysql", "app.transaction"), CatalogProgress(SourcePhase.STREAMING, 50, "1:4", 10)):
+        catalog.apply(*catalog_record(entry))
+    heartbeats = [Heartbeat("app", 40), Heartbeat("app", 60, complete_ms=10), Heartbeat("app", 60)]
+    reports = [report_of_earlier_release(source_report(catalog), [heartbeat]) for heartbeat in heartbeats]
+    assert reports == [None, None, SourceReport("app", 60, 60)]

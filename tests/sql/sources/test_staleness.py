@@ -1,0 +1,93 @@
+"""The staleness of tables and views, with a source that reports only in its catalog. The tests move the servers' clock."""
+
+import asyncio
+from types import SimpleNamespace
+
+import httpx
+import pytest
+
+from odradek.changes.catalog import CatalogProgress, SourcePhase
+from odradek.client import Admin, blocking
+from odradek.client.admin.admin_client import wall_clock_ms
+from odradek.client.history.source_groups.heartbeats import Heartbeat, write_heartbeat
+from odradek.sql import SqlError
+from odradek.sql.sources import database_reads, freshness, source_catalogs, source_health
+from tests.sql.sources.test_source_statements import platform as platform
+from tests.sql.sources.test_source_statements import shop as shop
+from tests.support.polling import eventually
+
+pytestmark = pytest.mark.timeout(300)
+
+
+@pytest.fixture
+def clock(monkeypatch, platform, shop):
+    clock = SimpleNamespace(ms=wall_clock_ms())
+    for module in (database_reads, freshness, source_catalogs, source_health):
+        monkeypatch.setattr(module, "wall_clock_ms", lambda: clock.ms)
+    monkeypatch.setattr(platform.worker, "has_heartbeats", False)
+    shop.create(clauses="WITH (STALENESS_LIMIT = '10 SECONDS')")
+    advance(shop, clock, 0, staleness_s=0)
+    return clock
+
+
+def advance(shop, clock, seconds, *, staleness_s):
+    clock.ms += 1_000 * seconds
+    shop.publish(CatalogProgress(SourcePhase.STREAMING, clock.ms, "0/1", clock.ms - 1_000 * staleness_s))
+
+
+def shown(shop, statement):
+    return [row["STALENESS_SECONDS"] for row in shop.run(statement).dicts()]
+
+
+def test_tables_and_views_fail_while_a_running_source_is_behind(shop, clock, platform):
+    shop.run("CREATE MATERIALIZED VIEW @_count AS SELECT count(*) AS n FROM @.orders")
+    shop.run("CREATE MATERIALIZED VIEW @_top AS SELECT max(n) AS n FROM @_count")
+    shop.run("REFRESH MATERIALIZED VIEW @_top")
+    queries = ("SELECT * FROM @_top", "SELECT * FROM @_count", "SELECT count(*) FROM @.orders")
+
+    advance(shop, clock, 50, staleness_s=11)
+    assert shown(shop, "SHOW SOURCES") + shown(shop, "DESCRIBE SOURCE @ ") == ["11.0"] * 3
+    for query in queries:
+        with pytest.raises(SqlError, match=r"is behind its database.*limit of 10 s"):
+            shop.run(query).fetchall()
+    eventually(lambda: shown(shop, "SHOW VIEWS"), ["11.0", "11.0"])
+    name = shop.name.upper()
+    assert set(httpx.get(f"{platform.servers[0].url}/metrics", trust_env=False).text.splitlines()) >= {
+        f'odradek_sql_source_staleness_seconds{{source="{name}"}} 11.0',
+        f'odradek_sql_source_staleness_limit_seconds{{source="{name}"}} 10.0',
+        f'odradek_sql_view_staleness_seconds{{source="{name}",view="{name}_TOP"}} 11.0',
+        f'odradek_sql_source_tables{{source="{name}",state="ready"}} 1',
+    }
+
+    advance(shop, clock, 1, staleness_s=1)
+    assert shown(shop, "SHOW SOURCES") == ["1.0"]
+    assert [shop.run(query).fetchall() for query in queries] == [[(0,)]] * 3
+
+
+def test_the_delays_of_a_source_and_its_view_add_up(shop, clock, platform):
+    advance(shop, clock, 6, staleness_s=6)
+    shop.run("CREATE MATERIALIZED VIEW @_count AS SELECT count(*) AS n FROM @.orders")
+    assert shop.run("SELECT * FROM @_count").fetchall() == [(0,)]
+    shop.run("PAUSE @_count")
+    # An invalid record stops the view even on a server that has not applied the pause yet.
+    with blocking.Producer(platform.bootstrap) as producer:
+        producer.send(f"{shop.name}.transaction", b"unread", key=b"1", timestamp_ms=wall_clock_ms() + 60_000)
+
+    advance(shop, clock, 6, staleness_s=6)
+    assert (shown(shop, "SHOW SOURCES"), shown(shop, "SHOW VIEWS")) == (["6.0"], ["12.0"])
+    assert shop.run("SELECT count(*) FROM @.orders").fetchall() == [(0,)]
+    with pytest.raises(SqlError, match="paused or behind for longer than its source's limit of 10 s"):
+        shop.run("SELECT * FROM @_count").fetchall()
+
+
+def test_a_source_stays_readable_when_its_task_returns_to_a_worker_of_release_0_4(shop, clock, platform):
+    async def beat():
+        async with Admin(platform.bootstrap) as admin:
+            await write_heartbeat(admin, [shop.orders.topic], Heartbeat("scripted", clock.ms))
+
+    clock.ms += 60_000
+    with pytest.raises(SqlError, match="stopped or disconnected"):
+        shop.run("SELECT * FROM @.orders").fetchall()
+    asyncio.run(beat())
+    eventually(lambda: shown(shop, "SHOW SOURCES"), ["0.0"])
+    assert shop.run("SELECT * FROM @.orders").fetchall() == []
