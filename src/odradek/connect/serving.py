@@ -31,6 +31,7 @@ from odradek.client.history.core.divergence import LogDiverged
 from odradek.client.services.core.progress import STALL_S, PartPositions
 from odradek.client.services.group_access import GroupAccess, group_access
 from odradek.client.services.health import ServiceHealth
+from odradek.client.services.state_replicas import REPLICAS_CHECK_S, StateReplicas
 from odradek.client.services.state_topics import TopicPlan
 from odradek.connect.access.admission import Admission
 from odradek.connect.access.rights import Rights
@@ -71,6 +72,7 @@ from odradek.web.access.settings import AccessSettings, open_access
 from odradek.web.application import JsonApplication, Reply, json_route
 from odradek.web.host import HostSettings, hosting
 from odradek.web.metrics import HttpMetrics
+from odradek.web.periodic import repeating
 from odradek.web.refusal import HttpRefusal
 from odradek.web.serving import Served
 
@@ -272,6 +274,9 @@ async def _assembled(
         started_s = time.monotonic()
         admin = await stack.enter_async_context(Admin(settings=client.admin()))
         health = await stack.enter_async_context(ServiceHealth("connect", admin.requester, positions, other_problems=other_problems))
+        if not plan.is_alone:
+            replicas = StateReplicas(admin, {topic.name: topic.replicas for topic in _topics(settings, config).values()})
+            await stack.enter_async_context(repeating(replicas.complete, REPLICAS_CHECK_S))
         databases = DatabaseRoutes(connectors, offsets)
         endpoints = [
             *ConnectorRoutes(connectors, databases).routes(),

@@ -27,7 +27,8 @@ from odradek.client.producer.producer import Producer
 from odradek.client.services.core.progress import PartPositions
 from odradek.client.services.group_access import GroupAccess, group_access
 from odradek.client.services.health import ServiceHealth
-from odradek.client.services.state_topics import READING, WRITING, StateTopics, TopicPlan, prepared
+from odradek.client.services.state_replicas import REPLICAS_CHECK_S, StateReplicas
+from odradek.client.services.state_topics import READING, REPLICAS_WANTED, WRITING, StateTopics, TopicPlan, prepared
 from odradek.config.client.common_settings import BOOTSTRAP_SERVERS
 from odradek.config.client.consumer_settings import CONSUMER_SETTINGS
 from odradek.config.client.load import load_client_settings
@@ -37,6 +38,7 @@ from odradek.registry.core.refusal import Code, Refusal
 from odradek.registry.core.registration import lost_versions, records_of
 from odradek.registry.core.state import State
 from odradek.registry.core.topic_records import NoopKey, TopicRecord, UnreadableRecord
+from odradek.web.periodic import repeating
 
 log = logging.getLogger("odradek.registry")
 
@@ -80,6 +82,8 @@ class SchemasTopic:
             self._topics = await self._load()
             self.health = ServiceHealth("registry", self._admin.requester, self._positions, other_problems=self._problems)
             await stack.enter_async_context(self.health)
+            replicas = StateReplicas(self._admin, {self._settings.topic: REPLICAS_WANTED})
+            await stack.enter_async_context(repeating(replicas.complete, REPLICAS_CHECK_S))
             self._stack = stack.pop_all()
         return self
 

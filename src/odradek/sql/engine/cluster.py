@@ -173,11 +173,22 @@ class Cluster:
             return [member.client_id for member in (await self.admin.describe_groups([group_id])).single().members]
         return []
 
+    @property
+    def intended_replicas(self) -> int:
+        """The replication factor of the state topics in a cluster with enough brokers."""
+        return replicas if (replicas := self.settings[COMMAND_REPLICAS]) > 0 else REPLICAS_WANTED
+
     async def internal_replicas(self) -> int:
+        """The replication factor for a new state topic. A broker that is down counts, and copies its replica when it returns."""
         if (replicas := self.settings[COMMAND_REPLICAS]) > 0:
             return replicas
         brokers = (await self.admin.describe_cluster()).brokers.values()
-        return min(REPLICAS_WANTED, sum(not one.is_fenced for one in brokers))
+        wanted, serving = min(REPLICAS_WANTED, len(brokers)), sum(not one.is_fenced for one in brokers)
+        if serving >= wanted:
+            return wanted
+        # Only the controller knows whether a stopped broker is cordoned.
+        probe = await self.admin.create_topics({f"{self.settings.topic_prefix}_probe": NewTopic(1, wanted)}, is_dry_run=True)
+        return serving if probe.refused else wanted
 
     async def create_topic(self, name: str, topic: NewTopic) -> None:
         """Create a topic unless it exists, and wait until the cluster lists it."""

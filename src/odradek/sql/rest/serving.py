@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import Final
 
 from odradek.base.errors import StartRefused
+from odradek.client.services.state_replicas import REPLICAS_CHECK_S, StateReplicas
 from odradek.config.value_text import given_text
 from odradek.net.loopback import is_loopback
 from odradek.net.renewing_tls import RenewingContext
@@ -38,6 +39,7 @@ from odradek.web.access.settings import AccessSettings, open_access
 from odradek.web.host import ORIGIN_HEADERS, Host, HostSettings
 from odradek.web.http2_serving import serving_http2
 from odradek.web.login import read_users_file
+from odradek.web.periodic import repeating
 from odradek.web.security_settings import reject_unenforced
 from odradek.web.serving import ServerAddress, TlsFiles, bound_sockets
 
@@ -95,6 +97,7 @@ async def serving_sql(settings: SqlSettings, options: ServerOptions) -> AsyncIte
         engine = Engine(settings, peers, access)
         host = Host(Application(engine), hosting, access)
         await stack.enter_async_context(engine)
+        await stack.enter_async_context(repeating(_state_replicas(engine).complete, REPLICAS_CHECK_S))
         postgres_port = None
         if options.postgres_port is not None:
             from odradek.sql.postgres.server import serving_postgres
@@ -114,6 +117,12 @@ async def serving_sql(settings: SqlSettings, options: ServerOptions) -> AsyncIte
         served = await stack.enter_async_context(serving_http2(host, hosting, sockets, logging.getLogger("odradek.sql.http")))
         stack.callback(engine.client_queries.open.stop_all)
         yield SqlServer(engine, served.url, postgres_port)
+
+
+def _state_replicas(engine: Engine) -> StateReplicas:
+    services = engine.services
+    topics = services.commands.topic, services.plans.topic, engine.settings.peer_topic
+    return StateReplicas(services.cluster.admin, dict.fromkeys(topics, services.cluster.intended_replicas))
 
 
 def access_client(settings: SqlSettings) -> dict[str, str]:
