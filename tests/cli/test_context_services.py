@@ -16,6 +16,7 @@ from odradek.cli.main import main
 from odradek.security.self_signed import issued, new_authority
 from odradek.web.access.access import basic_authorization
 from odradek.web.clients.context import DEFAULT_PORTS
+from tests.support.odradek_node import free_port
 
 COMMANDS = {"--registry": ["schema", "list"], "--url": ["connect", "list"], "--server": ["sql", "-e", "SHOW STREAMS;"]}
 PAYMENTS = basic_authorization("payments", "pä:ss")
@@ -23,7 +24,7 @@ PAYMENTS = basic_authorization("payments", "pä:ss")
 
 class Recorder(BaseHTTPRequestHandler):
     def do_GET(self):
-        if self.path != "/livez":
+        if self.path not in ("/livez", "/readyz") or self.headers["authorization"]:
             self.server.seen.append(self.headers["authorization"])
         self.send_response(401)
         self.end_headers()
@@ -73,6 +74,21 @@ def test_context_of_up_finds_the_services_on_their_default_ports(scheme, monkeyp
         for words in COMMANDS.values():
             main(words)
         assert server.seen == [PAYMENTS] * 3
+
+
+def test_commands_use_the_next_address_of_a_service_that_is_down():
+    with recording("https") as server:
+        add_context(f"https://127.0.0.1:{free_port()},{server.url}")
+        for words in COMMANDS.values():
+            main(words)
+        assert server.seen == [PAYMENTS] * 3
+
+
+def test_context_of_up_has_the_services_of_every_bootstrap_host():
+    services = add_context(bootstrap="kafka-1:9092,[fd00::2]:9092,kafka-3:9192")
+
+    assert services.url(SQL_URL) == "https://kafka-1:8088,https://[fd00::2]:8088"
+    assert services.login(SQL_URL, "https://kafka-1:8088,https://kafka-3:8088") is None
 
 
 def test_token_reaches_the_named_services_and_no_others():

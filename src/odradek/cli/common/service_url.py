@@ -20,4 +20,7 @@ def service_url(text: str) -> str:
 
 
 def service_urls(text: str) -> str:
-    return ",".join(service_url(one.strip()) for one in text.split(","))
+    # Imported late, because it loads the HTTP client.
+    from odradek.net.server_choice import split_urls
+
+    return ",".join(map(service_url, split_urls(text)))

@@ -12,6 +12,7 @@ from odradek.cli.common.chosen_cluster import CONNECT_URL, add_context_argument,
 from odradek.cli.common.context_services import ContextServices
 from odradek.cli.common.service_options import peer_tls
 from odradek.cli.problems import CommandFailed, ExitCode
+from odradek.net.server_choice import split_urls
 from odradek.web.clients.connect import WorkerClient, explicit_login
 
 URL_DEFAULT: Final = "http://127.0.0.1:8083"
@@ -39,8 +40,7 @@ class ConnectClient(WorkerClient):
         services = ContextServices(options)
         named = options.context and services.url(CONNECT_URL)
         url: str = options.url or named or os.environ.get(ENVIRONMENT) or services.url(CONNECT_URL) or URL_DEFAULT
-        address = urlsplit(url if "//" in url else f"http://{url}")
-        if address.scheme not in ("http", "https") or not address.hostname:
+        if not all(address.scheme in ("http", "https") and address.hostname for address in map(urlsplit, split_urls(url))):
             raise CommandFailed("--url is not a valid worker URL", help_line=f"such as {URL_DEFAULT}", code=ExitCode.WRONG_USAGE)
         tls = peer_tls(options) or services.tls(CONNECT_URL, url)
         if options.user:

@@ -24,6 +24,7 @@ from odradek.config.client.context_settings import is_of_registry
 from odradek.console.serving import serving_console
 from odradek.console.settings import ClusterSettings, ConsoleSettings
 from odradek.net.loopback import is_loopback
+from odradek.net.server_choice import split_urls
 from odradek.supervisor.ready_output import print_line
 from odradek.web.serving import ServerAddress, stopped_by_signal
 
@@ -131,7 +132,7 @@ def _cluster(name: str, bootstrap: str, settings: Mapping[str, str], *, context:
 
 def _saved_url(settings: Mapping[str, str], name: str) -> str | None:
     url = settings.get(name) or None
-    return url if url is None or "://" in url else f"http://{url}"
+    return url and ",".join(split_urls(url))
 
 
 def _certificates(settings: Mapping[str, str]) -> str | None:

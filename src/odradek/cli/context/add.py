@@ -14,7 +14,7 @@ from odradek.cli.common.assignments import parse_assignments
 from odradek.cli.common.chosen_cluster import BOOTSTRAP_SERVERS, CONNECT_URL, REGISTRY_URL, SQL_URL
 from odradek.cli.common.cluster_registry import registry_client
 from odradek.cli.common.password_input import given_password
-from odradek.cli.common.service_url import service_url, service_urls
+from odradek.cli.common.service_url import service_urls
 from odradek.cli.context.arguments import CLIENT_SETTINGS, saved_contexts
 from odradek.cli.context.store import context_name, write_contexts
 from odradek.cli.node.properties import read_properties_file
@@ -40,8 +40,8 @@ def add_arguments(parser: argparse.ArgumentParser) -> None:
     password.add_argument("--password-file", type=Path, metavar="FILE", help="read the password from a file")
     parser.add_argument("--tls-ca", metavar="FILE", help="the CAs of the brokers and services (PEM)")
     parser.add_argument("--registry", type=service_urls, metavar="URL,...", help="the cluster's schema registry")
-    parser.add_argument("--connect", type=service_url, metavar="URL", help="its Connect worker")
-    parser.add_argument("--sql", type=service_url, metavar="URL", help="its SQL server")
+    parser.add_argument("--connect", type=service_urls, metavar="URL,...", help="its Connect workers")
+    parser.add_argument("--sql", type=service_urls, metavar="URL,...", help="its SQL servers")
     parser.add_argument("--use", action="store_true", help="make it the current context; the first always is")
     parser.add_argument("--replace", action="store_true", help="replace an existing context")
 
@@ -105,7 +105,7 @@ def _check(settings: dict[str, str]) -> None:
         of_kafka = {name: one for name, one in settings.items() if not is_of_registry(name) and name not in (CONNECT_URL, SQL_URL)}
         connector_for(load_client_settings(CLIENT_SETTINGS, of_kafka))
         for name in settings.keys() & {CONNECT_URL, SQL_URL}:
-            service_url(settings[name])
+            service_urls(settings[name])
         if of_registry := {name: one for name, one in settings.items() if is_of_registry(name)}:
             registry_client(of_registry)
     except (Misuse, SettingError, argparse.ArgumentTypeError) as error:

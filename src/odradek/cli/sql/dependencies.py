@@ -10,6 +10,7 @@ from urllib.parse import urlsplit
 
 from odradek.cli.common.joining_service import ANY_NAME, PROBE_S, Dependencies, Permission, Problem, registry_problem
 from odradek.net.http_client import HttpClient
+from odradek.net.server_choice import choose_server
 from odradek.security.acl import AclOperation, ResourceKind
 from odradek.sql.engine.connectors import connect_tls
 from odradek.sql.engine.settings import CONNECT_URL, REGISTRY_URL, SqlSettings, hidden
@@ -36,7 +37,7 @@ def _connect_problem(settings: SqlSettings) -> Problem | None:
     """Any response suffices, because connector statements use their callers' credentials."""
     url = settings[CONNECT_URL]
     try:
-        address = urlsplit(url)
+        address = urlsplit(choose_server(url, connect_tls(settings)))
         is_tls = address.scheme == "https"
         client = HttpClient(address.hostname or "", address.port, is_tls=is_tls, timeout_s=PROBE_S, tls=connect_tls(settings))
         client.request("GET", f"{address.path.rstrip('/')}/livez", None, {})

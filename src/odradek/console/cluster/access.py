@@ -7,6 +7,7 @@ cluster without authentication share one.
 from __future__ import annotations
 
 import asyncio
+import ssl
 from functools import cached_property
 from typing import Final, final
 
@@ -114,10 +115,13 @@ class Access:
 
     def service(self, title: str, url: str) -> Service:
         if self._http is None:
-            file, certificates = self.cluster.services_ca, self.cluster.services_certificates
-            trusted = certificates_context(certificates) if certificates and not file else trusting_context(file, trusts_intermediates=True)
-            self._http = httpx.AsyncClient(verify=trusted, trust_env=False)
-        return Service(title, url, self._http, None if self.login is None else self.login.credentials.authorization)
+            self._http = httpx.AsyncClient(verify=self._services_tls, trust_env=False)
+        return Service(title, url, self._http, None if self.login is None else self.login.credentials.authorization, self._services_tls)
+
+    @cached_property
+    def _services_tls(self) -> ssl.SSLContext:
+        file, certificates = self.cluster.services_ca, self.cluster.services_certificates
+        return certificates_context(certificates) if certificates and not file else trusting_context(file, trusts_intermediates=True)
 
     @cached_property
     def registry(self) -> RegistryClient | None:

@@ -13,6 +13,7 @@ from odradek.console.cluster.access import Access
 from odradek.console.cluster.services import Service
 from odradek.console.cluster.visibility import may_monitor
 from odradek.console.errors import Failure
+from odradek.net.server_choice import split_urls
 from odradek.security.acl import AclOperation
 from odradek.web.cluster_permissions import allows_on_cluster
 
@@ -30,8 +31,8 @@ async def unready_services(access: Access, broker_ids: Iterable[int]) -> list[Un
     cluster = access.cluster
     urls = {
         "The schema registry": (cluster.registry or "").split(","),
-        "Connect": [cluster.connect or ""],
-        "The SQL server": [cluster.sql or ""],
+        "Connect": split_urls(cluster.connect) if cluster.connect else [],
+        "The SQL server": split_urls(cluster.sql) if cluster.sql else [],
         "The Streams instance": cluster.streams,
         "The mirror": cluster.mirrors,
     }

@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 import re
+import ssl
 from collections.abc import AsyncIterator, Iterator, Mapping
 from contextlib import asynccontextmanager
 from typing import Any, Final, NamedTuple, final
@@ -14,6 +16,7 @@ import httpx
 from odradek.config.redaction import redacted_text
 from odradek.console.errors import Failure
 from odradek.net.loopback import is_private
+from odradek.net.server_choice import choose_server, split_urls
 
 READ_TIMEOUT_S: Final = 5.0
 CHANGE_TIMEOUT_S: Final = 90.0
@@ -31,14 +34,26 @@ class Metric(NamedTuple):
 
 @final
 class Service:
-    """One service. `authorization` is the signed-in user's header; without it, credentials in the URL apply."""
+    """One service, at any of its `urls`. `authorization` is the signed-in user's header; without it, credentials in the URL apply."""
 
-    def __init__(self, title: str, url: str, client: httpx.AsyncClient, authorization: str | None) -> None:
-        parts = urlsplit(url)
+    def __init__(
+        self, title: str, urls: str, client: httpx.AsyncClient, authorization: str | None, tls: ssl.SSLContext | None = None
+    ) -> None:
+        """`tls` is the context of `client`."""
         self.title = title
-        self.url = without_credentials(url)
+        self._urls = urls
         self._client = client
-        self._headers = {"Authorization": authorization} if authorization and is_private(url) else {}
+        self._authorization = authorization
+        self._tls = tls
+        first, *others = split_urls(urls)
+        self._is_chosen = not others
+        self._choosing = asyncio.Lock()
+        self._use(first)
+
+    def _use(self, url: str) -> None:
+        parts = urlsplit(url)
+        self.url = without_credentials(url)
+        self._headers = {"Authorization": self._authorization} if self._authorization and is_private(url) else {}
         self._login = None if parts.username is None else (unquote(parts.username), unquote(parts.password or ""))
 
     async def call(
@@ -85,6 +100,11 @@ class Service:
         wait_s: float | None = READ_TIMEOUT_S,
     ) -> AsyncIterator[httpx.Response]:
         """Send a request and stream its response. `wait_s` limits each read. Raises Failure."""
+        async with self._choosing:
+            # Each page creates its own instance, and all its requests go to one server.
+            if not self._is_chosen:
+                self._use(await asyncio.to_thread(choose_server, self._urls, self._tls))
+                self._is_chosen = True
         # Dots are escaped too, because HTTP clients resolve the segments `.` and `..`.
         target = "/".join([self.url, *(quote(part, safe="") if part.strip(".") else "%2E" * len(part) for part in path)])
         try:

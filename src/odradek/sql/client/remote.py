@@ -11,11 +11,12 @@ from importlib.util import find_spec
 from itertools import chain
 from ssl import SSLContext
 from typing import Any, Final, final
-from urllib.parse import urlsplit
+from urllib.parse import SplitResult, urlsplit
 
 import msgspec
 
 from odradek.net.renewing_tls import trusting_context
+from odradek.net.server_choice import choose_server, split_urls
 from odradek.sql.answers import answer_of
 from odradek.sql.client.result import Result
 from odradek.sql.dialect import Dialect, zone_named
@@ -46,18 +47,20 @@ class Remote:
     def __init__(
         self, url: str, properties: Mapping[str, str], *, user: tuple[str, str] | None, token: str | None, tls_ca: str | SSLContext | None
     ) -> None:
-        self.url = url if "://" in url else f"http://{url}"
+        self._urls = url
+        # The server of the latest request.
+        self.url = split_urls(url)[0]
         self.variables: dict[str, str] = {}
         self.on_progress: Callable[[str], None] | None = None
         self._properties = dict(properties)
         self._sequence_number: int | None = None
         self._has_changed = False
         try:
-            self._address = urlsplit(self.url)
-            if self._address.scheme not in ("http", "https") or not self._address.hostname or self._address.username or not self._port:
+            addresses = [urlsplit(one) for one in split_urls(url)]
+            if any(one.scheme not in ("http", "https") or not one.hostname or one.username or not _port_of(one) for one in addresses):
                 raise ValueError("expected http[s]://HOST[:PORT], without credentials")
             self._tls: SSLContext | None = None
-            if self._address.scheme == "https":
+            if any(address.scheme == "https" for address in addresses):
                 self._tls = tls_ca if isinstance(tls_ca, SSLContext) else trusting_context(tls_ca)
         except (ValueError, OSError) as error:
             raise SqlError(f"The server's URL or CA file is invalid: {error}") from error
@@ -66,10 +69,6 @@ class Remote:
         if token is not None or user is not None:
             basic = base64.b64encode(":".join(user or ()).encode()).decode()
             self._headers["Authorization"] = f"Bearer {token}" if token is not None else f"Basic {basic}"
-
-    @property
-    def _port(self) -> int:
-        return self._address.port or (443 if self._address.scheme == "https" else 80)
 
     @property
     def is_standard(self) -> bool:
@@ -132,18 +131,20 @@ class Remote:
             raise ServerUnreachable(f"The SQL server at {self.url} is not available: {error}") from error
 
     def _send(self, path: str, body: object) -> tuple[HTTPConnection, HTTPResponse]:
-        host, timeout_s = self._address.hostname or "", _CONNECT_TIMEOUT_S
+        self.url = choose_server(self._urls, self._tls)
+        address = urlsplit(self.url)
+        host, port, timeout_s = address.hostname or "", _port_of(address), _CONNECT_TIMEOUT_S
         connection = (
-            HTTPSConnection(host, self._port, timeout=timeout_s, context=self._tls)
-            if self._tls
-            else HTTPConnection(host, self._port, timeout_s)
+            HTTPSConnection(host, port, timeout=timeout_s, context=self._tls)
+            if address.scheme == "https"
+            else HTTPConnection(host, port, timeout_s)
         )
         try:
             with self._reporting():
                 connection.connect()
                 connection.sock.settimeout(timeout_s if body is None else None)
                 headers = self._headers | {"X-Odradek-Catch-Up-Ms": str(_CATCH_UP_MS if self._has_changed else 0)}
-                target = self._address.path.rstrip("/") + path
+                target = address.path.rstrip("/") + path
                 connection.request("GET" if body is None else "POST", target, None if body is None else encode(body), headers)
                 response = connection.getresponse()
                 if response.status != 200:
@@ -213,6 +214,10 @@ class Remote:
                 elif self.on_progress is not None:
                     self.on_progress(element["progress"])
             yield others
+
+
+def _port_of(address: SplitResult) -> int:
+    return address.port or (443 if address.scheme == "https" else 80)
 
 
 def _rows(columns: list[Column], elements: Iterator[list[Any]]) -> Iterator[list[Row]]:

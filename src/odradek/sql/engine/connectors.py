@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import base64
 import json
 import ssl
@@ -14,7 +15,8 @@ from urllib.parse import quote, urlsplit
 
 from odradek.config.properties import parse_properties
 from odradek.config.redaction import HIDDEN
-from odradek.net.loopback import is_loopback
+from odradek.net.loopback import is_private
+from odradek.net.server_choice import choose_server, split_urls
 from odradek.sql.answers import Entity
 from odradek.sql.engine.errors import ConnectFailed, Unavailable
 from odradek.sql.engine.permissions import Permissions
@@ -109,10 +111,12 @@ class Connectors:
     async def call(self, action: str, method: str, *path: str, query: str = "", body: object = None) -> Any:
         settings = self._settings
         url = settings[CONNECT_URL]
-        target = urlsplit(url).path.rstrip("/") + "".join(f"/{quote(one, safe='')}" for one in path) + query
         try:
             headers = {"Content-Type": "application/json", **self._authorization()}
             tls = connect_tls(settings)
+            if len(split_urls(url)) > 1:
+                url = await asyncio.to_thread(choose_server, url, tls)
+            target = urlsplit(url).path.rstrip("/") + "".join(f"/{quote(one, safe='')}" for one in path) + query
             data = b"" if body is None else json.dumps(body).encode()
             reply = await exchanged(url, method, target, data, headers, timeout_s=self._timeout_s, tls=tls)
             answer = json.loads(reply.body or b"null") if "json" in (reply.media_type or "") else None
@@ -128,8 +132,7 @@ class Connectors:
 
     def _authorization(self) -> Mapping[str, str]:
         if (caller := self._permissions.caller).has_acls:
-            url = urlsplit(self._settings[CONNECT_URL])
-            if url.scheme != "https" and not is_loopback(url.hostname or ""):
+            if not all(map(is_private, split_urls(self._settings[CONNECT_URL]))):
                 raise SqlError(f"Your credentials go to Connect only over TLS or loopback, so {CONNECT_URL.name} must use https.")
             if caller.authorization is None:
                 raise self._permissions.denial("DESCRIBE", "CONNECTOR", None, "use connector statements through another service")

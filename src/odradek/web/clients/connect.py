@@ -15,6 +15,7 @@ from urllib.parse import quote, unquote, urlsplit
 
 from odradek.base.errors import ExplainedError, UsageError
 from odradek.net.http_client import HttpClient
+from odradek.net.server_choice import choose_server, split_urls
 from odradek.web.clients.context import LOGIN_HINT
 
 TOKEN_VARIABLE: Final = "ODRADEK_CONNECT_TOKEN"
@@ -22,12 +23,12 @@ TIMEOUT_S: Final = 90.0
 
 
 class WorkerClient:
-    """A client for one worker, which can be any worker in the Connect cluster. A login is a user and a password, or "" and a token."""
+    """`url` has any workers of one Connect cluster, separated by commas. A login is a user and a password, or "" and a token."""
 
     def __init__(self, url: str, tls: ssl.SSLContext | None, login: tuple[str, str] | None) -> None:
         self.url = url
-        self._address = urlsplit(url if "//" in url else f"http://{url}")
-        if self._address.scheme not in ("http", "https") or not self._address.hostname:
+        self._is_single = len(split_urls(url)) == 1
+        if not all(address.scheme in ("http", "https") and address.hostname for address in map(urlsplit, split_urls(url))):
             raise UsageError("the worker's URL is not valid", help_line="such as http://127.0.0.1:8083")
         self._tls = tls
         self._login = login
@@ -51,10 +52,12 @@ class WorkerClient:
         return None if status == HTTPStatus.NOT_FOUND else json.loads(data)
 
     def _send(self, method: str, path: Sequence[str], query: str, body: object) -> tuple[int, bytes]:
-        address = self._address
+        url = choose_server(self.url, self._tls)
+        address = urlsplit(url)
+        login = self._login if self._is_single else _login_in(url) or self._login
         headers = {"Accept": "application/json"} | ({} if body is None else {"Content-Type": "application/json"})
-        if self._login is not None:
-            user, secret = self._login
+        if login is not None:
+            user, secret = login
             headers["Authorization"] = f"Basic {b64encode(f'{user}:{secret}'.encode()).decode()}" if user else f"Bearer {secret}"
         client = HttpClient(address.hostname or "", address.port, is_tls=address.scheme == "https", timeout_s=TIMEOUT_S, tls=self._tls)
         target = address.path.rstrip("/") + "/" + "/".join(quote(part, safe="") for part in path) + (f"?{query}" if query else "")
@@ -77,12 +80,17 @@ class WorkerClient:
 
 
 def explicit_login(url: str) -> tuple[str, str] | None:
-    """The credentials in the URL, or else the token in the environment."""
-    address = urlsplit(url if "//" in url else f"http://{url}")
-    if address.username:
-        return unquote(address.username), unquote(address.password or "")
+    """The credentials in a single URL, or else the token in the environment. In a list, each URL keeps its own credentials."""
+    first, *others = split_urls(url)
+    if not others and (login := _login_in(first)):
+        return login
     token = os.environ.get(TOKEN_VARIABLE, "").strip()
     return ("", token) if token else None
+
+
+def _login_in(url: str) -> tuple[str, str] | None:
+    address = urlsplit(url)
+    return (unquote(address.username), unquote(address.password or "")) if address.username else None
 
 
 def refused(status: int, data: bytes) -> ExplainedError:

@@ -1,7 +1,7 @@
 """The registry, Connect worker and SQL server of a context, and the Kafka login and CA that commands use for them.
 
-A service belongs to a context that names its URL. A context of `odradek up --secure` on the default ports needs no URLs. No other URL gets
-the login, and neither does one where the network could read it.
+A service belongs to a context that names its URL. A context of `odradek up --secure` on the default ports needs no URLs: its bootstrap
+hosts are tried. No other URL gets the login, and neither does one where the network could read it.
 """
 
 from __future__ import annotations
@@ -27,6 +27,7 @@ from odradek.config.client.load import load_known_settings
 from odradek.config.settings import Settings
 from odradek.net.client_tls import certificates_context, truststore_certificates
 from odradek.net.loopback import is_loopback, is_private
+from odradek.net.server_choice import split_urls
 
 DEFAULT_PORTS: Final = {BOOTSTRAP_SERVERS: 9092, REGISTRY_URL: 8081, CONNECT_URL: 8083, SQL_URL: 8088}
 LOGIN_HINT: Final = "a context's login goes only to its own services, over HTTPS or loopback: see `odradek context add --help`"
@@ -55,7 +56,7 @@ class ServiceContext:
 
     def login(self, service: str, urls: str) -> tuple[str, str] | None:
         """A user and a password, or an empty user and a token. Credentials in the URL take precedence."""
-        if "@" in urls or not self.owns(service, urls) or not all(map(is_private, _with_schemes(urls))):
+        if "@" in urls or not self.owns(service, urls) or not all(map(is_private, split_urls(urls))):
             return None
         from odradek.client.connection.secure_connector import http_login
 
@@ -76,7 +77,7 @@ class ServiceContext:
         settings = dict(given)
         if not any("ssl.truststore." in name for name in given) and (certificates := self.certificates(REGISTRY_URL, urls)):
             settings[setting.SSL_TRUSTSTORE_CERTIFICATES.name] = certificates
-        is_exposed = bool(given.get("proxy.host")) and not all(one.startswith("https:") for one in _with_schemes(urls))
+        is_exposed = bool(given.get("proxy.host")) and not all(one.startswith("https:") for one in split_urls(urls))
         if not is_exposed and not any(".auth." in name for name in given) and (login := self.login(REGISTRY_URL, urls)):
             settings |= login_settings(login)
         return settings
@@ -120,13 +121,13 @@ class ServiceContext:
     def _default_url(self, service: str) -> str | None:
         if self._saved.get(setting.SECURITY_PROTOCOL.name, "").upper() != "SASL_SSL":
             return None
-        first, port = parse_addresses(self._saved[BOOTSTRAP_SERVERS])[0], DEFAULT_PORTS[service]
-        if first.port != DEFAULT_PORTS[BOOTSTRAP_SERVERS] or not self._certificates:
+        addresses = parse_addresses(self._saved[BOOTSTRAP_SERVERS])
+        if addresses[0].port != DEFAULT_PORTS[BOOTSTRAP_SERVERS] or not self._certificates:
             return None
         if not any(_GENERATED_CA in str(one["subject"]) for one in certificates_context(self._certificates).get_ca_certs()):
             return None
-        scheme = "http" if is_loopback(first.host) and _speaks_plain_http(first.host, port) else "https"
-        return f"{scheme}://{f'[{first.host}]' if ':' in first.host else first.host}:{port}"
+        hosts = dict.fromkeys(address.host for address in addresses if address.port == DEFAULT_PORTS[BOOTSTRAP_SERVERS])
+        return ",".join(_url_on(host, DEFAULT_PORTS[service]) for host in hosts)
 
 
 def login_settings(login: tuple[str, str]) -> dict[str, str]:
@@ -135,14 +136,15 @@ def login_settings(login: tuple[str, str]) -> dict[str, str]:
     return {"basic.auth.user.info": f"{user}:{secret}"} if user else {"bearer.auth.token": secret}
 
 
-def _with_schemes(urls: str) -> list[str]:
-    return [one if "://" in one else f"http://{one}" for one in map(str.strip, urls.split(","))]
+def _url_on(host: str, port: int) -> str:
+    scheme = "http" if is_loopback(host) and _speaks_plain_http(host, port) else "https"
+    return f"{scheme}://{f'[{host}]' if ':' in host else host}:{port}"
 
 
 def _endpoints(urls: str) -> set[tuple[object, ...]]:
     return {
         (one.scheme, "127.0.0.1" if one.hostname == "localhost" else one.hostname, one.port, one.path.rstrip("/"))
-        for one in map(urlsplit, _with_schemes(urls))
+        for one in map(urlsplit, split_urls(urls))
     }
 
 

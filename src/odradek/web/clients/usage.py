@@ -18,6 +18,7 @@ from odradek.client.services.core.usage import USAGE_PATH, Usage, Use, parse_use
 from odradek.config.client.context_settings import BOOTSTRAP_SERVERS, CONNECT_URL, REGISTRY_URL, SQL_URL
 from odradek.net.http_client import HttpClient
 from odradek.net.loopback import is_loopback
+from odradek.net.server_choice import choose_server
 from odradek.web.access.access import basic_authorization
 from odradek.web.clients.context import DEFAULT_PORTS, ServiceContext
 
@@ -52,7 +53,7 @@ async def reported_usage(
             continue
         try:
             cluster_id = (await admin.describe_cluster()).cluster_id
-            usage.add(await asyncio.to_thread(_request_any, context, service, urls, cluster_id))
+            usage.add(await asyncio.to_thread(_request, context, service, urls, cluster_id))
         except (OSError, HTTPException, ValueError) as error:
             notes.append(f"the service `{service}` did not report its topics, so they are guessed: {error}")
     return usage, notes
@@ -83,26 +84,16 @@ def _urls(bootstrap: str, context: Mapping[str, str], service: str, given: str |
     return ServiceContext(context).url(setting) or default_url(bootstrap, service)
 
 
-def _request_any(context: Mapping[str, str], service: str, urls: str, cluster_id: str | None) -> list[Use]:
-    """A registry can have several URLs."""
-    *others, last = (url.strip() for url in urls.split(","))
-    for url in others:
-        try:
-            return _request(context, service, url, cluster_id)
-        except (OSError, HTTPException):
-            continue
-    return _request(context, service, last, cluster_id)
-
-
 def _request(context: Mapping[str, str], service: str, url: str, cluster_id: str | None) -> list[Use]:
     document = usage_document(context, service, url)
     return [] if document is None else parse_uses(document, cluster_id)
 
 
-def usage_document(context: Mapping[str, str], service: str, url: str) -> Any:
+def usage_document(context: Mapping[str, str], service: str, urls: str) -> Any:
     """A service's response, or None if it lacks the route. Raises OSError, HTTPException or ValueError."""
     services, setting = ServiceContext(context), SETTING_BY_SERVICE[service]
-    address = urlsplit(url if "//" in url else f"http://{url}")
+    url = choose_server(urls, services.tls(setting, urls))
+    address = urlsplit(url)
     if address.username:
         login: tuple[str, str] | None = unquote(address.username), unquote(address.password or "")
     elif token := os.environ.get(f"ODRADEK_{service.upper()}_TOKEN", "").strip():
