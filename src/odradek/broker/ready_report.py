@@ -2,12 +2,23 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Protocol
 
 from odradek.base.quick_dataclass import dataclass
 
 if TYPE_CHECKING:
-    from odradek.broker.quorum.metadata_publisher import MetadataPublisher
+    from odradek.metadata.delta import MetadataDelta
+    from odradek.metadata.image import MetadataImage
+
+
+class MetadataListener(Protocol):
+    def on_metadata_update(self, delta: MetadataDelta, image: MetadataImage) -> None: ...
+
+
+class MetadataSource(Protocol):
+    """The part of `MetadataPublisher`, which is in a higher layer, that the program around a node may use."""
+
+    def add(self, subscriber: MetadataListener, *, reads_delta: bool = True) -> None: ...
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -21,5 +32,5 @@ class ReadyReport:
     cluster_id: str
     client_addresses: tuple[str, ...]
     log_directories: tuple[str, ...]
-    metadata: MetadataPublisher
+    metadata: MetadataSource
     metrics_address: str | None = None
