@@ -125,6 +125,22 @@ groups:
         annotations:
           summary: "The service at {{ $labels.instance }} serves no metrics."
           description: It has exited, hangs, or is unreachable. Read its log.
+      - alert: OdradekSourceStale
+        expr: odradek_sql_source_staleness_seconds > odradek_sql_source_staleness_limit_seconds
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The source {{ $labels.source }} is {{ $value | humanizeDuration }} behind its database."
+          description: Reads of its tables and views fail. SHOW SOURCES has its state.
+      - alert: OdradekViewStale
+        expr: >-
+          odradek_sql_view_staleness_seconds > ignoring (view) group_left odradek_sql_source_staleness_limit_seconds
+          unless ignoring (view) odradek_sql_source_staleness_seconds > odradek_sql_source_staleness_limit_seconds
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The view {{ $labels.view }} is {{ $value | humanizeDuration }} behind the database of {{ $labels.source }}."
+          description: Its reads wait or fail. SHOW VIEWS has its state, and DESCRIBE SOURCE that of its tables.
       - alert: OdradekMirrorDiffers
         # These counters have no sample until their first increase.
         expr: >-

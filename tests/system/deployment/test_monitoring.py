@@ -14,6 +14,7 @@ from confluent_kafka.admin import AdminClient, NewTopic
 from odradek.cli.main import main
 from odradek.client.services.health import BROKERS, READY, STALLED
 from odradek.mirror.metrics import REWOUND
+from odradek.sql.sources.freshness import SOURCE_STALENESS, STALENESS_LIMIT, VIEW_STALENESS
 from tests.support.odradek_node import free_port
 from tests.support.polling import eventually
 from tests.system.deployment.containers import REPOSITORY
@@ -31,6 +32,8 @@ BY_SAMPLES = {
     "ServiceStalled": {STALLED.name + '{part="task"}': ("_", 1), READY.name: (1, 0)},
     "ServiceNotReady": {BROKERS.name: (1, 1), READY.name: (1, 0)},
     "ServiceDown": {"up": (1, 0), READY.name: (1, "_")},
+    "SourceStale": {SOURCE_STALENESS.name: (2, 50), VIEW_STALENESS.name + '{view="V"}': (5, 55), STALENESS_LIMIT.name: (30, 30)},
+    "ViewStale": {SOURCE_STALENESS.name: (2, 2), VIEW_STALENESS.name + '{view="V"}': (5, 55), STALENESS_LIMIT.name: (30, 30)},
     "MirrorDiffers": {REWOUND.name: ("_", 5)},
 }
 
