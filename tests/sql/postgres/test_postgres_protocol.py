@@ -48,7 +48,7 @@ class EndlessSession:
     settings = SqlSettings({"bootstrap.servers": "127.0.0.1:1"})
     parse = staticmethod(parse_statement)
     types = ()
-    lookups = SimpleNamespace(state=None)
+    lookups = SimpleNamespace(state=SimpleNamespace(catalog=catalog))
 
     def __init__(self):
         self.variables, self.properties, self.may_write = {}, {}, []
