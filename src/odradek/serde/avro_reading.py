@@ -7,6 +7,7 @@ fastavro only decodes. Its own resolution takes the first union branch that a va
 from __future__ import annotations
 
 import io
+import logging
 from collections.abc import Callable
 from typing import Any, final
 
@@ -16,14 +17,17 @@ from odradek.schema.avro import nodes
 from odradek.serde.avro_defaults import Defaults
 from odradek.serde.avro_layout import layout_of
 from odradek.serde.avro_parsing import ParsedAvro
+from odradek.serde.connect_types import marked_conversion
 from odradek.serde.resolution import Resolver
 from odradek.values.avro import is_invalid_decimal, type_of
 from odradek.values.conversion import Convert
-from odradek.values.model import Field, Type
+from odradek.values.model import TIME_KINDS, Field, Type
+
+log = logging.getLogger("odradek.serde")
 
 
 def avro_reader(writer: ParsedAvro, reader: ParsedAvro, *, names_records: bool) -> Callable[[bytes], Any]:
-    """A function that reads one value. It raises SchemaMismatch, or fastavro's errors for damaged data.
+    """A function that reads one value. It raises SchemaMismatch, UnreadableColumn, or fastavro's errors for damaged data.
 
     With `names_records`, a record is returned as `(full name, record)` if its union has another record or a map.
     """
@@ -51,8 +55,14 @@ class _PythonResolver(Resolver):
         # The identities of the attributes of the writer's scalars that the reader uses.
         self._used: set[int] = set()
 
+    def _present(self, written: Type, wanted: Type) -> Convert | None:
+        return marked_conversion(written, wanted) or super()._present(written, wanted)
+
     def scalar(self, written: Type, wanted: Type) -> Convert | None:
         self._used.add(id(written.properties))
+        if written.kind == "int" and wanted.kind in TIME_KINDS:
+            unit = "days" if wanted.kind == "date" else wanted.unit
+            log.warning("the writer's schema has no time unit, so the reader's applies", extra={"type": wanted.kind, "unit": unit})
         match written.encoding, wanted.encoding:
             case "int" | "long", "float" | "double":
                 return lambda value: float(value) if isinstance(value, int) else value

@@ -28,6 +28,7 @@ from odradek.serde.avro_classes import AvroClass
 from odradek.serde.avro_fit import without_branch_names
 from odradek.serde.bounded_cache import BoundedCache
 from odradek.serde.class_types import instance_of
+from odradek.serde.connect_types import UnreadableColumn, report_placeholders
 from odradek.serde.errors import SerdeError
 from odradek.serde.parsed_schemas import PARSED_MAX, ParsedSchemas
 from odradek.serde.registered_schema import RegisteredSchema, Schema
@@ -136,8 +137,12 @@ class AvroSerde(Generic[Value]):
             value = payload if writer.is_bytes else read(payload)
         except SchemaMismatch as error:
             raise SerdeError(f"{where}, and this schema cannot read it: {error}; give new fields a default") from error
+        except UnreadableColumn as error:
+            raise SerdeError(f"{where}, and this schema cannot read it: {error}; change the field's type") from error
         except (EOFError, ValueError, TypeError, LookupError, OverflowError) as error:
             raise SerdeError(f"{where}, and it is corrupt ({error or 'it ends too soon'})") from error
+        if writer.name and writer.name.endswith(".Envelope"):
+            report_placeholders(topic, value)
         if wanted is not None and wanted.migrations:
             value = self._as_wanted(topic, wanted.schema, self._choice.rules.migrated(value, wanted.migrations))
         value = self._choice.rules.applied(written if wanted is None else wanted.schema, value, Phase.VALUE, is_writing=False)
