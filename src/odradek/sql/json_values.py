@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import base64
 import datetime
+import re
 from collections.abc import Callable, Collection, Sequence
 from decimal import Decimal
 from functools import partial
@@ -39,6 +40,7 @@ decode: Final = msgspec.json.Decoder(float_hook=Decimal).decode
 _EPOCH: Final = datetime.datetime(1970, 1, 1)
 _MS: Final = datetime.timedelta(milliseconds=1)
 _DAY_MS: Final = 86_400_000
+_CLOCK_TEXT: Final = re.compile(r"(-?)(\d+):(\d\d):(\d\d(?:\.\d+)?)")
 _NON_FINITE: Final = {"nan": "NaN", "inf": "Infinity", "-inf": "-Infinity"}
 
 
@@ -84,6 +86,20 @@ def _time_of_day(ms: int) -> int:
     return ms
 
 
+def _time_micros(text: str) -> int:
+    """Parse a `time` of a result. That of a followed table can be negative, or 24 hours and more."""
+    if not (found := _CLOCK_TEXT.fullmatch(text)):
+        return int(from_text(TIME_US)(text))
+    sign, hours, minutes, seconds = found.groups()
+    whole, _, fraction = seconds.partition(".")
+    micros = (int(hours) * 3_600 + int(minutes) * 60 + int(whole)) * 10**6 + int(fraction[:6].ljust(6, "0"))
+    return -micros if sign else micros
+
+
+def _time_or_duration(micros: int) -> datetime.time | datetime.timedelta:
+    return as_datetime(micros).time() if 0 <= micros < _DAY_MS * 1_000 else datetime.timedelta(microseconds=micros)
+
+
 def _text_or_number(parse: Convert) -> Convert:
     return lambda value: parse(value) if isinstance(value, str) else _exactly(int, 64)(value)
 
@@ -106,7 +122,8 @@ _FROM_JSON: Final[dict[str, Convert]] = {
     "STRING": _exactly(str),
     "DOUBLE": float,
     "DECIMAL": Decimal,
-    **{one.base: _text_or_number(from_text(one)) for one in (TIME_US, TIMESTAMP_US, TIMESTAMP_TZ)},
+    **{one.base: _text_or_number(from_text(one)) for one in (TIMESTAMP_US, TIMESTAMP_TZ)},
+    "TIME_US": _text_or_number(_time_micros),
     "DECFLOAT": Decimal,
     "BYTES": lambda text: base64.b64decode(text, validate=True),
     "DATE": _text_or_number(lambda text: (datetime.date.fromisoformat(text) - _EPOCH.date()).days),
@@ -124,7 +141,7 @@ _TO_PYTHON: Final[dict[str, Convert]] = {
     "DATE": _or_number(lambda days: _EPOCH.date() + datetime.timedelta(days)),
     "TIME": _or_number(lambda ms: (_EPOCH + ms * _MS).time()),
     "TIMESTAMP": _or_number(lambda ms: _EPOCH + ms * _MS),
-    "TIME_US": lambda micros: as_datetime(micros).time(),
+    "TIME_US": _time_or_duration,
     "TIMESTAMP_US": _or_number(as_datetime),
     "TIMESTAMP_TZ": _or_number(lambda micros: in_zone(micros, datetime.UTC)),
     "INTERVAL": lambda text: text if parts(text)[0] else datetime.timedelta(microseconds=span(text)),

@@ -5,8 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Sequence
 from datetime import UTC, tzinfo
 from importlib import import_module
-from typing import TYPE_CHECKING, Any, Self, final
+from typing import TYPE_CHECKING, Any, Final, Self, final
 
+from odradek.base.errors import Misuse
 from odradek.base.install_hint import import_hint
 from odradek.sql.json_values import row_to_python
 from odradek.sql.results import Answer, Tombstone
@@ -15,6 +16,9 @@ from odradek.sql.types.sql_types import Row
 
 if TYPE_CHECKING:
     import pyarrow as pa
+
+# The shell's JSON output has the same key.
+_TOMBSTONE: Final = "_tombstone"
 
 
 @final
@@ -76,22 +80,35 @@ class Result:
         return list(self)
 
     def dicts(self) -> Iterator[dict[str, Any]]:
+        """Yield each row as a dictionary. A row that deletes a table's key also has `"_tombstone": True`."""
         names = self.names
-        return (dict(zip(names, row, strict=True)) for row in self)
+        for row in self:
+            values = dict(zip(names, row, strict=True))
+            if type(row) is Tombstone:
+                values[self._tombstone_name()] = True
+            yield values
+
+    def _tombstone_name(self) -> str:
+        if _TOMBSTONE in self.names:
+            raise Misuse(f"the column {_TOMBSTONE} hides the mark of a deleted row; rename it with AS")
+        return _TOMBSTONE
 
     def to_arrow(self) -> pa.Table:
-        """Return all rows except tombstones. This needs pyarrow."""
+        """Return all rows. If any of them deletes a key, the boolean column `_tombstone` is added. This needs pyarrow."""
         with import_hint("to_arrow", "tables"):
             from odradek.sql.duck.arrow_results import from_rows, from_storage, result_table
 
+        is_tombstone: list[bool] = []
         if self._use_arrow is not None:
             self._use_arrow()
             tables = [from_storage(one, self.columns) for batch in self.raw_batches() for one in batch]
         else:
-            tables = [
-                from_rows([row for row in batch if type(row) is not Tombstone], self.columns) for batch in self.raw_batches() if batch
-            ]
-        return result_table(tables, self.columns, self.zone)
+            tables = []
+            for batch in filter(None, self.raw_batches()):
+                tables.append(from_rows(batch, self.columns))
+                is_tombstone += (type(row) is Tombstone for row in batch)
+        table = result_table(tables, self.columns, self.zone)
+        return table.append_column(self._tombstone_name(), [is_tombstone]) if any(is_tombstone) else table
 
     def to_pandas(self) -> Any:
         """Return all rows as a pandas DataFrame with Arrow's types, so that integers stay exact beside NULLs. This needs pandas."""
@@ -99,7 +116,10 @@ class Result:
 
     def to_polars(self) -> Any:
         """Return all rows as a Polars DataFrame. This needs Polars."""
-        return import_module("polars").from_arrow(self.to_arrow())
+        with import_hint("to_polars", "tables"):
+            from odradek.sql.duck.arrow_results import without_wide_decimals
+
+        return import_module("polars").from_arrow(without_wide_decimals(self.to_arrow()))
 
     def close(self) -> None:
         close, self._close = self._close, None

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from datetime import tzinfo
 from decimal import Decimal
 from zoneinfo import ZoneInfo
 
 import pyarrow as pa
+import pyarrow.compute as pc
 
 from odradek.sql.duck.storage import DECIMAL_DIGITS_MAX, storage_of
 from odradek.sql.functions.standard import intervals
@@ -18,6 +19,7 @@ from odradek.sql.types.sql_types import (
     INTERVAL,
     NUMERIC,
     TIME,
+    TIME_US,
     TIMESTAMP_TZ,
     ArrayType,
     DecimalType,
@@ -49,7 +51,49 @@ def _final(array: pa.ChunkedArray, sql_type: SqlType, zone: tzinfo) -> pa.Chunke
     if sql_type == INTERVAL and not any(text and intervals.parts(text)[0] for text in array.to_pylist()):
         with suppress(OverflowError):
             return pa.array([text and intervals.span(text) for text in array.to_pylist()], pa.duration("us"))
+    if TIME_US in nested_types(sql_type):
+        return _with_leaves(array.combine_chunks(), _times_or_durations)
     return array
+
+
+def _times_or_durations(array: pa.Array) -> pa.Array:
+    """A followed `time` can be negative, or 24 hours and more. Arrow's time type would wrap it."""
+    if not pa.types.is_time64(array.type):
+        return array
+    micros = array.cast(pa.int64())
+    limits = pc.min_max(micros).as_py().values()
+    is_within_day = all(one is None or 0 <= one < intervals.DAY for one in limits)
+    return array if is_within_day else micros.cast(pa.duration("us"))
+
+
+def without_wide_decimals(table: pa.Table) -> pa.Table:
+    """Polars has decimals of up to 38 digits, and panics on a wider type. A column whose values need more digits becomes text."""
+    arrays = [
+        _with_leaves(array.combine_chunks(), _narrow_decimals) if "decimal256" in str(array.type) else array for array in table.columns
+    ]
+    return pa.table(arrays, table.column_names)
+
+
+def _narrow_decimals(array: pa.Array) -> pa.Array:
+    if not pa.types.is_decimal256(array.type):
+        return array
+    try:
+        return array.cast(pa.decimal128(DECIMAL_DIGITS_MAX, min(array.type.scale, DECIMAL_DIGITS_MAX)))
+    except pa.ArrowInvalid:
+        return array.cast(pa.string())
+
+
+def _with_leaves(array: pa.Array, convert: Callable[[pa.Array], pa.Array]) -> pa.Array:
+    """Convert the values inside any lists, maps and structs."""
+    if pa.types.is_struct(array.type) and array.type.num_fields:
+        parts = [_with_leaves(part, convert) for part in array.flatten()]
+        return pa.StructArray.from_arrays(parts, [field.name for field in array.type], mask=array.is_null())
+    if pa.types.is_map(array.type):
+        keys, items = _with_leaves(array.keys, convert), _with_leaves(array.items, convert)
+        return pa.MapArray.from_arrays(array.offsets, keys, items, mask=array.is_null())
+    if pa.types.is_list(array.type):
+        return pa.ListArray.from_arrays(array.offsets, _with_leaves(array.values, convert), mask=array.is_null())
+    return convert(array)
 
 
 def from_rows(rows: Sequence[Row], columns: Sequence[Column]) -> pa.Table:

@@ -99,6 +99,10 @@ class Services:
                 self._start_sql()
             self._killed_s[server] = time.monotonic()
 
+    def url(self, service):
+        """The HTTP address of `registry` or `sql`."""
+        return f"http://127.0.0.1:{self._ports[service]}"
+
     def connect(self):
         """A connection to the SQL server, once that is running."""
 
