@@ -150,7 +150,7 @@ endif
 # A seed takes a few seconds. SCENARIO= (formerly STORY=) selects one scenario, and SEEDS=0 then runs until Ctrl-C. A failing seed is
 # printed with the command that replays it, and is added to the tests.
 simulate: $(VENV)/.development $(VENV)/.compiled
-	@for scenario in $(or $(SCENARIO),$(STORY),records coordinators cluster cluster-moments cluster-coordinators disks durability client application handlers share streams-group); do \
+	@for scenario in $(or $(SCENARIO),$(STORY),records coordinators cluster cluster-moments cluster-coordinators disks durability lasting-faults client application handlers share streams-group); do \
 	  PYTHONPATH=src:. $(BIN)/python -m tests.simulator.simulate --scenario $$scenario --seeds $(or $(SEEDS),200) --seconds $(or $(SECONDS),20) \
 	    $(if $(FIRST),--first $(FIRST)) --keep tests/system/simulation/kept_seeds_of_$$scenario.txt || failed=1; \
 	done; exit $${failed:-0}

@@ -83,6 +83,27 @@ groups:
         annotations:
           summary: "{{ $labels.consumergroup }} has {{ $value }} unread records in {{ $labels.topic }} and is not committing."
           description: "`odradek group describe` shows its members. Delete the group if it is no longer used."
+      - alert: OdradekLogDirectoryAlmostFull
+        expr: >-
+          odradek_log_directory_usable_bytes < 0.05 * odradek_log_directory_size_bytes + 2 * odradek_log_directory_reserve_bytes
+          unless odradek_log_directory_full == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The log directory {{ $labels.directory }} of {{ $labels.instance }} has {{ $value | humanize1024 }}B free."
+          description: Lower a topic's retention, move replicas off it, or enlarge the disk.
+      - alert: OdradekLogDirectoryFull
+        expr: odradek_log_directory_full == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "The log directory {{ $labels.directory }} of {{ $labels.instance }} is full and rejects records."
+          description: Lower a topic's retention, delete a topic, or enlarge the disk. Writes resume without a restart.
+      - alert: OdradekFileDescriptorsExhausted
+        expr: odradek_file_descriptors_exhausted == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} cannot open files or accept connections."
+          description: Raise its limit of open files, or lower max.connections.
       - alert: OdradekLogDirectorySlow
         expr: odradek_log_directory_slow == 1
         for: 1m

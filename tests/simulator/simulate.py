@@ -25,6 +25,7 @@ from tests.simulator.coordinator_simulation import CoordinatedPlan, simulate_coo
 from tests.simulator.durability.simulation import simulate_durability
 from tests.simulator.elasticity.simulation import simulate_elasticity
 from tests.simulator.handler_simulation import simulate_handlers
+from tests.simulator.lasting.simulation import simulate_lasting_fault
 from tests.simulator.record_simulation import SECONDS_DEFAULT, Outcome, SimulationPlan, simulate
 from tests.simulator.share_simulation import simulate_share_group
 from tests.simulator.streams_group_simulation import simulate_streams_group
@@ -53,6 +54,7 @@ SCENARIOS: Mapping[str, Callable[[int, int, int | None], Outcome]] = {
     # A moment takes about a second.
     "cluster-moments": lambda seed, seconds, lines_max: simulate_cluster_moments(seed, seconds, lines_max=lines_max),
     "durability": lambda seed, seconds, lines_max: simulate_durability(seed, seconds, lines_max=lines_max),
+    "lasting-faults": lambda seed, _, lines_max: simulate_lasting_fault(seed, lines_max=lines_max),
     "elasticity": lambda seed, _, lines_max: simulate_elasticity(seed, lines_max=lines_max),
     "client": lambda seed, seconds, lines_max: simulate_client(seed, plan_of(seed, seconds), lines_max=lines_max),
     "share": lambda seed, seconds, lines_max: simulate_share_group(seed, seconds, lines_max=lines_max),

@@ -232,6 +232,7 @@ class NodeRun:
                 open_files_max=open_files_for(self._descriptors_max),
             )
             logs.directories.descriptor_shortage.limit = self._descriptors_max
+            self._server.on_no_descriptors(lambda error: logs.directories.descriptor_shortage.note(error, self._clock.monotonic_ms()))
             try:
                 self._server.listen(for_controllers=True)
                 await self._run_with(logs, ports, stop, ready, on_recovery)
@@ -273,6 +274,7 @@ class NodeRun:
                 # The other controllers must be able to reach this one before a leader can be elected.
                 self._server.open(self._behind_logins(self._dispatcher(foundation.node, {}, tasks)), for_controllers=True)
                 await self._probes.open(foundation.node, stop, tasks)
+                space_watch = tasks.keep(foundation.space.run, name="disk space") if foundation.space.is_enabled else None
                 try:
                     is_opened = await self._open_node(foundation, tasks, stop, on_recovery)
                 except Exception as error:  # raised outside the group, which would wrap it
@@ -285,6 +287,8 @@ class NodeRun:
                     self._server.close()
                     foundation.controller.raft.abandon()
                     self._control.cancel()
+                if space_watch is not None:
+                    space_watch.cancel()
                 # The task group would otherwise wait for idle probe connections.
                 self._probes.close()
         finally:
@@ -373,6 +377,7 @@ class NodeRun:
             return
         if self._store is None:
             self._publisher.add(MissingStoreReporter())
+        upkeep.staleness.listeners += (self._server.suspend, self._probes.on_stale_metadata)
         upkeep.begin_registered()
         self._serve(node, tasks, upkeep)
         await self._metrics.open(node, self._server, upkeep, tasks, self._control.balancing)

@@ -14,6 +14,7 @@ from odradek.broker.access.permissions import Access
 from odradek.broker.cluster_view.auto_topic_creation import AutoTopicCreation
 from odradek.broker.cluster_view.client_endpoints import ClientEndpoints, fixed_endpoints
 from odradek.broker.configs.dynamic import DynamicConfiguration
+from odradek.broker.logs.space_watch import SpaceWatch
 from odradek.broker.node import Node
 from odradek.broker.quorum.assembly import Resources, broker_lifecycle, controller_driver, controller_registration
 from odradek.broker.quorum.broker_lifecycle import BrokerLifecycle
@@ -29,7 +30,7 @@ from odradek.broker.replicas.followers import FollowerWatch
 from odradek.broker.replicas.registry import PartitionRegistry
 from odradek.broker.requests.purgatory import Purgatory
 from odradek.config.broker import table as setting
-from odradek.config.broker.own_settings import ALLOW_EVERYONE_IF_NO_ACL_FOUND, SUPER_USERS
+from odradek.config.broker.own_settings import ALLOW_EVERYONE_IF_NO_ACL_FOUND, LOG_DIR_RESERVE_BYTES, SUPER_USERS
 from odradek.config.settings import Settings
 from odradek.security.authorizer import super_users_of
 from odradek.storage.directories.log_directories import LogDirectories
@@ -47,6 +48,7 @@ class Foundation:
     lifecycle: BrokerLifecycle
     node: Node
     assignments: DirectoryAssignments
+    space: SpaceWatch
 
 
 def lay_foundation(
@@ -66,6 +68,8 @@ def lay_foundation(
     """
     settings = resources.settings
     node_id = settings[setting.NODE_ID]
+    space = SpaceWatch(logs, resources.pool, settings[LOG_DIR_RESERVE_BYTES])
+    space.check()
     controller = controller_driver(resources, publisher, logs, was_clean=was_clean)
     controller_names = tuple(settings[setting.CONTROLLER_LISTENER_NAMES])
     session_timeout_ms = settings[setting.BROKER_SESSION_TIMEOUT_MS]
@@ -113,6 +117,7 @@ def lay_foundation(
         lifecycle=lifecycle,
         node=node,
         assignments=assignments,
+        space=space,
     )
 
 

@@ -70,7 +70,7 @@ class NodeMetrics:
         if self._endpoint is None:
             return
         from odradek.base.prometheus import at_hand, exposition
-        from odradek.broker.metrics.disks import disk_families
+        from odradek.broker.metrics.disks import disk_families, space_families, withdrawal_families
         from odradek.broker.metrics.process import ProcessMetrics
         from odradek.broker.metrics.quorum import QuorumMetrics
         from odradek.broker.metrics.quorum_traffic import QuorumTraffic
@@ -81,12 +81,15 @@ class NodeMetrics:
         self._sources += (
             quorum.families,
             at_hand(self._overruns),
+            at_hand(lambda: space_families(node.logs.directories)),
             at_hand(lambda: worker_families(self._workers.pools)),
             at_hand(QuorumTraffic(node.quorum, node.clock).families),
             at_hand(ProcessMetrics(server.connections_by_listener, node.logs.directories, self._busy_s).families),
         )
         if upkeep is not None:
             self._sources.append(at_hand(lambda: disk_families(node.logs.directories, upkeep.disks.slow_paths)))
+            withdrawals, staleness = upkeep.withdrawals, upkeep.staleness
+            self._sources.append(at_hand(lambda: withdrawal_families(withdrawals.withdrawn_count, is_stale=staleness.is_stale)))
         if balancing is not None:
             from odradek.broker.metrics.self_balancing import self_balancing_families
 
@@ -146,6 +149,10 @@ class NodeProbes:
         self._endpoint: MetricsEndpoint | None = None
         self._obstacle: Callable[[], str | None] = lambda: "starting"
         self.is_serving = False
+        self._is_metadata_stale = False
+
+    def on_stale_metadata(self, is_stale: bool) -> None:
+        self._is_metadata_stale = is_stale
 
     def bind(self) -> None:
         """Raises StartRefused when the address cannot be bound."""
@@ -164,6 +171,8 @@ class NodeProbes:
         health = NodeHealth(node.node_id, is_broker=is_broker(node.settings))
 
         def obstacle() -> str | None:
+            if self._is_metadata_stale:
+                return "the broker cannot apply the cluster's metadata"
             phase = Phase.STOPPING if stop.is_set() else Phase.SERVING if self.is_serving else Phase.STARTING
             return health.obstacle(phase, node.image, node.quorum.node.leader_id)
 

@@ -215,6 +215,16 @@ class Server:
         for transport in nsmallest(excess, candidates, key=lambda candidate: candidate.last_active_turn):
             transport.abort_over_limit(f"more connections are open than {MAX_CONNECTIONS.name}={limits.connections_max} allows")
 
+    def suspend(self, is_suspended: bool) -> None:
+        """Stop or resume serving on the broker's listeners. The node keeps its part in the quorum."""
+        for listener in self._of(for_controllers=False):
+            listener.suspend(is_suspended)
+
+    def on_no_descriptors(self, report: Callable[[OSError], None]) -> None:
+        """Call `report` whenever a connection cannot be accepted because too many files are open."""
+        for listener in self._listeners:
+            listener.on_no_descriptors = report
+
     def watch_activity(self) -> None:
         """Make `say_goodbye` wait for the clients that send a request from now on."""
         for listener in self._of(for_controllers=False):

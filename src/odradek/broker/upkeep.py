@@ -19,14 +19,21 @@ from odradek.broker.logs.housekeeping import LogHousekeeping
 from odradek.broker.logs.timed_flush import TimedFlush
 from odradek.broker.node import Node
 from odradek.broker.quorum.broker_peers import BrokerPeers
+from odradek.broker.quorum.stale_metadata import StaleMetadataWatch
 from odradek.broker.replicas.directory_watch import DirectoryWatch
 from odradek.broker.replicas.follower_fetchers import FetcherParts, FollowerFetchers
 from odradek.broker.replicas.in_sync_proposals import InSyncProposals
 from odradek.broker.replicas.large_writes import LargeWrites
 from odradek.broker.replicas.leader_session import FetchLimits
 from odradek.broker.replicas.replication_throttle import ReplicationThrottle
+from odradek.broker.replicas.withdrawals import Withdrawals
 from odradek.config.broker import table as setting
-from odradek.config.broker.own_settings import LOG_DIR_STALL_TIMEOUT_MS, LOG_SCRUB_BYTES_PER_SECOND
+from odradek.config.broker.own_settings import (
+    LOG_DIR_RESERVE_BYTES,
+    LOG_DIR_STALL_TIMEOUT_MS,
+    LOG_SCRUB_BYTES_PER_SECOND,
+    METADATA_STALE_TIMEOUT_MS,
+)
 from odradek.config.broker.precedence import cordoned_log_directories, metadata_log_directory
 from odradek.config.settings import Settings
 from odradek.net.dialler import Dialler
@@ -80,6 +87,20 @@ class Upkeep:
         stall_timeout_s = node.settings[LOG_DIR_STALL_TIMEOUT_MS] / 1000
         self.disks = DiskWatch(logs, node.partitions, metadata_directory=metadata_log_directory(node.settings), timeout_s=stall_timeout_s)
         logs.on_directory_failure = self._watch.on_failure
+        self.withdrawals = Withdrawals(
+            node_id=node.node_id,
+            logs=logs,
+            partitions=node.partitions,
+            metadata=node.metadata,
+            assignments=foundation.assignments,
+            brokers=brokers,
+            configuration_of=node.configuration.log_configuration,
+            reserve_bytes=node.settings[LOG_DIR_RESERVE_BYTES],
+        )
+        self.disks.after_check.append(self.withdrawals.check)
+        stale_timeout_ms = node.settings[METADATA_STALE_TIMEOUT_MS]
+        self.staleness = StaleMetadataWatch(node.node_id, foundation.controller, foundation.link, node.metadata, brokers, stale_timeout_ms)
+        self.staleness.listeners.append(lifecycle.request_fencing)
 
     def begin(self) -> None:
         """Start log maintenance."""
@@ -106,7 +127,11 @@ class Upkeep:
             self._tasks.keep(self._watch.run, name="log directories"),
             self._tasks.keep(foundation.assignments.run, name="directory assignments"),
             self._tasks.keep(self.proposals.run, name="in-sync replicas"),
+            self._tasks.keep(self.withdrawals.run, name="withdrawals"),
         ]
+        if node.settings[METADATA_STALE_TIMEOUT_MS] > 0:
+            self._running.append(self._tasks.keep(self.staleness.run, name="stale metadata"))
+            self._running.append(self._tasks.keep(self.staleness.query_while_idle, name="stale metadata"))
         node.metadata.add(foundation.lifecycle)
         node.metadata.add(self.fetchers)
         node.metadata.add(self.proposals)

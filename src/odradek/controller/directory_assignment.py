@@ -9,12 +9,13 @@ from __future__ import annotations
 from odradek.base.decision import Decision
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import RequestRefused
-from odradek.base.identifiers import Uuid
+from odradek.base.identifiers import LOST_DIRECTORY, Uuid
 from odradek.controller.brokers import checked_broker
 from odradek.controller.leadership import Leadership
 from odradek.metadata.cluster import BrokerRegistration
 from odradek.metadata.feature_levels import DIRECTORY_IDS_SINCE
 from odradek.metadata.image import MetadataImage
+from odradek.metadata.partition_registration import PartitionRegistration
 from odradek.metadata.record_codec import MetadataRecord
 from odradek.protocol.messages.assign_replicas_to_dirs import (
     AssignReplicasToDirsRequest,
@@ -58,7 +59,7 @@ def _assign(
         topic_result = AssignReplicasToDirsResponseTopicData(topic_id=topic.topic_id)
         for partition in topic.partitions:
             index = partition.partition_index
-            code = _refusal(image, broker.node_id, topic.topic_id, index)
+            code = _refusal(image, broker, topic.topic_id, index, directory.id)
             topic_result.partitions.append(AssignReplicasToDirsResponsePartitionData(partition_index=index, error_code=code))
             if code != ErrorCode.NONE:
                 continue
@@ -74,11 +75,21 @@ def _assign(
     return result
 
 
-def _refusal(image: MetadataImage, broker_id: int, topic_id: Uuid, index: int) -> ErrorCode:
+def _refusal(image: MetadataImage, broker: BrokerRegistration, topic_id: Uuid, index: int, directory: Uuid) -> ErrorCode:
     topic = image.topics.by_id.get(topic_id)
     if topic is None:
         return ErrorCode.UNKNOWN_TOPIC_ID
     registration = topic.partitions.get(index)
     if registration is None:
         return ErrorCode.UNKNOWN_TOPIC_OR_PARTITION
-    return ErrorCode.NONE if broker_id in registration.replicas else ErrorCode.NOT_LEADER_OR_FOLLOWER
+    if broker.node_id not in registration.replicas:
+        return ErrorCode.NOT_LEADER_OR_FOLLOWER
+    if directory == LOST_DIRECTORY and _is_needed(broker, registration):
+        return ErrorCode.NOT_ENOUGH_REPLICAS
+    return ErrorCode.NONE
+
+
+def _is_needed(broker: BrokerRegistration, registration: PartitionRegistration) -> bool:
+    """Whether a replica in an online directory must not withdraw, because the others have left since its broker decided to."""
+    is_online = registration.directory_of(broker.node_id) in broker.directories
+    return is_online and (not registration.has_leader or registration.isr == (broker.node_id,))

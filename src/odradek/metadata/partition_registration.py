@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from inspect import signature
 from operator import attrgetter
 
-from odradek.base.identifiers import UNASSIGNED_DIRECTORY, Uuid
+from odradek.base.identifiers import LOST_DIRECTORY, UNASSIGNED_DIRECTORY, Uuid
 from odradek.base.quick_dataclass import dataclass
 from odradek.protocol.internal_records.metadata import PartitionChangeRecord, PartitionRecord
 
@@ -139,6 +139,19 @@ class PartitionRegistration:
     @property
     def is_reassigning(self) -> bool:
         return bool(self.removing_replicas or self.adding_replicas)
+
+    @property
+    def withdrawn_replicas(self) -> tuple[int, ...]:
+        """The replicas outside the ISR that their brokers have assigned to the directory id LOST."""
+        if LOST_DIRECTORY not in self.directories:
+            return ()
+        return tuple(replica for replica in self.replicas if self.directory_of(replica) == LOST_DIRECTORY and replica not in self.isr)
+
+    @property
+    def working_replicas(self) -> tuple[int, ...]:
+        """The replicas that are not withdrawn. A leader waits only for these."""
+        withdrawn = self.withdrawn_replicas
+        return tuple(replica for replica in self.replicas if replica not in withdrawn) if withdrawn else self.replicas
 
     def directory_of(self, broker_id: int) -> Uuid:
         """The log directory that holds the replica of `broker_id`, which must be one of the replicas."""

@@ -150,6 +150,10 @@ class Listener:
         self._socket: Socket | None = None
         self._sweep_timer: asyncio.TimerHandle | None = None
         self._full_logged_ms: int | None = None
+        self._failure_logged_ms: int | None = None
+        self._is_suspended = False
+        # Called when a connection cannot be accepted because too many files are open.
+        self.on_no_descriptors: Callable[[OSError], None] | None = None
         self.refused_count = 0
         self._turned_away_count = 0
 
@@ -212,6 +216,13 @@ class Listener:
         for transport in list(self._transports):
             transport.abort("")
 
+    def suspend(self, is_suspended: bool) -> None:
+        """While suspended, the listener keeps its port, and closes every connection without reading from it."""
+        self._is_suspended = is_suspended
+        if is_suspended:
+            for transport in list(self._transports):
+                transport.abort("")
+
     def prepare_goodbye(self) -> None:
         """Start a graceful shutdown."""
         for transport in self._transports:
@@ -257,13 +268,21 @@ class Listener:
             except (BlockingIOError, InterruptedError, ConnectionAbortedError):
                 return
             except OSError as error:
-                log.warning("accepting a connection failed", extra={"listener": self.options.name, "reason": _reason(error)})
+                self._report_failed_accept(error)
                 if error.errno in (errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM):
                     self._pause_accepting(ACCEPT_RETRY_DELAY_S)
                 return
             self._accept(accepted, address)
             if now_s() >= deadline_s:
                 return
+
+    def _report_failed_accept(self, error: OSError) -> None:
+        now_ms = self._clock.monotonic_ms()
+        if self._failure_logged_ms is None or now_ms - self._failure_logged_ms >= FULL_LOGGED_INTERVAL_MS:
+            self._failure_logged_ms = now_ms
+            log.warning("accepting a connection failed", extra={"listener": self.options.name, "reason": _reason(error)})
+        if error.errno in (errno.EMFILE, errno.ENFILE) and self.on_no_descriptors is not None:
+            self.on_no_descriptors(error)
 
     def _await_room(self) -> None:
         """Leave new connections in the backlog until a connection closes or the limit is raised."""
@@ -287,6 +306,9 @@ class Listener:
             self._loop.add_reader(self._socket.fileno(), self._on_acceptable)
 
     def _accept(self, accepted: Socket, address: tuple[str, int]) -> None:
+        if self._is_suspended:
+            accepted.close()
+            return
         client_host, client_port = _plain_host(address[0]), address[1]
         refusal = self.counter.refusal(client_host)
         if refusal is not None:

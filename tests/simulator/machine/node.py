@@ -67,6 +67,9 @@ SETTINGS: Mapping[str, str] = {
     "log.segment.delete.delay.ms": "4000",
     # The scrubber starts later than most scenarios end, and its timer would change the meaning of the kept seeds.
     "odradek.log.scrub.bytes.per.second": "0",
+    # So would these timers. Without a reserve, writes also reach the disk's real end. The `lasting-faults` scenario has the defaults.
+    "odradek.log.dir.reserve.bytes": "0",
+    "odradek.metadata.stale.timeout.ms": "0",
 }
 
 

@@ -11,6 +11,7 @@ import yaml
 from confluent_kafka import Producer
 from confluent_kafka.admin import AdminClient, NewTopic
 
+from odradek.broker.metrics import disks
 from odradek.cli.main import main
 from odradek.client.services.health import BROKERS, READY, STALLED
 from odradek.mirror.metrics import REWOUND
@@ -27,6 +28,9 @@ SETTINGS = {"offsets.topic.num.partitions": "1", "odradek.unclean.recovery.timeo
 # Other tests cause these conditions and check the metrics. Each sample has a healthy value, and then the value that fires the alert.
 BY_SAMPLES = {
     "LogDirectorySlow": {'odradek_log_directory_slow{directory="/data"}': (0, 1)},
+    "LogDirectoryAlmostFull": {disks.USABLE.name: (500, 60), disks.SIZE.name: (1000, 1000), disks.RESERVE.name: (10, 10)},
+    "LogDirectoryFull": {disks.USABLE.name: (500, 9), disks.SIZE.name: (1000, 1000), disks.RESERVE.name: (10, 10), disks.FULL.name: (0, 1)},
+    "FileDescriptorsExhausted": {disks.NO_DESCRIPTORS.name: (0, 1)},
     "CorruptSegments": {"odradek_log_corrupt_segments": (0, 1)},
     "ServiceLostBrokers": {BROKERS.name: (1, 0), READY.name: (1, 0)},
     "ServiceStalled": {STALLED.name + '{part="task"}': ("_", 1), READY.name: (1, 0)},

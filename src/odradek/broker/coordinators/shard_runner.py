@@ -38,6 +38,7 @@ from odradek.records.compression import Codec
 from odradek.records.header import parse_header
 from odradek.records.plain_batch import PlainBatch
 from odradek.records.record import Record
+from odradek.storage.errors import NoRoom
 
 log = logging.getLogger("odradek.broker.coordinator")
 
@@ -305,6 +306,9 @@ class ShardRunner(Generic[AnyShard]):
         batch = self._encoded(outcome, records, now.wall_ms)
         if len(batch) > self.partition.produce_rules.message_bytes_max:
             return self._take_in_parts(outcome, records, len(batch), now)
+        if not self.partition.admit_write(len(batch)):
+            self._cannot_write(NoRoom("the remaining disk space is reserved for metadata"))
+            return False
         try:
             base_offset = self._stage(batch, now.wall_ms) if outcome.producer is None else self._stage_in_transaction(batch)
         except StorageFailure as error:

@@ -1,4 +1,4 @@
-"""Metrics that name a slow or stalled log directory."""
+"""Metrics that name a full, slow or stalled log directory, and the other reasons for which a broker hands its work over."""
 
 from __future__ import annotations
 
@@ -12,6 +12,28 @@ SLOW: Final = Metric("odradek_log_directory_slow", ("directory",), "1 while the 
 SLOW_WRITES: Final = Metric(
     "odradek_log_directory_slow_write_seconds_total", ("directory",), "Time spent in writes that took at least 100 ms.", COUNTER
 )
+SIZE: Final = Metric("odradek_log_directory_size_bytes", ("directory",), "The size of the directory's file system.")
+USABLE: Final = Metric("odradek_log_directory_usable_bytes", ("directory",), "Its free space, including the reserve.")
+RESERVE: Final = Metric("odradek_log_directory_reserve_bytes", ("directory",), "The free space that producers cannot use.")
+FULL: Final = Metric("odradek_log_directory_full", ("directory",), "1 while the directory rejects records for lack of space, otherwise 0.")
+NO_DESCRIPTORS: Final = Metric("odradek_file_descriptors_exhausted", (), "1 while the node keeps running out of file descriptors.")
+WITHDRAWN: Final = Metric("odradek_withdrawn_replicas", (), "Local replicas that have left their ISRs because they cannot write.")
+STALE: Final = Metric("odradek_metadata_stale", (), "1 while the broker does not serve because it cannot apply committed metadata.")
+
+
+def space_families(directories: DirectorySet) -> Iterator[Family]:
+    online = [((escaped(directory.path),), directory) for directory in directories.online_with_metadata()]
+    measured = [(labels, directory.space) for labels, directory in online if directory.space.total_bytes > 0]
+    yield SIZE, [(labels, space.total_bytes) for labels, space in measured]
+    yield USABLE, [(labels, space.usable_bytes) for labels, space in measured]
+    yield RESERVE, [(labels, space.reserve_bytes) for labels, space in measured]
+    yield FULL, [(labels, int(directories.is_full(directory))) for labels, directory in online]
+    yield NO_DESCRIPTORS, [((), int(directories.lacks_descriptors))]
+
+
+def withdrawal_families(withdrawn_count: int, *, is_stale: bool) -> Iterator[Family]:
+    yield WITHDRAWN, [((), withdrawn_count)]
+    yield STALE, [((), int(is_stale))]
 
 
 def disk_families(directories: DirectorySet, slow_paths: Collection[str]) -> Iterator[Family]:

@@ -291,6 +291,9 @@ class ProducePath(ProduceStages):
                 batch = replaced
                 start = 0
                 header = parse_header(batch, 0)
+        if not partition.admit_write(int(header.size)):
+            part.error_code = KAFKA_STORAGE_ERROR
+            return
         staged = log.tail.stage(batch, start, header, partition.leader_epoch, now_ms)
         part.error_code = staged.error_code
         if staged.error_code != RECORD_LIST_TOO_LARGE:

@@ -79,6 +79,7 @@ class BrokerLifecycle:
         self._news = asyncio.Event()
         self._cordoned_directory_ids = cordoned_directory_ids
         self._is_leaving = False
+        self._wants_fence = False
         self._controller_address = controller_address
         self._waits = Waits()
         self._failures = Waits(quiet_s=0)
@@ -204,6 +205,11 @@ class BrokerLifecycle:
         if any(broker.in_controlled_shutdown and not broker.is_fenced for broker in others):
             self._news.set()
 
+    def request_fencing(self, is_wanted: bool) -> None:
+        """Make the controller fence this broker, or unfence it again."""
+        self._wants_fence = is_wanted
+        self._news.set()
+
     def hurry(self) -> None:
         """Send the next heartbeat now."""
         self._news.set()
@@ -232,7 +238,7 @@ class BrokerLifecycle:
     async def _try_heartbeat(self, *, want_shut_down: bool) -> BrokerHeartbeatResponse | None:
         """Send a heartbeat. Returns None if no controller responded or it was rejected, for example because of a full disk."""
         try:
-            return await self._heartbeat(want_fence=False, want_shut_down=want_shut_down)
+            return await self._heartbeat(want_fence=self._wants_fence, want_shut_down=want_shut_down)
         except RequestRefused as refusal:
             self._log_heartbeat_failure(refusal)
             return None

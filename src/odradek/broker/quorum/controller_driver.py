@@ -42,6 +42,7 @@ from odradek.broker.quorum.raft_driver import RaftDriver
 from odradek.broker.quorum.raft_peers import respond
 from odradek.broker.quorum.snapshot_writer import SnapshotWriter
 from odradek.broker.quorum.staged_decision import StagedDecision
+from odradek.broker.quorum.wait_log import Waits
 from odradek.controller import elections, features
 from odradek.controller.controller import Controller, MetadataUpdate, Situation
 from odradek.controller.new_history import new_history_records, required_generation
@@ -115,6 +116,7 @@ class ControllerDriver:
         self._active_epoch: int | None = None
         self._failure: BaseException | None = None
         self._has_room = True
+        self._shortage_lines = Waits(quiet_s=0)
         # Hooks for unclean recovery. The first is called when this controller has become active, and when it can write again after
         # discarding decisions. The second is awaited before an operator's unclean election.
         self.on_active: Callable[[], None] | None = None
@@ -132,6 +134,11 @@ class ControllerDriver:
     def is_active(self) -> bool:
         """Whether this node is the active controller."""
         return self._active_epoch is not None and self._raft.node.is_leader and self._active_epoch == self._raft.node.epoch
+
+    @property
+    def applied_offset(self) -> int:
+        """This node has applied all metadata below this offset."""
+        return self._raft.high_watermark if self.is_active else max(self._committed.next_offset, self._publisher.image.offset + 1)
 
     async def start(self) -> None:
         """Join the quorum. On return, the committed metadata has been published.
@@ -270,7 +277,8 @@ class ControllerDriver:
                 await self._committed.apply_committed()
             except NoDescriptors as error:
                 # The records read so far stay applied. The rest is replayed once file descriptors are available.
-                log.warning("metadata log is waiting for a free file descriptor", extra={"reason": str(error)})
+                if self._shortage_lines.due("replay", asyncio.get_running_loop().time()) is not None:
+                    log.warning("metadata log is waiting for a free file descriptor", extra={"reason": str(error)})
                 asyncio.get_running_loop().call_later(SHORTAGE_RETRY_S, self._work.set)
                 return False
             # A leader that has committed a record of its own epoch has committed all earlier ones. Any later control records must be

@@ -29,6 +29,7 @@ from odradek.broker.quorum.metadata_flush import MetadataFlush
 from odradek.broker.quorum.raft_peers import RaftPeers
 from odradek.broker.quorum.restore_watch import RestoreWatch
 from odradek.broker.quorum.stored_quorum import quorum_history
+from odradek.broker.quorum.wait_log import Waits
 from odradek.net.peer_client import PeerClient
 from odradek.raft.effects import (
     AppendFetched,
@@ -66,7 +67,7 @@ from odradek.raft.events import (
 )
 from odradek.raft.log_cuts import LogCuts
 from odradek.raft.log_outline import OffsetAndEpoch
-from odradek.raft.messages import NO_LEADER, FetchRequest, FetchSnapshotResponse, PeerRequest, PeerResponse, VersionsRequest
+from odradek.raft.messages import NO_LEADER, FetchRequest, FetchResponse, FetchSnapshotResponse, PeerRequest, PeerResponse, VersionsRequest
 from odradek.raft.metadata_log import MetadataLog
 from odradek.raft.node import RaftNode, RaftTimeouts
 from odradek.raft.quorum_state_file import QuorumStateFile
@@ -130,6 +131,10 @@ class RaftDriver:
         # The last leader other than this node, and the monotonic time at which this node last became the leader.
         self.previous_leader_id = NO_LEADER
         self.leading_since_ms = clock.monotonic_ms()
+        # The highest high watermark that a leader has sent, whether or not this log has reached it, and the responses that had one.
+        self.leader_high_watermark = 0
+        self.fetches_count = 0
+        self._shortage_lines = Waits(quiet_s=0)
         # The number of snapshots installed from the leader.
         self.installed_count = 0
         # For metrics: records appended as the leader and as a follower, and the commits with their total time.
@@ -349,8 +354,14 @@ class RaftDriver:
             self.on_ended(outcome.node_id)
         elif isinstance(outcome, ResponseReceived):
             self._note_alive(outcome.node_id)
+            self._note_high_watermark(outcome.response)
         if self._told is not None and not self._node.has_to_tell:
             self._told.set()
+
+    def _note_high_watermark(self, response: PeerResponse) -> None:
+        if isinstance(response, FetchResponse) and response.error is ErrorCode.NONE and response.high_watermark >= 0:
+            self.leader_high_watermark = max(self.leader_high_watermark, response.high_watermark)
+            self.fetches_count += 1
 
     def _note_alive(self, node_id: int) -> None:
         self.heard_at_ms[node_id] = self._clock.monotonic_ms()
@@ -466,7 +477,8 @@ class RaftDriver:
         try:
             self._log.append_fetched(data)
         except NoRoom as error:
-            log.error("metadata log has no disk space for the leader's records", extra={"reason": str(error)})
+            if self._shortage_lines.due("append", self._loop.time()) is not None:
+                log.error("metadata log has no disk space for the leader's records", extra={"reason": str(error)})
             self._decide(AppendRefused(self._log.end_offset))
 
     def _on_flushed(self, end_offset: int) -> None:

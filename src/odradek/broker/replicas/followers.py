@@ -27,7 +27,7 @@ class FollowerWatch:
         """Create the follower state for a new leadership."""
         in_sync = InSyncReplicas(
             self._node_id,
-            registration.replicas,
+            registration.working_replicas,
             registration.isr,
             lag_max_ms=self._lag_max_ms,
             now_ms=self._clock.monotonic_ms(),

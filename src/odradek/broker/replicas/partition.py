@@ -18,7 +18,7 @@ from typing import TYPE_CHECKING, Final, final
 
 from odradek.base.error_codes import NO_ERROR, ErrorCode
 from odradek.base.errors import StorageFailure
-from odradek.base.identifiers import NO_LEADER_EPOCH, TopicPartition, Uuid
+from odradek.base.identifiers import NO_LEADER_EPOCH, REMOTE_LOG_METADATA_TOPIC, TopicPartition, Uuid
 from odradek.broker.requests.purgatory import ParkedOperation, Purgatory
 from odradek.config.topic.log_configuration import LogConfiguration
 from odradek.controller.topic_names import is_internal_topic
@@ -70,6 +70,7 @@ class Partition:
         "is_internal",
         "is_leader",
         "is_stopped",
+        "is_withdrawn",
         "last_truncation",
         "leader_epoch",
         "leader_epoch_start_offset",
@@ -105,6 +106,8 @@ class Partition:
         self.leader_epoch_start_offset = -1
         self.is_leader = False
         self.is_stopped = False
+        # Whether this replica has left the partition to the others because it cannot write (`withdrawals`).
+        self.is_withdrawn = False
         # For a stopped partition: whether it was reassigned to other brokers rather than deleted.
         self.has_moved = False
         # Metrics: fetches served since the partition was opened.
@@ -172,6 +175,7 @@ class Partition:
         if is_new_epoch:
             self._finish_epoch()
         self.registration = registration
+        self.is_withdrawn = self.node_id in registration.withdrawn_replicas
         self._count_in_sync()
         self.leader_id = registration.leader
         self.leader_epoch = registration.leader_epoch
@@ -213,7 +217,7 @@ class Partition:
         elif self.followers is None or is_new_epoch:
             self.followers = self._follow_up(registration)
         else:
-            self.followers.in_sync.on_registration(registration.replicas, registration.isr)
+            self.followers.in_sync.on_registration(registration.working_replicas, registration.isr)
 
     def _finish_epoch(self) -> None:
         """Write the batches that were staged in the outgoing leader epoch.
@@ -257,6 +261,18 @@ class Partition:
         if is_leader_required and not self.is_leader:
             return ErrorCode.NOT_LEADER_OR_FOLLOWER
         return NO_ERROR
+
+    def admit_write(self, size: int) -> bool:
+        """Count `size` bytes against the disk's free space. Returns False if they would take space that is reserved for other writes."""
+        space = self.log.location.disk.space
+        if space is None:
+            return True
+        if self.is_withdrawn:
+            return space.admit_records(size)
+        # Tiered storage frees local space only after it has recorded a copy.
+        if self.is_internal or self.topic == REMOTE_LOG_METADATA_TOPIC:
+            return space.admit_internal(size)
+        return space.admit_records(size) if self.is_leader else space.admit_replicated(size)
 
     # In-sync replicas and the high watermark
 

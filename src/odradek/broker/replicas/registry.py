@@ -22,7 +22,7 @@ from typing import Final, Protocol, final
 
 from odradek.base.error_codes import ErrorCode
 from odradek.base.errors import StorageFailure
-from odradek.base.identifiers import MIGRATING_DIRECTORY, UNASSIGNED_DIRECTORY, TopicPartition, Uuid, uuid_to_text
+from odradek.base.identifiers import LOST_DIRECTORY, MIGRATING_DIRECTORY, UNASSIGNED_DIRECTORY, TopicPartition, Uuid, uuid_to_text
 from odradek.broker.replicas.followers import Followers
 from odradek.broker.replicas.partition import Partition
 from odradek.broker.requests.purgatory import Purgatory
@@ -91,6 +91,7 @@ class PartitionRegistry:
         "_waiting",
         "chosen_directories",
         "configurations_count",
+        "has_new_withdrawal",
         "on_deferred",
         "on_offline",
         "undeferred_total",
@@ -137,6 +138,8 @@ class PartitionRegistry:
         self.on_deferred: Callable[[], None] | None = None
         # Increases whenever a partition is added, removed or reconfigured.
         self.configurations_count = 0
+        # Set when the metadata shows a replica as withdrawn. `withdrawals` clears it, and decides when the replica returns.
+        self.has_new_withdrawal = False
         self._image = EMPTY_IMAGE
         self._on_placement = on_placement
         self._follow_up = follow_up
@@ -400,7 +403,7 @@ class PartitionRegistry:
             if existing is None:
                 directory_id = self.chosen_directories.pop((topic, index), directory_id)
                 existing = self._logs.create(name, topic_id, configuration, directory_id)
-                if directory_id is not None and directory_id not in NO_DIRECTORIES and not self._logs.is_online(directory_id):
+                if directory_id != LOST_DIRECTORY and directory_id not in NO_DIRECTORIES and not self._logs.is_online(directory_id):
                     # As in Apache Kafka, removing a directory from log.dirs discards its contents.
                     log.warning(
                         "partition starts empty: its log is in a directory that is not in log.dirs",
@@ -451,7 +454,10 @@ class PartitionRegistry:
         directory = self._logs.directory_of(partition.topic_partition)
         if self._on_placement is None or directory is None or directory.directory_id is None:
             return
-        if directory.directory_id != registration.directory_of(self._node_id):
+        assigned = registration.directory_of(self._node_id)
+        if assigned == LOST_DIRECTORY:
+            self.has_new_withdrawal = True
+        elif assigned != directory.directory_id:
             self._on_placement(partition.topic_id, partition.index, directory.directory_id)
 
     def _drop(self, topic: str, index: int, *, has_moved: bool = False, may_defer: bool = False) -> None:

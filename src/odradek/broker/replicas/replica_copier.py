@@ -40,6 +40,9 @@ DIVERGING_EPOCH_TAG: Final = 0
 NO_EPOCH: Final = -1
 # How long a throttled partition pauses after exceeding its rate: one quota window (`replication.quota.window.size.seconds`).
 THROTTLED_MS: Final = 1_000
+# How long a replica without disk space pauses. It keeps fetching, because a new log start offset lets it delete segments.
+NO_SPACE_MS: Final = 1_000
+WITHDRAWN_MS: Final = 5_000
 # The errors with which a log rejects fetched data.
 REFUSALS: Final = (StorageFailure, CorruptRecords, UnexpectedOffset)
 # The leader does not know the session or has another epoch for it. The next request opens a new session.
@@ -226,6 +229,11 @@ class ReplicaCopier:
             self._session.delay(followed, now_ms)
             return
         followed.leader_high_watermark = fetched.high_watermark
+        if fetched.end > fetched.start and not partition.admit_write(int(fetched.end - fetched.start)):
+            fetched.end = fetched.start
+            self._finish(followed, partition, fetched, now_ms, frame)
+            self._session.hold(followed, now_ms + (WITHDRAWN_MS if partition.is_withdrawn else NO_SPACE_MS))
+            return
         large_writes, disk = self._large_writes, partition.log.location.disk.health
         if large_writes is None or not large_writes.is_for_thread(partition.log, int(fetched.end - fetched.start)):
             started_s = 0.0 if disk is None else disk.now_s()
@@ -262,6 +270,9 @@ class ReplicaCopier:
             self._refused(followed, partition, error, now_ms)
             return
         self._session.taken(followed, partition)
+        if partition.is_withdrawn:
+            # An Apache Kafka leader proposes to add this replica to the ISR after each fetch at its log end.
+            self._session.hold(followed, now_ms + WITHDRAWN_MS)
         throttle = self._throttle
         if throttle.is_active:
             throttle.on_copied(partition, int(fetched.end - fetched.start))

@@ -275,6 +275,21 @@ LOG_DIR_STALL_TIMEOUT_MS = integer(
     minimum=0,
 )
 
+LOG_DIR_RESERVE_BYTES = long(
+    "odradek.log.dir.reserve.bytes",
+    -1,
+    "The free space of each log directory that producers cannot use, so that offset commits and metadata changes work on a full disk. "
+    "-1 is 1% of the disk, between 64 MiB and 1 GiB, and at most an eighth of it. 0 reserves nothing.",
+    minimum=-1,
+)
+
+METADATA_STALE_TIMEOUT_MS = integer(
+    "odradek.metadata.stale.timeout.ms",
+    15_000,
+    "How long a broker keeps serving after it has learned of committed metadata that it cannot apply. 0 keeps serving indefinitely.",
+    minimum=0,
+)
+
 LOG_SCRUB_BYTES_PER_SECOND = long(
     "odradek.log.scrub.bytes.per.second",
     4 << 20,

@@ -97,7 +97,7 @@ class DirectorySet:
             return wanted
         # A partition that was assigned just before all directories were cordoned still needs a directory.
         candidates = [directory for directory in online if directory.path not in self.cordoned_paths] or online[:1]
-        return sorted(candidates, key=lambda directory: directory.logs_count)
+        return sorted(candidates, key=lambda directory: (directory.space.is_full, directory.logs_count))
 
     def note_shortage(self, directory: LogDirectory, error: OSError) -> None:
         """Record that the directory ran out of disk space, or that the process ran out of file descriptors."""
@@ -111,6 +111,23 @@ class DirectorySet:
         now_ms = self._clock.monotonic_ms()
         self.descriptor_shortage.look(now_ms)
         return [directory for directory in self.online() if not directory.has_room(now_ms)]
+
+    @property
+    def lacks_descriptors(self) -> bool:
+        """Whether the process keeps running out of file descriptors."""
+        return self.descriptor_shortage.failures.is_lasting(self._clock.monotonic_ms())
+
+    def has_failing_writes(self, directory: LogDirectory) -> bool:
+        """Whether writes to the directory keep running out of space, quota or inodes."""
+        return directory.write_failures.is_lasting(self._clock.monotonic_ms())
+
+    def is_full(self, directory: LogDirectory) -> bool:
+        return directory.space.is_full or self.has_failing_writes(directory)
+
+    def unwritable_ids(self) -> list[Uuid]:
+        """The ids of the online directories that cannot take records because of a lasting shortage."""
+        unwritable = [directory for directory in self.online() if self.lacks_descriptors or self.is_full(directory)]
+        return [directory.directory_id for directory in unwritable if directory.directory_id is not None]
 
     def release(self) -> None:
         """Release the directory locks."""

@@ -489,6 +489,7 @@ class LogDirectories:
             on_new_segment=self._note_new_segment,
             on_flushed=lambda time_ms: self.on_flushed(time_ms),
             health=directory.health,
+            space=directory.space,
         )
 
     def _write_points_in_logs(self) -> None:

@@ -31,6 +31,8 @@ from odradek.storage.files.checkpoint_file import (
     write_offset_checkpoint,
 )
 from odradek.storage.files.disk_health import DiskHealth
+from odradek.storage.files.disk_space import DiskSpace
+from odradek.storage.files.failure_streak import FailureStreak
 from odradek.storage.files.filesystem import FileLock, FileSystem
 from odradek.storage.files.names import parse_log_directory_name
 
@@ -63,7 +65,9 @@ class LogDirectory:
         "meta",
         "path",
         "previous_broker_epoch",
+        "space",
         "was_clean",
+        "write_failures",
     )
 
     def __init__(self, filesystem: FileSystem, path: str, lock: FileLock, meta: MetaProperties) -> None:
@@ -81,6 +85,8 @@ class LogDirectory:
         # False once something prevents the directory from being marked clean at shutdown.
         self.is_in_order = True
         self.health: DiskHealth | None = None
+        self.space = DiskSpace(filesystem, path)
+        self.write_failures = FailureStreak()
         self.logs_count = 0
         self.was_clean = has_clean_shutdown(filesystem, path)
         self.previous_broker_epoch = read_broker_epoch(filesystem, path)
@@ -107,6 +113,7 @@ class LogDirectory:
 
     def note_shortage(self, error: OSError, now_ms: int) -> None:
         """Record an out-of-space error. It is logged once per shortage."""
+        self.write_failures.note(now_ms)
         self._shortage_ms = now_ms
         self._has_written_since = False
         if self._shortage is None:
@@ -121,11 +128,11 @@ class LogDirectory:
         self._has_written_since = True
 
     def has_room(self, now_ms: int) -> bool:
-        """Whether no write has run out of disk space recently."""
+        """Whether the reserve is free, and no write has run out of disk space recently."""
         if self._shortage is not None and self._has_written_since and now_ms - self._shortage_ms >= SHORTAGE_OVER_AFTER_MS:
             self._shortage = None
             log.info("log directory has disk space again", extra={"directory": self.path})
-        return self._shortage is None
+        return self._shortage is None and not self.space.is_full
 
     @property
     def is_online(self) -> bool:

@@ -14,6 +14,8 @@ import sys
 from collections.abc import Callable
 from typing import TypeVar
 
+from odradek.storage.files.failure_streak import FailureStreak
+
 Outcome = TypeVar("Outcome")
 
 # macOS reports an unlimited hard limit but rejects it as a soft limit. This is the effective maximum (OPEN_MAX).
@@ -70,10 +72,11 @@ def open_files_for(limit: int) -> int:
 class DescriptorShortage:
     """Logs the start and the end of a descriptor shortage once each. `limit` is the process's descriptor limit."""
 
-    __slots__ = ("_noted_ms", "limit")
+    __slots__ = ("_noted_ms", "failures", "limit")
 
     def __init__(self, limit: int) -> None:
         self.limit = limit
+        self.failures = FailureStreak()
         self._noted_ms: int | None = None
 
     def note(self, error: OSError, now_ms: int) -> None:
@@ -85,10 +88,11 @@ class DescriptorShortage:
                 extra={"limit": self.limit, "reason": str(error)},
             )
         self._noted_ms = now_ms
+        self.failures.note(now_ms)
 
     def look(self, now_ms: int) -> None:
         """End the shortage if it has not recurred recently. Called periodically."""
-        if self._noted_ms is not None and now_ms - self._noted_ms >= OVER_AFTER_MS:
+        if self._noted_ms is not None and now_ms - self._noted_ms >= OVER_AFTER_MS and not self.failures.is_lasting(now_ms):
             self._noted_ms = None
             log.info("files can be opened again")
 

@@ -337,7 +337,10 @@ def _read_bytes(path: str) -> bytes:
 
 def _write_bytes(path: str, data: bytes, sync: Callable[[int], None] | None) -> None:
     with open(path, "wb", buffering=0) as file:
-        file.write(data)
+        # An unbuffered write to a nearly full disk can be partial. The next one then raises the error.
+        written = 0
+        while written < len(data):
+            written += file.write(data[written:])
         if sync is not None:
             sync(file.fileno())
 

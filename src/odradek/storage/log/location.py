@@ -12,6 +12,7 @@ from odradek.base.quick_dataclass import dataclass
 from odradek.config.topic.log_configuration import LogConfiguration
 from odradek.storage.files.delayed_deletions import DelayedDeletions
 from odradek.storage.files.disk_health import DiskHealth
+from odradek.storage.files.disk_space import DiskSpace
 from odradek.storage.files.filesystem import FileSystem
 from odradek.storage.files.open_files import OpenFiles
 from odradek.storage.producers.states import PRODUCER_ID_EXPIRATION_MS_DEFAULT
@@ -50,6 +51,11 @@ class DiskListener:
     # Receives the duration of each flush, in milliseconds.
     on_flushed: Callable[[int], None] = _nothing
     health: DiskHealth | None = None
+    space: DiskSpace | None = None
+
+    @property
+    def is_full(self) -> bool:
+        return self.space is not None and self.space.is_full
 
     @property
     def is_slow(self) -> bool:

@@ -75,10 +75,13 @@ def segments_below_log_start(log: Log, segments_max: int | None = None) -> list[
 
 
 def _has_only_deleted_records(log: Log, now_ms: int) -> bool:
-    """Whether the active segment is below the log start too, and idle for `segment.ms`. Kafka keeps its bytes until the next append."""
+    """Whether the active segment is below the log start too, and idle for `segment.ms` or on a full disk.
+
+    Kafka keeps its bytes until the next append.
+    """
     active = log.segments.active
     is_deleted = active.base_offset < log.log_start_offset == log.tail.staged_end_offset
-    return is_deleted and now_ms - active.modified_ms() > log.configuration.segment_ms
+    return is_deleted and (log.location.disk.is_full or now_ms - active.modified_ms() > log.configuration.segment_ms)
 
 
 def segments_beyond_time(log: Log, now_ms: int, *, behind: int = 0, segments_max: int | None = None) -> list[Segment]:

@@ -1,0 +1,149 @@
+"""Withdraws the replicas that cannot write from their leaderships and ISRs, and brings them back afterwards.
+
+A broker withdraws a replica by assigning it to the directory id LOST (KIP-858). The controller treats that replica as offline, and elects
+another leader. Unlike the report of a failed directory, the assignment can be undone without a restart. The log stays where it is.
+
+The metadata holds all state, so each round compares it with what the disks can do now. A restart or a lost response needs no special case.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import logging
+from collections.abc import Callable, Collection, Iterator
+from typing import Final, final
+
+from odradek.base.error_codes import ErrorCode
+from odradek.base.errors import ProtocolViolation
+from odradek.base.identifiers import LOST_DIRECTORY, TopicPartition, Uuid
+from odradek.broker.quorum.broker_peers import BrokerPeers
+from odradek.broker.quorum.metadata_publisher import MetadataPublisher
+from odradek.broker.quorum.wait_log import Waits
+from odradek.broker.replicas.directory_assignments import DirectoryAssignments
+from odradek.broker.replicas.registry import PartitionRegistry
+from odradek.config.topic.log_configuration import LogConfiguration
+from odradek.metadata.image import MetadataImage
+from odradek.metadata.partition_registration import PartitionRegistration
+from odradek.metadata.topics import TopicImage
+from odradek.protocol.messages.describe_log_dirs import DescribeLogDirsRequest, DescribeLogDirsResponse
+from odradek.replication.high_watermark import effective_min_in_sync
+from odradek.replication.withdrawal import can_others_continue
+from odradek.storage.directories.log_directories import LogDirectories
+from odradek.storage.files.disk_space import reserve_for, resume_bytes_for
+
+log = logging.getLogger("odradek.broker.withdrawals")
+
+PEER_TIMEOUT_S: Final = 1.0
+# A round yields to the event loop after this many replicas.
+REPLICAS_PER_TURN_MAX: Final = 500
+
+
+@final
+class Withdrawals:
+    """Runs a round after each `check` that finds a reason for one. `reserve_bytes` is `odradek.log.dir.reserve.bytes`."""
+
+    def __init__(
+        self,
+        *,
+        node_id: int,
+        logs: LogDirectories,
+        partitions: PartitionRegistry,
+        metadata: MetadataPublisher,
+        assignments: DirectoryAssignments,
+        brokers: BrokerPeers,
+        configuration_of: Callable[[str, MetadataImage], LogConfiguration],
+        reserve_bytes: int,
+    ) -> None:
+        self._node_id = node_id
+        self._logs = logs
+        self._partitions = partitions
+        self._metadata = metadata
+        self._assignments = assignments
+        self._brokers = brokers
+        self._configuration_of = configuration_of
+        self._reserve_bytes = reserve_bytes
+        self._full_brokers: set[int] = set()
+        self._is_due = asyncio.Event()
+        self._lines = Waits(quiet_s=0)
+        self.withdrawn_count = 0
+
+    def check(self) -> None:
+        """Start a round if a replica may have to leave or return. Called every second."""
+        has_peers = len(self._metadata.image.cluster.brokers) > 1
+        if self.withdrawn_count or self._partitions.has_new_withdrawal or (has_peers and self._logs.directories.unwritable_ids()):
+            self._is_due.set()
+
+    async def run(self) -> None:
+        """Run rounds until cancelled."""
+        while True:
+            await self._is_due.wait()
+            self._is_due.clear()
+            if self._logs.directories.unwritable_ids():
+                brokers = self._metadata.image.cluster.brokers.values()
+                await asyncio.gather(*(self._measure(one.node_id) for one in brokers if one.is_active and one.node_id != self._node_id))
+            await self._reassign()
+
+    async def _measure(self, broker_id: int) -> None:
+        """Find out whether all of a peer's directories are full. A peer that does not respond keeps its last state."""
+        request = DescribeLogDirsRequest(topics=[])
+        try:
+            response = await self._brokers.request(
+                broker_id, DescribeLogDirsRequest, lambda _: request, DescribeLogDirsResponse, PEER_TIMEOUT_S
+            )
+        except (OSError, ProtocolViolation):
+            return
+        disks = [disk for disk in response.results if disk.error_code == ErrorCode.NONE and disk.total_bytes > 0]
+        if disks and all(disk.usable_bytes <= resume_bytes_for(reserve_for(self._reserve_bytes, disk.total_bytes)) for disk in disks):
+            self._full_brokers.add(broker_id)
+        else:
+            self._full_brokers.discard(broker_id)
+
+    async def _reassign(self) -> None:
+        self._partitions.has_new_withdrawal = False
+        unwritable = self._logs.directories.unwritable_ids()
+        withdrawn_count = leaving_count = returning_count = 0
+        for count, (topic, index, registration) in enumerate(self._replicas(), start=1):
+            is_withdrawn = registration.directory_of(self._node_id) == LOST_DIRECTORY
+            withdrawn_count += is_withdrawn
+            wanted = self._wanted_directory(topic, index, registration, unwritable)
+            if wanted is not None and (wanted == LOST_DIRECTORY) != is_withdrawn:
+                self._assignments.note(topic.id, index, wanted)
+                returning_count += is_withdrawn
+                leaving_count += not is_withdrawn
+            if count % REPLICAS_PER_TURN_MAX == 0:
+                await asyncio.sleep(0)
+        self.withdrawn_count = withdrawn_count
+        now_s = asyncio.get_running_loop().time()
+        if leaving_count and self._lines.due("leaving", now_s) is not None:
+            log.warning("replicas that cannot write are leaving their leaderships and ISRs", extra={"replicas": leaving_count})
+        if returning_count and self._lines.due("returning", now_s) is not None:
+            log.info("withdrawn replicas are returning", extra={"replicas": returning_count})
+
+    def _replicas(self) -> Iterator[tuple[TopicImage, int, PartitionRegistration]]:
+        for topic in self._metadata.image.topics.by_id.values():
+            for index, registration in topic.partitions.items():
+                if self._node_id in registration.replicas:
+                    yield topic, index, registration
+
+    def _wanted_directory(
+        self, topic: TopicImage, index: int, registration: PartitionRegistration, unwritable: Collection[Uuid]
+    ) -> Uuid | None:
+        """The directory id that the metadata should have for the replica, or None to leave it unchanged."""
+        assigned = registration.directory_of(self._node_id)
+        if assigned != LOST_DIRECTORY and assigned not in unwritable:
+            return None
+        partition = self._partitions.by_id(topic.id, index)
+        directory = self._logs.directory_of(TopicPartition(topic.name, index))
+        if partition is None or directory is None:
+            # The log could not be created or opened, so the replica has nothing to return with.
+            actual = None
+            configuration = self._configuration_of(topic.name, self._metadata.image)
+        else:
+            actual = directory.directory_id
+            configuration = partition.log.configuration
+            if actual not in unwritable:
+                return actual
+        min_in_sync = effective_min_in_sync(configuration.min_insync_replicas, len(registration.replicas))
+        if registration.has_leader and can_others_continue(self._node_id, registration.isr, self._full_brokers, min_in_sync):
+            return LOST_DIRECTORY
+        return actual
