@@ -33,7 +33,9 @@ def missing_reason(kind: str) -> str | None:
 
 
 def _postgresql_directory() -> Path | None:
-    """Debian has the server's programmes outside of the path, one directory for each version."""
+    """Debian has the server's programmes outside of the path, one directory for each version. ODRADEK_PGBIN selects another."""
+    if chosen := os.environ.get("ODRADEK_PGBIN"):
+        return Path(chosen)
     found = [path.parent for path in _POSTGRESQL.glob("*/bin/initdb")]
     if (initdb := shutil.which("initdb")) is not None:
         found.append(Path(initdb).parent)

@@ -1,7 +1,7 @@
 """Compares the tables and views of `CREATE SOURCE` with their database, during generated histories of writes, migrations and kills.
 
 Each read must equal a state that the database has had, or fail. A read of own writes must equal the current state, or fail.
-In the end, each must equal the current state.
+In the end, each must equal the current state. An application runs meanwhile, and none of its statements may fail or wait long for a lock.
 """
 
 import argparse
@@ -17,11 +17,13 @@ from tests.connect.copies.statement.playback import Playback, database_of
 from tests.connect.copies.statement.services import running
 
 PARALLEL = 6
+# For the sample in the test suite, which must not depend on the speed of the machine.
+PATIENT_LOCK_WAIT_S = 30
 
 
-def play(services, seed, *, errors, is_verbose):
+def play(services, seed, *, errors, is_verbose, lock_wait_s):
     """Returns the faults and the counts, and adds the errors of reads to `errors`."""
-    playback = Playback(services, seed)
+    playback = Playback(services, seed, lock_wait_s)
     try:
         oracle = playback.run()
         faults, counts = oracle.faults, oracle.counts
@@ -35,11 +37,11 @@ def play(services, seed, *, errors, is_verbose):
     return faults, counts
 
 
-def compare(seeds, *, parallel=PARALLEL, is_verbose=False, log=None):
+def compare(seeds, *, parallel=PARALLEL, is_verbose=False, log=None, lock_wait_s=PATIENT_LOCK_WAIT_S):
     """Print the report, and return the faults."""
     errors = Counter()
     with running(set(map(database_of, seeds)), log) as services, ThreadPoolExecutor(parallel) as pool:
-        results = list(pool.map(partial(play, services, errors=errors, is_verbose=is_verbose), seeds))
+        results = list(pool.map(partial(play, services, errors=errors, is_verbose=is_verbose, lock_wait_s=lock_wait_s), seeds))
     faults = [fault for found, _ in results for fault in found]
     totals = sum((counts for _, counts in results), Counter(symptom for symptom, _ in faults))
     for (state, message), count in errors.most_common():
@@ -58,9 +60,10 @@ def main():
     parser.add_argument("--parallel", type=int, default=PARALLEL)
     parser.add_argument("--verbose", action="store_true", help="also print the statements of histories without a fault")
     parser.add_argument("--log", help="append the servers' output to this file")
+    parser.add_argument("--lock-wait", type=int, default=1, help="the seconds that the application may wait for a lock")
     options = parser.parse_args()
     seeds = options.seed or range(options.first, options.first + options.count)
-    return bool(compare(seeds, parallel=options.parallel, is_verbose=options.verbose, log=options.log))
+    return bool(compare(seeds, parallel=options.parallel, is_verbose=options.verbose, log=options.log, lock_wait_s=options.lock_wait))
 
 
 if __name__ == "__main__":

@@ -1,11 +1,13 @@
 """Plays one history against a source that was created with no options."""
 
 import random
+import threading
 import time
 from contextlib import closing, suppress
 
 import psycopg
 
+from tests.connect.copies.statement.application import Application, limit_lock_waits
 from tests.connect.copies.statement.history import INCIDENTS, MIGRATIONS, VIEWS, Generator
 from tests.connect.copies.statement.oracle import DATABASE_ERRORS, Oracle, Session
 
@@ -21,7 +23,8 @@ def database_of(seed):
 class Playback:
     """`log` has the statements and the incidents."""
 
-    def __init__(self, services, seed):
+    def __init__(self, services, seed, lock_wait_s):
+        self._lock_wait_s, self._turn = lock_wait_s, threading.RLock()
         self._services, self._rng, self._kind, self._name = services, random.Random(seed), database_of(seed), f"shop{seed}"
         self._generator = Generator(self._rng, self._kind)
         self.log = []
@@ -29,20 +32,26 @@ class Playback:
     def run(self):
         """Returns the oracle with its verdicts."""
         url = self._services.create_database(self._kind, self._name)
-        with closing(self._services.databases[self._kind].connect(self._name)) as connection, closing(Session(self._services)) as session:
+        with closing(self._connect()) as connection, closing(Session(self._services)) as session:
             self._connection, self._session = connection, session
             self._oracle = Oracle(self._services, connection, random.Random(self._rng.random()))
             self._apply(self._generator.setup())
-            try:
-                self._require(f"CREATE SOURCE {self._name} FROM '{url}'")
-                with self._oracle:
-                    self._play()
-            finally:
-                self._require(f"DROP SOURCE IF EXISTS {self._name} CASCADE")
+            with Application(self._connect(), self._oracle.faults, self._turn):
+                try:
+                    self._require(f"CREATE SOURCE {self._name} FROM '{url}'")
+                    with self._oracle:
+                        self._play()
+                finally:
+                    self._require(f"DROP SOURCE IF EXISTS {self._name} CASCADE")
             if self._kind == "postgres":
                 slots = connection.execute("SELECT slot_name FROM pg_replication_slots WHERE database = current_database()").fetchall()
                 assert slots + connection.execute("SELECT pubname FROM pg_publication").fetchall() == []
         return self._oracle
+
+    def _connect(self):
+        connection = self._services.databases[self._kind].connect(self._name)
+        limit_lock_waits(connection, self._kind, self._lock_wait_s)
+        return connection
 
     def _require(self, statement):
         outcome = self._session.until_accepted(statement)
@@ -58,7 +67,8 @@ class Playback:
         for _ in range(STEPS):
             if rng.random() < 0.15:
                 self._cause(rng.choice(INCIDENTS))
-            self._apply(self._generator.migration(rng.choice(MIGRATIONS)))
+            with self._turn:
+                self._apply(self._generator.migration(rng.choice(MIGRATIONS)))
             self._apply(self._generator.writes())
             if rng.random() < 0.5:
                 oracle.check_own_writes(rng.choice(list(oracle.queries)))
@@ -89,7 +99,7 @@ class Playback:
         self._oracle.note_state()
 
     def _commit(self, statements):
-        with closing(self._connection.cursor()) as cursor:
+        with self._turn, closing(self._connection.cursor()) as cursor:
             try:
                 for statement in ("BEGIN", *statements, "COMMIT"):
                     cursor.execute(statement)
@@ -114,7 +124,7 @@ class Playback:
         """End the source's sessions. In MySQL, that includes the streams of the other histories."""
         with closing(self._connection.cursor()) as cursor:
             if self._kind == "postgres":
-                others = "datname = current_database() AND pid <> pg_backend_pid() AND backend_type <> 'autovacuum worker'"
+                others = "datname = current_database() AND starts_with(application_name, 'odradek')"
                 cursor.execute(f"SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE {others}")
                 return
             cursor.execute("SELECT id FROM information_schema.PROCESSLIST WHERE command LIKE 'Binlog Dump%'")
