@@ -4,30 +4,54 @@ from __future__ import annotations
 
 import re
 from collections.abc import Sequence
-from typing import Final
+from typing import Final, NamedTuple
+from urllib.parse import urlencode
 from zlib import crc32
 
 from odradek.changes.database_url import MYSQL as MYSQL
 from odradek.changes.database_url import POSTGRESQL as POSTGRESQL
 from odradek.changes.database_url import DatabaseUrl as DatabaseUrl
 from odradek.changes.database_url import parse_url as parse_url
+from odradek.changes.url_options import LIBPQ_OPTIONS, TLS_OPTIONS
 
 CONNECTOR_CLASSES: Final = {POSTGRESQL: "postgres-changes", MYSQL: "mysql-changes"}
 # A larger change blocks its table.
 RECORD_BYTES_MAX: Final = 16 << 20
 # The setting for each option of a URL.
 _OPTIONS: Final = {
-    POSTGRESQL: {name: f"database.{name}" for name in ("sslmode", "sslrootcert", "sslcert", "sslkey")},
+    POSTGRESQL: {name: f"database.{name}" for name in TLS_OPTIONS},
     MYSQL: {"sslmode": "tls.mode", "sslrootcert": "tls.ca.file", "sslcert": "tls.certificate.file", "sslkey": "tls.key.file"},
 }
 _AVRO: Final = "io.confluent.connect.avro.AvroConverter"
 # PostgreSQL's names have 63 bytes, including the suffixes that the connector adds.
 _SLOT_PREFIX_CHARACTERS_MAX: Final = 24
 _SERVER_ID_MIN: Final = 1 << 30
+# MySQL's connector accepts no shorter one.
+_CONNECT_TIMEOUT_S_MIN: Final = 2
+_ANY_TABLE: Final = r".*\."
+
+
+class SourceScope(NamedTuple):
+    """What a source reads, apart from a list of tables. A column is its schema, table and name, or only its name for all tables."""
+
+    schemas: tuple[str, ...] = ()
+    excluded_columns: tuple[tuple[str, ...], ...] = ()
+    text_columns: tuple[tuple[str, ...], ...] = ()
+    publication: str | None = None
+
+
+WHOLE_DATABASE: Final = SourceScope()
 
 
 def source_config(
-    url: DatabaseUrl, prefix: str, unique: str, tables: Sequence[tuple[str, str]] | None = None, *, partitions: int = 1, replicas: int = -1
+    url: DatabaseUrl,
+    prefix: str,
+    unique: str,
+    tables: Sequence[tuple[str, str]] | None = None,
+    *,
+    partitions: int = 1,
+    replicas: int = -1,
+    scope: SourceScope = WHOLE_DATABASE,
 ) -> dict[str, str]:
     """The configuration without the connector's name. Its worker needs a schema registry.
 
@@ -56,11 +80,31 @@ def source_config(
         config["database.password"] = url.password
     if tables is not None:
         config["table.include.list"] = ",".join(_exact_pattern(f"{schema}.{name}") for schema, name in tables)
-    config |= {_OPTIONS[url.kind][name]: value for name, value in url.options.items()}
+    for name, columns in (("column.exclude.list", scope.excluded_columns), ("column.text.list", scope.text_columns)):
+        if columns:
+            config[name] = ",".join(map(_column_pattern, columns))
+    config |= {_OPTIONS[url.kind][name]: value for name, value in url.options.items() if name in TLS_OPTIONS}
     token = crc32(f"{prefix} {unique}".encode())
+    schemas = followed_schemas(url, scope) if tables is None else ()
     if url.kind == MYSQL:
-        return config | _mysql_settings(url, token, tables)
-    return config | _postgres_settings(url, prefix, token, has_all_tables=tables is None)
+        if timeout_s := int(url.options.get("connect_timeout", 0)):
+            config["connect.timeout.ms"] = str(max(timeout_s, _CONNECT_TIMEOUT_S_MIN) * 1_000)
+        return config | _mysql_settings(token, schemas or sorted({schema for schema, _ in tables or ()}))
+    config |= _postgres_settings(url, prefix, token, has_all_tables=tables is None and not schemas)
+    if schemas:
+        config["schema.include.list"] = ",".join(map(_exact_pattern, schemas))
+    if options := {name: value for name, value in url.options.items() if name in LIBPQ_OPTIONS}:
+        config["database.libpq.options"] = urlencode(options)
+    if scope.publication is not None:
+        config |= {"publication.name": scope.publication, "publication.autocreate.mode": "disabled"}
+    return config
+
+
+def followed_schemas(url: DatabaseUrl, scope: SourceScope) -> tuple[str, ...]:
+    """Those of a source without a list of tables. Empty for all."""
+    if scope.schemas:
+        return scope.schemas
+    return (url.default_schema,) if url.kind == MYSQL or "schema" in url.options else ()
 
 
 def _postgres_settings(url: DatabaseUrl, prefix: str, token: int, *, has_all_tables: bool) -> dict[str, str]:
@@ -77,8 +121,7 @@ def _postgres_settings(url: DatabaseUrl, prefix: str, token: int, *, has_all_tab
     }
 
 
-def _mysql_settings(url: DatabaseUrl, token: int, tables: Sequence[tuple[str, str]] | None) -> dict[str, str]:
-    databases = [url.database] if tables is None else sorted({schema for schema, _ in tables})
+def _mysql_settings(token: int, databases: Sequence[str]) -> dict[str, str]:
     return {
         "database.include.list": ",".join(map(_exact_pattern, databases)),
         "database.server.id": str(_SERVER_ID_MIN + token % _SERVER_ID_MIN),
@@ -91,14 +134,30 @@ def _mysql_settings(url: DatabaseUrl, token: int, tables: Sequence[tuple[str, st
 
 def _exact_pattern(name: str) -> str:
     """A Java regular expression without commas that matches only this name, in this case."""
+    return f"(?-i:{_escaped(name)})"
+
+
+def _column_pattern(column: Sequence[str]) -> str:
+    """It ignores case, so that no spelling of an excluded column is published."""
+    if len(column) == 1:
+        return f"{_ANY_TABLE}(?i:{_escaped(column[0])})"
+    return f"(?i:{_escaped('.'.join(column))})"
+
+
+def qualified_column(pattern: str) -> str | None:
+    """SCHEMA.TABLE.COLUMN, if `source_config` has written the pattern for a column of one table."""
+    name = pattern_name(pattern)
+    return name if pattern == f"(?i:{_escaped(name)})" else None
+
+
+def _escaped(name: str) -> str:
     escaped = re.sub(r"\W", lambda found: rf"\x{{{ord(found[0]):x}}}", name, flags=re.ASCII)
-    readable = escaped.replace(r"\x{2e}", r"\.")
-    return f"(?-i:{readable})"
+    return escaped.replace(r"\x{2e}", r"\.")
 
 
 def pattern_name(pattern: str) -> str:
     """The name in a pattern of `source_config`. Any other pattern is returned as it is."""
-    found = re.fullmatch(r"\(\?-i:(.*)\)", pattern)
+    found = re.fullmatch(r"\(\?-?i:(.*)\)", pattern.removeprefix(_ANY_TABLE))
     if found is None:
         return pattern
     return re.sub(r"\\x\{([0-9a-f]+)\}", lambda code: chr(int(code[1], 16)), found[1].replace(r"\.", "."))

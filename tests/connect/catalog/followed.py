@@ -9,7 +9,7 @@ import psycopg
 import pymysql
 
 from odradek.changes.catalog import Catalog, catalog_topic
-from odradek.changes.source_config import parse_url, source_config
+from odradek.changes.source_config import WHOLE_DATABASE, parse_url, source_config
 from odradek.client import Admin, Consumer, Producer, TopicPartition
 from odradek.client.history.source_barrier import READING, await_barrier
 from odradek.connect.converters.choice import converter_for
@@ -45,11 +45,11 @@ class Followed:
                 cursor.execute(statement)
             return [tuple(row) for row in cursor.fetchall()] if cursor.description else []
 
-    def config(self, *, user=None, tables=None, **more):
+    def config(self, *, user=None, tables=None, scope=WHOLE_DATABASE, **more):
         kind = "postgresql" if self.is_postgres else "mysql"
         url = parse_url(f"{kind}://{user or self.server.user}@127.0.0.1:{self.server.port}/{self.name}")
         listed = tables and [(self.schema, table) for table in tables]
-        return source_config(url, self.name, "test", listed) | {name.replace("_", "."): text for name, text in more.items()}
+        return source_config(url, self.name, "test", listed, scope=scope) | {name.replace("_", "."): text for name, text in more.items()}
 
     def check(self, **options):
         status, body = self.worker(f"POST /connector-plugins/{self.connector_class}/config/check", self.config(**options))

@@ -219,3 +219,33 @@ def test_recreated_topic_is_an_error_until_it_is_filled_again(platform):
     httpx.put(f"{connector}/resume", trust_env=False).raise_for_status()
     eventually(lambda: outcome(sql, count), [(2,)])
     sql.execute("DROP SOURCE again")
+
+
+def test_follow_reports_its_effects_first_and_applies_its_options(platform, capsys, monkeypatch):
+    script = """CREATE TABLE other (n int); CREATE SCHEMA app; CREATE TABLE app.users (id int PRIMARY KEY, hash text, score numeric);
+        INSERT INTO app.users VALUES (1, 'x', 'NaN')"""
+    database, url = new_database(platform, "prisma", script)
+    url = url.replace(":s3cret", "") + "?schema=app&connection_limit=5&application_name=mine"
+    follow = ["follow", url, "--server", platform.urls["sql"]]
+    options = ["--exclude-columns", "users.hash", "--text-columns", "score"]
+    monkeypatch.setenv("PGPASSWORD", "first")
+
+    def config():
+        (name,) = (name for name in leftovers(platform, "prisma") if "-source-" in name)
+        return httpx.get(f"{platform.urls['connect']}/connectors/{name}/config", trust_env=False).json()
+
+    with database:
+        assert main([*follow, *options, "--dry-run"]) == 0
+        assert "SET UNLOGGED" in capsys.readouterr().err
+        assert leftovers(platform, "prisma") + database.execute("SELECT pubname FROM pg_publication").fetchall() == []
+
+        assert main([*follow, *options]) == 0
+        assert outcome(platform.sql, "SELECT * FROM prisma.users") == [(1, "NaN")]
+        assert ("mine",) in database.execute("SELECT application_name FROM pg_stat_replication").fetchall()
+        before = config()
+        assert before["database.password"] == "first"
+
+        monkeypatch.setenv("PGPASSWORD", "second")
+        assert main([*follow, "--change-password"]) == 0
+        assert config() == before | {"database.password": "second"}
+        platform.sql.execute("DROP SOURCE prisma")

@@ -24,6 +24,18 @@ def source(url, clauses="", dialect=KSQLDB):
         ("postgresql+asyncpg://app@[::1]/my%20shop?ssl=require", "postgresql://app@[::1]:5432/my%20shop?sslmode=require", None),
         ("jdbc:postgresql://db/shop?user=app&password=x&ssl=true", "postgresql://app@db:5432/shop?sslmode=verify-full", "x"),
         ("postgresql://app@/shop?host=/run/postgresql", "postgresql://app@%2Frun%2Fpostgresql:5432/shop", None),
+        (
+            "postgresql://a@b/c?channel_binding=require&sslrootcert=system",
+            "postgresql://a@b:5432/c?sslmode=verify-full&channel_binding=require",
+            None,
+        ),
+        (
+            "postgresql://a@b/c?schema=app&connection_limit=5&connect_timeout=9",
+            "postgresql://a@b:5432/c?connect_timeout=9&schema=app",
+            None,
+        ),
+        ("mysql://a@b/c?sslaccept=strict&sslcert=/ca", "mysql://a@b:3306/c?sslmode=verify-full&sslrootcert=/ca", None),
+        ("host=b user=a dbname=c password=x options=''-c a=b''", "postgresql://a@b:5432/c?options=-c%20a%3Db", "x"),
         ("mysql+pymysql://app:x@db/shop?charset=utf8mb4", "mysql://app@db:3306/shop", "x"),
         ("mariadb://app:@db/shop?ssl-mode=VERIFY_IDENTITY&ssl_ca=/a", "mysql://app@db:3306/shop?sslmode=verify-full&sslrootcert=/a", ""),
     ],
@@ -39,7 +51,7 @@ def test_url_is_read_and_stored_without_its_password(written, url, password):
 @pytest.mark.parametrize(
     ("url", "clauses", "message"),
     [
-        ("postgresql://app:s3cret@db/shop?channel_binding=require", "", r"unknown option \(channel_binding\)"),
+        ("postgresql://app:s3cret@db/shop?passfile=/a", "", r"unknown option \(passfile\)"),
         ("postgresql://app@db/shop?password=a&s3cret=1", "", "unknown option"),
         ("postgresql://app:a/s3cret@db/shop", "", "Percent-encode"),
         ("postgresql://app:a#s3cret@db/shop", "", "Percent-encode"),
@@ -57,6 +69,14 @@ def test_error_does_not_quote_the_password(url, clauses, message):
     with pytest.raises(SqlError, match=message) as raised:
         source(url, clauses)
     assert "s3cret" not in str(raised.value) + masked(f"CREATE SOURCE shop FROM '{url}' {clauses}")
+
+
+@pytest.mark.parametrize("dialect", DIALECTS)
+def test_scope_is_stored(dialect):
+    clauses = 'FOR SCHEMAS (app, "B") USING PUBLICATION P EXCLUDE COLUMNS (hash, "User".token) TEXT COLUMNS ("B".t.at)'
+    statement = source("postgresql://a@b/c?schema=app", clauses, dialect)
+    assert statement.scope == (("B", "app"), (("app", "User", "token"), ("hash",)), (("B", "t", "at"),), "p")
+    assert parse_statement(format_statement(statement)) == statement
 
 
 def test_reference_to_a_secret_is_stored():

@@ -4,15 +4,20 @@ from __future__ import annotations
 
 import argparse
 import getpass
+import os
 import sys
 import time
+from dataclasses import replace
+from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
-from odradek.changes.database_url import DatabaseUrl, parse_url
+from odradek.changes.database_url import DatabaseUrl
+from odradek.changes.source_config import SourceScope
 from odradek.cli.common.chosen_cluster import add_context_argument
 from odradek.cli.common.context_services import ContextServices
 from odradek.cli.common.password_input import add_password_arguments, given_password
 from odradek.cli.follow.progress import is_settled, progress_text, source_report
+from odradek.cli.follow.psql_defaults import completed_url
 from odradek.cli.output.report import add_output_argument
 from odradek.cli.output.status_line import status_line
 from odradek.cli.problems import CommandFailed, ExitCode
@@ -20,16 +25,26 @@ from odradek.cli.sql.shell import SERVER_DEFAULT, chosen_server, remote_connecti
 
 if TYPE_CHECKING:
     from odradek.sql.client.connection import Connection
+    from odradek.sql.syntax.statements import CreateDatabaseSource
 
 _POLL_S: Final = 0.5
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("url", metavar="URL", help="postgresql://USER@HOST/DATABASE or mysql://USER@HOST/DATABASE")
+    parser.add_argument("url", metavar="URL", help="postgresql://USER@HOST/DATABASE, mysql://USER@HOST/DATABASE, or psql's host=...")
     parser.add_argument("--name", help="its tables are NAME.TABLE in SQL; default: the database's name")
-    parser.add_argument("--tables", metavar="TABLE,...", help="only these, as TABLE or SCHEMA.TABLE; default: all, also later ones")
+    chosen = parser.add_mutually_exclusive_group()
+    chosen.add_argument("--tables", metavar="TABLE,...", help="only these, as TABLE or SCHEMA.TABLE; default: all, also later ones")
+    chosen.add_argument("--schemas", metavar="SCHEMA,...", help="only the tables of these schemas, or of these MySQL databases")
+    parser.add_argument("--publication", metavar="NAME", help="use this PostgreSQL publication, which a read-only role may do")
+    parser.add_argument(
+        "--exclude-columns", metavar="COLUMN,...", action="append", help="never publish these: TABLE.COLUMN, or COLUMN in all tables"
+    )
+    parser.add_argument("--text-columns", metavar="COLUMN,...", action="append", help="read these as text")
     parser.add_argument("--topic-prefix", metavar="PREFIX", help="of its topics and connector; default: NAME")
     add_password_arguments(parser)
+    parser.add_argument("--change-password", action="store_true", help="give an existing source this user and password")
+    parser.add_argument("--dry-run", action="store_true", help="check the database, and print the effects on its application")
     parser.add_argument("--no-wait", action="store_true", help="do not wait for the snapshot")
     add_output_argument(parser)
     parser.add_argument("--server", metavar="URL", help=f"the SQL server; default: the context's, else {SERVER_DEFAULT}")
@@ -42,30 +57,92 @@ def run(options: argparse.Namespace) -> int:
     from odradek.cli.sql.serve import require_libraries
     from odradek.sql.libraries import LIBRARIES
 
-    url = parse_url(options.url)
+    url, default_password = completed_url(options.url, os.environ, Path.home(), lambda note: print(f"note: {note}", file=sys.stderr))
     require_libraries("this command", LIBRARIES)
     from odradek.sql.errors import SqlError
-    from odradek.sql.syntax.source_statement import create_source, default_name, table_names
+    from odradek.sql.syntax.formatting import format_statement
+    from odradek.sql.syntax.source_statement import default_name, new_source, with_properties
 
-    tables = table_names(options.tables or "")
-    if options.tables is not None and not tables:
-        raise CommandFailed("--tables lists no table", help_line="omit it to follow all tables", code=ExitCode.WRONG_USAGE)
+    tables, scope = _selection(options, url)
     name = options.name or default_name(url)
     try:
         with _connect(options) as connection:
-            statement = create_source(name, _with_password(url, options), tables, options.topic_prefix)
-            source, warnings = _create(connection, statement, name, waits=not options.no_wait)
+            url = _with_password(url, default_password, options)
+            if options.change_password:
+                statement = _password_change(connection, name, url)
+            else:
+                statement = new_source(name, url, tables, options.topic_prefix, scope)
+            shown = _check(connection, format_statement(with_properties(statement, CHECK_ONLY="true")), is_dry_run=options.dry_run)
+            if options.dry_run:
+                return 0
+            source, warnings = _create(connection, format_statement(statement), name, waits=not options.no_wait)
     except SqlError as error:
-        raise CommandFailed(error.message, help_line=error.hint or "") from None
-    return source_report(source, warnings, options.output).show()
+        alternative = "\nOr follow fewer tables with --tables, --schemas or --publication." if "cannot be read" in error.message else ""
+        raise CommandFailed(error.message, help_line=f"{error.hint or ''}{alternative}".strip()) from None
+    return source_report(source, [warning for warning in warnings if warning not in shown], options.output).show()
 
 
-def _with_password(url: DatabaseUrl, options: argparse.Namespace) -> DatabaseUrl:
+def _selection(options: argparse.Namespace, url: DatabaseUrl) -> tuple[list[str], SourceScope]:
+    from odradek.sql.syntax.source_statement import column_names, table_names
+
+    tables, schemas = table_names(options.tables or ""), table_names(options.schemas or "")
+    excluded, text = (column_names(",".join(lists or ()), url) for lists in (options.exclude_columns, options.text_columns))
+    if options.tables is not None and not tables:
+        raise CommandFailed("--tables lists no table", help_line="omit it to follow all tables", code=ExitCode.WRONG_USAGE)
+    for flag, given, names in (("--schemas", options.schemas, schemas), ("--exclude-columns", options.exclude_columns, excluded)):
+        if given is not None and not names:
+            raise CommandFailed(f"{flag} lists nothing", help_line="omit it", code=ExitCode.WRONG_USAGE)
+    scope = SourceScope(tuple(schemas), excluded, text, options.publication)
+    if options.change_password and (tables or any(scope) or options.topic_prefix):
+        help_line = "omit the other options, or run CREATE OR REPLACE SOURCE"
+        raise CommandFailed("--change-password keeps the rest of the source", help_line=help_line, code=ExitCode.WRONG_USAGE)
+    return tables, scope
+
+
+def _password_change(connection: Connection, name: str, url: DatabaseUrl) -> CreateDatabaseSource:
+    """The rest comes from the stored statement, so that the change cannot reveal an excluded column."""
+    from odradek.sql.syntax.parser import parse_statement
+    from odradek.sql.syntax.source_statement import with_properties
+    from odradek.sql.syntax.statements import CreateDatabaseSource
+
+    if url.password is None:
+        raise CommandFailed("no password was given", help_line="add --password-file FILE", code=ExitCode.WRONG_USAGE)
+    if not (text := _describe(connection, name).get("statement")):
+        raise CommandFailed(f"the server does not show the definition of {name}", help_line="run CREATE OR REPLACE SOURCE as its owner")
+    stored = parse_statement(text)
+    assert isinstance(stored, CreateDatabaseSource), "it defines a source"
+    if (url.host, url.port, url.database) != (stored.url.host, stored.url.port, stored.url.database):
+        raise CommandFailed(f"the source {name} follows {stored.url}", help_line="use that address, or select the source with --name")
+    return with_properties(replace(stored, url=stored.url._replace(user=url.user), or_replace=True), PASSWORD=url.password)
+
+
+def _check(connection: Connection, statement: str, *, is_dry_run: bool) -> list[str]:
+    """Print the warnings before anything changes, and return them."""
+    from odradek.sql.errors import SqlError
+    from odradek.sql.syntax.source_statement import CHECK_PASSED
+
+    try:
+        warnings = [warning for warning in connection.execute(statement).warnings if warning != CHECK_PASSED]
+    except SqlError as error:
+        # A server of release 0.4 does not know the property, and reports its warnings afterwards.
+        if is_dry_run or "CHECK_ONLY" not in error.message:
+            raise
+        return []
+    for warning in warnings:
+        print(f"warning: {warning}", file=sys.stderr, flush=True)
+    if is_dry_run:
+        print(CHECK_PASSED, file=sys.stderr)
+    return warnings
+
+
+def _with_password(url: DatabaseUrl, default: str | None, options: argparse.Namespace) -> DatabaseUrl:
     has_option = options.password_file is not None or options.password_stdin
     if has_option and url.password is not None:
         raise CommandFailed("the password is given twice", help_line="remove it from the URL", code=ExitCode.WRONG_USAGE)
     if has_option:
         return url._replace(password=given_password(options, url.user, is_new=False))
+    if url.password is None and default is not None:
+        return url._replace(password=default)
     if url.password is None and sys.stdin.isatty():
         return url._replace(password=getpass.getpass(f"Password of {url.user} (Enter for none): ") or None)
     return url

@@ -68,6 +68,7 @@ class DatabaseRoutes:
         return {
             "problems": _shown(result.problems, redacted, connectors.providers.hidden),
             "warnings": _shown(result.warnings, redacted, connectors.providers.hidden),
+            "effects": _shown(result.effects, redacted, connectors.providers.hidden),
             "tables": [str(table) for table in result.tables],
         }
 

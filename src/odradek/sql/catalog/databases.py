@@ -9,7 +9,7 @@ import msgspec
 
 from odradek.changes.catalog import barrier_topic, catalog_topic
 from odradek.changes.database_url import DatabaseUrl
-from odradek.changes.source_config import source_config
+from odradek.changes.source_config import WHOLE_DATABASE, SourceScope, followed_schemas, source_config
 from odradek.sql.syntax.cursor import stored_name
 
 
@@ -72,6 +72,7 @@ class DatabaseSource:
     table_topics: frozenset[str] = frozenset()
     # Set while DROP SOURCE deletes its connector and topics.
     is_dropping: bool = False
+    scope: SourceScope = WHOLE_DATABASE
 
     @property
     def connector(self) -> str:
@@ -96,11 +97,16 @@ class DatabaseSource:
 
     def connector_config(self, password: str | None) -> dict[str, str]:
         url, replicas = self.url._replace(password=password), self.replicas or -1
-        config = source_config(url, self.topic_prefix, self.id, self.selection, partitions=self.partitions, replicas=replicas)
+        config = source_config(
+            url, self.topic_prefix, self.id, self.selection, partitions=self.partitions, replicas=replicas, scope=self.scope
+        )
         return {"name": self.connector, **config}
 
     def selects(self, schema: str, table: str) -> bool:
-        return self.selection is None or (schema, table) in self.selection
+        if self.selection is not None:
+            return (schema, table) in self.selection
+        schemas = followed_schemas(self.url, self.scope)
+        return not schemas or schema in schemas
 
     def table_name(self, schema: str, table: str) -> str:
         """`shop.orders` in the default schema, and `shop_sales.items` in another, because tools expect a name to have two parts."""

@@ -125,8 +125,9 @@ def _readers_of_dropped(statement: s.DropSource, state: State, caller: Caller) -
 def _readers_of_database(statement: s.DropDatabaseSource | s.CreateDatabaseSource, state: State, caller: Caller) -> Readers:
     catalog, database = state.catalog, state.catalog.databases[statement.name]
     if isinstance(statement, s.CreateDatabaseSource):
-        tables = database.tables.values() if statement.or_replace and statement.tables is not None else ()
-        omitted = [(table.schema, table.table) for table in tables if (table.schema, table.table) not in (statement.tables or ())]
+        replaced = replace(database, url=statement.url, selection=statement.tables, scope=statement.scope)
+        tables = database.tables.values() if statement.or_replace else ()
+        omitted = [(table.schema, table.table) for table in tables if not replaced.selects(table.schema, table.table)]
         return readers_of(state, {database.table_name(*table) for table in omitted}, (), caller)
     dropped = [table.name for table in catalog.tables_of(statement.name)]
     if statement.cascade:

@@ -29,6 +29,8 @@ class SourcePlan(NamedTuple):
 
 def plan_source(statement: CreateDatabaseSource, settings: dict[str, str], trial: Trial) -> SourcePlan:
     """Run the statement in the trial, and check its database. Raises SqlError."""
+    if "CHECK_ONLY" in statement.properties:
+        raise SqlError("A source in a folder cannot have CHECK_ONLY.", hint="Remove it. The plan checks the database.")
     existing = trial.visible.catalog.databases.get(statement.name)
     statement = replace(statement, or_replace=existing is not None)
     command = trial.run(statement, settings)

@@ -19,7 +19,7 @@ DATABASE_STATEMENTS: Final = (CreateDatabaseSource, DropDatabaseSource)
 STALENESS_LIMIT_MS_DEFAULT: Final = 30_000
 # Heartbeats are 5 seconds apart.
 STALENESS_LIMIT_MS_MIN: Final = 10_000
-_PROPERTIES: Final = frozenset({"PASSWORD", "STALENESS_LIMIT", "TOPIC_PREFIX", "PARTITIONS", "REPLICAS"})
+_PROPERTIES: Final = frozenset({"PASSWORD", "STALENESS_LIMIT", "TOPIC_PREFIX", "PARTITIONS", "REPLICAS", "CHECK_ONLY"})
 _ID_LENGTH: Final = 8
 _LISTED_MAX: Final = 10
 
@@ -32,6 +32,10 @@ def plan_database_statement(statement: CreateDatabaseSource | DropDatabaseSource
     if isinstance(statement, DropDatabaseSource):
         return _drop(statement, catalog)
     return _create(statement, catalog, record_id[:_ID_LENGTH])
+
+
+def is_check_only(statement: CreateDatabaseSource) -> bool:
+    return WithClause(statement.properties, _PROPERTIES).choice("CHECK_ONLY", ("TRUE", "FALSE")) == "TRUE"
 
 
 def find_database(name: str, catalog: Catalog) -> DatabaseSource:
@@ -62,6 +66,10 @@ def _create(statement: CreateDatabaseSource, catalog: Catalog, new_id: str) -> C
     notices = []
     if existing.slot and (existing.url.host, existing.url.port) != (updated.url.host, updated.url.port):
         notices.append(f"If the previous address is another server that still runs, drop the replication slot {existing.slot} there.")
+    if set(updated.scope.excluded_columns) - set(existing.scope.excluded_columns):
+        notices.append("Earlier records keep the newly excluded columns. To erase them, drop the source and create it again.")
+    if revealed := sorted(set(existing.scope.excluded_columns) - set(updated.scope.excluded_columns)):
+        notices.append(f"These columns are no longer excluded: {_listed(['.'.join(column) for column in revealed])}.")
     selected = {collection: table for collection, table in existing.tables.items() if updated.selects(table.schema, table.table)}
     return Command(with_tables(catalog, updated, selected), identifier, f"Changed source {name}.", notices=tuple(notices))
 
@@ -74,22 +82,26 @@ def _described(statement: CreateDatabaseSource, new_id: str) -> DatabaseSource:
     prefix = clause.text("TOPIC_PREFIX") if "TOPIC_PREFIX" in clause else statement.name.lower()
     if prefix is None or not re.fullmatch(r"[a-zA-Z0-9][a-zA-Z0-9_-]{0,63}", prefix):
         raise clause.error("TOPIC_PREFIX", "TOPIC_PREFIX can have up to 64 letters, digits, - and _, and starts with a letter or digit.")
+    stored = {name: value for name, value in statement.properties.items() if name != "CHECK_ONLY"}
     return DatabaseSource(
         name=statement.name,
         id=new_id,
         url=statement.url,
         selection=statement.tables,
+        scope=statement.scope,
         topic_prefix=prefix,
         staleness_limit_ms=limit_ms or STALENESS_LIMIT_MS_DEFAULT,
         partitions=clause.integer("PARTITIONS", 1) or 1,
         replicas=clause.integer("REPLICAS", 1, 32_767),
-        statement=format_statement(replace(statement, or_replace=False, if_not_exists=False)),
+        statement=format_statement(replace(statement, properties=stored, or_replace=False, if_not_exists=False)),
     )
 
 
 def _check_replacement(old: DatabaseSource, new: DatabaseSource, catalog: Catalog) -> None:
     fixed = {
         "database": (old.url.kind, old.url.database) == (new.url.kind, new.url.database),
+        "default schema": old.url.default_schema == new.url.default_schema,
+        "publication": old.scope.publication == new.scope.publication,
         "TOPIC_PREFIX": old.topic_prefix == new.topic_prefix,
         "PARTITIONS": old.partitions == new.partitions,
         "REPLICAS": old.replicas == new.replicas,
@@ -100,7 +112,8 @@ def _check_replacement(old: DatabaseSource, new: DatabaseSource, catalog: Catalo
     omitted = {collection for collection, table in old.tables.items() if not new.selects(table.schema, table.table)}
     for table in catalog.tables_of(old.name):
         if table.upstream is not None and table.upstream.collection in omitted and (readers := catalog.downstream(table.name)):
-            raise SqlError(f"FOR TABLES omits {table.name}, but {_listed(readers)} depend on it.", hint="List it, or drop them first.")
+            clause = "FOR SCHEMAS" if new.selection is None else "FOR TABLES"
+            raise SqlError(f"{clause} omits {table.name}, but {_listed(readers)} depend on it.", hint="List it, or drop them first.")
 
 
 def _drop(statement: DropDatabaseSource, catalog: Catalog) -> Command:

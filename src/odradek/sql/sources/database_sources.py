@@ -22,9 +22,11 @@ from odradek.sql.engine.state import Outcome
 from odradek.sql.engine.visibility import allows
 from odradek.sql.engine.writer import TRIAL_NUMBERS, Change, Interruptible, Writer, Written, check_writable, plan_change
 from odradek.sql.errors import SqlError
+from odradek.sql.planner.database_sources import is_check_only
 from odradek.sql.sources.source_catalogs import SourceCatalogs, write_source_change
-from odradek.sql.sources.source_connector import PASSWORD_SETTING, SourceConnector
+from odradek.sql.sources.source_connector import PASSWORD_SETTING, Prerequisites, SourceConnector
 from odradek.sql.syntax.parser import parse_statement
+from odradek.sql.syntax.source_statement import CHECK_PASSED
 from odradek.sql.syntax.statements import CreateDatabaseSource, DropDatabaseSource, TransferOwner
 from odradek.web.access.caller import as_principal, principal_of
 
@@ -97,11 +99,12 @@ class DatabaseSources:
             raise SqlError(f"The source {name} already exists with another password.", hint="Use CREATE OR REPLACE SOURCE to change it.")
         if is_new:
             await check_topics_unused(services, database)
-        warnings: list[str] = []
-        expected: list[str] = []
+        expected, warnings, effects = Prerequisites([], [], [])
         if config != current:
             async with interruptible():
-                expected, warnings = await connector.check(config)
+                expected, warnings, effects = await connector.check(config)
+        if is_check_only(statement):
+            return Written(replace(trial, message=CHECK_PASSED), None, [*effects, *warnings])
 
         written = await self._writer.write(self._change)
         # Another session may have created the same source meanwhile, with another id.

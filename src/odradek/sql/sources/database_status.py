@@ -60,6 +60,7 @@ class DatabaseStatus:
     async def describe(self, name: str) -> Entity:
         database = find_database(name, self._permissions.visible().catalog)
         source = await self._source(database)
+        source["statement"] = database.statement
         source["tables"] = [_table(database, table, source["stalenessSeconds"]) for table in self._tables(database)]
         warnings = source.pop("warnings")
         return {"@type": "database_source", "source": source, "warnings": warnings}

@@ -28,6 +28,8 @@ class Prerequisites(NamedTuple):
 
     tables: list[str]
     warnings: list[str]
+    # What the source would change for the application and its DBA.
+    effects: list[str]
 
 
 @final
@@ -77,7 +79,7 @@ class SourceConnector:
         if missing := [collection for collection in listed if collection not in found["tables"]]:
             hint = "Quote a name that has upper-case letters, and put the schema before a table outside the default one."
             raise SqlError(f"The database has no table {', '.join(missing)} that its user can see.", hint=hint)
-        return Prerequisites(found["tables"], [f"{item['problem'].rstrip('.')}. {item['remedy']}".strip() for item in found["warnings"]])
+        return Prerequisites(found["tables"], _sentences(found["warnings"]), _sentences(found.get("effects", [])))
 
     async def put(self, config: dict[str, str], owner: str | None) -> None:
         """`owner` is the principal of a new connector."""
@@ -115,6 +117,10 @@ class SourceConnector:
             hint = f"Retry when the database is reachable. If it is gone for good, run DROP SOURCE {self._database.name} [CASCADE] FORCE."
             raise Unavailable(error.message, hint=hint) from error
         return None
+
+
+def _sentences(obstacles: list[dict[str, str]]) -> list[str]:
+    return [f"{item['problem'].rstrip('.')}. {item['remedy']}".strip() for item in obstacles]
 
 
 @contextmanager

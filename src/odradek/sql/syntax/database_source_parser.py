@@ -7,7 +7,8 @@ from collections.abc import Callable
 from typing import Final
 
 from odradek.base.errors import SettingError
-from odradek.changes.database_url import DatabaseUrl, parse_url
+from odradek.changes.database_url import POSTGRESQL, DatabaseUrl, parse_url
+from odradek.changes.source_config import SourceScope
 from odradek.sql.errors import SqlError
 from odradek.sql.syntax.cursor import Cursor
 from odradek.sql.syntax.expressions import Literal
@@ -44,10 +45,16 @@ def parse_database_source(cursor: Cursor, read_properties: Callable[[], dict[str
         raise SqlError(str(error)) from None
     url, password = url._replace(password=None), url.password
 
-    tables = None
-    if cursor.accept("FOR") and not cursor.accept("ALL", "TABLES"):
+    tables, schemas = None, tuple[str, ...]()
+    if cursor.accept("FOR", "SCHEMAS"):
+        schemas = tuple(sorted(set(cursor.enclosed(lambda: _database_name(cursor, url, "schema")))))
+    elif cursor.accept("FOR") and not cursor.accept("ALL", "TABLES"):
         cursor.expect("TABLES")
         tables = tuple(sorted(set(cursor.enclosed(lambda: _table(cursor, url)))))
+    publication = _database_name(cursor, url, "publication") if cursor.accept("USING", "PUBLICATION") else None
+    if publication is not None and url.kind != POSTGRESQL:
+        raise SqlError("Only PostgreSQL has publications.", hint="Remove USING PUBLICATION.")
+    scope = SourceScope(schemas, _columns(cursor, url, "EXCLUDE"), _columns(cursor, url, "TEXT"), publication)
 
     properties = read_properties()
     if (literal := properties.pop("PASSWORD", None)) is not None:
@@ -58,7 +65,23 @@ def parse_database_source(cursor: Cursor, read_properties: Callable[[], dict[str
         password = literal.value
     if password is not None and SECRET_REFERENCE.fullmatch(password):
         properties["PASSWORD"] = Literal(password, STRING)
-    return CreateDatabaseSource(name, url, tables, properties, or_replace, if_not_exists, password=password)
+    return CreateDatabaseSource(name, url, tables, properties, or_replace, if_not_exists, password=password, scope=scope)
+
+
+def _columns(cursor: Cursor, url: DatabaseUrl, keyword: str) -> tuple[tuple[str, ...], ...]:
+    if not cursor.accept(keyword, "COLUMNS"):
+        return ()
+    return tuple(sorted(set(cursor.enclosed(lambda: _column(cursor, url)))))
+
+
+def _column(cursor: Cursor, url: DatabaseUrl) -> tuple[str, ...]:
+    first = _database_name(cursor, url, "column")
+    if not cursor.accept("."):
+        return (first,)
+    second = _database_name(cursor, url, "column")
+    if not cursor.accept("."):
+        return url.default_schema, first, second
+    return first, second, _database_name(cursor, url, "column")
 
 
 def _table(cursor: Cursor, url: DatabaseUrl) -> tuple[str, str]:
@@ -68,9 +91,9 @@ def _table(cursor: Cursor, url: DatabaseUrl) -> tuple[str, str]:
     return url.default_schema, first
 
 
-def _database_name(cursor: Cursor, url: DatabaseUrl) -> str:
+def _database_name(cursor: Cursor, url: DatabaseUrl, noun: str = "table") -> str:
     """Read a name as its database does: only PostgreSQL folds it to lower case."""
     if cursor.peek().kind not in ("word", "quoted"):
-        raise cursor.unexpected("Expected the name of a table.")
+        raise cursor.unexpected(f"Expected the name of a {noun}.")
     token = cursor.take()
     return token.text if token.kind == "word" and url.kind == "mysql" else cursor.label()

@@ -240,6 +240,14 @@ def _database_source(statement: s.CreateDatabaseSource) -> str:
     tables = "ALL TABLES"
     if statement.tables is not None:
         tables = f"TABLES ({', '.join(f'{backquoted(schema)}.{backquoted(table)}' for schema, table in statement.tables)})"
+    scope = statement.scope
+    if scope.schemas:
+        tables = f"SCHEMAS ({', '.join(map(backquoted, scope.schemas))})"
+    if scope.publication is not None:
+        tables += f" USING PUBLICATION {backquoted(scope.publication)}"
+    for keyword, columns in (("EXCLUDE", scope.excluded_columns), ("TEXT", scope.text_columns)):
+        if columns:
+            tables += f" {keyword} COLUMNS ({', '.join('.'.join(map(backquoted, column)) for column in columns)})"
     url = string_literal(str(statement.url))
     return f"{head}{quoted_if_needed(statement.name)} FROM {url} FOR {tables}{format_properties(statement.properties)};"
 

@@ -4,11 +4,18 @@ from __future__ import annotations
 
 import re
 from collections.abc import Sequence
+from dataclasses import replace
+from typing import Final
 
 from odradek.base.errors import SettingError
 from odradek.changes.database_url import DatabaseUrl
-from odradek.sql.syntax.formatting import string_literal
-from odradek.sql.types.sql_types import backquoted
+from odradek.changes.source_config import WHOLE_DATABASE, SourceScope
+from odradek.sql.syntax.expressions import Literal
+from odradek.sql.syntax.formatting import format_statement
+from odradek.sql.syntax.statements import CreateDatabaseSource
+from odradek.sql.types.sql_types import STRING, backquoted
+
+CHECK_PASSED: Final = "The check has passed. Nothing was changed."
 
 
 def default_name(url: DatabaseUrl) -> str:
@@ -25,24 +32,42 @@ def table_names(text: str) -> list[str]:
     return [name for name in names if name]
 
 
-def create_source(name: str, url: DatabaseUrl, tables: Sequence[str] = (), topic_prefix: str | None = None) -> str:
+def column_names(text: str, url: DatabaseUrl) -> tuple[tuple[str, ...], ...]:
+    """A list of `column`, `table.column` and `schema.table.column`. Raises SettingError."""
+    columns = []
+    for name in table_names(text):
+        *table, column = name.split(".", 2)
+        if not all((*table, column)):
+            raise SettingError(f"{name!r} is not a column's name. Write COLUMN, TABLE.COLUMN or SCHEMA.TABLE.COLUMN")
+        columns.append((url.default_schema, *table, column) if len(table) == 1 else (*table, column))
+    return tuple(columns)
+
+
+def new_source(
+    name: str, url: DatabaseUrl, tables: Sequence[str] = (), topic_prefix: str | None = None, scope: SourceScope = WHOLE_DATABASE
+) -> CreateDatabaseSource:
     """Each table is `table` or `schema.table`, spelled as in the database's catalog. No tables means all. Raises SettingError."""
-    statement = f"CREATE SOURCE {backquoted(name.upper())} FROM {string_literal(str(url))}"
-    if tables:
-        statement += f" FOR TABLES ({', '.join(map(_quoted_table, tables))})"
-    properties = {"PASSWORD": url.password, "TOPIC_PREFIX": topic_prefix}
-    assignments = [f"{key} = {string_literal(value)}" for key, value in properties.items() if value is not None]
-    if assignments:
-        statement += f" WITH ({', '.join(assignments)})"
-    return f"{statement};"
+    selection = tuple(_table(table, url) for table in tables) or None
+    statement = CreateDatabaseSource(name.upper(), url, selection, {}, scope=scope)
+    return with_properties(statement, PASSWORD=url.password, TOPIC_PREFIX=topic_prefix)
+
+
+def with_properties(statement: CreateDatabaseSource, **texts: str | None) -> CreateDatabaseSource:
+    added = {name: Literal(text, STRING) for name, text in texts.items() if text is not None}
+    return replace(statement, properties={**statement.properties, **added})
+
+
+def create_source(name: str, url: DatabaseUrl, tables: Sequence[str] = (), topic_prefix: str | None = None) -> str:
+    """The text of `new_source`, with the password."""
+    return format_statement(new_source(name, url, tables, topic_prefix))
 
 
 def describe_source(name: str) -> str:
     return f"DESCRIBE SOURCE {backquoted(name.upper())};"
 
 
-def _quoted_table(name: str) -> str:
+def _table(name: str, url: DatabaseUrl) -> tuple[str, str]:
     parts = name.split(".", 1)
     if not all(parts):
         raise SettingError(f"{name!r} is not a table's name. Write TABLE or SCHEMA.TABLE")
-    return ".".join(map(backquoted, parts))
+    return (url.default_schema, name) if len(parts) == 1 else (parts[0], parts[1])

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from typing import TypeAlias
 
 from odradek.changes.database_url import DatabaseUrl
+from odradek.changes.source_config import WHOLE_DATABASE, SourceScope
 from odradek.sql.syntax.expressions import Expression, Literal, Node
 from odradek.sql.syntax.queries import Duration, Query
 from odradek.sql.types.sql_types import SqlType
@@ -67,6 +68,7 @@ class CreateDatabaseSource(Statement):
     or_replace: bool = False
     if_not_exists: bool = False
     password: str | None = field(default=None, compare=False, repr=False, kw_only=True)
+    scope: SourceScope = field(default=WHOLE_DATABASE, kw_only=True)
 
 
 @dataclass(frozen=True)

@@ -105,6 +105,7 @@ class ChangeEvents:
                     field = field._replace(schema=replace_schema(field.schema, parameters=note))
             fields[name] = field._replace(schema=field.schema.as_optional()) if kind.schema.is_optional else field
         self.key_columns = keys
+        self._exposure = selection.key_exposure(layout.lineage, keys) or selection.rename_exposure(self.table, names)
         self._keys = [fields[name] for name in keys]
         self._fields = [fields[name] for name in names if name in published]
         # The field of each published column, in the table's order.
@@ -132,6 +133,8 @@ class ChangeEvents:
 
     def record(self, operation: str, before: Values | None, after: Values | None, source: Mapping[str, Any], now_ms: int) -> ConnectRecord:
         """One change event. Raises ConnectError if a value cannot be converted."""
+        if self._exposure:
+            raise UnconvertibleValue(self._exposure)
         value = self._empty_event.copy()
         if before is not None:
             value["before"] = self._row(before)

@@ -33,6 +33,8 @@ class Prerequisites(NamedTuple):
     problems: Sequence[Obstacle]
     warnings: Sequence[Obstacle] = ()
     tables: Sequence[Table] = ()
+    # What a working source changes for the application and its DBA.
+    effects: Sequence[Obstacle] = ()
 
 
 def grouped(denials: Sequence[tuple[Table, Obstacle]]) -> list[Obstacle]:

@@ -62,6 +62,7 @@ class CdcSettings(ExactSourceSettings, TlsSettings):
     column_include_list: tuple[str, ...] = setting(
         "Regular expressions for SCHEMA.TABLE.COLUMN to include in record values; all if empty.", default=()
     )
+    column_text_list: tuple[str, ...] = setting("Regular expressions for SCHEMA.TABLE.COLUMN to publish as text.", default=())
     column_exclude_list: tuple[str, ...] = setting(
         "Regular expressions for SCHEMA.TABLE.COLUMN to omit from record values. Key columns stay in the record key.", default=()
     )

@@ -17,7 +17,15 @@ from typing import Any, Final, final
 from pymysqlreplication.constants import FIELD_TYPE
 
 from odradek.connect.connectors.mysql_changes.binary_json import document_text
-from odradek.connect.connectors.mysql_changes.columns import DATE_TYPES, EPOCH, FIXED_BINARY_SIZES, INVALID_DATE, ColumnType, zero_date
+from odradek.connect.connectors.mysql_changes.columns import (
+    DATE_TYPES,
+    EPOCH,
+    FIXED_BINARY_SIZES,
+    ColumnType,
+    InvalidDate,
+    fraction_text,
+    zero_date,
+)
 from odradek.connect.connectors.mysql_changes.server import Definition
 from odradek.connect.plugin.errors import ConnectError
 
@@ -80,12 +88,12 @@ class BinlogTable:
         ]
 
     def strict_row(self, values: Mapping[str, Any], none_sources: Mapping[str, str]) -> list[Any]:
-        """Like `row`, with INVALID_DATE for a zero date. `none_sources` has the library's reason for each missing value."""
+        """Like `row`, with an InvalidDate for a zero date. `none_sources` has the library's reason for each missing value."""
         row = self.row(values)
         for position, name, zero in self._dates:
             is_null = values[name] is None and none_sources.get(name, "null") == "null"
             if row[position] is zero and not is_null:
-                row[position] = INVALID_DATE
+                row[position] = InvalidDate(_date_text(self.definition.columns[name], values[name]))
         return row
 
     def _described(self, column: Any, current: ColumnType | None, *, is_nullable: bool) -> tuple[ColumnType, Decode]:
@@ -104,6 +112,8 @@ class BinlogTable:
                 return kind, _time
             case "date":
                 return kind, lambda bits: _date(bits) or zero_date(kind)
+            case "datetime":
+                return kind, lambda bits: _datetime(bits) or zero_date(kind)
             case "timestamp":
                 return kind, lambda value: zero_date(kind) if value == EPOCH else _unsigned_timestamp(value)
             case "year":
@@ -171,6 +181,9 @@ def redeclare_columns(event: Any) -> None:
             column.type = FIELD_TYPE.BLOB
         elif column.type == FIELD_TYPE.DATE:
             column.type, column.bytes, column.bits = FIELD_TYPE.BIT, 3, 24
+        elif column.type == FIELD_TYPE.DATETIME2:
+            column.bytes = 5 + (column.fsp + 1) // 2
+            column.type, column.bits = FIELD_TYPE.BIT, column.bytes * 8
         elif column.type in (FIELD_TYPE.TIME2, FIELD_TYPE.ENUM, FIELD_TYPE.SET):
             column.bytes = 3 + (column.fsp + 1) // 2 if column.type == FIELD_TYPE.TIME2 else column.size
             column.type, column.bits = FIELD_TYPE.BIT, column.bytes * 8
@@ -196,13 +209,41 @@ def _text(codec: codecs.CodecInfo, data: bytes) -> str | bytes:
     return text.translate(_CORRECTIONS[codec.name]) if codec.name in _CORRECTIONS else text
 
 
-def _date(bits: str) -> date | None:
-    """DATE has 15 bits for the year, 4 for the month and 5 for the day. None for a date that does not exist."""
+def _date_fields(bits: str) -> tuple[int, int, int]:
+    """DATE has 15 bits for the year, 4 for the month and 5 for the day."""
     number = int.from_bytes(int(bits, 2).to_bytes(3), "little")
+    return number >> 9, number >> 5 & 15, number & 31
+
+
+def _datetime_fields(bits: str) -> tuple[int, int, int, int, int, int, int]:
+    """DATETIME has a sign, 17 bits for year * 13 + month, 22 for the day and the time, and two decimal digits in each further byte."""
+    fraction_bits = len(bits) - 40
+    whole, fraction = divmod(int(bits[1:], 2), 1 << fraction_bits)
+    year, month = divmod(whole >> 22, 13)
+    return year, month, whole >> 17 & 31, whole >> 12 & 31, whole >> 6 & 63, whole & 63, fraction * 100 ** (3 - fraction_bits // 8)
+
+
+def _date(bits: str) -> date | None:
+    """None for a date that does not exist."""
     try:
-        return date(number >> 9, number >> 5 & 15, number & 31)
+        return date(*_date_fields(bits))
     except ValueError:
         return None
+
+
+def _datetime(bits: str) -> datetime | None:
+    try:
+        return datetime(*_datetime_fields(bits))
+    except ValueError:
+        return None
+
+
+def _date_text(kind: ColumnType, bits: str) -> str:
+    """The only invalid TIMESTAMP is zero."""
+    if kind.name == "date":
+        return "{:04}-{:02}-{:02}".format(*_date_fields(bits))
+    *fields, microseconds = _datetime_fields(bits) if kind.name == "datetime" else (0,) * 7
+    return "{:04}-{:02}-{:02} {:02}:{:02}:{:02}".format(*fields) + fraction_text(microseconds, kind.scale)
 
 
 def _unsigned_timestamp(value: datetime) -> datetime:

@@ -25,8 +25,6 @@ EPOCH: Final = datetime(1970, 1, 1)
 _ZERO_DATE: Final = date(1970, 1, 1)
 _ZERO_DATETIME: Final = datetime(1970, 1, 1)
 DATE_TYPES: Final = ("date", "datetime", "timestamp")
-# With `table.catalog`, this replaces those two and null.
-INVALID_DATE: Final = object()
 # Stands for the default CURRENT_TIMESTAMP.
 CURRENT_TIME: Final = object()
 _MICROSECOND: Final = timedelta(microseconds=1)
@@ -43,6 +41,12 @@ _BINARY_ENCODERS: Final[Mapping[str, Callable[[bytes], str]]] = {
     "base64": lambda data: base64.b64encode(data).decode(),
     "base64-url-safe": lambda data: base64.urlsafe_b64encode(data).decode(),
 }
+
+
+class InvalidDate(NamedTuple):
+    """With `table.catalog`, a date such as 0000-00-00 is not replaced. `text` is what the server prints."""
+
+    text: str
 
 
 class ColumnType(NamedTuple):
@@ -94,7 +98,7 @@ def source_type_of(kind: ColumnType, schema: Schema) -> str:
 
 
 def _valid_date(read: Callable[[Any], Any], value: object) -> Any:
-    if value is INVALID_DATE:
+    if isinstance(value, InvalidDate):
         raise ValueError("no date type can hold a value such as 0000-00-00")
     return read(value)
 
@@ -205,8 +209,11 @@ def _time_of_day(span: timedelta) -> time:
 
 
 def _zoned_text(value: datetime, digits: int) -> str:
-    fraction = f".{value.microsecond:06}"[: digits + 1] if digits else ""
-    return f"{value.isoformat(timespec='seconds')}{fraction}Z"
+    return f"{value.isoformat(timespec='seconds')}{fraction_text(value.microsecond, digits)}Z"
+
+
+def fraction_text(microseconds: int, digits: int) -> str:
+    return f".{microseconds:06}"[: digits + 1] if digits else ""
 
 
 def _geometry(data: bytes) -> dict[str, Any]:

@@ -7,6 +7,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
 from odradek.changes.source_config import pattern_name
+from odradek.connect.connectors.cdc.column_rules import TableColumns, column_rule_problems, column_rule_warnings
 from odradek.connect.connectors.cdc.prerequisites import CONNECTION_REMEDY, Obstacle, Prerequisites, grouped, missing_tables, unmatched
 from odradek.connect.connectors.cdc.selection import Selection, Table
 from odradek.connect.connectors.mysql_changes.server import Server, pymysql
@@ -16,6 +17,9 @@ from odradek.connect.connectors.mysql_changes.table_traits import TableTraits
 from odradek.connect.plugin.errors import ConnectError
 
 _ACCESS_DENIED: Final = 1227
+# The errors for a denied database or table, and for a missing table.
+_HIDDEN_TABLE: Final = frozenset({1044, 1142, 1146})
+RETENTION_HOURS_MIN: Final = 24
 # The result also has the privileges of active roles. In MariaDB it has the password's hash, so it is never shown.
 _GRANT: Final = re.compile(r"GRANT (.+?) ON (\S+) TO ")
 
@@ -53,7 +57,32 @@ def _check(server: Server, settings: MySqlSettings) -> Prerequisites:
     for child, parent in sorted({(key.child, key.parent) for key in traits.foreign_keys if key.on_delete}):
         problem = f"the binlog omits what a foreign key cascades to {child}, so that table is read again after each delete in {parent}"
         warnings.append(Obstacle(problem, "If it is large, delete its rows in the application, and drop ON DELETE from the foreign key"))
+    if settings.column_exclude_list or settings.column_text_list:
+        columns = [TableColumns(table, *server.definition(table)) for table in tables]
+        problems += column_rule_problems(settings, selection, columns)
+        warnings += column_rule_warnings(selection, columns)
+    warnings += _retention_warnings(server, variables)
     return Prerequisites(problems, warnings, tables)
+
+
+def _retention_warnings(server: Server, variables: Mapping[str, str]) -> Iterator[Obstacle]:
+    """Amazon RDS has its own setting, and by default deletes a binlog file as soon as it can."""
+    consequence = "A longer snapshot or outage makes the source read all tables again"
+    rds_remedy = f"Run CALL mysql.rds_set_configuration('binlog retention hours', {RETENTION_HOURS_MIN});"
+    try:
+        rows = server.query("SELECT value FROM mysql.rds_configuration WHERE name = 'binlog retention hours'")
+    except pymysql.MySQLError as error:
+        if error.args[0] not in _HIDDEN_TABLE:
+            raise
+        rows = []
+    if rows:
+        if (hours := int(rows[0][0] or 0)) < RETENTION_HOURS_MIN:
+            yield Obstacle(f"Amazon RDS retains the binlog for {hours} hours. {consequence}", rds_remedy)
+    elif "rdsdbbin" in variables.get("basedir", ""):
+        yield Obstacle("the user may not read how long Amazon RDS retains the binlog, and the default is not at all", rds_remedy)
+    elif 0 < (seconds := int(variables.get("binlog_expire_logs_seconds", 0))) < RETENTION_HOURS_MIN * 3_600:
+        remedy = f"Set binlog_expire_logs_seconds to at least {RETENTION_HOURS_MIN * 3_600}"
+        yield Obstacle(f"the server retains the binlog for {seconds} seconds. {consequence}", remedy)
 
 
 def _server_problems(server: Server, variables: Mapping[str, str], tables: Sequence[Table], account: str) -> Iterator[Obstacle]:

@@ -8,6 +8,7 @@ from typing import Any, Final
 from odradek.connect.connectors.cdc.envelope import ChangeEvents, EventField, Layout, topic_name
 from odradek.connect.connectors.cdc.record_format import at_time, context_headers, source_schema, source_template
 from odradek.connect.connectors.cdc.selection import Selection, Table
+from odradek.connect.connectors.mysql_changes.column_text import text_column
 from odradek.connect.connectors.mysql_changes.columns import ColumnType, column_of, source_type_of
 from odradek.connect.connectors.mysql_changes.position import Position
 from odradek.connect.connectors.mysql_changes.server import Definition
@@ -54,11 +55,16 @@ class Records:
             if not self._settings.is_debezium:
                 key = self._selection.key_columns([table], columns) or definition.primary_key
                 columns |= {name: columns[name]._replace(read=WideFloat) for name in key if definition.columns[name].name == "float"}
+            kinds = dict(definition.columns)
+            for name, kind in definition.columns.items():
+                if self._selection.is_text([table], name):
+                    columns[name] = text_column(kind, columns[name])
+                    kinds[name] = kind._replace(name="text" if kind.collation else "printed", labels=())
             # A repair cannot read in the order of every key, so a catalog treats such a table as one without a key.
             is_keyless = self._settings.table_catalog and not definition.is_resumable
             layout = Layout(table, [table], columns, list(columns), () if is_keyless else definition.primary_key)
             events = _TableEvents(self._settings, self._selection, layout, self._source, self._headers)
-            events.kinds = list(definition.columns.values())
+            events.kinds = list(kinds.values())
             self._builders[table] = definition, events
         return self._builders[table][1]
 

@@ -21,8 +21,8 @@ from odradek.connect.connectors.mysql_changes.columns import (
     DATE_TYPES,
     FIXED_BINARY_SIZES,
     INTEGER_BITS,
-    INVALID_DATE,
     ColumnType,
+    InvalidDate,
     zero_date,
 )
 from odradek.connect.connectors.mysql_changes.defaults import default_value, unescaped
@@ -423,7 +423,7 @@ def _past(definition: Definition, key: Sequence[str], after: Sequence[str]) -> t
 
 
 def _strict_value(value: Any, kind: ColumnType) -> Any:
-    return INVALID_DATE if isinstance(value, str) and kind.name in DATE_TYPES else _snapshot_value(value, kind)
+    return InvalidDate(value) if isinstance(value, str) and kind.name in DATE_TYPES else _snapshot_value(value, kind)
 
 
 def _snapshot_value(value: Any, kind: ColumnType) -> Any:

@@ -6,11 +6,15 @@ from collections.abc import Iterator
 from contextlib import closing
 from typing import TYPE_CHECKING, Any, Final
 
-from odradek.connect.connectors.cdc.prerequisites import CONNECTION_REMEDY, Obstacle, Prerequisites, grouped, missing_tables
+from odradek.changes.source_config import pattern_name
+from odradek.connect.connectors.cdc.column_rules import TableColumns, column_rule_problems, column_rule_warnings
+from odradek.connect.connectors.cdc.prerequisites import CONNECTION_REMEDY, Obstacle, Prerequisites, grouped, missing_tables, unmatched
 from odradek.connect.connectors.jdbc.database import reason_of
 from odradek.connect.connectors.jdbc.library import sqlalchemy
+from odradek.connect.connectors.postgres.column_types import table_columns
 from odradek.connect.connectors.postgres.text_format import quoted
 from odradek.connect.connectors.postgres_changes.poolers import POOLER_PROBLEM, POOLER_REMEDY, SharedSessions
+from odradek.connect.connectors.postgres_changes.replica_identity import GENERATED_COLUMNS_VERSION
 from odradek.connect.connectors.postgres_changes.replication import database_of
 from odradek.connect.connectors.postgres_changes.settings import ChangesSettings
 from odradek.connect.connectors.postgres_changes.slot_lock import own_session
@@ -35,9 +39,16 @@ _SERVER: Final = """
         (SELECT count(*) FROM pg_replication_slots WHERE slot_name <> %(slot)s) AS slots,
         (SELECT count(*) FROM pg_stat_replication WHERE pid NOT IN (
             SELECT active_pid FROM pg_replication_slots WHERE slot_name = %(slot)s AND active)) AS senders,
-        EXISTS (SELECT FROM pg_publication WHERE pubname = %(publication)s) AS has_publication
+        EXISTS (SELECT FROM pg_publication WHERE pubname = %(publication)s) AS has_publication,
+        EXISTS (SELECT FROM pg_publication WHERE pubname = %(publication)s AND pubinsert AND pubupdate AND pubdelete) AS has_all_operations
     FROM pg_roles r WHERE rolname = current_user"""
 _RESTART: Final = "and restart the server"
+_STANDBY_VERSION_MIN: Final = 16
+_WITHOUT_TRIGGER: Final = Obstacle(
+    "only a superuser can create the event trigger that maintains the publication. If a migration drops a primary key, PostgreSQL "
+    "rejects that table's updates and deletes in the same transaction, and afterwards until the running source has noticed it",
+    "Set REPLICA IDENTITY FULL before such a migration, or connect as a superuser",
+)
 
 
 def check_prerequisites(settings: ChangesSettings) -> Prerequisites:
@@ -62,7 +73,17 @@ def _check(connection: Connection, settings: ChangesSettings) -> Prerequisites:
     captured = tables.captured(connection)
     traits = TableTraits(connection, tables, captured)
     names = [table.table for table in captured]
+    if settings.uses_existing_publication and not server.has_publication:
+        remedy = f"Correct its name, or have the tables' owner run CREATE PUBLICATION {quoted(settings.publication_name)} FOR TABLE ..."
+        return Prerequisites([Obstacle(f"the publication {settings.publication_name} does not exist", remedy)])
     problems = list(_server_problems(server))
+    if server.has_publication and not server.has_all_operations:
+        remedy = f"Run ALTER PUBLICATION {quoted(settings.publication_name)} SET (publish = 'insert, update, delete, truncate');"
+        problems.append(Obstacle(f"the publication {settings.publication_name} omits some kinds of changes", remedy))
+    schemas = list(connection.exec_driver_sql("SELECT nspname FROM pg_namespace").scalars())
+    for name in map(pattern_name, unmatched(settings.schema_include_list, schemas)):
+        problem = f"the schema {name} does not exist"
+        problems.append(Obstacle(problem, "Correct its name and case, or omit it"))
     problems += missing_tables(settings.table_include_list, [member for table in captured for member in table.lineage])
     warnings = []
     denials = []
@@ -71,15 +92,31 @@ def _check(connection: Connection, settings: ChangesSettings) -> Prerequisites:
         if obstacle := traits.definition_obstacle(table):
             warnings.append(obstacle.of_table(table.table))
     problems += grouped(denials)
+    if settings.column_exclude_list or settings.column_text_list:
+        columns = [
+            TableColumns(table, [column.name for column in table_columns(connection, table.id)], traits.key(table)) for table in names
+        ]
+        problems += column_rule_problems(settings, tables.selection, columns)
+        warnings += column_rule_warnings(tables.selection, columns)
     if not (server.is_superuser or server.has_publication):
-        warnings.append(
-            Obstacle(
-                "only a superuser can create the event trigger that maintains the publication. If a migration drops a primary key, "
-                "PostgreSQL rejects that table's updates and deletes until the running source has noticed it",
-                "Set REPLICA IDENTITY FULL before such a migration, or connect as a superuser",
-            )
+        warnings.append(_WITHOUT_TRIGGER)
+    return Prerequisites(problems, warnings, names, [] if server.has_publication else list(_effects(server, settings)))
+
+
+def _effects(server: Any, settings: ChangesSettings) -> Iterator[Obstacle]:
+    if server.is_superuser:
+        yield Obstacle(
+            "as a superuser, the source adds event triggers to the database, which only a superuser can restore from a dump",
+            "To avoid them, connect with a role that is not a superuser",
         )
-    return Prerequisites(problems, warnings, names)
+    if not server.is_superuser or settings.publication_autocreate_mode.lower() == "filtered":
+        yield Obstacle("PostgreSQL will reject SET UNLOGGED for the followed tables", "Omit a table that the application uses that way")
+    if not server.is_superuser and server.version >= GENERATED_COLUMNS_VERSION:
+        yield Obstacle(
+            "PostgreSQL will reject the updates and deletes of a followed table that gets both a virtual generated column and "
+            "REPLICA IDENTITY FULL, until the running source has noticed it",
+            "Declare such a column as STORED",
+        )
 
 
 def _server_problems(server: Any) -> Iterator[Obstacle]:
@@ -96,8 +133,12 @@ def _server_problems(server: Any) -> Iterator[Obstacle]:
     if not server.may_replicate:
         remedy = f"Run ALTER ROLE {user} REPLICATION; or on Amazon RDS, GRANT rds_replication TO {user};"
         yield Obstacle(f"the user {server.user_name} lacks the REPLICATION attribute", remedy)
-    if server.is_standby and not server.has_publication:
-        yield Obstacle("the server is a standby, which cannot create a publication", "Connect to the primary")
+    if server.is_standby and server.version < _STANDBY_VERSION_MIN:
+        yield Obstacle(f"the server is a standby, which needs PostgreSQL {_STANDBY_VERSION_MIN} for a source", "Connect to the primary")
+    elif server.is_standby and not server.has_publication:
+        yield Obstacle(
+            "the server is a standby, which cannot create a publication", "Connect to the primary, or use an existing publication"
+        )
     if not (server.may_create or server.has_publication):
         remedy = f"Run GRANT CREATE ON DATABASE {quoted(server.database)} TO {user};"
         yield Obstacle(f"the user {server.user_name} may not create a publication", remedy)

@@ -29,7 +29,7 @@ def remove_objects(settings: ChangesSettings) -> None:
             _await_lock(replication)
             replication.drop_slots()
             replication.run(f"SET lock_timeout = {LOCK_WAIT_MS}")
-            if not replication.run(without_placeholders(f"SELECT {pair.is_managed}"))[0][0]:
+            if settings.uses_existing_publication or not replication.run(without_placeholders(f"SELECT {pair.is_managed}"))[0][0]:
                 return
             if replication.run(_HAS_FUNCTION, SCHEMA, pair.main):
                 replication.run(without_placeholders(f"DROP FUNCTION {pair.function} CASCADE"))
@@ -54,11 +54,15 @@ def _await_lock(replication: Replication) -> None:
                 raise
 
 
-def removal_statements(slot: str, publication: str) -> list[str]:
-    pair = PublicationPair(publication)
+def removal_statements(slot: str, publication: str | None) -> list[str]:
+    """`publication` is None if it belongs to the user."""
     slots = ", ".join(literal(name) for name in (slot, pending_slot_name(slot)))
+    drop_slots = f"SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_name IN ({slots});"
+    if publication is None:
+        return [drop_slots]
+    pair = PublicationPair(publication)
     return [
-        f"SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_name IN ({slots});",
+        drop_slots,
         f"DROP FUNCTION IF EXISTS {pair.function} CASCADE;",
         f"DROP PUBLICATION IF EXISTS {quoted(pair.main)}, {quoted(pair.companion)};",
     ]

@@ -189,6 +189,13 @@ class Replication:
         if self.run("SELECT 1 FROM pg_replication_slots WHERE slot_name = %s AND NOT failover", name):
             raise ConnectError(f"the slot {name} is not a failover slot: enable that with ALTER_REPLICATION_SLOT, or unset slot.failover")
 
+    def should_enable_failover(self) -> bool:
+        """Whether the slot can become a failover slot, and the settings leave that open. A pending slot's copy would not be one."""
+        is_automatic = self._settings.table_catalog and self._settings.slot_failover is None
+        if not is_automatic or self.version < _FAILOVER_VERSION or self.is_pending or self.is_standby():
+            return False
+        return bool(self.run("SELECT 1 FROM pg_replication_slots WHERE slot_name = %s AND NOT (failover OR active)", self.slot))
+
     def wal_end(self) -> int:
         """The end of the WAL on this server."""
         text = "SELECT CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_insert_lsn() END - '0/0'::pg_lsn"

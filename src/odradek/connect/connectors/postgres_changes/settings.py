@@ -5,7 +5,9 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Final
+from urllib.parse import parse_qsl
 
+from odradek.changes.url_options import LIBPQ_OPTIONS
 from odradek.connect.connectors.cdc.settings import CdcSettings
 from odradek.connect.connectors.debezium_types import UNAVAILABLE_VALUE
 from odradek.connect.connectors.tls import MODES, Tls
@@ -27,12 +29,16 @@ class ChangesSettings(CdcSettings):
     database_sslcert: str | None = setting("The same as tls.certificate.file.", default=None)
     database_sslkey: str | None = setting("The same as tls.key.file. It must be in PEM format, not DER.", default=None)
     database_sslpassword: Password | None = setting("The same as tls.key.password.", default=None)
+    database_libpq_options: str = setting(
+        "More of libpq's options, as in a URL: `channel_binding=require&connect_timeout=10`. They cannot name a host or a file.", default=""
+    )
     slot_name: str = setting("The replication slot, which retains the WAL until the changes are in Kafka.", default="debezium")
     slot_drop_on_stop: bool = setting("Drop the slot when the task stops. Changes made while it is stopped are lost.", default=False)
-    slot_failover: bool = setting(
+    slot_failover: bool | None = setting(
         "Create a slot that standbys synchronize, and publish only changes that the `synchronized_standby_slots` have received. "
-        "It needs PostgreSQL 17. If the slot is lost, the offsets must be reset.",
-        default=False,
+        "It needs PostgreSQL 17. If such a slot is lost, the offsets must be reset. If it is unset, a source with `table.catalog` "
+        "uses a failover slot where the server has them, and replaces a lost one.",
+        default=None,
     )
     status_update_interval_ms: int = setting(
         "How often to check the publication, advance an idle offset, and send a keepalive, which is sent at least four times per "
@@ -90,7 +96,22 @@ class ChangesSettings(CdcSettings):
     @property
     def libpq_options(self) -> dict[str, str]:
         """Those of every connection, apart from the address, the credentials and the TLS files."""
-        return {"application_name": f"odradek {self.topic_prefix}"}
+        return {"application_name": f"odradek {self.topic_prefix}"} | {
+            name: text for name, text in self._given_options() if name in LIBPQ_OPTIONS
+        }
+
+    def _given_options(self) -> list[tuple[str, str]]:
+        return parse_qsl(self.database_libpq_options, keep_blank_values=True)
+
+    def problems(self) -> dict[str, str]:
+        problems = super().problems()
+        if any(name not in LIBPQ_OPTIONS for name, _ in self._given_options()):
+            problems["database.libpq.options"] = f"database.libpq.options accepts only {', '.join(LIBPQ_OPTIONS)}"
+        return problems
+
+    @property
+    def uses_existing_publication(self) -> bool:
+        return self.publication_autocreate_mode.lower() == "disabled"
 
     @property
     def tls(self) -> Tls:

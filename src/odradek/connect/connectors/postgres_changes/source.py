@@ -153,7 +153,8 @@ class PostgresChanges(CdcSource[ChangesSettings]):
     def removal_statements(cls, config: Mapping[str, str]) -> list[str]:
         """The SQL with which a user can do the same. It needs no secret of the configuration."""
         slot = config.get("slot.name", ChangesSettings.slot_name)
-        return removal_statements(slot, config.get("publication.name", ChangesSettings.publication_name))
+        is_existing = config.get("publication.autocreate.mode", "").strip().lower() == "disabled"
+        return removal_statements(slot, None if is_existing else config.get("publication.name", ChangesSettings.publication_name))
 
     async def open(self) -> None:
         """Create the publication and the slot if needed. Raises PositionLost if changes are missing."""
@@ -418,6 +419,10 @@ class PostgresChanges(CdcSource[ChangesSettings]):
         self._wal = WalRecords(
             self.settings, self._emitted, confirmed_lsn, self._marks, self._incremental, self._builder_of, rows, self.capture
         )
+        if replication.should_enable_failover():
+            # A hosted service may not allow it. The slot then works as any other.
+            with suppress(ConnectError):
+                stream.enable_failover(replication.slot)
         stream.start(
             replication.slot, self._wal.replay.start_lsn, self._publication.streamed_names(Definition.parse(self._marks[_PUBLICATION]))
         )

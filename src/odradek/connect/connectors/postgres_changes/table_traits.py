@@ -48,6 +48,7 @@ class TableTraits:
 
     def __init__(self, connection: Connection, tables: Tables, captured: Sequence[CapturedTable]) -> None:
         self._captured = {table.table for table in captured}
+        self._existing_publication = tables.existing_publication
         own_ids = [table.id for table in self._captured]
         all_ids = {member.id for table in captured for member in table.lineage}
         self._traits = {row.id: row for row in connection.exec_driver_sql(_TRAITS, (oid_array(all_ids),))}
@@ -89,6 +90,9 @@ class TableTraits:
         unpublished = [leaf for leaf, *_ in captured.lineages if leaf.id not in captured.published]
         if not unpublished:
             return None
+        if (publication := self._existing_publication) is not None:
+            remedy = f"Run ALTER PUBLICATION {quoted(publication)} ADD TABLE {_name(captured.table)};"
+            return Obstacle(f"the publication {publication} omits it", remedy)
         statements = []
         for table in (captured.table, *unpublished):
             traits = self._traits.get(table.id)
@@ -139,6 +143,9 @@ class TableTraits:
             for column in self._generated[table.id]
             if not column.is_computable
         }
+
+    def key(self, table: Table) -> list[str]:
+        return self._traits[table.id].key if table.id in self._traits else []
 
     def children(self, table: Table) -> list[str]:
         return [str(child) for child in self._descendants[table.id]]

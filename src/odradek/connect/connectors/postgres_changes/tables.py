@@ -25,6 +25,7 @@ if TYPE_CHECKING:
 
 log = logging.getLogger("odradek.connect")
 
+_TEXT_TYPE_ID: Final = 25
 # Each table that stores rows, followed by its partitioned ancestors.
 _LINEAGES: Final = """
     SELECT t.oid::bigint, c.oid::bigint, n.nspname, c.relname FROM pg_class t
@@ -142,6 +143,7 @@ class Tables:
         """Raises SettingError if a pattern or a mask is invalid."""
         self._settings = settings
         self.selection = Selection(settings, prefers_root=settings.publish_via_partition_root)
+        self.existing_publication = settings.publication_name if settings.uses_existing_publication else None
         self._types = TypeCatalog()
         self._snapshot_orders: dict[str, object] = {}
         self._pair = PublicationPair(settings.publication_name)
@@ -171,6 +173,8 @@ class Tables:
             for root in (Table(*row) for row in connection.exec_driver_sql(_WITHOUT_PARTITIONS, (oid_array(roots),))):
                 if self.selection.target([root]) is not None:
                     found[root] = CapturedTable(root, [], {}, {})
+            if self._settings.uses_existing_publication and not self._settings.table_include_list:
+                found = {table: captured for table, captured in found.items() if captured.published}
         return sorted(found.values(), key=lambda one: one.position)
 
     def snapshot_layout(self, connection: Connection, captured: CapturedTable, *, has_generated: bool = False) -> TableLayout:
@@ -295,6 +299,10 @@ class Tables:
 
     def records(self, connection: Connection, layout: TableLayout) -> TableRecords:
         """The builder of a table's records. Raises ConnectError if a mask cannot be applied."""
+        if as_text := [name for name in layout.columns if self.selection.is_text(layout.lineage, name)]:
+            columns = {**layout.columns, **dict.fromkeys(as_text, self._types.resolve(connection, _TEXT_TYPE_ID, -1, 0))}
+            catalog = {name: column._replace(default=None) if name in as_text else column for name, column in layout.catalog.items()}
+            layout = layout._replace(columns=columns, catalog=catalog)
         money_scale = connection.exec_driver_sql("SELECT scale(1::money::numeric)").scalar_one()
         return TableRecords(self._settings, self.selection, ColumnReaders(self._settings, money_scale), self._headers, layout)
 

@@ -68,6 +68,10 @@ class WalStream:
                 content = self._execute(f"TIMELINE_HISTORY {timeline}").get_value(0, 1)
         return ServerHistory(str(system_id), timeline, timeline_ends((content or b"").decode(errors="replace")))
 
+    def enable_failover(self, slot: str) -> None:
+        """Let standbys synchronize the slot. It must be called before `start`."""
+        self._execute(f"ALTER_REPLICATION_SLOT {quoted(slot)} (FAILOVER true)")
+
     def start(self, slot: str, start_lsn: int, publications: Sequence[str]) -> None:
         """Stream the transactions that commit from `start_lsn`, or from the slot's position if that is later."""
         settings = self._settings
