@@ -23,6 +23,7 @@ from odradek.connect.plugin.connector import RETAINED
 from odradek.connect.plugin.errors import ConnectError, RetriableError, ToleranceExceeded
 from odradek.connect.repair.cataloging import Cataloging
 from odradek.connect.repair.drift import Drift
+from odradek.connect.repair.earlier_rows import EarlierRows
 from odradek.connect.repair.job import Parts, TableJob
 from odradek.connect.repair.keyless_job import KeylessJob
 from odradek.connect.repair.progress import Progress
@@ -96,6 +97,7 @@ class Repairs:
         self._cataloging = Cataloging(plan, self._parts, progress) if capture.settings.table_catalog else None
         self._progress = progress
         self._row_keys = RowKeys()
+        self._earlier_rows = None if capture.partial_rows is None else EarlierRows(self._parts, capture.partial_rows)
         self._size_limits = SizeLimits(plan.client)
         # The warnings of an earlier configuration with the setting must end.
         self._has_old_warnings = not capture.settings.topic_repair and any(one.definition for one in self._watch.states.values())
@@ -136,6 +138,8 @@ class Repairs:
             if self._cataloging:
                 await self._cataloging.close()
             self._row_keys.close()
+            if self._earlier_rows:
+                self._earlier_rows.close()
             await self._parts.topics.close()
 
     async def _cancel(self) -> None:
@@ -168,6 +172,8 @@ class Repairs:
             await self._truncates.store()
         self._capture.skipped_truncates.clear()
         await self._drift.store_altered()
+        if self._earlier_rows:
+            await self._earlier_rows.complete(records)
         failures, self._capture.failures = self._capture.failures, {}
         for name, problem in failures.items():
             await self._suspend(name, problem)
@@ -204,6 +210,8 @@ class Repairs:
         for name in restarted:
             self._retry_s.pop(name, None)
             self._row_keys.forget(self._watch.states[name].topic)
+            if self._earlier_rows:
+                self._earlier_rows.on_repair_needed(name)
 
     def may_withhold(self, topic: str) -> bool:
         if not self._watch.suspended:

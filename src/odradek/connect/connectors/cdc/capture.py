@@ -12,6 +12,7 @@ from typing import Any, Final, NamedTuple, Protocol, TypeVar
 
 from odradek.connect.connectors.cdc.envelope import ChangeEvents, UnconvertibleValue, Values
 from odradek.connect.connectors.cdc.incremental import ChunkSource, Window, Windows
+from odradek.connect.connectors.cdc.partial_rows import PartialRows
 from odradek.connect.connectors.cdc.selection import Selection, Table
 from odradek.connect.connectors.cdc.settings import CdcSettings
 from odradek.connect.connectors.cdc.signals import Progress
@@ -121,6 +122,8 @@ class Capture(ABC):
         # The tables with a row that could not be converted, and why.
         self.failures: dict[str, str] = {}
         self.versions: list[ChangeEvents] = []
+        # Set if events can lack large values.
+        self.partial_rows: PartialRows | None = None
         # A repair sets these. While it is active, a poll does not wait for changes, and it returns when the awaited position has passed.
         self.is_active = False
         self.awaited: LogPosition | None = None

@@ -12,6 +12,7 @@ from odradek.connect.connectors.cdc.selection import Table
 from odradek.connect.connectors.cdc.signals import Progress, Request
 from odradek.connect.connectors.postgres_changes.chunks import PostgresChunks
 from odradek.connect.connectors.postgres_changes.envelope import TableSource
+from odradek.connect.connectors.postgres_changes.large_values import LargeValues
 from odradek.connect.connectors.postgres_changes.offsets import lsn_text
 from odradek.connect.connectors.postgres_changes.publication import Publication
 from odradek.connect.connectors.postgres_changes.replication import Replication
@@ -56,6 +57,8 @@ class PostgresCapture(Capture):
         super().__init__(settings, tables.selection, self._chunks, in_thread)
         self._tables, self._replication, self._publication = tables, replication, publication
         self.visibility = Visibility(replication)
+        self.large_values = LargeValues(replication, self)
+        self.partial_rows = self.large_values if settings.table_catalog else None
         self.stream: tuple[WalStream, WalRecords] | None = None
         # A key's schema lists its enum values, but the stream does not announce a new one. A new table can need the companion.
         self.must_reconnect = False

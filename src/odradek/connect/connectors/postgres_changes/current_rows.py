@@ -23,6 +23,7 @@ from odradek.connect.plugin.errors import ConnectError
 
 log = logging.getLogger("odradek.connect")
 
+KEYS_PER_QUERY_MAX: Final = 500
 _MAY_SELECT: Final = "SELECT has_table_privilege(CAST(%s AS oid), 'SELECT')"
 
 
@@ -43,16 +44,33 @@ class CurrentRows:
 
     def find(self, table: TableRecords, key_columns: Sequence[str], row: Values) -> Values | None:
         """The current row with the key of `row`; None if there is none, or if the table cannot be read."""
+        key = {name: row[table.positions[name]] for name in key_columns}
+        if not key or UNCHANGED in key.values():
+            return None
+        rows = self._select(table, key_columns, [tuple(key.values())])
+        return rows[0] if len(rows) == 1 else None
+
+    def find_all(self, table: TableRecords, rows: Sequence[Values]) -> list[Values | None]:
+        """`find` for many rows of a table with a primary key."""
+        positions = [table.positions[name] for name in table.key_columns]
+        keys = [tuple(row[position] for position in positions) for row in rows]
+        wanted = [key for key in dict.fromkeys(keys) if UNCHANGED not in key]
+        found = {}
+        for start in range(0, len(wanted), KEYS_PER_QUERY_MAX):
+            for row in self._select(table, table.key_columns, wanted[start : start + KEYS_PER_QUERY_MAX]):
+                found[tuple(row[position] for position in positions)] = row
+        return [found.get(key) for key in keys]
+
+    def _select(self, table: TableRecords, key_columns: Sequence[str], keys: Sequence[Values]) -> list[Values]:
         connection = self._replication.connection
         if self._captured is None:
             self._captured = {one.table.id: one for one in self._tables.captured(connection)}
-        key = {name: row[table.positions[name]] for name in key_columns}
-        if not key or UNCHANGED in key.values() or table.table.id not in self._captured or table.table.id in self._unreadable:
-            return None
+        if table.table.id not in self._captured or table.table.id in self._unreadable:
+            return []
         if self._visibility is not None and not wait_briefly(self._visibility.is_complete):
             raise ConnectionError("a streamed transaction is not visible yet; it may be waiting for a synchronous standby")
         try:
-            return self._tables.row(connection, self._captured[table.table.id], table.layout, key)
+            return self._tables.rows_by_key(connection, self._captured[table.table.id], table.layout, key_columns, keys)
         except sqlalchemy.exc.DBAPIError as error:
             if is_passing(error):
                 raise
@@ -60,7 +78,7 @@ class CurrentRows:
             log.warning(
                 "cannot read the rows that complete a table's changes", extra={"table": str(table.table), "reason": reason_of(error)}
             )
-            return None
+            return []
 
     def with_generated(self, table: TableRecords, row: Values) -> Values:
         """The row with the generated columns that the WAL lacks. Raises UnconvertibleValue."""

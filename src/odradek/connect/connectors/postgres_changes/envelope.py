@@ -114,6 +114,8 @@ class TableRecords(ChangeEvents):
         self.source = source.at
         # Set while the unchanged values of a row are in neither the WAL nor the table, so that a later event replaces the row.
         self.is_superseded = False
+        # Whether its events keep UNCHANGED, until they are completed with the row's earlier values.
+        self.defers_large_values = settings.table_catalog and bool(self.key_columns)
         self.has_deferrable_key = set(self.key_columns) in layout.deferrable_keys
         self._reported_columns: set[str] = set()
         self._fillers = {one.name: fillers[one.position] for one in self._fields if one.position in fillers}
@@ -159,12 +161,28 @@ class TableRecords(ChangeEvents):
         """Whether a published column has an unchanged TOASTed value."""
         return any(isinstance(row[one.position], Unchanged) for one in self._fields)
 
+    def publishes_clear(self, column: str) -> bool:
+        """Whether events have the column without a mask."""
+        return column in self.field_names and self._selection.mask(self.layout.lineage, column) is None
+
+    def complete(self, image: dict[str, Any], row: Values) -> None:
+        """Replace what an event's row lacks with the values of `row`. Raises UnconvertibleValue."""
+        for field in self._fields:
+            if isinstance(image[field.name], Unchanged):
+                image[field.name] = self._value(field, row[field.position])
+
+    def empty_value(self, field_name: str) -> Any:
+        """Null, unless the column is NOT NULL."""
+        return self._fillers.get(field_name)
+
     def fill_required(self, before: dict[str, Any]) -> None:
         """Complete an old row that has only its replica identity with defaults or zeros, as Debezium does."""
         before.update({name: filler for name, filler in self._fillers.items() if before[name] is None})
 
     def _value(self, field: EventField, text: Any) -> Any:
         if isinstance(text, Unchanged) and field.if_null is None:
+            if self.defers_large_values:
+                return text
             if self.is_superseded:
                 count_loss(Loss.VALUE)
                 return self._fillers.get(field.name)

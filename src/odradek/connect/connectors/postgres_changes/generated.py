@@ -52,11 +52,15 @@ def generated_columns(connection: Connection, table_ids: Iterable[int], *, with_
 def generated_values(
     connection: Connection, columns: Sequence[GeneratedColumn], positions: Mapping[str, int], row: Values
 ) -> Sequence[str | Unchanged | None]:
-    """The values as text. If the WAL lacks one of the inputs, they are UNCHANGED, and are later read from the table together with it."""
+    """The values as text. That of a column is UNCHANGED if the WAL lacks one of its inputs."""
+    known = [column for column in columns if all(row[positions[name]] is not UNCHANGED for name in column.inputs)]
+    values = iter(_evaluate(connection, known, positions, row) if known else ())
+    return [next(values) if column in known else UNCHANGED for column in columns]
+
+
+def _evaluate(connection: Connection, columns: Sequence[GeneratedColumn], positions: Mapping[str, int], row: Values) -> Values:
     inputs = {name: declaration for column in columns for name, declaration in column.inputs.items()}
     values = tuple(row[positions[name]] for name in inputs)
-    if UNCHANGED in values:
-        return [UNCHANGED] * len(columns)
     given = ", ".join(f"CAST(CAST(%s AS text) AS {declaration}) AS {identifier(name)}" for name, declaration in inputs.items())
     results = [without_placeholders(f"CAST(({column.expression}) AS {column.declaration})") for column in columns]
     texts = ", ".join(f"CASE WHEN num_nulls({result}) = 0 THEN concat({result}) END" for result in results)

@@ -415,6 +415,7 @@ class PostgresChanges(CdcSource[ChangesSettings]):
         self._check_position(stream.history())
         confirmed_lsn = replication.confirmed_lsn()
         rows = CurrentRows(self._tables, replication, self.capture.visibility if self.settings.topic_repair else None)
+        self.capture.large_values.on_connected(rows)
         self._incremental.restore(self._emitted)
         self._wal = WalRecords(
             self.settings, self._emitted, confirmed_lsn, self._marks, self._incremental, self._builder_of, rows, self.capture

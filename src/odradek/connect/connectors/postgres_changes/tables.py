@@ -319,11 +319,13 @@ class Tables:
         table = identifier(captured.table.schema, captured.table.name)
         return f"SELECT {', '.join(columns) or 'NULL'} FROM {table} t WHERE ({captured.row_condition})"
 
-    def row(self, connection: Connection, captured: CapturedTable, layout: TableLayout, key: Mapping[str, Any]) -> tuple[Any, ...] | None:
-        """The current row with this key, as text; None unless there is exactly one."""
-        text = self._select(captured, layout, list(key)) + "".join(f" AND t.{identifier(name)} = %s" for name in key)
-        rows = connection.exec_driver_sql(f"{text} LIMIT 2", tuple(key.values())).all()
-        return tuple(rows[0]) if len(rows) == 1 else None
+    def rows_by_key(
+        self, connection: Connection, captured: CapturedTable, layout: TableLayout, columns: Sequence[str], keys: Sequence[Sequence[Any]]
+    ) -> list[tuple[Any, ...]]:
+        """The current rows with these keys, as text. One more row than keys shows that the columns are not unique."""
+        has_key = " AND ".join(f"t.{identifier(name)} = %s" for name in columns)
+        text = f"{self._select(captured, layout, columns)} AND ({' OR '.join([has_key] * len(keys))}) LIMIT {len(keys) + 1}"
+        return [tuple(row) for row in connection.exec_driver_sql(text, tuple(value for key in keys for value in key))]
 
     def rows(
         self, connection: Connection, captured: CapturedTable, layout: TableLayout, keys: KeyRange

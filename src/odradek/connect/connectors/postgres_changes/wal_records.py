@@ -257,9 +257,12 @@ class WalRecords:
         for row in (after, None if is_partial else before):
             if row is not None and None in row:
                 table = self._builders[relation_id] = table.accepting(row)
-        if self._reselects and after is not None and UNCHANGED in after:
+        lacks_values = after is not None and UNCHANGED in after and table.lacks_values(after)
+        if lacks_values and after is not None and self._reselects and not table.defers_large_values:
             after = self._completed(table, after)
         records = table.change(operation, before, after, self._source(table, lsn), now_ms)
+        if lacks_values and after is not None and records and table.defers_large_values:
+            self._capture.large_values.add(table, after, records)
         if is_partial and before is not None and records:
             table.fill_required(records[0].value["before"])
         if table.has_deferrable_key and not is_partial:

@@ -1,0 +1,96 @@
+"""Updates that omit a TOASTed value."""
+
+from collections import Counter
+
+import pytest
+
+from odradek.connect.connectors.postgres_changes.current_rows import CurrentRows
+from odradek.connect.repair import earlier_rows, latest_values
+from tests.connect.catalog.test_table_catalog import registry as registry
+from tests.connect.catalog.test_table_catalog import shop as shop
+from tests.connect.catalog.test_table_catalog import worker as worker
+from tests.connect.connectors.test_cdc_recovery import only_postgres
+from tests.connect.connectors.test_cdc_recovery import server as server
+from tests.connect.connectors.test_cdc_recovery import servers as servers
+from tests.support.polling import wait_until
+
+pytestmark = [pytest.mark.timeout(240), only_postgres]
+
+LARGE = "(SELECT string_agg(md5({seed} || '/' || i), '') FROM generate_series(1, 120) i)"
+VISIT = "UPDATE pages SET visits = visits + 1"
+REVISE = f"UPDATE pages SET revision = revision + 10, body = {LARGE.format(seed='revision + 10')}"
+
+
+def create_pages(shop, more_columns=""):
+    shop.sql(f"CREATE TABLE pages (id int PRIMARY KEY, visits int, revision int, body text NOT NULL {more_columns})")
+    shop.sql(f"INSERT INTO pages SELECT id, 0, id, {LARGE.format(seed='id')} FROM generate_series(1, 3) id")
+    shop.start()
+    return shop.assert_equal("pages")["pages"]
+
+
+def published_rows(shop, table):
+    events = (shop._converter.read(table.topic, record.value, record.headers)[0] for record in shop.records(table.topic))
+    return [event["after"] for event in events if event and event["after"]]
+
+
+def stop(shop):
+    shop.worker(f"PUT /connectors/{shop.name}/stop")
+    wait_until(lambda: not shop.worker(f"GET /connectors/{shop.name}/status")[1]["tasks"])
+    wait_until(lambda: not shop.sql("SELECT 1 FROM pg_replication_slots WHERE active"))
+
+
+@pytest.mark.parametrize("is_small", [False, True])
+def test_every_event_is_a_row_that_existed_and_needs_no_query(shop, monkeypatch, is_small):
+    if is_small:
+        monkeypatch.setattr(earlier_rows, "RECENT_BYTES_MAX", 0)
+        monkeypatch.setattr(latest_values, "FILE_BYTES_MAX", 0)
+    monkeypatch.delattr(CurrentRows, "find")
+    monkeypatch.delattr(CurrentRows, "find_all")
+    table = create_pages(shop, ", digest text GENERATED ALWAYS AS (md5(body || visits::text)) STORED")
+    existed = shop.sql("SELECT * FROM pages")
+
+    def commit(*updates):
+        shop.sql("BEGIN")
+        for update in updates:
+            existed.extend(shop.sql(f"{update} RETURNING *"))
+        shop.sql("COMMIT")
+
+    for updates in ([VISIT, REVISE], [VISIT, "UPDATE pages SET id = id + 10", VISIT, REVISE, VISIT], [VISIT]):
+        commit(*updates)
+        shop.barrier()
+    stop(shop)
+    commit(VISIT, REVISE, VISIT)
+    shop.sql("DELETE FROM pages WHERE id = 11")
+    shop.worker(f"PUT /connectors/{shop.name}/resume")
+    shop.assert_equal("pages")
+    assert Counter(tuple(row.values()) for row in published_rows(shop, table)) == Counter(existed)
+
+
+def test_a_value_from_before_a_migration_or_of_another_row_is_not_used(shop):
+    create_pages(shop)
+    shop.sql(VISIT)
+    shop.assert_equal("pages")
+    shop.sql("BEGIN", "ALTER TABLE pages ALTER body TYPE text USING upper(body)", VISIT, "UPDATE pages SET id = -id", "COMMIT")
+    shop.assert_equal("pages")
+    shop.sql(VISIT)
+    shop.assert_equal("pages")
+
+    stop(shop)
+    shop.sql("UPDATE pages SET id = -id", "INSERT INTO pages VALUES (-1, 0, 0, 'other')", "DELETE FROM pages WHERE id = 2")
+    shop.worker(f"PUT /connectors/{shop.name}/resume")
+    shop.assert_equal("pages")
+
+
+def test_large_values_of_every_kind_stay_the_same(shop):
+    elements = {"bool": "true", "numeric": "1.50", "numeric(5, 2)": "1.5", "timestamp": "now()", "float4": "0.1", "int2": "NULLIF(i, 2)"}
+    values = {f"{kind}[]": f"ARRAY(SELECT {element} FROM generate_series(1, 3000) i)" for kind, element in elements.items()}
+    values |= dict.fromkeys(("bytea", "numeric", "jsonb", "varbit", "bit(30000)"), "repeat('10', 15000)")
+    shop.sql("CREATE TABLE t (id int PRIMARY KEY, n int)")
+    for number, kind in enumerate(values):
+        shop.sql(f"ALTER TABLE t ADD c{number} {kind}", f"ALTER TABLE t ALTER c{number} SET STORAGE EXTERNAL")
+    shop.sql(f"INSERT INTO t SELECT 1, 0, {', '.join(f'CAST({value} AS {kind})' for kind, value in values.items())}")
+    shop.start()
+    shop.settled()
+    shop.sql("UPDATE t SET n = 1")
+    before, after = published_rows(shop, shop.settled()["t"])
+    assert after == before | {"n": 1}
