@@ -15,6 +15,7 @@ from odradek.connect.store.own_offsets import merged
 from odradek.connect.worker.offsets import ConnectorOffsets
 from odradek.testing import Kafka
 from tests.connect.worker_server import WorkerServer
+from tests.support.file_offsets import end_offset
 from tests.support.polling import wait_until
 
 LINES_MAX = 100
@@ -67,7 +68,7 @@ def test_offsets_move_to_a_topic_of_their_own_and_back(broker: Kafka, tmp_path: 
                 lines.write("x\n")
             count += 1
             assert len(broker.topic(topic).records(at_least=count, timeout_s=60)) == count
-            place = {"partition": {"filename": str(source)}, "offset": {"position": 2 * count}}
+            place = {"partition": {"filename": str(source)}, "offset": end_offset(source) | {"position": 2 * count}}
             wait_until(lambda: worker("GET /connectors/c/offsets")[1] == {"offsets": [place]})
 
         assert worker("PUT /connectors/c/config", config)[0] == 201

@@ -15,6 +15,7 @@ from odradek.connect.worker import progress
 from odradek.testing import Kafka
 from tests.connect.worker_server import QUICK_STOP, WorkerServer
 from tests.support.backups import back_up, copy_back
+from tests.support.file_offsets import end_offset
 from tests.support.polling import eventually, wait_until
 
 pytestmark = pytest.mark.timeout(240)
@@ -35,7 +36,7 @@ def test_a_source_sends_the_lost_records_again(kafka, tmp_path, own_topic):
     def append(line):
         with lines.open("a") as file:
             print(line, file=file)
-        stored = [{"position": lines.stat().st_size}]
+        stored = [end_offset(lines)]
         eventually(lambda: [one["offset"] for one in worker("GET /connectors/c/offsets")[1].get("offsets", ())], stored)
 
     with WorkerServer(kafka.bootstrap, {"offset.storage.partitions": "1"}) as worker:

@@ -7,6 +7,7 @@ from odradek.security.acl import Acl, AclOperation, ResourceKind
 from odradek.testing import Kafka
 from tests.connect.worker_server import WorkerServer
 from tests.support.backups import back_up, copy_back
+from tests.support.file_offsets import end_offset
 from tests.support.polling import eventually, wait_until
 
 
@@ -23,7 +24,7 @@ class Job:
         worker("PUT /connectors/c/config", config)
         with self.lines.open("a") as file:
             file.write(text)
-        stored = [{"position": self.lines.stat().st_size}]
+        stored = [end_offset(self.lines)]
         eventually(lambda: [one["offset"] for one in worker("GET /connectors/c/offsets")[1]["offsets"]], stored)
 
     def values(self):

@@ -111,7 +111,7 @@ class Platform:
     def wait_for_offsets(self, count):
         """Both connectors deliver at least once, so their offsets must be stored before an archive is made."""
         size = (self.folder / "in.txt").stat().st_size
-        wait_until(lambda: self._offsets("in"), accept=lambda found: found == [{"position": size}])
+        wait_until(lambda: self._offsets("in"), accept=lambda found: [one["position"] for one in found] == [size])
         wait_until(lambda: self._offsets("out"), accept=lambda found: found == [{"kafka_offset": count}])
 
     def _offsets(self, connector):

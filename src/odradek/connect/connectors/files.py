@@ -11,7 +11,7 @@ import json
 import os
 import stat
 import sys
-from codecs import BOM_UTF8, BOM_UTF16_BE, BOM_UTF16_LE
+from codecs import BOM_UTF8
 from collections import deque
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
@@ -19,113 +19,125 @@ from io import FileIO
 from select import select
 from typing import Any, Final, final
 
+from odradek.connect.connectors.log_files.generations import CHUNK_BYTES
+from odradek.connect.connectors.log_files.lines import LINE_BYTES_MAX, Line
+from odradek.connect.connectors.log_files.log_set import FILENAME, LogSet
 from odradek.connect.converters.json_text import with_decimals, with_marked_digits
 from odradek.connect.data.record import ConnectRecord
 from odradek.connect.data.schema import STRING
-from odradek.connect.plugin.connector import SinkConnector, SourceConnector
-from odradek.connect.plugin.errors import ConnectError, RetriableError
+from odradek.connect.plugin.connector import SinkConnector, SourceConnector, SourceOffset, SourcePartition
+from odradek.connect.plugin.errors import ConnectError
 from odradek.connect.plugin.settings import setting
 
 PACKAGE: Final = "org.apache.kafka.connect.file."
-LINE_BYTES_MAX: Final = 64 * 1024 * 1024
-_CHUNK_BYTES: Final = 256 * 1024
 _PAUSE_S: Final = 0.5
-_FILE: Final = "filename"
 _POSITION: Final = "position"
 
 
 @final
 @dataclass(frozen=True, kw_only=True)
 class FileSourceSettings:
-    file: str | None = setting("Source filename. If not specified, the standard input will be used", default=None)
+    file: str | None = setting("A file, or a pattern with `*`, `?`, `[...]` or `**`. The default is the standard input.", default=None)
     topic: str = setting("The topic to publish data to")
     batch_size: int = setting("The maximum number of records per poll.", default=2_000, minimum=1)
+    filename_as_key: bool = setting("Use the log's path as the record key, which keeps its lines in one partition.", default=False)
+    follow_symlinks: bool = setting("Read the symbolic links that a pattern matches.", default=False)
+    rotate_wait_ms: int = setting("How long a rotated file must be unchanged before the next file is read.", default=5_000, minimum=0)
+    rotated_directory: str | None = setting("logrotate's `olddir`: absolute, or relative to the log's directory.", default=None)
 
 
 @final
 class FileSource(SourceConnector[FileSourceSettings]):
-    """Produces a record for each line of a file, including lines that are appended later."""
+    """Produces a record for each line of one or more files, and follows them through appends and log rotation."""
 
     aliases = (f"{PACKAGE}FileStreamSourceConnector",)
     supports_exactly_once = True
-    _input: FileIO | None = None
+    _logs: LogSet | None = None
 
     @classmethod
     def validate_offset(cls, partition: Mapping[str, Any], offset: Mapping[str, Any] | None) -> str | None:
         if offset is None:
             return None
-        if _FILE not in partition:
-            return f"Partition objects should contain the key '{_FILE}'"
+        if FILENAME not in partition:
+            return f"Partition objects should contain the key '{FILENAME}'"
+        if not isinstance(offset.get("modified_us", 0), int):
+            return "The value for the 'modified_us' key in the offset is expected to be a Long value"
         position = offset.get(_POSITION)
         if not isinstance(position, int) or isinstance(position, bool):
             return f"The value for the '{_POSITION}' key in the offset is expected to be a Long value"
         return f"The value for the '{_POSITION}' key in the offset should be a non-negative value" if position < 0 else None
 
     async def open(self) -> None:
-        self._backlog: deque[bytes] = deque()
-        self._rest = b""
-        self._position = 0
-        self._partition = {_FILE: self.settings.file or ""}
+        self._backlog: deque[Line] = deque()
+        self._partition: SourcePartition = {FILENAME: ""}
+        self._is_first_poll = True
+        self._standard_input = _StandardInput()
         if self.settings.file is not None:
-            stored = await self.context.offset(self._partition)
-            self._position = int((stored or {}).get(_POSITION, 0))
+            self._logs = LogSet(
+                self.settings.file,
+                self.context,
+                rotated_directory=self.settings.rotated_directory,
+                wait_s=self.settings.rotate_wait_ms / 1_000,
+                follow_symlinks=self.settings.follow_symlinks,
+            )
+            await self._logs.open()
 
     async def poll(self) -> Sequence[ConnectRecord]:
-        if not self._backlog and not self._is_at_end():
-            await asyncio.to_thread(self._read)
+        if not self._backlog:
+            self._backlog.extend(await self._read())
         lines = [self._backlog.popleft() for _ in range(min(len(self._backlog), self.settings.batch_size))]
+        # Without a stored offset, a restart could not tell that the file has been rotated since.
+        self.requests_offset_flush, self._is_first_poll = self._is_first_poll, False
         if not lines:
             await asyncio.sleep(_PAUSE_S)
-        return [self._record(line) for line in lines]
+        return [self._record(*line) for line in lines]
 
-    def _is_at_end(self) -> bool:
-        """Saves an idle task the switch to a thread."""
-        if self._input is None:
-            return False
-        status = os.fstat(self._input.fileno())
-        return stat.S_ISREG(status.st_mode) and status.st_size == self._input.tell() > 0
+    async def _read(self) -> list[Line]:
+        if self._logs is None:
+            return await asyncio.to_thread(self._standard_input.read)
+        self._partition, lines = await self._logs.read()
+        self.notice = self._logs.notice
+        return lines
 
-    def _record(self, line: bytes) -> ConnectRecord:
-        text = line.removeprefix(BOM_UTF8) if self._position == 0 else line
-        self._position += len(line) + 1
+    def idle_offsets(self) -> Sequence[tuple[SourcePartition, SourceOffset]]:
+        return () if self._logs is None else self._logs.take_idle_offsets()
+
+    def _record(self, text: bytes, offset: SourceOffset) -> ConnectRecord:
+        has_key = self.settings.filename_as_key
         return ConnectRecord(
             self.settings.topic,
             text.removesuffix(b"\r").decode(errors="replace"),
             value_schema=STRING,
+            key=self._partition[FILENAME] if has_key else None,
+            key_schema=STRING if has_key else None,
             source_partition=self._partition,
-            source_offset={_POSITION: self._position},
+            source_offset=offset,
         )
 
-    def _read(self) -> None:
-        """Read the available complete lines into the backlog."""
-        if self._input is None:
-            self._input = self._opened()
-        while not self._backlog:
-            if self.settings.file is None and not select([self._input], [], [], _PAUSE_S)[0]:
-                return
-            data = self._input.read(_CHUNK_BYTES)
-            if not data:
-                return
-            *lines, self._rest = (self._rest + data).split(b"\n")
-            self._backlog.extend(lines)
-            if len(self._rest) > LINE_BYTES_MAX:
-                raise ConnectError(f"a line of {self.settings.file or 'the input'} is longer than {LINE_BYTES_MAX} bytes")
-
-    def _opened(self) -> FileIO:
-        if self.settings.file is None:
-            return FileIO(sys.stdin.fileno(), closefd=False)
-        try:
-            opened = FileIO(self.settings.file)
-        except FileNotFoundError as error:
-            raise RetriableError(f"the file {self.settings.file} does not exist yet", retry_s=1) from error
-        if opened.read(2) in (BOM_UTF16_LE, BOM_UTF16_BE):
-            raise ConnectError(f"{self.settings.file} is UTF-16; save it as UTF-8")
-        opened.seek(self._position)
-        return opened
-
     async def close(self) -> None:
-        if self._input is not None:
-            self._input.close()
+        if self._logs is not None:
+            await asyncio.to_thread(self._logs.close)
+
+
+@final
+class _StandardInput:
+    def __init__(self) -> None:
+        self._rest = b""
+        self._position = 0
+
+    def read(self) -> list[Line]:
+        """The available complete lines."""
+        lines: list[Line] = []
+        descriptor = sys.stdin.fileno()
+        while not lines and select([descriptor], [], [], _PAUSE_S)[0] and (data := os.read(descriptor, CHUNK_BYTES)):
+            *texts, self._rest = (self._rest + data).split(b"\n")
+            if len(self._rest) > LINE_BYTES_MAX:
+                raise ConnectError(f"a line of the input is longer than {LINE_BYTES_MAX} bytes")
+            for text in texts:
+                value = text if self._position else text.removeprefix(BOM_UTF8)
+                self._position += len(text) + 1
+                lines.append((value, {_POSITION: self._position}))
+        return lines
 
 
 @final

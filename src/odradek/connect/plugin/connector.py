@@ -173,6 +173,8 @@ class SourceConnector(Connector[S]):
     has_debezium_format: bool = False
     # Set it in `poll` to have the offsets stored after that poll, without waiting for the flush interval. The worker clears it.
     requests_offset_flush: bool = False
+    # A warning that the task's status shows for as long as it is set.
+    notice: str | None = None
 
     def __init__(self, settings: S, context: SourceContext) -> None:
         self.settings = settings

@@ -116,6 +116,7 @@ class SourceTask:
         self._filtered = 0
         self._companion: Companion | None = None
         self._stall = Stall(host)
+        self._notice: str | None = None
         self._signals = signals
         # A source can have a partition for each of many thousands of objects, so the offsets are indexed.
         self._offsets: dict[frozenset[tuple[str, str]], list[tuple[Fields, Fields]]] = {}
@@ -181,6 +182,9 @@ class SourceTask:
                 self._stall.on_turn()
                 started_s = time.monotonic()
                 records = await self._poll(stopped)
+                if self._source.notice != self._notice:
+                    self._notice = self._source.notice
+                    self._host.on_notice(self._notice)
                 due = companion if companion is not None and companion.is_due() else None
                 if due is not None and (await _unless_stopped(due.before_send(records), stopped)).cancelled():
                     break
