@@ -42,6 +42,7 @@ def plan_balance(
         index for index, one in enumerate(placement.partitions) if one not in fixed and brokers.cordoned.isdisjoint(placement.rows[index])
     ]
     _spread_over_racks(placement, movable)
+    _spread_over_machines(placement, movable)
     _relieve_full_disks(placement, movable, load)
     _level(placement, movable)
     leaders = Leaders(placement, movable, tolerance)
@@ -64,6 +65,18 @@ def _spread_over_racks(placement: Placement, movable: Sequence[int]) -> None:
             target = placement.best_target(index, row)
             if target is not None and racks[target] not in (None, *used) and placement.has_headroom(index, target):
                 placement.replace(index, source, target, f"rack {racks[source]} has several replicas and rack {racks[target]} has none")
+
+
+def _spread_over_machines(placement: Placement, movable: Sequence[int]) -> None:
+    """Separate the replicas that share a machine within one rack."""
+    for index in movable if placement.machines else ():
+        row = placement.rows[index]
+        for source in reversed(row.copy()):
+            if source not in placement.targets or not placement.neighbours_count(source, row):
+                continue
+            target = placement.best_target(index, [one for one in row if one != source])
+            if target is not None and not placement.neighbours_count(target, row) and placement.can_move(index, source, target):
+                placement.replace(index, source, target, f"machine {placement.machines[source]} has several replicas")
 
 
 def _relieve_full_disks(placement: Placement, movable: Sequence[int], load: Load) -> None:

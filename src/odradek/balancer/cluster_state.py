@@ -33,7 +33,8 @@ class ClusterState:
             for broker_id, broker in registered.items()
             if broker.directories and set(broker.directories) <= set(broker.cordoned_directories or ())
         )
-        cluster = cls(Brokers({broker_id: broker.rack for broker_id, broker in registered.items()}, fenced, cordoned))
+        hosts = {broker_id: broker.host for broker_id, broker in registered.items()}
+        cluster = cls(Brokers.on_hosts({broker_id: broker.rack for broker_id, broker in registered.items()}, hosts, fenced, cordoned))
         for topic in image.topics.by_name.values():
             cluster.topic_ids[topic.name] = topic.id
             for index, state in topic.partitions.items():

@@ -15,6 +15,9 @@ from odradek.balancer.moves import Move, ReplicaIds
 from odradek.balancer.placement import Placement
 from odradek.base.identifiers import TopicPartition
 
+# One broker, or the brokers of a machine.
+Replacement = int | Sequence[int] | None
+
 
 def plan_drain(
     replicas: ReplicaIds,
@@ -23,7 +26,7 @@ def plan_drain(
     ongoing: Sequence[Move] = (),
     load: Load = NO_LOAD,
     *,
-    replacement: int | None = None,
+    replacement: Replacement = None,
     stalled: Collection[TopicPartition] = (),
 ) -> list[Move]:
     """The moves after which the brokers `leaving` hold no replica, including the `ongoing` moves that already take replicas off them.
@@ -45,7 +48,9 @@ def plan_drain(
 
     def preferred(index: int) -> list[int]:
         # A broker that the ongoing move would remove still has the data.
-        return [one for one in befores[index] if one not in placement.rows[index] and one in placement.targets] or _listed(replacement)
+        return [one for one in befores[index] if one not in placement.rows[index] and one in placement.targets] or replacement_ids(
+            replacement
+        )
 
     for index in affected:
         row = placement.rows[index]
@@ -72,8 +77,8 @@ def _safe_targets(brokers: Brokers, source: int, others: Collection[int]) -> lis
     return [one for one, found in brokers.racks.items() if found == rack]
 
 
-def _listed(broker_id: int | None) -> list[int]:
-    return [] if broker_id is None else [broker_id]
+def replacement_ids(replacement: Replacement) -> list[int]:
+    return [replacement] if isinstance(replacement, int) else list(replacement or ())
 
 
 def unplaceable(replicas: ReplicaIds, brokers: Brokers, leaving: Collection[int]) -> ReplicaIds:

@@ -6,7 +6,7 @@ time. Space that a move frees is not offered to other moves, because moves run c
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final, final
 
@@ -98,6 +98,7 @@ class Placement:
         self.original = [replicas[partition] for partition in self.partitions]
         self.rows = rows = [list(row) for row in self.original]
         self.racks = brokers.racks
+        self.machines = brokers.machines
         self.targets = targets = sorted(brokers.targets.difference(leaving))
         self.sizes = [load.sizes.get(partition, 0) for partition in self.partitions]
         rates = [load.traffic.get(partition, 0) for partition in self.partitions]
@@ -108,6 +109,7 @@ class Placement:
         self._cordoned = brokers.cordoned
         self._dimensions = (self.counts, self.stored, self.traffic)
         self._incoming = dict.fromkeys(targets, 0)
+        self._disk_sharers = _disk_sharers(targets, brokers.machines, load)
         self._headroom: dict[int, tuple[float, float]] = {}
         self._free: dict[int, tuple[float, float]] = {}
         for broker_id in targets:
@@ -117,7 +119,16 @@ class Placement:
         for move in ongoing:
             for broker_id in self._incoming.keys() & move.added_ids:
                 copied = sum(disk.replicas.get(move.partition, 0) for disk in load.disks.get(broker_id, ()))
-                self._incoming[broker_id] += max(load.sizes.get(move.partition, 0) - copied, 0)
+                self._reserve(broker_id, max(load.sizes.get(move.partition, 0) - copied, 0))
+
+    def _reserve(self, broker_id: int, size_bytes: int) -> None:
+        for one in self._disk_sharers[broker_id]:
+            self._incoming[one] += size_bytes
+
+    def neighbours_count(self, broker_id: int, others: Iterable[int]) -> int:
+        """How many of `others`, apart from the broker itself, are on its machine."""
+        machine = self.machines.get(broker_id)
+        return 0 if machine is None else sum(one != broker_id and self.machines.get(one) == machine for one in others)
 
     def has_space(self, index: int, broker_id: int) -> bool:
         """Whether the partition fits on the broker at all."""
@@ -133,12 +144,14 @@ class Placement:
         return size <= largest and size <= total - self._incoming[broker_id]
 
     def can_move(self, index: int, source: int, target: int) -> bool:
-        """Whether a replica can move without filling a disk or crowding more replicas of its partition into a rack.
+        """Whether a replica can move without filling a disk or crowding more replicas of its partition into a rack or a machine.
 
         Kafka before 4.0 does not list a broker that is down. That broker could be in any rack, so the other replicas stay in theirs.
         """
         row = self.rows[index]
         if target in row:
+            return False
+        if self.machines and self.neighbours_count(target, (one for one in row if one != source)) > self.neighbours_count(source, row):
             return False
         racks = self.racks
         old, new = racks[source], racks[target]
@@ -157,12 +170,13 @@ class Placement:
     def best_target(self, index: int, others: Collection[int], preferred: Collection[int] = ()) -> int | None:
         """The broker that should hold the partition in addition to `others`, or None if no broker has space for it.
 
-        The rack with the fewest replicas of the partition wins, then a broker in `preferred`, one with headroom, and the least loaded.
+        The machine and then the rack with the fewest replicas of the partition win, then a broker in `preferred`, one with headroom, and
+        the least loaded.
         """
         racks = self.racks
         used = [racks[broker_id] for broker_id in others if broker_id in racks]
         candidates = [one for one in self.targets if one not in others]
-        crowding = {rack: used.count(rack) for rack in {racks[one] for one in candidates}}
+        crowding = {one: (self.neighbours_count(one, others), used.count(racks[one])) for one in candidates}
         weighted = [(one.totals, one.values[index] / one.mean**2) for one in self._dimensions if one.values[index] and one.mean]
         scores = dict.fromkeys(candidates, 0.0)
         # Each weight is the partition's share of the average broker, so the quantity that it adds most to decides.
@@ -173,7 +187,7 @@ class Placement:
             scores = {one: self.counts.totals[one] for one in candidates}
         candidates.sort(key=scores.__getitem__)
         for level in sorted(set(crowding.values())):
-            tier = [one for one in candidates if crowding[racks[one]] == level]
+            tier = [one for one in candidates if crowding[one] == level]
             for pool, fits in (
                 ([one for one in tier if one in preferred], self.has_space),
                 (tier, self.has_headroom),
@@ -212,7 +226,7 @@ class Placement:
             for dimension in self._dimensions:
                 dimension.totals[broker_id] += sign * dimension.values[index]
             if broker_id not in self.original[index]:
-                self._incoming[broker_id] += sign * self.sizes[index]
+                self._reserve(broker_id, sign * self.sizes[index])
 
     def moves(self) -> list[Move]:
         """The differences from the original replicas, in the order in which they were decided."""
@@ -222,6 +236,18 @@ class Placement:
 
 def rate_text(bytes_per_s: float) -> str:
     return f"{size_text(bytes_per_s)}/s of writes"
+
+
+def _disk_sharers(targets: Sequence[int], machines: Mapping[int, str], load: Load) -> dict[int, list[int]]:
+    """The brokers whose free space each broker uses, including itself.
+
+    The protocol does not identify file systems, so disks of one machine that have the same capacity count as one.
+    """
+    groups: dict[object, list[int]] = {}
+    for broker_id in targets:
+        capacities = frozenset(disk.total_bytes for disk in load.disks.get(broker_id, ()))
+        groups.setdefault((machines.get(broker_id, broker_id), capacities), []).append(broker_id)
+    return {broker_id: group for group in groups.values() for broker_id in group}
 
 
 def _significant(values: list[int]) -> list[int]:

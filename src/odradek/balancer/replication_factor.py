@@ -73,13 +73,14 @@ def place_replicas(
 
 
 def _least_valuable(kept: list[int], state: PartitionState, brokers: Brokers, placement: Placement) -> int:
-    """The replica to remove: one that is down, outside the ISR, in the most crowded rack, cordoned, a follower, on the fullest broker."""
+    """The replica to remove: one that is down, outside the ISR, in the most crowded machine or rack, cordoned, a follower, the fullest."""
     racks = [brokers.racks.get(broker_id) for broker_id in kept]
     return max(
         reversed(kept),
         key=lambda one: (
             one in brokers.fenced or one not in brokers.racks,
             one not in state.in_sync_ids,
+            placement.neighbours_count(one, kept),
             racks.count(brokers.racks.get(one)),
             one in brokers.cordoned,
             one != state.leader_id,

@@ -290,18 +290,18 @@ def _full_disk(cluster: ClusterState, load: Load) -> str | None:
 
 
 def _imbalance(cluster: ClusterState, load: Load, moves: Sequence[Move] = ()) -> tuple[int, float, float]:
-    """The racks that partitions lack after `moves`, and how far the brokers' bytes and replica counts are outside `TRIGGER`, in total."""
+    """The racks and machines that partitions lack after `moves`, and how far bytes and replica counts are outside `TRIGGER`, in total."""
     placement = Placement(cluster.replicas | {move.partition: move.after for move in moves}, cluster.brokers, load, tolerance=TRIGGER)
     counts, stored = placement.counts, placement.stored
     slack = TRIGGER.ratio * counts.mean
     uneven = sum(max(abs(total - counts.mean) - slack, 0) for total in counts.totals.values() if counts.excess(total))
-    return _missing_racks_count(placement), sum(map(stored.excess, stored.totals.values())), uneven
+    missing_count = _missing_count(placement, placement.racks) + _missing_count(placement, placement.machines)
+    return missing_count, sum(map(stored.excess, stored.totals.values())), uneven
 
 
-def _missing_racks_count(placement: Placement) -> int:
+def _missing_count(placement: Placement, racks: Mapping[int, str | None]) -> int:
     """A rebuild during the outage of a rack puts several replicas into one rack. They spread out again when the rack returns."""
-    racks = placement.racks
-    available_count = len({racks[one] for one in placement.targets} - {None})
+    available_count = len({racks.get(one) for one in placement.targets} - {None})
     if available_count < 2:
         return 0
     return sum(max(min(len(row), available_count) - len({racks.get(one) for one in row}), 0) for row in placement.rows)

@@ -90,11 +90,12 @@ def format_if_empty(
     settings: Settings,
     *,
     joined: str | None = None,
+    new_cluster_id: str | None = None,
     filesystem: FileSystem | None = None,
     clock: Clock | None = None,
     rng: random.Random | None = None,
 ) -> str | None:
-    """Format empty directories for a new single-node cluster, or to join the cluster `joined`.
+    """Format empty directories for a new single-node cluster, or to join the cluster `joined`. `new_cluster_id` defaults to a random id.
 
     Returns the cluster id, or None if the directories are already formatted.
 
@@ -108,7 +109,7 @@ def format_if_empty(
     quorum = InitialQuorum.STATIC if settings[CONTROLLER_QUORUM_VOTERS] else InitialQuorum.STANDALONE
     if joined is not None:
         quorum = InitialQuorum.NONE
-    request = FormatRequest(cluster_id=joined or uuid_to_text(random_uuid(rng)), quorum=quorum)
+    request = FormatRequest(cluster_id=joined or new_cluster_id or uuid_to_text(random_uuid(rng)), quorum=quorum)
     format_directories(settings, request, filesystem=filesystem, clock=clock or SystemClock(), rng=rng)
     return request.cluster_id
 

@@ -3,39 +3,43 @@
 Racks are used round-robin, as are the brokers within a rack, and each partition starts one position later than the previous one. Replicas
 and leaders are spread evenly. Replicas of a partition never share a broker, and share a rack only if there are fewer racks than replicas.
 The first replica, the preferred leader, is never a fenced broker; fenced brokers are used only when a rack has no others left. Placement is
-not part of the protocol, so clients do not depend on this algorithm.
+not part of the protocol, so clients do not depend on this algorithm. `machine_placement` replaces it where brokers share machines.
 """
 
 from __future__ import annotations
 
 import random
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Sequence
 
 from odradek.base.identifiers import UNASSIGNED_DIRECTORY, Uuid
+from odradek.base.machines import shared_machines
 from odradek.base.quick_dataclass import dataclass
+from odradek.controller.machine_placement import place_on_machines
 from odradek.metadata.cluster import BrokerRegistration, ClusterImage
 
 
 @dataclass(frozen=True, slots=True)
 class UsableBroker:
-    """A broker that can be assigned replicas."""
+    """A broker that can be assigned replicas. `machine` is set only if brokers share machines."""
 
     id: int
     rack: str | None
     is_fenced: bool
+    machine: str | None = None
 
 
 class PlacementRefused(Exception):
     """The replication factor cannot be satisfied. Used only within the controller."""
 
 
-def usable_brokers(brokers: Iterable[BrokerRegistration]) -> list[UsableBroker]:
+def usable_brokers(brokers: Collection[BrokerRegistration]) -> list[UsableBroker]:
     """Return the brokers that have an uncordoned log directory and are not shutting down.
 
     A broker that has finished its controlled shutdown keeps the flag, but is fenced, and counts like any other stopped broker.
     """
+    machines = shared_machines({broker.node_id: broker.host for broker in brokers})
     return [
-        UsableBroker(broker.node_id, broker.rack, broker.is_fenced)
+        UsableBroker(broker.node_id, broker.rack, broker.is_fenced, machines.get(broker.node_id))
         for broker in brokers
         if (broker.is_fenced or not broker.in_controlled_shutdown) and has_uncordoned_directory(broker)
     ]
@@ -71,6 +75,8 @@ def place_replicas(
             f"The target replication factor of {replication_factor} cannot be reached because only {len(brokers)} "
             "broker(s) are registered or some brokers have all their log directories cordoned."
         )
+    if brokers[0].machine is not None:
+        return place_on_machines(partition_count, replication_factor, brokers, rng)
     stripes = _Stripes(brokers, rng)
     return [stripes.next(replication_factor) for _ in range(partition_count)]
 

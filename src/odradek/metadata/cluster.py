@@ -103,6 +103,11 @@ class BrokerRegistration:
         )
 
     @property
+    def host(self) -> str:
+        """The host of the first listener, which identifies the broker's machine."""
+        return next((endpoint.host for endpoint in self.listeners.values()), "")
+
+    @property
     def is_active(self) -> bool:
         """Whether the broker may be a leader or join the ISR: it is neither fenced nor in controlled shutdown."""
         return not self.is_fenced and not self.in_controlled_shutdown

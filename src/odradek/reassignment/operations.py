@@ -9,7 +9,7 @@ from typing import ClassVar, Final, Protocol, final
 
 from odradek.balancer.balance import plan_balance
 from odradek.balancer.disks import plan_disks
-from odradek.balancer.drain import plan_drain
+from odradek.balancer.drain import Replacement, plan_drain, replacement_ids
 from odradek.balancer.load import FILL_RATIO_MAX, Load
 from odradek.balancer.moves import Move
 from odradek.balancer.placement import TOLERANCE_DEFAULT, Tolerance
@@ -87,7 +87,7 @@ class Drain:
     """Moves every replica off the brokers `leaving`, which may be down. `replacement` takes them over wherever it can."""
 
     leaving: Sequence[int]
-    replacement: int | None = None
+    replacement: Replacement = None
     # The controller can place new topics on a broker while it is drained.
     repeats: ClassVar[bool] = True
 
@@ -96,12 +96,12 @@ class Drain:
         brokers, leaving = layout.brokers, frozenset(self.leaving)
         holders = {one for broker_ids in layout.replicas.values() for one in broker_ids}
         check_known(self.leaving, {*brokers.racks, *holders})
-        if self.replacement is not None:
-            check_known([self.replacement], brokers.racks)
+        for replacement in replacement_ids(self.replacement):
+            check_known([replacement], brokers.racks)
             # If the replacement fails during the operation, other brokers take the rest.
-            if self.replacement not in brokers.targets - leaving and not stalled and not leaving.isdisjoint(holders):
+            if replacement not in brokers.targets - leaving and not stalled and not leaving.isdisjoint(holders):
                 raise OperationFailed(
-                    f"broker {self.replacement} cannot be the replacement: it is down, cordoned, or the broker that is replaced",
+                    f"broker {replacement} cannot be the replacement: it is down, cordoned, or the broker that is replaced",
                     help_line="`odradek broker list` shows the brokers",
                 )
         # Only the other brokers can reveal the topics of one that is down.

@@ -2,7 +2,7 @@
 
 import pytest
 
-from odradek.cli.cluster.redundancy import DEFAULT, warnings_for
+from odradek.cli.cluster.redundancy import DEFAULT, machine_warnings, warnings_for
 from odradek.client.connection.core.cluster import Cluster, PartitionDescription, TopicDescription
 
 
@@ -11,6 +11,22 @@ def cluster(**factors):
         return TopicDescription(name, name.startswith("__"), 0, {0: PartitionDescription(0, 1, tuple(range(1, factor + 1)), 0)})
 
     return Cluster({}, {name: topic(name, factor) for name, factor in factors.items()})
+
+
+@pytest.mark.parametrize(
+    ("machines", "voters", "min_isr", "expected"),
+    [
+        ("abcabc", [4, 5, 6], 2, []),
+        ("abcabc", [1, 4, 5], 2, ["losing one machine (a) would stop the controller quorum"]),
+        ("aabbcc", [2, 4, 6], 2, ["losing one machine (a) would stop acks=all writes to orders"]),
+        ("aabbcc", [2, 4, 6], 1, []),
+        ("abc", [1, 2, 3], 3, ["losing one machine (a, b, c) would stop acks=all writes to orders"]),
+    ],
+)
+def test_machine_whose_loss_would_stop_something_is_named(machines, voters, min_isr, expected):
+    warnings = machine_warnings(dict(enumerate(machines, start=1)), voters, cluster(orders=3), {"orders": min_isr})
+
+    assert [warning.partition(";")[0] for warning in warnings] == expected
 
 
 def test_single_node_and_full_cluster_have_no_warning():

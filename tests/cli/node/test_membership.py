@@ -12,7 +12,7 @@ from odradek.base.identifiers import ZERO_UUID, Uuid
 from odradek.cli.main import main
 from odradek.cli.node.joining import Invitation, invitation, join, member_properties
 from odradek.cli.node.membership import Membership
-from odradek.cli.node.quorum_growth import VOTERS_MAX, new_voters
+from odradek.cli.node.quorum_growth import VOTERS_MAX, new_machine_voters, new_voters
 from odradek.cli.problems import CommandFailed, ExitCode
 from odradek.client.admin.admin_client import AdminClient
 from odradek.client.admin.core.cluster_calls import BrokerListing, ClusterListing, QuorumDescription, QuorumReplica
@@ -58,6 +58,14 @@ def test_quorum_grows_to_an_odd_number_of_voters(voters_count: int, candidates: 
     assert new_voters(voters_count, candidates) == added
 
 
+@pytest.mark.parametrize(
+    ("voters", "candidates", "added"),
+    [([2], [1, 3, 4], []), ([2], [1, 3, 4, 5, 6], [4, 6]), ([2, 4], [1, 3, 5, 6], [6]), ([2, 4, 6], [1, 3, 5], []), ([1, 2], [4], [])],
+)
+def test_each_machine_gets_one_vote(voters, candidates, added):
+    assert new_machine_voters(voters, candidates, dict(enumerate("aabbcc", start=1))) == added
+
+
 def test_member_that_starts_again_has_the_settings_of_its_cluster(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     Membership(tmp_path, {"node.id": "6", "default.replication.factor": "3"}, "some-cluster").remember()
     started = []
@@ -76,7 +84,7 @@ def test_member_that_starts_again_has_the_settings_of_its_cluster(tmp_path: Path
     [
         (["--join", "kafka-1:9092"], "the other nodes must be able to reach this one"),
         (["--join", "127.0.0.1:1"], "the cluster at 127.0.0.1:1 cannot be joined: "),
-        (["--join", "127.0.0.1:1", "--nodes", "3"], "--nodes starts a new cluster"),
+        (["--join", "127.0.0.1:1", "--nodes", "3"], "the cluster at 127.0.0.1:1 cannot be joined: "),
         (["--join", "somewhere:port"], "'port' is not a port"),
     ],
 )

@@ -4,6 +4,7 @@ import asyncio
 from types import SimpleNamespace
 
 from odradek.cli.node import quorum_growth
+from odradek.client.connection.core.address import Address
 from odradek.config.broker.table import BROKER_SETTINGS
 from odradek.config.settings import Settings
 
@@ -12,10 +13,12 @@ class FirstBrokerFenced:
     """An admin client for a cluster in which nodes 2 and 3 have joined while the broker of the only voter is fenced."""
 
     async def describe_quorum(self):
-        return SimpleNamespace(voters={1: None}, observers={2: None, 3: None}, silent_ms=lambda _: 0)
+        return SimpleNamespace(voters={1: None}, observers={2: None, 3: None}, endpoints={}, silent_ms=lambda _: 0)
 
     async def describe_cluster(self):
-        return SimpleNamespace(brokers={one: SimpleNamespace(is_fenced=one == 1) for one in (1, 2, 3)})
+        return SimpleNamespace(
+            brokers={one: SimpleNamespace(is_fenced=one == 1, rack=None, address=Address(f"kafka-{one}", 9092)) for one in (1, 2, 3)}
+        )
 
 
 def test_replication_is_raised_although_the_first_broker_is_fenced(monkeypatch, tmp_path):

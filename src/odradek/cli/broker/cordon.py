@@ -4,16 +4,16 @@ from __future__ import annotations
 
 import argparse
 
+from odradek.cli.broker.selection import broker_or_machine, selected_brokers
 from odradek.cli.cluster.replica_moves import as_command_failure
 from odradek.cli.common.cluster_command import Report, add_change_arguments, add_cluster_arguments, change, is_wanted, not_wanted
 from odradek.cli.output.table import lines_of
-from odradek.cli.quorum.voters import node_number
 from odradek.client.admin.admin_client import AdminClient
 from odradek.reassignment.cordons import check_running, set_cordon
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("brokers", metavar="BROKER", type=node_number, nargs="+", help="the id of a running broker")
+    parser.add_argument("brokers", metavar="BROKER", type=broker_or_machine, nargs="+", help="id of a running broker, or a machine name")
     add_cluster_arguments(parser)
     add_change_arguments(parser)
 
@@ -23,10 +23,10 @@ def run(options: argparse.Namespace) -> int:
 
 
 def change_cordon(options: argparse.Namespace, *, is_cordoned: bool) -> int:
-    broker_ids = sorted(set(options.brokers))
     verb = "cordon" if is_cordoned else "uncordon"
 
     async def effect(admin: AdminClient) -> Report:
+        broker_ids = await selected_brokers(admin, options.brokers)
         with as_command_failure():
             await check_running(admin, broker_ids)
             if not options.dry_run:

@@ -6,17 +6,20 @@ The command plans again until the brokers are empty. A partition without a leade
 from __future__ import annotations
 
 import argparse
+from collections.abc import Sequence
 
+from odradek.cli.broker.selection import broker_or_machine, selected_brokers
 from odradek.cli.cluster.replica_moves import add_move_arguments, run_operation
 from odradek.cli.common.cluster_command import Report, change
-from odradek.cli.quorum.voters import node_number
 from odradek.client.admin.admin_client import AdminClient
 from odradek.reassignment.cordons import set_cordon
 from odradek.reassignment.operations import Drain
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("brokers", metavar="BROKER", type=node_number, nargs="+", help="broker id; several are drained together")
+    parser.add_argument(
+        "brokers", metavar="BROKER", type=broker_or_machine, nargs="+", help="broker id or machine name; several are drained together"
+    )
     add_drain_arguments(parser)
 
 
@@ -26,13 +29,14 @@ def add_drain_arguments(parser: argparse.ArgumentParser) -> None:
 
 
 def run(options: argparse.Namespace) -> int:
-    return drain(options, Drain(sorted(set(options.brokers))))
+    return drain(options, options.brokers)
 
 
-def drain(options: argparse.Namespace, operation: Drain) -> int:
-    """Run the operation, and name the next step."""
+def drain(options: argparse.Namespace, leaving: Sequence[int | str], replacement: Sequence[int | str] = ()) -> int:
+    """Drain the brokers and machines in `leaving`, and name the next step."""
 
     async def effect(admin: AdminClient) -> Report:
+        operation = Drain(await selected_brokers(admin, leaving), await selected_brokers(admin, replacement))
         brokers = (await admin.describe_cluster()).brokers
         running = [one for one in operation.leaving if one in brokers and not brokers[one].is_fenced]
 

@@ -10,11 +10,11 @@ from collections.abc import Sequence
 from typing import Final
 
 from odradek.base.identifiers import ZERO_UUID
+from odradek.cli.broker.selection import broker_or_machine, selected_brokers
 from odradek.cli.cluster.replica_moves import as_command_failure
 from odradek.cli.common.cluster_command import Report, add_change_arguments, add_cluster_arguments, change, is_wanted, not_wanted
 from odradek.cli.output.table import lines_of
 from odradek.cli.problems import CommandFailed
-from odradek.cli.quorum.voters import node_number
 from odradek.client.admin.admin_client import AdminClient
 from odradek.client.admin.consistent_view import agreeing_view
 from odradek.client.admin.core.cluster_calls import BrokerListing, QuorumDescription
@@ -28,15 +28,14 @@ STOP_WAIT_S_MAX: Final = 5.0
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("brokers", metavar="BROKER", type=node_number, nargs="+", help="the id of a stopped broker")
+    parser.add_argument("brokers", metavar="BROKER", type=broker_or_machine, nargs="+", help="id of a stopped broker, or a machine name")
     add_cluster_arguments(parser)
     add_change_arguments(parser)
 
 
 def run(options: argparse.Namespace) -> int:
-    broker_ids = sorted(set(options.brokers))
-
     async def effect(admin: AdminClient) -> Report:
+        broker_ids = await selected_brokers(admin, options.brokers)
         await _check_removable(admin, broker_ids)
         quorum = await _quorum(admin)
         voters = {} if quorum is None else {broker_id: quorum.voters[broker_id] for broker_id in broker_ids if broker_id in quorum.voters}

@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections import Counter
+from collections.abc import Collection, Mapping, Sequence
 from typing import Final
 
+from odradek.base.machines import machine_of
 from odradek.client.admin.cluster_view import ClusterView
 from odradek.client.admin.core.cluster_calls import ClusterListing, QuorumDescription
 from odradek.client.connection.core.cluster import Cluster
@@ -23,17 +25,49 @@ DEFAULT: Final = ""
 async def redundancy_warnings(view: ClusterView, listing: ClusterListing, quorum: QuorumDescription | None, cluster: Cluster) -> list[str]:
     """The warnings for a cluster. A minimum ISR that the user may not describe is not checked."""
     min_isr: dict[str, int] = {}
-    if len(listing.brokers) >= COPIES:
+    addresses = {**({} if quorum is None else quorum.endpoints), **{one: broker.address for one, broker in listing.brokers.items()}}
+    machines = {node_id: machine_of(address.host) for node_id, address in addresses.items()}
+    # Brokers that all advertise one host may be behind a load balancer.
+    spans_machines = len({machines[node_id] for node_id in listing.brokers}) > 1
+    if len(listing.brokers) >= COPIES or spans_machines:
         # Most runs are against a single node and do not need these modules.
         from odradek.client.admin.core.config_calls import Resource
         from odradek.config.resource_type import ResourceType
 
-        names = {*_internal_topics(cluster), *(name for name, factor in _factors(cluster).items() if factor == MIN_ISR)}
+        names = {*_internal_topics(cluster), *(name for name, factor in _factors(cluster).items() if factor == MIN_ISR or spans_machines)}
         resources = [Resource(ResourceType.BROKER, DEFAULT), *(Resource(ResourceType.TOPIC, name) for name in names)]
-        for resource, settings in (await view.describe_settings(resources)).done.items():
+        for resource, settings in (await view.describe_settings(resources, [_MIN_ISR_NAME])).done.items():
             if _MIN_ISR_NAME in settings and (value := settings[_MIN_ISR_NAME].value) is not None:
                 min_isr[resource.name] = int(value)
-    return warnings_for(len(listing.brokers), None if quorum is None else len(quorum.voters), cluster, min_isr)
+    warnings = warnings_for(len(listing.brokers), None if quorum is None else len(quorum.voters), cluster, min_isr)
+    if spans_machines:
+        warnings += machine_warnings(machines, () if quorum is None else quorum.voters, cluster, min_isr)
+    return warnings
+
+
+def machine_warnings(machines: Mapping[int, str], voters: Collection[int], cluster: Cluster, min_isr: Mapping[str, int]) -> list[str]:
+    """What the loss of one machine would stop, if all other replicas are in sync. `machines` is by node id."""
+
+    def vital_machines(node_ids: Collection[int], needed_count: int) -> set[str]:
+        counts = Counter(machines[node_id] for node_id in node_ids if node_id in machines)
+        return {machine for machine, count in counts.items() if len(node_ids) - count < needed_count}
+
+    has_enough = len(set(machines.values())) >= COPIES
+    add_machine = "add a machine: odradek up --join"
+    warnings = []
+    if vital := vital_machines(voters, len(voters) // 2 + 1):
+        remedy = "give three machines one voter each: odradek quorum add-voter, remove-voter" if has_enough else add_machine
+        warnings.append(f"losing one machine ({_listed(sorted(vital))}) would stop the controller quorum; {remedy}")
+    by_topic: dict[str, set[str]] = {}
+    for name, topic in cluster.topics.items():
+        for replica_ids in {partition.replica_ids for partition in topic.partitions.values()}:
+            if vital := vital_machines(replica_ids, min_isr.get(name, 1)):
+                by_topic.setdefault(name, set()).update(vital)
+    if by_topic:
+        names = _listed(sorted({machine for found in by_topic.values() for machine in found}))
+        remedy = f"keep more replicas than {_MIN_ISR_NAME}, and spread them: odradek cluster balance" if has_enough else add_machine
+        warnings.append(f"losing one machine ({names}) would stop acks=all writes to {_listed(sorted(by_topic))}; {remedy}")
+    return warnings
 
 
 def warnings_for(brokers_count: int, voters_count: int | None, cluster: Cluster, min_isr: Mapping[str, int]) -> list[str]:

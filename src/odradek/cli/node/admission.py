@@ -25,7 +25,7 @@ from odradek.cli.node.run import refuse_ports_in_use
 from odradek.cli.node.secured_node import check_folder_of_member, is_secured, secured
 from odradek.cli.node.security_folder import import_secret, security_folder_of
 from odradek.cli.problems import CommandFailed
-from odradek.client.connection.core.address import Address, parse_addresses
+from odradek.client.connection.core.address import Address
 from odradek.config.broker.listeners import broker_listeners, listeners
 from odradek.config.broker.node_settings import NODE_ID
 from odradek.config.broker.own_listener import own_listener
@@ -57,7 +57,7 @@ def admit(
     login = own_client_settings(settings[0])
     own = _own_entry(listed, settings[0])
     is_member = any(one.properties for one in stored) or (known is not None and known.cluster_id == stored_id)
-    peers = [] if known is None else [address for peer in known.peers for address in parse_addresses(peer)]
+    peers = [] if known is None else known.addresses()
     if not listed:
         check_reachable(options.host, peers, has_own_listeners=False)
     contacts = [address for address in dict.fromkeys([*listed, *peers]) if address != own]

@@ -36,16 +36,21 @@ _UNFINISHED: Final = "cluster.properties.new"
 # `cluster rebuild` leaves this file until the lost nodes have been formatted again.
 _REBUILT: Final = "rebuilt"
 _NODES: Final = "nodes"
+_JOINED: Final = "joined"
 _CONTROLLERS: Final = "initial.controllers"
 
 
 @dataclass(frozen=True, slots=True)
 class ClusterDescription:
-    """The content of `cluster.properties`. `controllers` has the format of `--initial-controllers`, and is None for a static quorum."""
+    """The content of `cluster.properties`. `controllers` has the format of `--initial-controllers`, and is None for a static quorum.
+
+    With `has_joined`, the folder has one machine of a larger cluster (`machine_nodes`), and `controllers` is None.
+    """
 
     cluster_id: str
     nodes_count: int
     controllers: str | None
+    has_joined: bool = False
 
 
 def described_cluster(folder: Path) -> ClusterDescription | None:
@@ -60,13 +65,13 @@ def described_cluster(folder: Path) -> ClusterDescription | None:
     properties = read_properties_file(file).properties
     if not properties.get(_NODES, "").isdecimal() or not properties.get(_CLUSTER_ID):
         raise CommandFailed(f"{file} does not specify {_NODES} and {_CLUSTER_ID}", help_line="see meta.properties in the node directories")
-    return ClusterDescription(properties[_CLUSTER_ID], int(properties[_NODES]), properties.get(_CONTROLLERS))
+    return ClusterDescription(properties[_CLUSTER_ID], int(properties[_NODES]), properties.get(_CONTROLLERS), _JOINED in properties)
 
 
 def has_fixed_voters(folder: Path) -> bool:
     """Whether an earlier version created the cluster in `folder` with a static quorum."""
     found = described_cluster(folder)
-    return found is not None and found.controllers is None
+    return found is not None and found.controllers is None and not found.has_joined
 
 
 def refuse_cluster(directory: Path) -> None:
@@ -115,11 +120,11 @@ def _refuse_other_size(folder: Path, found: ClusterDescription, node_count: int,
     size = found.nodes_count
     what = f"{folder} has the data of a cluster of {size} nodes, not of {node_count}"
     go_on = f"`odradek up --nodes {size} --data {folder}`"
-    if node_count != size and found.controllers is None:
+    if node_count != size and found.controllers is None and not found.has_joined:
         raise CommandFailed(what, why="an earlier version created it with static voters", help_line=f"restart it with {go_on}, or {beside}")
     left = [node_directory(node_id) for node_id in range(node_count + 1, size + 1) if (folder / node_directory(node_id)).exists()]
     if left:
-        drained = " ".join(str(node_id) for node_id in range(node_count + 1, size + 1))
+        drained = "ID..." if found.has_joined else " ".join(str(node_id) for node_id in range(node_count + 1, size + 1))
         raise CommandFailed(
             what,
             why=f"{', '.join(left)} may hold the only copy of some data",
@@ -149,21 +154,22 @@ def format_nodes(folder: Path, settings_by_node: Mapping[int, Settings], only: C
         )
     if cluster is None:
         cluster = _new_cluster(settings_by_node)
-        _write(folder, cluster)
+        write_description(folder, cluster)
     wanted = node_ids if only is None else only
     for node_id in [node_id for node_id in missing if node_id in wanted]:
         request = _format_request(cluster, settings_by_node[node_id], is_new=not has_run and node_id in former_ids)
         format_directories(settings_by_node[node_id], request, filesystem=RealFileSystem(), clock=SystemClock(), rng=random.SystemRandom())
     if cluster.nodes_count != len(node_ids):
         # This is written last, so that after an interruption the new nodes are not mistaken for existing nodes that lost their data.
-        _write(folder, ClusterDescription(cluster.cluster_id, len(node_ids), cluster.controllers))
+        write_description(folder, ClusterDescription(cluster.cluster_id, len(node_ids), cluster.controllers))
     (folder / _REBUILT).unlink(missing_ok=True)
     return [node_id for node_id in lost if node_id in wanted]
 
 
 def allow_lost_majority(folder: Path) -> None:
     """If `folder` has a local cluster, let its next start format any number of lost nodes."""
-    if (folder / CLUSTER_PROPERTIES).exists():
+    found = described_cluster(folder)
+    if found is not None and not found.has_joined:
         (folder / _REBUILT).touch()
 
 
@@ -183,14 +189,20 @@ def _new_cluster(settings_by_node: Mapping[int, Settings]) -> ClusterDescription
     return ClusterDescription(uuid_to_text(random_uuid(rng)), len(settings_by_node), controllers)
 
 
-def _write(folder: Path, cluster: ClusterDescription) -> None:
+def write_description(folder: Path, cluster: ClusterDescription) -> None:
+    """Bring `cluster.properties` up to date. Raises CommandFailed."""
+    if described_cluster(folder) == cluster:
+        return
     lines = [f"{_CLUSTER_ID}={cluster.cluster_id}", f"{_NODES}={cluster.nodes_count}"]
     if cluster.controllers is not None:
         lines.append(f"{_CONTROLLERS}={cluster.controllers}")
+    if cluster.has_joined:
+        lines.append(f"{_JOINED}=true")
     unfinished = folder / _UNFINISHED
     try:
         folder.mkdir(parents=True, exist_ok=True)
         unfinished.write_text("\n".join(lines) + "\n")
+        RealFileSystem().fsync(str(unfinished))
         unfinished.replace(folder / CLUSTER_PROPERTIES)
     except OSError as error:
         raise CommandFailed(f"{folder} cannot be used: {(error.strerror or str(error)).lower()}") from error

@@ -52,18 +52,8 @@ def cluster_properties(
     Raises:
         CommandFailed: `given` contains a per-node setting, or the ports are out of range.
     """
-    chosen = sorted(CHOSEN_SETTINGS & given.keys())
-    if chosen:
-        raise CommandFailed(
-            f"{', '.join(chosen)} cannot be set with --nodes, which sets it for each node",
-            help_line="remove it, and use --host, --port and --data instead",
-            code=ExitCode.WRONG_USAGE,
-        )
-    first = PORT_DEFAULT if port is None else port or free_node_ports(node_count)
-    if first + node_count - 1 > PORT_MAX:
-        raise CommandFailed(
-            f"{node_count} nodes need consecutive ports from {first}, but the highest port is {PORT_MAX}", code=ExitCode.WRONG_USAGE
-        )
+    refuse_chosen_settings(given)
+    first = first_port(port, node_count)
     node_ids = range(1, node_count + 1)
     # All controller ports are on the same side of the client ports, even near the end of the port range.
     first_controller = controller_port(first + node_count - 1) - node_count + 1
@@ -94,6 +84,27 @@ def cluster_properties(
         }
         for node_id in node_ids
     }
+
+
+def refuse_chosen_settings(given: Mapping[str, str]) -> None:
+    """Raises CommandFailed if the user has set a per-node setting."""
+    chosen = sorted(CHOSEN_SETTINGS & given.keys())
+    if chosen:
+        raise CommandFailed(
+            f"{', '.join(chosen)} cannot be set with --nodes, which sets it for each node",
+            help_line="remove it, and use --host, --port and --data instead",
+            code=ExitCode.WRONG_USAGE,
+        )
+
+
+def first_port(port: int | None, node_count: int) -> int:
+    """The first node's client port for this `--port`. Raises CommandFailed if the last one would be out of range."""
+    first = PORT_DEFAULT if port is None else port or free_node_ports(node_count)
+    if first + node_count - 1 > PORT_MAX:
+        raise CommandFailed(
+            f"{node_count} nodes need consecutive ports from {first}, but the highest port is {PORT_MAX}", code=ExitCode.WRONG_USAGE
+        )
+    return first
 
 
 def _quorum_properties(controllers: Mapping[int, str], *, has_fixed_voters: bool) -> dict[str, str]:

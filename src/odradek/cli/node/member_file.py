@@ -21,6 +21,7 @@ from odradek.config.settings import Settings
 from odradek.storage.files.filesystem import RealFileSystem
 
 if TYPE_CHECKING:
+    from odradek.client.connection.core.address import Address
     from odradek.metadata.cluster import ClusterImage
     from odradek.metadata.delta import MetadataDelta
     from odradek.metadata.image import MetadataImage
@@ -37,6 +38,12 @@ class KnownCluster:
 
     cluster_id: str
     peers: tuple[str, ...]
+
+    def addresses(self) -> list[Address]:
+        # Loads the client package, which a node that starts alone does not need.
+        from odradek.client.connection.core.address import parse_addresses
+
+        return [address for peer in self.peers for address in parse_addresses(peer)]
 
 
 def member_file_of(data: Path) -> Path:

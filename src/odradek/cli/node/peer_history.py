@@ -13,7 +13,7 @@ from typing import Final
 from odradek.broker.authentication.own_clients import own_client_settings
 from odradek.cli.node.cluster_search import admin_of
 from odradek.cli.node.member_file import KnownCluster
-from odradek.client.connection.core.address import Address, parse_addresses
+from odradek.client.connection.core.address import Address
 from odradek.client.errors import ClientError
 from odradek.config.broker.precedence import metadata_log_directory
 from odradek.config.settings import Settings
@@ -27,7 +27,7 @@ CHECK_TIMEOUT_S: Final = 2.0
 
 def check_peer_history(known: KnownCluster, listed: Sequence[Address], settings: Sequence[Settings]) -> None:
     """If a peer reports a later history, record that in the directories of this machine's nodes, which then refuse to start."""
-    addresses = {*listed, *(address for peer in known.peers for address in parse_addresses(peer))}
+    addresses = {*listed, *known.addresses()}
     login = own_client_settings(settings[0])
 
     async def leader_epoch(address: Address) -> int:

@@ -3,6 +3,8 @@
 Two voters are worse than one, because both must be up. A joined node therefore stays an observer until the number of voters can become
 odd: when a second observer joins, or when a lost voter is removed. It checks for that in a background thread until it is a voter. The step
 to three voters also raises the cluster's replication (`replication_growth`).
+
+Where machines have several nodes, machines are counted instead, and the node with the highest id votes for each.
 """
 
 from __future__ import annotations
@@ -10,10 +12,11 @@ from __future__ import annotations
 import asyncio
 import logging
 import threading
-from collections.abc import Awaitable, Callable, Collection
+from collections.abc import Awaitable, Callable, Collection, Mapping
 from typing import Final, final
 
 from odradek.base.identifiers import ZERO_UUID
+from odradek.base.machines import machine_of
 from odradek.broker.authentication.own_clients import controller_client_settings, own_client_settings
 from odradek.cli.cluster.status import SILENT_MS_MIN
 from odradek.cli.common.chosen_cluster import connector_with
@@ -22,7 +25,7 @@ from odradek.cli.node.growth_marker import growth_marker
 from odradek.cli.node.node_id_claim import release_node_id
 from odradek.cli.node.replication_growth import raise_replication
 from odradek.client.admin.admin_client import AdminClient, connected
-from odradek.client.admin.core.cluster_calls import QuorumDescription
+from odradek.client.admin.core.cluster_calls import BrokerListing, QuorumDescription
 from odradek.client.admin.core.voter_calls import NewVoter
 from odradek.client.admin.registered_controllers import registered_controllers
 from odradek.client.connection.broker_connection import VERSION, ClientIdentity
@@ -46,9 +49,12 @@ FAILURES_BEFORE_WARNING: Final = 5
 _IDENTITY: Final = ClientIdentity(CLIENT_ID, VERSION)
 
 
-def grow_quorum_beside(settings: Settings, address: str) -> None:
-    """Work towards a vote for the joined node with `settings`, which serves at `address`, in a background thread."""
-    _in_background(settings, address, lambda admin: _Candidate(admin, settings).run())
+def grow_quorum_beside(settings: Settings, address: str, machine_ids: Collection[int] = ()) -> None:
+    """Work towards a vote for the joined node with `settings`, which serves at `address`, in a background thread.
+
+    `machine_ids` are the nodes that share one vote with it, including itself.
+    """
+    _in_background(settings, address, lambda admin: _Candidate(admin, settings, machine_ids).run())
 
 
 def raise_replication_beside(settings: Settings, address: str) -> None:
@@ -64,6 +70,17 @@ def new_voters(voters_count: int, candidates: Collection[int]) -> list[int]:
     return sorted(candidates)[: max(count, 0)]
 
 
+def new_machine_voters(voters: Collection[int], candidates: Collection[int], machines: Mapping[int, str]) -> list[int]:
+    """Like `new_voters`, but for an odd number of voting machines."""
+    voting = {machines[node_id] for node_id in voters}
+    highest_ids = {machines[node_id]: node_id for node_id in sorted(candidates) if machines[node_id] not in voting}
+    return new_voters(len(voting), highest_ids.values())
+
+
+def _is_fetching(quorum: QuorumDescription, node_id: int) -> bool:
+    return (quorum.silent_ms(node_id) or 0) < SILENT_MS_MIN
+
+
 def _in_background(settings: Settings, address: str, work: Callable[[AdminClient], Awaitable[None]]) -> None:
     async def run() -> None:
         connector = connector_with(own_client_settings(settings))
@@ -77,7 +94,8 @@ def _in_background(settings: Settings, address: str, work: Callable[[AdminClient
 class _Candidate:
     """A joined node on its way to a vote."""
 
-    def __init__(self, admin: AdminClient, settings: Settings) -> None:
+    def __init__(self, admin: AdminClient, settings: Settings, machine_ids: Collection[int] = ()) -> None:
+        self._machine_ids = machine_ids
         self._admin = admin
         self._settings = settings
         self._node_id = settings[NODE_ID]
@@ -105,7 +123,7 @@ class _Candidate:
             await self._raising
 
     async def _step(self) -> bool:
-        """Make the changes that are possible now. Returns whether this node is a voter."""
+        """Make the changes that are possible now. Returns whether none will follow."""
         admin, node_id = self._admin, self._node_id
         quorum = await admin.describe_quorum()
         if (
@@ -118,24 +136,50 @@ class _Candidate:
             await admin.remove_voter(node_id, quorum.voters[node_id].directory_id)
             return False
         if node_id in quorum.voters:
+            return await self._resign_if_second_voter(quorum)
+        if node_id < max(self._machine_ids, default=node_id):
             return True
-        observers = [one for one in quorum.observers if one not in quorum.voters and (quorum.silent_ms(one) or 0) < SILENT_MS_MIN]
-        if not new_voters(len(quorum.voters), observers):
-            return False
+        observers = [one for one in quorum.observers if one not in quorum.voters and _is_fetching(quorum, one)]
         brokers = (await admin.describe_cluster()).brokers
-        serving = [one for one, broker in brokers.items() if not broker.is_fenced]
+        machines = self._failure_units(quorum, brokers)
+        candidates = [one for one in observers if one in brokers]
+        if not new_machine_voters(quorum.voters, candidates, machines):
+            return False
         # Fenced brokers count, because a voter never gets here again. `raise_replication` waits until three brokers serve.
-        if self._raising is None and len(quorum.voters) < FULL_REPLICATION_FACTOR <= len(brokers):
+        if self._raising is None and len({machines[one] for one in quorum.voters}) < FULL_REPLICATION_FACTOR <= len(brokers):
             self._raising = asyncio.create_task(raise_replication(admin, self._settings))
-        return await self._add_voters(quorum, [one for one in observers if one in serving])
+        return await self._add_voters(quorum, [one for one in candidates if not brokers[one].is_fenced], machines)
 
-    async def _add_voters(self, quorum: QuorumDescription, observers: Collection[int]) -> bool:
+    def _failure_units(self, quorum: QuorumDescription, brokers: Mapping[int, BrokerListing]) -> dict[int, str]:
+        """The machine of each broker and voter. Nodes that were started separately on fewer than three machines count separately."""
+        separately = {one: str(one) for one in (*brokers, *quorum.voters)}
+        addresses = {**quorum.endpoints, **{one: broker.address for one, broker in brokers.items()}}
+        machines = {one: machine_of(address.host) for one, address in addresses.items()}
+        machines_count = len(set(machines.values()))
+        # Other machines of `--nodes K --join` are recognized by their default rack.
+        has_large_peer = machines_count > 1 and any(broker.rack == machines[one] for one, broker in brokers.items())
+        if self._machine_ids or has_large_peer or machines_count >= FULL_REPLICATION_FACTOR:
+            return separately | machines
+        return separately
+
+    async def _resign_if_second_voter(self, quorum: QuorumDescription) -> bool:
+        """A former local cluster has several voters. All but one leave the quorum once other machines make it fault-tolerant."""
+        if not any(one > self._node_id and one in quorum.voters for one in self._machine_ids):
+            return True
+        if len({machine_of(quorum.endpoints[one].host) for one in quorum.voters if _is_fetching(quorum, one)}) >= FULL_REPLICATION_FACTOR:
+            await self._admin.remove_voter(self._node_id, quorum.voters[self._node_id].directory_id)
+        return False
+
+    async def _add_voters(self, quorum: QuorumDescription, observers: Collection[int], machines: Mapping[int, str]) -> bool:
         connector = connector_with(controller_client_settings(self._settings))
         controllers = await registered_controllers(list(quorum.endpoints.values()), _IDENTITY, timeout_s=TIMEOUT_S, connector=connector)
-        added = new_voters(len(quorum.voters), [one for one in observers if one in controllers])
+        added = new_machine_voters(quorum.voters, [one for one in observers if one in controllers], machines)
         if self._node_id not in added:
             # This keeps a waiting node from undoing `quorum remove-voter` for another node that is still running.
             return False
+        if len(set(machines.values())) < len(machines):
+            # Another machine's highest node may not have started yet, so each machine adds its own.
+            added = [self._node_id]
         for one in added:
             own = self._directory_id if one == self._node_id else None
             voter = NewVoter(own or quorum.observers[one].directory_id, quorum.listener_name or "CONTROLLER", controllers[one])

@@ -67,8 +67,6 @@ def run(options: argparse.Namespace) -> int:
     start_logging(options)
     file = read_properties_file(options.config) if options.config is not None else PropertiesFile()
     assignments = parse_assignments(options.set, option="--set")
-    if options.nodes > 1 and options.join is not None:
-        raise CommandFailed("--nodes starts a new cluster and --join joins an existing one: use only one", code=ExitCode.WRONG_USAGE)
     if options.secret is not None and options.join is None:
         raise CommandFailed("--secret applies only to --join", code=ExitCode.WRONG_USAGE)
     if options.join is not None:

@@ -75,11 +75,13 @@ class ClusterView:
 
         return await self._questions.one(DescribeQuorum(), WHOLE_CLUSTER)
 
-    async def describe_settings(self, resources: Collection[Resource]) -> Outcomes[Resource, Mapping[str, SettingValue]]:
+    async def describe_settings(
+        self, resources: Collection[Resource], names: Sequence[str] | None = None
+    ) -> Outcomes[Resource, Mapping[str, SettingValue]]:
         """The effective settings of each resource, as `AdminClient.settings.describe` returns them."""
         from odradek.client.admin.core.config_calls import DescribeSettings
 
-        return await self._questions.each(DescribeSettings(None), resources)
+        return await self._questions.each(DescribeSettings(names), resources)
 
     async def topic_settings(self, topics: Collection[str]) -> Outcomes[str, dict[str, TopicSetting]]:
         """The effective settings of topics."""

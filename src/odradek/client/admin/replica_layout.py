@@ -60,7 +60,8 @@ async def described_brokers(admin: AdminClient, listing: ClusterListing) -> Brok
     """The brokers of `listing`, with those that are cordoned."""
     fenced = frozenset(broker_id for broker_id, broker in listing.brokers.items() if broker.is_fenced)
     cordoned = await cordoned_brokers(admin, listing.brokers.keys() - fenced)
-    return Brokers({broker_id: broker.rack for broker_id, broker in listing.brokers.items()}, fenced, cordoned)
+    hosts = {broker_id: broker.address.host for broker_id, broker in listing.brokers.items()}
+    return Brokers.on_hosts({broker_id: broker.rack for broker_id, broker in listing.brokers.items()}, hosts, fenced, cordoned)
 
 
 async def cordoned_brokers(admin: AdminClient, broker_ids: Collection[int]) -> frozenset[int]:

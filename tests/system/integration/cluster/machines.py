@@ -16,7 +16,8 @@ class Machines:
     def __init__(self, root, addresses, *options):
         self.root = root
         self.addresses = addresses
-        self.bootstrap = ",".join(addresses)
+        # Further machines join later.
+        self.bootstrap = ",".join(addresses[:3])
         self._options = options
         self._processes = {}
 
