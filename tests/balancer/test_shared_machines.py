@@ -20,16 +20,18 @@ EACH_RACKS = pytest.mark.parametrize("racks", RACKS.values(), ids=RACKS)
 
 
 def brokers_on(hosts, racks):
-    return Brokers.on_hosts({one: racks.get(host) for one, host in enumerate(hosts)}, dict(enumerate(hosts)), frozenset(), frozenset())
+    return Brokers.on_hosts(
+        {broker_id: racks.get(host) for broker_id, host in enumerate(hosts)}, dict(enumerate(hosts)), frozenset(), frozenset()
+    )
 
 
 def placed(hosts, racks, count, fenced=()):
-    brokers = [UsableBroker(one, racks.get(host), host in fenced, host) for one, host in enumerate(hosts)]
+    brokers = [UsableBroker(broker_id, racks.get(host), host in fenced, host) for broker_id, host in enumerate(hosts)]
     return place_replicas(count, 3, brokers, random.Random(1))
 
 
 def spreads(rows, hosts):
-    return {len({hosts[one] for one in row}) for row in rows}
+    return {len({hosts[broker_id] for broker_id in row}) for row in rows}
 
 
 def test_machines_matter_only_if_there_are_several_and_one_is_shared():
@@ -51,7 +53,7 @@ def test_new_partitions_span_three_machines_and_all_racks(hosts, racks):
 def test_equal_machines_replicate_in_fixed_groups():
     rows = placed("aaaabbbbcccc", {}, 36)
 
-    assert Counter(tuple(sorted(row)) for row in rows) == {(one, one + 4, one + 8): 9 for one in range(4)}
+    assert Counter(tuple(sorted(row)) for row in rows) == {(broker_id, broker_id + 4, broker_id + 8): 9 for broker_id in range(4)}
 
 
 @EACH_LAYOUT
@@ -71,11 +73,13 @@ def test_replacement_machine_takes_all_replicas(racks):
 
     moves = plan_drain(replicas, brokers_on("aabbccdd", racks), {0, 1}, replacement=[6, 7])
 
-    assert Counter(one for move in moves for one in move.added_ids) == {6: 6, 7: 6}
+    assert Counter(broker_id for move in moves for broker_id in move.added_ids) == {6: 6, 7: 6}
 
 
 def test_free_space_of_a_shared_disk_counts_once():
     replicas = replicas_of((0,), (0,))
-    load = Load(dict.fromkeys(replicas, 6 * GIB), disks={one: [Disk(f"/data/{one}", {}, 10 * GIB, 10 * GIB)] for one in (1, 2)})
+    load = Load(
+        dict.fromkeys(replicas, 6 * GIB), disks={broker_id: [Disk(f"/data/{broker_id}", {}, 10 * GIB, 10 * GIB)] for broker_id in (1, 2)}
+    )
 
     assert sorted(move.after for move in plan_drain(replicas, brokers_on("abb", {}), {0}, load=load)) == [(0,), (1,)]

@@ -74,7 +74,7 @@ def _spread_over_machines(placement: Placement, movable: Sequence[int]) -> None:
         for source in reversed(row.copy()):
             if source not in placement.targets or not placement.neighbours_count(source, row):
                 continue
-            target = placement.best_target(index, [one for one in row if one != source])
+            target = placement.best_target(index, [replica for replica in row if replica != source])
             if target is not None and not placement.neighbours_count(target, row) and placement.can_move(index, source, target):
                 placement.replace(index, source, target, f"machine {placement.machines[source]} has several replicas")
 

@@ -29,7 +29,9 @@ class Brokers:
     ) -> Brokers:
         """Where brokers share machines, a machine without a rack is its own rack."""
         machines = shared_machines(hosts)
-        return cls({one: machines.get(one) if rack is None else rack for one, rack in racks.items()}, fenced, cordoned, machines)
+        return cls(
+            {broker_id: machines.get(broker_id) if rack is None else rack for broker_id, rack in racks.items()}, fenced, cordoned, machines
+        )
 
     @property
     def live(self) -> frozenset[int]:

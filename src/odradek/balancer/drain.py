@@ -48,9 +48,8 @@ def plan_drain(
 
     def preferred(index: int) -> list[int]:
         # A broker that the ongoing move would remove still has the data.
-        return [one for one in befores[index] if one not in placement.rows[index] and one in placement.targets] or replacement_ids(
-            replacement
-        )
+        holders = [one for one in befores[index] if one not in placement.rows[index] and one in placement.targets]
+        return holders or replacement_ids(replacement)
 
     for index in affected:
         row = placement.rows[index]

@@ -122,13 +122,13 @@ class Placement:
                 self._reserve(broker_id, max(load.sizes.get(move.partition, 0) - copied, 0))
 
     def _reserve(self, broker_id: int, size_bytes: int) -> None:
-        for one in self._disk_sharers[broker_id]:
-            self._incoming[one] += size_bytes
+        for sharer in self._disk_sharers[broker_id]:
+            self._incoming[sharer] += size_bytes
 
     def neighbours_count(self, broker_id: int, others: Iterable[int]) -> int:
         """How many of `others`, apart from the broker itself, are on its machine."""
         machine = self.machines.get(broker_id)
-        return 0 if machine is None else sum(one != broker_id and self.machines.get(one) == machine for one in others)
+        return 0 if machine is None else sum(other != broker_id and self.machines.get(other) == machine for other in others)
 
     def has_space(self, index: int, broker_id: int) -> bool:
         """Whether the partition fits on the broker at all."""
@@ -151,7 +151,9 @@ class Placement:
         row = self.rows[index]
         if target in row:
             return False
-        if self.machines and self.neighbours_count(target, (one for one in row if one != source)) > self.neighbours_count(source, row):
+        if self.machines and self.neighbours_count(target, (other for other in row if other != source)) > self.neighbours_count(
+            source, row
+        ):
             return False
         racks = self.racks
         old, new = racks[source], racks[target]
@@ -176,7 +178,7 @@ class Placement:
         racks = self.racks
         used = [racks[broker_id] for broker_id in others if broker_id in racks]
         candidates = [one for one in self.targets if one not in others]
-        crowding = {one: (self.neighbours_count(one, others), used.count(racks[one])) for one in candidates}
+        crowding = {candidate: (self.neighbours_count(candidate, others), used.count(racks[candidate])) for candidate in candidates}
         weighted = [(one.totals, one.values[index] / one.mean**2) for one in self._dimensions if one.values[index] and one.mean]
         scores = dict.fromkeys(candidates, 0.0)
         # Each weight is the partition's share of the average broker, so the quantity that it adds most to decides.
@@ -187,7 +189,7 @@ class Placement:
             scores = {one: self.counts.totals[one] for one in candidates}
         candidates.sort(key=scores.__getitem__)
         for level in sorted(set(crowding.values())):
-            tier = [one for one in candidates if crowding[one] == level]
+            tier = [candidate for candidate in candidates if crowding[candidate] == level]
             for pool, fits in (
                 ([one for one in tier if one in preferred], self.has_space),
                 (tier, self.has_headroom),

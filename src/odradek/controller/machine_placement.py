@@ -61,7 +61,9 @@ class _Placer:
         leader = min(self._brokers, key=self._cost_as_leader)
         row = [leader]
         while len(row) < replication_factor:
-            row.append(min((one for one in self._brokers if one not in row), key=lambda one: self._cost_as_follower(one, row)))
+            row.append(
+                min((broker for broker in self._brokers if broker not in row), key=lambda broker: self._cost_as_follower(broker, row))
+            )
         self._leaderships[leader.id] += 1
         self._machine_leaderships[leader.machine] += 1
         self._replicas.update(broker.id for broker in row)
@@ -74,8 +76,8 @@ class _Placer:
         leader = row[0]
         has_equal_size = self._machine_sizes[broker.machine] == self._machine_sizes[leader.machine]
         return (
-            sum(one.machine == broker.machine for one in row),
-            sum(one.rack == broker.rack for one in row if one.rack is not None),
+            sum(replica.machine == broker.machine for replica in row),
+            sum(replica.rack == broker.rack for replica in row if replica.rack is not None),
             broker.is_fenced,
             has_equal_size and self._positions[broker.id] != self._positions[leader.id],
             self._replicas[broker.id],

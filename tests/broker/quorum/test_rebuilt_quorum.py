@@ -94,7 +94,7 @@ def test_old_majority_that_kept_running_stops_for_good():
         await first.start()
         await asyncio.sleep(45)
         assert [node.is_running for node in old] == [False] * 3
-        assert [one.node_id for one in first.image.cluster.brokers.values() if not one.is_fenced] == [1]
+        assert [broker.node_id for broker in first.image.cluster.brokers.values() if not broker.is_fenced] == [1]
         assert await cluster.values("orders") == [b"first"]
 
         await first.stop()

@@ -62,8 +62,8 @@ def run(options: argparse.Namespace) -> int:
         confirm(options, "Abandon the old quorum, and accept these losses?")
         if options.snapshot is None and not (options.yes or options.force):
             # A node can return while the prompt waits.
-            check_others_stopped(survivors[0].stored, [one.key.node_id for one in survivors])
-        paths = [_install(one.directory, image, voters) for one in survivors]
+            check_others_stopped(survivors[0].stored, [survivor.key.node_id for survivor in survivors])
+        paths = [_install(survivor.directory, image, voters) for survivor in survivors]
         allow_lost_majority(root)
     print(f"wrote {paths[0]}")
     if options.keep:
@@ -88,7 +88,7 @@ def _settings_of(path: Path) -> Settings:
 def _plan(options: argparse.Namespace, survivors: Sequence[Survivor], settings: Settings | None) -> tuple[MetadataImage, VoterSet]:
     """Check the rebuild, print what it may lose, and return its metadata."""
     latest = survivors[0].stored
-    local_ids = {one.key.node_id for one in survivors}
+    local_ids = {survivor.key.node_id for survivor in survivors}
     surviving_ids = local_ids | set(options.keep)
     voter_ids = set() if latest.voters is None else set(latest.voters.by_node_id)
     node_ids = {*latest.image.cluster.brokers, *latest.image.cluster.controllers, *voter_ids}
@@ -116,7 +116,7 @@ def _plan(options: argparse.Namespace, survivors: Sequence[Survivor], settings: 
         print(f"warning: the metadata log is damaged after offset {latest.image.offset}: {latest.damage}")
     if voter_ids and voter.key.node_id not in voter_ids:
         print(f"warning: node {voter.key.node_id} was not a voter, so old voters notice the rebuild only when `odradek up` starts them")
-    quorum_epoch = max(one.stored.quorum_epoch for one in survivors)
+    quorum_epoch = max(survivor.stored.quorum_epoch for survivor in survivors)
     return rebuilt_image(latest.image, surviving_ids, quorum_epoch, now_ms), VoterSet.of([voter])
 
 
@@ -151,14 +151,14 @@ def _adopt(path: Path, survivors: Sequence[Survivor]) -> tuple[MetadataImage, Vo
     if snapshot_id is None or snapshot.quorum is None or snapshot.quorum.voters is None:
         raise CommandFailed(f"{path} is not the snapshot of a rebuild", help_line=help_line)
     image = image_of(snapshot_id, snapshot)
-    for one in survivors:
-        own = one.stored.image
+    for survivor in survivors:
+        own = survivor.stored.image
         # A snapshot has no cluster id, but topic and directory ids are as unique.
         if _unique_ids(image).isdisjoint(_unique_ids(own)):
-            raise CommandFailed(f"{path} belongs to another cluster than {one.directory}", help_line=help_line)
+            raise CommandFailed(f"{path} belongs to another cluster than {survivor.directory}", help_line=help_line)
         is_repeated = (own.offset, own.epoch) == (image.offset, image.epoch)
-        if not is_repeated and (image.offset <= own.offset or not is_later_history(image.epoch, one.stored.quorum_epoch)):
-            raise CommandFailed(f"{path} is not from a rebuild that node {one.key.node_id} has missed", help_line=help_line)
+        if not is_repeated and (image.offset <= own.offset or not is_later_history(image.epoch, survivor.stored.quorum_epoch)):
+            raise CommandFailed(f"{path} is not from a rebuild that node {survivor.key.node_id} has missed", help_line=help_line)
     print(
         f"The metadata of the rebuild replaces this machine's, which ends at {_time_text(survivors[0].stored.image.last_append_time_ms)}."
     )

@@ -25,7 +25,7 @@ DEFAULT: Final = ""
 async def redundancy_warnings(view: ClusterView, listing: ClusterListing, quorum: QuorumDescription | None, cluster: Cluster) -> list[str]:
     """The warnings for a cluster. A minimum ISR that the user may not describe is not checked."""
     min_isr: dict[str, int] = {}
-    addresses = {**({} if quorum is None else quorum.endpoints), **{one: broker.address for one, broker in listing.brokers.items()}}
+    addresses = {**({} if quorum is None else quorum.endpoints), **{node_id: broker.address for node_id, broker in listing.brokers.items()}}
     machines = {node_id: machine_of(address.host) for node_id, address in addresses.items()}
     # Brokers that all advertise one host may be behind a load balancer.
     spans_machines = len({machines[node_id] for node_id in listing.brokers}) > 1

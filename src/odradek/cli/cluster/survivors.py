@@ -38,10 +38,10 @@ class Survivor:
 def open_survivors(root: Path, locks: ExitStack) -> list[Survivor]:
     """Lock and read the nodes in `root`, the one with the latest metadata first. Raises CommandFailed."""
     survivors = [_open(root / relative, locks) for relative in log_directories_in(root)]
-    survivors.sort(key=lambda one: (one.stored.image.epoch, one.stored.image.offset), reverse=True)
+    survivors.sort(key=lambda survivor: (survivor.stored.image.epoch, survivor.stored.image.offset), reverse=True)
     if not survivors or survivors[0].stored.image.features.metadata_version is None:
         raise CommandFailed(f"{root} has no metadata of a cluster", help_line="name the data directory of a node that has survived")
-    if len({one.cluster_id for one in survivors}) > 1:
+    if len({survivor.cluster_id for survivor in survivors}) > 1:
         raise CommandFailed(f"the nodes in {root} belong to different clusters", help_line="move the foreign directories away")
     return survivors
 
@@ -71,13 +71,13 @@ def new_voter(survivors: Sequence[Survivor], settings: Settings | None) -> Voter
             raise CommandFailed("this node is not a controller", help_line="add controller to process.roles, and a controller listener")
         return local_voter(settings, survivors[0].key.directory_id, registered_endpoints(settings, controller_listeners(settings), {}))
     if latest.voters is not None:
-        for one in survivors:
-            if latest.voters.contains(one.key):
-                return latest.voters.by_node_id[one.key.node_id]
-        for one in survivors:
-            if (controller := latest.image.cluster.controllers.get(one.key.node_id)) is not None:
+        for survivor in survivors:
+            if latest.voters.contains(survivor.key):
+                return latest.voters.by_node_id[survivor.key.node_id]
+        for survivor in survivors:
+            if (controller := latest.image.cluster.controllers.get(survivor.key.node_id)) is not None:
                 endpoints = tuple(VoterEndpoint(end.name, end.host, end.port) for end in controller.listeners.values())
-                return Voter(key=one.key, endpoints=endpoints)
+                return Voter(key=survivor.key, endpoints=endpoints)
     raise CommandFailed("this node is not a controller of a dynamic quorum", help_line="pass its server.properties with -c")
 
 

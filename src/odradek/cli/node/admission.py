@@ -48,7 +48,7 @@ def admit(
         CommandFailed: the machine cannot join its cluster, and cannot start without it.
     """
     stored = [stored_membership(directory_of(properties)) for properties in planned]
-    identities = [read_meta_properties(RealFileSystem(), str(one.directory)) for one in stored]
+    identities = [read_meta_properties(RealFileSystem(), str(membership.directory)) for membership in stored]
     stored_id = next((identity.cluster_id for identity in identities if identity is not None), None)
     cluster_id = stored_id or (None if known is None else known.cluster_id)
     listed: Sequence[Address] = options.join or ()
@@ -56,14 +56,14 @@ def admit(
     settings = _with_security(options, data, planned, is_new=is_new)
     login = own_client_settings(settings[0])
     own = _own_entry(listed, settings[0])
-    is_member = any(one.properties for one in stored) or (known is not None and known.cluster_id == stored_id)
+    is_member = any(membership.properties for membership in stored) or (known is not None and known.cluster_id == stored_id)
     peers = [] if known is None else known.addresses()
     if not listed:
         check_reachable(options.host, peers, has_own_listeners=False)
     contacts = [address for address in dict.fromkeys([*listed, *peers]) if address != own]
     try:
         if is_new and own is not None:
-            refuse_ports_in_use(endpoint for one in settings for endpoint in listeners(one))
+            refuse_ports_in_use(endpoint for node in settings for endpoint in listeners(node))
             found = asyncio.run(await_cluster(listed, own, login))
             if found is None:
                 return stored
@@ -72,9 +72,11 @@ def admit(
         # For a standalone node with other data, `join` has the better message.
         if cluster_id not in (None, found.cluster_id) and (is_member or stored_id is None):
             raise ClusterUnreachable(found.addresses, f"it is another cluster, {found.cluster_id}")
-        return _join_all(options, found, login, dict(zip((one.directory for one in stored), settings, strict=True)), chosen_id)
+        return _join_all(
+            options, found, login, dict(zip((membership.directory for membership in stored), settings, strict=True)), chosen_id
+        )
     except ClusterUnreachable as failure:
-        empty = [one.directory for one, identity in zip(stored, identities, strict=True) if identity is None]
+        empty = [membership.directory for membership, identity in zip(stored, identities, strict=True) if identity is None]
         if cluster_id is not None and empty:
             raise _empty_member(empty[0], data, cluster_id, failure) from failure
         if empty or not (is_member or own is not None):

@@ -45,7 +45,7 @@ def admin_of(addresses: Sequence[Address], login: Mapping[str, str]) -> Abstract
 
 
 async def find_cluster(addresses: Sequence[Address], login: Mapping[str, str], preferred_id: str | None = None) -> FoundCluster:
-    """Return the cluster `preferred_id` if it responds, and otherwise the only one that does.
+    """Return the cluster that responds, which is `preferred_id` if that one does. A caller with a preference must check the result.
 
     Raises:
         ClusterUnreachable: no address responds.

@@ -60,7 +60,9 @@ async def await_cluster(listed: Sequence[Address], own: Address, login: Mapping[
 async def listening_nodes(addresses: Collection[Address]) -> list[Address]:
     """The addresses at which something other than a waiting new machine accepts connections. This needs no credentials."""
     lines = await asyncio.gather(*map(_line_from, addresses))
-    return [one for one, line in zip(addresses, lines, strict=True) if line is not None and not line.startswith(_CONFIRMATION_START)]
+    return [
+        address for address, line in zip(addresses, lines, strict=True) if line is not None and not line.startswith(_CONFIRMATION_START)
+    ]
 
 
 def _confirmation(listed: Sequence[Address]) -> bytes:

@@ -66,12 +66,12 @@ def join_machine(
     cluster_id = memberships[0].cluster_id or (None if known is None else known.cluster_id)
     is_founder = cluster_id is None
     cluster_id = cluster_id or uuid_to_text(random_uuid(random.SystemRandom()))
-    memberships = [_with_identity(one, position, planned) for position, one in enumerate(memberships)]
+    memberships = [_with_identity(membership, position, planned) for position, membership in enumerate(memberships)]
     with ExitStack() as claims:
         for membership in memberships:
             claims.enter_context(membership.released_on_failure())
-        properties = [properties_of(position, one.properties) for position, one in enumerate(memberships)]
-        settings_by_node, logins = checked({int(one[NODE_ID.name]): one for one in properties})
+        properties = [properties_of(position, membership.properties) for position, membership in enumerate(memberships)]
+        settings_by_node, logins = checked({int(node[NODE_ID.name]): node for node in properties})
         write_description(folder, ClusterDescription(cluster_id, options.nodes, None, has_joined=True))
         for membership, (node_id, settings) in zip(memberships, settings_by_node.items(), strict=True):
             # The first voter has the highest id, so that other machines take higher ones even before all local nodes have registered.

@@ -41,5 +41,5 @@ def check_peer_history(known: KnownCluster, listed: Sequence[Address], settings:
         return max(await asyncio.gather(*map(leader_epoch, addresses)), default=0)
 
     epoch = asyncio.run(highest_epoch())
-    for one in settings:
-        note_leader_epoch(RealFileSystem(), metadata_log.metadata_log_directory(metadata_log_directory(one)), epoch)
+    for node_settings in settings:
+        note_leader_epoch(RealFileSystem(), metadata_log.metadata_log_directory(metadata_log_directory(node_settings)), epoch)

@@ -139,41 +139,44 @@ class _Candidate:
             return await self._resign_if_second_voter(quorum)
         if node_id < max(self._machine_ids, default=node_id):
             return True
-        observers = [one for one in quorum.observers if one not in quorum.voters and _is_fetching(quorum, one)]
+        observers = [observer for observer in quorum.observers if observer not in quorum.voters and _is_fetching(quorum, observer)]
         brokers = (await admin.describe_cluster()).brokers
         machines = self._failure_units(quorum, brokers)
-        candidates = [one for one in observers if one in brokers]
+        candidates = [observer for observer in observers if observer in brokers]
         if not new_machine_voters(quorum.voters, candidates, machines):
             return False
         # Fenced brokers count, because a voter never gets here again. `raise_replication` waits until three brokers serve.
-        if self._raising is None and len({machines[one] for one in quorum.voters}) < FULL_REPLICATION_FACTOR <= len(brokers):
+        if self._raising is None and len({machines[voter] for voter in quorum.voters}) < FULL_REPLICATION_FACTOR <= len(brokers):
             self._raising = asyncio.create_task(raise_replication(admin, self._settings))
-        return await self._add_voters(quorum, [one for one in candidates if not brokers[one].is_fenced], machines)
+        return await self._add_voters(quorum, [candidate for candidate in candidates if not brokers[candidate].is_fenced], machines)
 
     def _failure_units(self, quorum: QuorumDescription, brokers: Mapping[int, BrokerListing]) -> dict[int, str]:
         """The machine of each broker and voter. Nodes that were started separately on fewer than three machines count separately."""
-        separately = {one: str(one) for one in (*brokers, *quorum.voters)}
-        addresses = {**quorum.endpoints, **{one: broker.address for one, broker in brokers.items()}}
-        machines = {one: machine_of(address.host) for one, address in addresses.items()}
+        separately = {node_id: str(node_id) for node_id in (*brokers, *quorum.voters)}
+        addresses = {**quorum.endpoints, **{node_id: broker.address for node_id, broker in brokers.items()}}
+        machines = {node_id: machine_of(address.host) for node_id, address in addresses.items()}
         machines_count = len(set(machines.values()))
         # Other machines of `--nodes K --join` are recognized by their default rack.
-        has_large_peer = machines_count > 1 and any(broker.rack == machines[one] for one, broker in brokers.items())
+        has_large_peer = machines_count > 1 and any(broker.rack == machines[node_id] for node_id, broker in brokers.items())
         if self._machine_ids or has_large_peer or machines_count >= FULL_REPLICATION_FACTOR:
             return separately | machines
         return separately
 
     async def _resign_if_second_voter(self, quorum: QuorumDescription) -> bool:
         """A former local cluster has several voters. All but one leave the quorum once other machines make it fault-tolerant."""
-        if not any(one > self._node_id and one in quorum.voters for one in self._machine_ids):
+        if not any(voter > self._node_id and voter in quorum.voters for voter in self._machine_ids):
             return True
-        if len({machine_of(quorum.endpoints[one].host) for one in quorum.voters if _is_fetching(quorum, one)}) >= FULL_REPLICATION_FACTOR:
+        if (
+            len({machine_of(quorum.endpoints[voter].host) for voter in quorum.voters if _is_fetching(quorum, voter)})
+            >= FULL_REPLICATION_FACTOR
+        ):
             await self._admin.remove_voter(self._node_id, quorum.voters[self._node_id].directory_id)
         return False
 
     async def _add_voters(self, quorum: QuorumDescription, observers: Collection[int], machines: Mapping[int, str]) -> bool:
         connector = connector_with(controller_client_settings(self._settings))
         controllers = await registered_controllers(list(quorum.endpoints.values()), _IDENTITY, timeout_s=TIMEOUT_S, connector=connector)
-        added = new_machine_voters(quorum.voters, [one for one in observers if one in controllers], machines)
+        added = new_machine_voters(quorum.voters, [observer for observer in observers if observer in controllers], machines)
         if self._node_id not in added:
             # This keeps a waiting node from undoing `quorum remove-voter` for another node that is still running.
             return False

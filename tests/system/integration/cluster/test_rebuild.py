@@ -5,14 +5,16 @@ import shutil
 from contextlib import closing
 
 import pytest
+from confluent_kafka import Consumer, Producer
 
 from odradek.base.restored_history import is_restored_between
 from tests.support.odradek_node import free_port
-from tests.support.polling import wait_until
+from tests.support.polling import TIMEOUT_S, wait_until
 from tests.support.shell_line import run_line
 from tests.system.integration.cluster.machines import Machines
 
 QUICK_RECOVERY = ("--set", "odradek.unclean.recovery.timeout.ms=1000")
+ONE_TRANSACTION_LOG = ("--set", "transaction.state.log.num.partitions=1")
 
 
 def rebuild(data, options="--yes"):
@@ -23,13 +25,36 @@ def files_in(directory):
     return {path: (path.stat().st_size, path.stat().st_mtime_ns) for path in directory.rglob("*")}
 
 
+def begin_payment(machines, transactional_id, value):
+    producer = Producer({"bootstrap.servers": machines.bootstrap, "transactional.id": transactional_id, "log_level": 0})
+    producer.init_transactions(TIMEOUT_S)
+    producer.begin_transaction()
+    producer.produce("payments", value)
+    assert producer.flush(TIMEOUT_S) == 0
+    return producer
+
+
+def next_payment(machines):
+    """Read and commit the group's next record, with `read_committed`."""
+    settings = {"bootstrap.servers": machines.bootstrap, "group.id": "billing", "auto.offset.reset": "earliest", "log_level": 0}
+    with closing(Consumer(settings)) as consumer:
+        consumer.subscribe(["payments"])
+        record = consumer.poll(TIMEOUT_S)
+        consumer.commit(record, asynchronous=False)
+        return record.value()
+
+
 @pytest.mark.timeout(300)
 def test_one_of_three_machines_rebuilds_the_cluster(tmp_path):
-    with closing(Machines(tmp_path, [f"127.0.0.1:{free_port()}" for _ in range(3)], *QUICK_RECOVERY)) as machines:
+    with closing(Machines(tmp_path, [f"127.0.0.1:{free_port()}" for _ in range(3)], *QUICK_RECOVERY, *ONE_TRANSACTION_LOG)) as machines:
         machines.serve(0, 1, 2)
         cluster_id = machines.await_health()["cluster_id"]
         machines.run("topic create orders")
         machines.run("produce orders", b"before\n")
+        machines.run("topic create payments")
+        begin_payment(machines, "shop", b"first").commit_transaction(TIMEOUT_S)
+        assert next_payment(machines) == b"first"
+        begin_payment(machines, "abandoned", b"never committed")
         survivor = machines.data(2)
         assert "a node is running" in rebuild(survivor).err
         machines.kill(2)
@@ -62,6 +87,8 @@ def test_one_of_three_machines_rebuilds_the_cluster(tmp_path):
         assert machines.await_health()["cluster_id"] == cluster_id
         machines.run("produce orders", b"after\n")
         assert machines.run("consume orders -n 2") == "before\nafter\n"
+        begin_payment(machines, "shop", b"second").commit_transaction(TIMEOUT_S)
+        assert next_payment(machines) == b"second"
         assert len({(machines.data(index) / "orders-0" / f"{0:020}.log").read_bytes() for index in range(3)}) == 1
 
         machines.stop(1)
